@@ -6,6 +6,7 @@
 use std::any::type_name;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ptr;
 use std::rc::Rc;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -77,18 +78,26 @@ impl Names {
     }
 
     pub(crate) fn in_schema(schema: &Value, types: &Types) -> Self {
-        const COMPOSITIONS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
+        Self::in_variants(schema, types, &[])
+    }
+
+    /// Leaves out the other variants of each tagged enum that has a variant among the schemas in `selected`.
+    pub(crate) fn in_variants(schema: &Value, types: &Types, selected: &[&Value]) -> Self {
+        const KEYWORDS: [&str; 6] = ["type", "$ref", "properties", "allOf", "anyOf", "oneOf"];
         let (mut names, mut visited) = (Self::default(), BTreeSet::new());
         let mut unread = vec![schema];
         while let Some(part) = unread.pop() {
             let target = referred(part, types);
             unread.extend(target.filter(|it| visited.insert(it.0)).map(|it| it.1));
-            unread.extend(COMPOSITIONS.iter().flat_map(|it| items(&part[it])));
+            unread.extend(items(&part["allOf"]).chain(items(&part["anyOf"])));
+            match items(&part["oneOf"]).find(|it| selected.iter().any(|own| ptr::eq(*own, *it))) {
+                Some(variant) => unread.push(variant),
+                None => unread.extend(items(&part["oneOf"])),
+            }
             let all = entries(&part["properties"]).flat_map(|it| names_of(part, it.0));
             names.fields.extend(all.map(str::to_owned));
 
-            let mut keywords = ["type", "$ref", "properties"].iter().chain(&COMPOSITIONS);
-            let is_typed = keywords.any(|it| part.get(it).is_some());
+            let is_typed = KEYWORDS.iter().any(|it| part.get(it).is_some());
             // An empty object stands for the `None` of a flattened `Option`.
             let is_any = *part == true || (!is_typed && entries(part).next().is_some());
             names.takes_any |= is_any || schema_of_any_name(part).is_some();

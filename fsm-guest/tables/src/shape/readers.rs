@@ -2,7 +2,7 @@
 //! enum reads a value, or whether a flattened `Option` does.
 
 use std::any::type_name;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -10,7 +10,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Types, flattened_names};
+use super::flattened_names::{self, Names};
+use super::{Types, entries, items, schema_of_any_name};
 use crate::members::member_text;
 
 /// The keyword for the name of the reader of a variant.
@@ -20,25 +21,55 @@ const VARIANT: &str = "x-note variant";
 pub(crate) type Reader = fn(&str) -> bool;
 
 /// A schema, and the types that it refers to.
-type Generated = Rc<(Value, Types)>;
+pub(crate) struct Generated {
+    pub(crate) root: Value,
+    pub(crate) types: Types,
+    names: OnceCell<Names>,
+    has_flattened_map: OnceCell<bool>,
+}
+
+impl Generated {
+    pub(crate) fn names(&self) -> &Names {
+        self.names
+            .get_or_init(|| Names::in_schema(&self.root, &self.types))
+    }
+
+    /// Whether an object at any depth may have both declared fields and members of any name.
+    pub(crate) fn has_flattened_map(&self) -> bool {
+        let mut all = self.types.values().chain([&self.root]);
+        *self
+            .has_flattened_map
+            .get_or_init(|| all.any(has_flattened_map))
+    }
+}
+
+fn has_flattened_map(schema: &Value) -> bool {
+    const FIELDS: [&str; 4] = ["properties", "allOf", "anyOf", "oneOf"];
+    let has_fields = || FIELDS.iter().any(|it| schema.get(it).is_some());
+    let mut parts = items(schema).chain(entries(schema).map(|it| it.1));
+    (schema.is_object() && has_fields() && schema_of_any_name(schema).is_some())
+        || parts.any(has_flattened_map)
+}
 
 thread_local! {
     static READERS: RefCell<BTreeMap<String, Reader>> = const { RefCell::new(BTreeMap::new()) };
     /// By the address of the function that describes the type. One call can check a thousand replies or rows.
-    static SCHEMAS: RefCell<BTreeMap<usize, Generated>> = const { RefCell::new(BTreeMap::new()) };
+    static SCHEMAS: RefCell<BTreeMap<usize, Rc<Generated>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// The schema of a type. The readers of its variants are registered.
-pub(crate) fn schema(describe: fn(&mut SchemaGenerator) -> Schema) -> Generated {
+pub(crate) fn schema(describe: fn(&mut SchemaGenerator) -> Schema) -> Rc<Generated> {
     let address = describe as usize;
     SCHEMAS
         .with_borrow(|all| all.get(&address).cloned())
         .unwrap_or_else(|| {
             let mut generator = SchemaGenerator::default();
-            let generated = Rc::new((
-                describe(&mut generator).to_value(),
-                generator.take_definitions(false),
-            ));
+            let generated = Rc::new(Generated {
+                root: describe(&mut generator).to_value(),
+                types: generator.take_definitions(false),
+                names: OnceCell::new(),
+                has_flattened_map: OnceCell::new(),
+            });
             SCHEMAS.with_borrow_mut(|all| all.insert(address, Rc::clone(&generated)));
             generated
         })

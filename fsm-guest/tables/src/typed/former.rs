@@ -38,10 +38,12 @@ impl<T: Table> Former<T> {
         let row = (self.read)(old)?;
         let converted = encode(&row)?;
         let convert = |it: &[u8]| encode(&(self.read)(it)?);
+        let mut rewritten = None;
         match self.rewrite {
             Some(rewrite) => {
-                if let Some(again) = expect_distinct_by(rewrite, old)? {
-                    lost::expect_none(T::LAYOUT, old, &again, &rewrite)?;
+                rewritten = expect_distinct_by(rewrite, old)?;
+                if let Some(again) = &rewritten {
+                    lost::expect_none(T::LAYOUT, old, again, &rewrite)?;
                 }
             }
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
@@ -64,8 +66,14 @@ impl<T: Table> Former<T> {
         let rewrite_old = self.rewrite.as_ref().map(|it| it as _);
         // Also for a `#[data]` type: it can flatten a plain type that has a flattened `Option`.
         let checks_own_fields = (self.may_have_flattened)();
-        lost_in_conversion::expect_none(&probe, rewrite_old, self.describe, checks_own_fields)
-            .map_err(|reason| format!("{reason}. {ADVICE}"))?;
+        lost_in_conversion::expect_none(
+            &probe,
+            rewrite_old,
+            rewritten,
+            self.describe,
+            checks_own_fields,
+        )
+        .map_err(|reason| format!("{reason}. {ADVICE}"))?;
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }

@@ -120,19 +120,33 @@ pub(super) struct Probe<'a> {
 impl Probe<'_> {
     /// Replaces `value`, a slice of the row, by a value that no field accepts.
     pub(super) fn effect_of(&self, value: &str) -> Effect {
-        self.replaced(value, ODD_VALUE)
+        effect(self.written, self.replaced(value, ODD_VALUE))
     }
 
-    /// Removes the member `name` from `object`, a slice of the row, and appends a member of that name for each of `values`.
-    pub(super) fn effect_of_last(&self, object: &str, name: &str, values: &[&str]) -> Effect {
-        let others = children(object).into_iter().flatten();
-        let others =
-            others.filter_map(|it| Some(member_text(&it.0.filter(|it| it != name)?, it.1)));
-        let all = others.chain(values.iter().map(|it| member_text(name, it)));
-        self.replaced(object, &format!("{{{}}}", Vec::from_iter(all).join(",")))
+    /// Removes the member `name` from `object`, a slice of the row, and appends a member of that name for each of `values`. The members
+    /// in `hidden` are left out both before and after that change.
+    pub(super) fn effect_of_last(
+        &self,
+        object: &str,
+        name: &str,
+        values: &[&str],
+        hidden: &[String],
+    ) -> Effect {
+        let all = children(object).into_iter().flatten();
+        let all = all.filter_map(|it| Some((it.0.filter(|it| !hidden.contains(it))?, it.1)));
+        let mut all = Vec::from_iter(all);
+        let read = |all: &[(String, &str)]| {
+            let texts = Vec::from_iter(all.iter().map(|it| member_text(&it.0, it.1)));
+            self.replaced(object, &format!("{{{}}}", texts.join(",")))
+        };
+        let before = (!hidden.is_empty()).then(|| read(&all)).flatten();
+        all.retain(|it| it.0 != name);
+        all.extend(values.iter().map(|it| (name.to_owned(), *it)));
+        effect(before.as_deref().unwrap_or(self.written), read(&all))
     }
 
-    fn replaced(&self, value: &str, replacement: &str) -> Effect {
+    /// `None` if the changed row cannot be read.
+    fn replaced(&self, value: &str, replacement: &str) -> Option<String> {
         let start = value.as_ptr().addr() - self.row.as_ptr().addr();
         let odd = [
             &self.row[..start],
@@ -140,12 +154,16 @@ impl Probe<'_> {
             &self.row[start + value.len()..],
         ]
         .concat();
-        match (self.rewrite)(odd.as_bytes()) {
-            Ok(result) if without_order(&result) == without_order(self.written.as_bytes()) => {
-                Effect::None
-            }
-            Ok(_) => Effect::OtherValue,
-            Err(_) => Effect::Error,
+        String::from_utf8((self.rewrite)(odd.as_bytes()).ok()?).ok()
+    }
+}
+
+fn effect(before: &str, after: Option<String>) -> Effect {
+    match after {
+        Some(it) if without_order(it.as_bytes()) == without_order(before.as_bytes()) => {
+            Effect::None
         }
+        Some(_) => Effect::OtherValue,
+        None => Effect::Error,
     }
 }

@@ -11,15 +11,17 @@ use serde_json::Value;
 use super::applicable::Applicable;
 use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, would_be_lost};
 use crate::map_keys::{MAX_READINGS, Rewrite};
-use crate::members::{levels, may_be_nested};
+use crate::members::{children, levels, may_be_nested};
 use crate::shape::flattened_names::Names;
 use crate::shape::{Types, entries, items, readers, referred, schema_of_any_name};
 
-/// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `describe` gives the schema of
-/// that type. With `checks_own_fields`, that type may have a flattened `Option`.
+/// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `rewritten` is the result of
+/// `rewrite`, if the caller already has it. `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a
+/// flattened `Option`.
 pub(super) fn expect_none(
     converted: &Probe<'_>,
     rewrite: Option<&Rewrite<'_>>,
+    rewritten: Option<Vec<u8>>,
     describe: fn(&mut SchemaGenerator) -> Schema,
     checks_own_fields: bool,
 ) -> Result<(), String> {
@@ -28,14 +30,15 @@ pub(super) fn expect_none(
     if (!checks_own_fields && !is_nested) || row == converted.written {
         return Ok(());
     }
-    let (schema, types) = &*readers::schema(describe);
-    let checks_nested =
-        is_nested && (rewrite.is_none() || types.values().chain([schema]).any(has_flattened_map));
+    let generated = readers::schema(describe);
+    let (schema, types) = (&generated.root, &generated.types);
+    let checks_nested = is_nested && (rewrite.is_none() || generated.has_flattened_map());
     if !checks_own_fields && !checks_nested {
         return Ok(());
     }
     // A row that the old type cannot write is tested as if that type had no `Serialize`.
-    let written = rewrite.and_then(|it| String::from_utf8(it(row.as_bytes()).ok()?).ok());
+    let written = rewritten.or_else(|| rewrite?(row.as_bytes()).ok());
+    let written = written.and_then(|it| String::from_utf8(it).ok());
     let rewritten = rewrite.zip(written.as_deref());
     let rewritten = rewritten.map(|(rewrite, written)| Probe {
         row,
@@ -55,7 +58,13 @@ pub(super) fn expect_none(
     let value = serde_json::from_str(row).unwrap_or_default();
     let (own, all) = (Applicable::of(schema, &value, types), members(row));
     let object = search.object(row, own.as_ref(), &all);
-    let declared = Names::in_schema(schema, types);
+    let declared = generated.names();
+    // The map of a failed `Option` counts, but not the map of another variant.
+    let has_map = |own: &Applicable<'_>| Names::in_variants(schema, types, &own.parts).takes_any;
+    let declares_all = declared.takes_any && own.as_ref().is_some_and(has_map);
+    if checks_own_fields {
+        search.expect_map_read(&object, &value)?;
+    }
     for (name, text) in all {
         let member = Member {
             text,
@@ -63,7 +72,7 @@ pub(super) fn expect_none(
             schema: own.as_ref().and_then(|it| it.member(&name)),
         };
         // The plan of the conversion lists the fields that the old type does not declare.
-        let is_declared = (declared.takes_any && own.is_some()) || declared.fields.contains(&name);
+        let is_declared = declares_all || declared.fields.contains(&name);
         // The fields of a flattened `Option` look optional.
         let present = own
             .as_ref()
@@ -79,15 +88,6 @@ pub(super) fn expect_none(
         }
     }
     Ok(())
-}
-
-/// Whether any part of a schema may have both declared fields and members of any name.
-fn has_flattened_map(schema: &Value) -> bool {
-    const FIELDS: [&str; 4] = ["properties", "allOf", "anyOf", "oneOf"];
-    let has_fields = || FIELDS.iter().any(|it| schema.get(it).is_some());
-    let mut parts = items(schema).chain(entries(schema).map(|it| it.1));
-    (schema.is_object() && has_fields() && schema_of_any_name(schema).is_some())
-        || parts.any(has_flattened_map)
 }
 
 /// One way to read the row, and the comparison of its result with the row.
@@ -136,15 +136,38 @@ struct Object<'a> {
     text: &'a str,
     own: Option<&'a Applicable<'a>>,
     has_map: bool,
-    /// Whether the converted row lacks an entry of that map.
-    lacks_entry: bool,
+    /// The name of an entry of that map that the converted row lacks.
+    missing_entry: Option<String>,
     /// Equal for objects that have the same schemas and fields, and of which the old type writes the same fields back.
     kind: u64,
 }
 
-impl Object<'_> {
+impl<'a> Object<'a> {
     fn is_entry(&self, name: &str) -> bool {
         self.has_map && self.own.is_some_and(|it| it.property(name).is_none())
+    }
+
+    /// The entries after the member `name` that are other variants of the same flattened enum. serde takes the first variant in an
+    /// object, so such an entry would take the place of that member.
+    fn later_variants(&self, name: &str) -> Vec<String> {
+        let variants_of = |part: &&'a Value| {
+            let variants =
+                items(&part["oneOf"]).filter(|it| entries(&it["properties"]).count() == 1);
+            let names = variants.flat_map(|it| entries(&it["properties"]));
+            Vec::from_iter(names.map(|it| it.0.as_str()))
+        };
+        let parts = self.own.into_iter().flat_map(|it| &it.parts);
+        let Some(variants) = parts.map(variants_of).find(|it| it.contains(&name)) else {
+            return Vec::new();
+        };
+        let all = children(self.text)
+            .into_iter()
+            .flatten()
+            .filter_map(|it| it.0);
+        let later = all.skip_while(|it| it != name).skip(1);
+        later
+            .filter(|it| self.is_entry(it) && variants.contains(&it.as_str()))
+            .collect()
     }
 }
 
@@ -185,7 +208,7 @@ impl<'a> Search<'a> {
             text,
             own,
             has_map: parts.iter().any(|it| schema_of_any_name(it).is_some()),
-            lacks_entry: false,
+            missing_entry: None,
             kind: 0,
         };
         let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
@@ -204,9 +227,10 @@ impl<'a> Search<'a> {
             schemas,
             Vec::from_iter(fields),
         ));
-        object.lacks_entry = entries
+        let mut missing = entries
             .iter()
-            .any(|it| self.converted.lacks(depth, it.0, it.1));
+            .filter(|it| self.converted.lacks(depth, it.0, it.1));
+        object.missing_entry = missing.next().map(|it| it.0.clone());
         object
     }
 
@@ -221,6 +245,9 @@ impl<'a> Search<'a> {
         }
         let all = members(outer.text);
         let object = (!outer.value.is_array()).then(|| self.object(outer.text, own.as_ref(), &all));
+        if let Some(object) = &object {
+            self.expect_map_read(object, outer.value)?;
+        }
         for (name, text) in all {
             let position = name.parse().ok().filter(|_| object.is_none());
             let member = Member {
@@ -271,7 +298,7 @@ impl<'a> Search<'a> {
             }
             // An empty value can make an `Option` fail that has the map. A field that is written twice is in the map and in a `Some`.
             false if object.has_map => {
-                (is_dropped || (object.lacks_entry && matches!(text, "[]" | "{}")))
+                (is_dropped || (object.missing_entry.is_some() && matches!(text, "[]" | "{}")))
                     && old.missing(depth, name, text) >= 0
             }
             false => takes_any && is_dropped,
@@ -280,19 +307,22 @@ impl<'a> Search<'a> {
         if !(needs_wrong_value || needs_repetition) || self.cleared.contains(&kind) {
             return Ok(());
         }
-        self.tested += 1;
+        let old = old.probe;
+        self.count_test()?;
         self.tested_entries += usize::from(is_entry && depth > 0);
-        if self.tested > MAX_READINGS {
-            let field = &self.path[0];
-            return Err(format!(
-                "`{field}` has too many members to test that the old type reads each one"
-            ));
-        }
         let effects = [
-            needs_wrong_value.then(|| old.probe.effect_of(text)),
-            needs_repetition.then(|| self.effect_of_repetition(old.probe, object, name, text)),
+            needs_wrong_value.then(|| old.effect_of(text)),
+            needs_repetition.then(|| self.effect_of_repetition(old, object, name, text)),
         ];
         if effects.contains(&Some(Effect::None)) {
+            // An empty field is not lost itself.
+            if let Some(entry) = object
+                .missing_entry
+                .as_ref()
+                .filter(|_| EMPTY.contains(&text))
+            {
+                self.path[depth].clone_from(entry);
+            }
             return Err(would_be_lost(&self.path));
         }
         // Without `Serialize`, the kind does not show whether an `Option` is `Some`.
@@ -300,6 +330,48 @@ impl<'a> Search<'a> {
             self.cleared.insert(kind);
         }
         Ok(())
+    }
+
+    /// A flattened `Option` also fails if a required field is null or absent, and then drops the entries of a map in it. Without
+    /// `Serialize`, such an `Option` shows only in that a repetition of the field has no effect.
+    fn expect_map_read(&mut self, object: &Object<'_>, value: &Value) -> Result<(), String> {
+        let (Some(entry), Some(own), None) = (&object.missing_entry, object.own, &self.rewritten)
+        else {
+            return Ok(());
+        };
+        let probe = self.converted.probe;
+        let fields = own.parts.iter().flat_map(|it| entries(&it["properties"]));
+        for (name, _) in fields.filter(|it| value[it.0].is_null()) {
+            let kind = hash((object.kind, name, "null"));
+            if self.cleared.contains(&kind) {
+                continue;
+            }
+            self.count_test()?;
+            let effect = probe.effect_of_last(object.text, name, &["null"; 2], &[]);
+            if effect == Effect::Error {
+                self.cleared.insert(kind);
+            } else if effect == Effect::None
+                && probe.effect_of_last(object.text, entry, &[], &[]) == Effect::None
+            {
+                self.path.push(entry.clone());
+                return Err(would_be_lost(&self.path));
+            }
+        }
+        Ok(())
+    }
+
+    fn count_test(&mut self) -> Result<(), String> {
+        self.tested += 1;
+        if self.tested <= MAX_READINGS {
+            return Ok(());
+        }
+        let owner = self
+            .path
+            .first()
+            .map_or("the row".to_owned(), |it| format!("`{it}`"));
+        Err(format!(
+            "{owner} has too many members to test that the old type reads each one"
+        ))
     }
 
     /// serde refuses a repeated field of any type. A map, which can also accept a wrong value, takes no notice of a repetition.
@@ -310,14 +382,18 @@ impl<'a> Search<'a> {
         name: &str,
         text: &str,
     ) -> Effect {
-        // The order of fields matters only if an `Option` fails, and leaves the members after the wrong one to the map.
-        if object.has_map && old.effect_of_last(object.text, name, &[text]) != Effect::None {
+        let hidden = object.later_variants(name);
+        let effect = |probe: &Probe<'_>, values: &[&str]| {
+            probe.effect_of_last(object.text, name, values, &hidden)
+        };
+        // Without those variants, the order matters only if an `Option` fails, and leaves the members after the wrong one to the map.
+        if object.has_map && effect(old, &[text]) != Effect::None {
             return Effect::None;
         }
-        match old.effect_of_last(object.text, name, &[text, text]) {
+        match effect(old, &[text, text]) {
             // A flattened enum, and a deserializer that reads a `Value` first, take no notice of a repetition either.
-            Effect::None => self.converted.probe.effect_of_last(object.text, name, &[]),
-            effect => effect,
+            Effect::None => effect(self.converted.probe, &[]),
+            other => other,
         }
     }
 

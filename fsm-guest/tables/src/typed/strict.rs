@@ -142,7 +142,8 @@ fn unread_by_schema<T: DeserializeOwned + JsonSchema>(
     written: Option<&Value>,
 ) -> Option<Unread> {
     let input: Value = serde_json::from_str(json).ok()?;
-    let (schema, types) = &*readers::schema(T::json_schema);
+    let generated = readers::schema(T::json_schema);
+    let (schema, types) = (&generated.root, &generated.types);
     let mut walk = Walk {
         types,
         input: &input,

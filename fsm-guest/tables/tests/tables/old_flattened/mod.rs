@@ -62,10 +62,11 @@ macro_rules! with_each_attribute {
 
 type Note = Result<Option<Value>, String>;
 
-/// Describes the outcomes, unless the valid row has kept its note and the other row is refused.
-fn wrong_outcomes([valid, invalid]: [Note; 2]) -> Option<String> {
-    let is_refused = matches!(&invalid, Err(reason) if reason.contains("would be lost"));
-    (valid != Ok(Some(json!("m"))) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
+/// Describes the outcomes, unless the valid row has the note `kept`, and the other row is refused for the field `lost`.
+fn wrong_outcomes([valid, invalid]: [Note; 2], kept: Value, lost: &str) -> Option<String> {
+    let is_refused =
+        matches!(&invalid, Err(reason) if reason.contains(&format!("{lost}` would be lost")));
+    (valid != Ok(Some(kept)) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
 }
 
 /// The wrong value is an empty list, which is not lost itself. No value is wrong for `meta`, or for a flattened map.
@@ -85,8 +86,8 @@ fn a_flattened_option_drops_no_field_that_takes_any_value() {
                 }
             );
             let rows = || [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
-            wrong_outcomes(rows().map(|row| note_after!(with_row!(meta_first, row), $module)))
-                .or_else(|| wrong_outcomes(rows().map(|row| note_after!(with_row!(tags_first, row), $module))))
+            wrong_outcomes(rows().map(|row| note_after!(with_row!(meta_first, row), $module)), json!("m"), "meta")
+                .or_else(|| wrong_outcomes(rows().map(|row| note_after!(with_row!(tags_first, row), $module)), json!("m"), "meta"))
         }};
     }
     with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
@@ -120,7 +121,7 @@ fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
                 }
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "inner": {"meta": "m", "tags": tags}}));
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)))
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!("m"), "meta")
         }};
     }
     with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
@@ -146,107 +147,41 @@ fn a_conversion_keeps_the_fields_of_a_failed_option_with_the_map_that_has_read_t
     );
 }
 
-#[test]
-fn a_conversion_renames_a_value_in_a_flattened_enum_and_drops_an_optional_one() {
-    version!(raw { #[key] pub id: u8, pub raw: Value, pub note: Value });
-    version!(renamed (version = 2, from = Old) { #[key] pub id: u8, pub text: String }
-        #[derive(serde::Deserialize, JsonSchema)]
-        #[allow(dead_code, reason = "the conversion drops the note")]
-        pub struct Old { id: u8, note: Option<Value>, #[serde(flatten)] content: Content }
-        #[derive(serde::Deserialize, JsonSchema)]
-        #[serde(rename_all = "lowercase")]
-        pub enum Content { Raw(Value), Text(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let text = match old.content { Content::Raw(it) => it.as_str().unwrap().to_owned(), Content::Text(it) => it };
-                Self { id: old.id, text }
-            }
-        }
-    );
-    let row = json!({"id": 1, "raw": "a", "note": "b"});
-    let test = with_row!(raw, row).activate::<renamed::V>().unwrap();
-    assert_eq!(
-        test.read(|db| db.get::<renamed::Item>(1)).unwrap().text,
-        "a"
-    );
-}
-
 version!(contacts { #[key] pub id: u8, pub kind: String, pub email: String, pub phone: Option<String> });
 
 /// Checks an old type of `contacts` whose `From` takes the note from `$note`. The valid row has the address `a@b`, and the other row has
-/// the fields in `$wrong`.
+/// the fields in `$wrong`, and would lose the field `$lost`.
 macro_rules! check_contacts {
-    ($module:ident, $attribute:meta, $wrong:tt, |$old:ident| $note:expr, $($types:item),*) => {{
+    ($module:ident, $attribute:meta, $wrong:tt, $lost:literal, |$old:ident| $note:expr, $($types:item),*) => {{
         version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
             $(#[$attribute] #[allow(dead_code, reason = "the conversion drops fields")] $types)*
             impl From<Old> for Item {
                 fn from($old: Old) -> Self { Self { id: $old.id, note: $note.map(|it| json!([it])) } }
             }
         );
-        let [valid, invalid]: [Note; 2] = [json!({}), json!($wrong)].map(|changes| {
+        let outcomes = [json!({}), json!($wrong)].map(|changes| {
             let mut row = json!({"id": 1, "kind": "Mail", "email": "a@b"});
             row.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
             note_after!(with_row!(contacts, row), $module)
         });
-        let is_refused = matches!(&invalid, Err(reason) if reason.contains("would be lost"));
-        (valid != Ok(Some(json!(["a@b"]))) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
+        wrong_outcomes(outcomes, json!(["a@b"]), $lost)
     }};
 }
 
-#[test]
-fn a_flattened_enum_drops_no_field_of_an_unknown_or_another_variant() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta, $wrong:tt) => {
-            check_contacts!(
-                $module,
-                $attribute,
-                $wrong,
-                |old| old.contact.map(|it| match it {
-                    Contact::Mail { email: it } | Contact::Call { phone: it } => it,
-                }),
-                pub struct Old {
-                    id: u8,
-                    #[serde(flatten)]
-                    contact: Option<Contact>,
-                },
-                #[serde(tag = "kind")]
-                pub enum Contact {
-                    Mail { email: String },
-                    Call { phone: String },
-                }
-            )
-        };
-    }
-    with_each_attribute!(check, {"kind": "mail"});
-    with_each_attribute!(check, {"phone": "1"});
-}
+// After the macros, which the module uses.
+mod variants;
 
 #[test]
 fn a_flattened_option_of_a_map_drops_no_entry() {
     macro_rules! check {
         ($module:ident, $attribute:meta,) => {
-            check_contacts!($module, $attribute, {"email": "a"},
+            check_contacts!($module, $attribute, {"email": "a"}, "email",
                 |old| old.all.and_then(|mut it| it.remove("email").flatten()),
                 pub struct Old { id: u8, kind: String, #[serde(flatten)] all: Option<BTreeMap<String, Option<Email>>> }
             )
         };
     }
     with_each_attribute!(check,);
-}
-
-#[test]
-fn a_typed_map_does_not_hide_a_variant_with_a_wrong_value() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta, $($fields:tt)*) => {
-            check_contacts!($module, $attribute, {"email": "a"},
-                |old| old.contact.map(|Contact::Email(it)| it),
-                pub struct Old { id: u8, $($fields)* },
-                #[serde(rename_all = "lowercase")] pub enum Contact { Email(Email) }
-            )
-        };
-    }
-    with_each_attribute!(check, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact>);
-    with_each_attribute!(check, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts);
 }
 
 #[test]
@@ -264,45 +199,38 @@ fn a_map_in_a_failed_option_drops_no_entry() {
                 }
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(meta_first, row), $module)))
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(meta_first, row), $module)), json!("m"), "meta")
         }};
     }
     with_each_attribute!(check,);
 }
 
+/// The stored type has the same schema as the old type, but its map is outside of the `Option`.
 #[test]
-fn one_variant_does_not_stand_for_another_with_the_same_fields() {
-    version!(lax { #[key] pub id: u8, pub list: Vec<Entry> }
-        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)] #[serde(tag = "kind")]
-        pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
+fn a_map_in_an_option_that_lacks_a_field_drops_no_entry() {
+    version!(lax { #[key] pub id: u8, pub inner: Inner }
+        #[derive(Debug, Default, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Inner { #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
         #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
-        pub struct Contact { email: Email }
-        #[data] #[derive(Debug, Clone, PartialEq)]
-        pub struct Email(String);
+        pub struct Extra { name: String }
     );
-    version!(counted (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+    version!(plain (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
         #[derive(serde::Deserialize, JsonSchema)]
-        pub struct Old { id: u8, list: Vec<Entry> }
-        #[derive(Debug, serde::Deserialize, JsonSchema)] #[serde(tag = "kind")]
-        #[allow(dead_code, reason = "the conversion uses `Debug`")]
-        pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
-        #[derive(Debug, serde::Deserialize, JsonSchema)]
-        #[allow(dead_code, reason = "the conversion uses `Debug`")]
-        pub struct Contact { email: Email }
+        pub struct Old { id: u8, inner: Inner }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Inner { #[serde(flatten)] extra: Option<Extra> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion drops the name")]
+        pub struct Extra { name: String, #[serde(flatten)] rest: Rest }
         impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(format!("{:?}", old.list).into()) } }
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.inner.extra.and_then(|mut it| it.rest.remove("meta")) } }
         }
     );
-    let [valid, invalid] = ["a@b", "a"].map(|email| {
-        let list = json!([{"kind": "Text", "email": "x"}, {"kind": "Mail", "email": email}]);
-        note_after!(with_row!(lax, json!({"id": 1, "list": list})), counted)
-    });
-    assert!(valid.unwrap().unwrap().to_string().contains("a@b"));
-    assert!(
-        invalid
-            .unwrap_err()
-            .contains("`list.1.email` would be lost")
-    );
+    for invalid in [json!({"meta": "m"}), json!({"name": null, "meta": "m"})] {
+        let outcomes = [json!({"name": "n", "meta": "m"}), invalid]
+            .map(|inner| note_after!(with_row!(lax, json!({"id": 1, "inner": inner})), plain));
+        assert_eq!(wrong_outcomes(outcomes, json!("m"), "inner.meta"), None);
+    }
 }
 
 version!(lined { #[key] pub id: u8, pub lines: Vec<Line> }
@@ -375,20 +303,4 @@ fn a_conversion_takes_a_struct_from_a_flattened_map_and_drops_another_entry() {
         }};
     }
     with_each_attribute!(check,);
-}
-
-#[test]
-fn a_second_variant_does_not_hide_a_variant_with_a_wrong_value() {
-    version!(reached (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[data]
-        pub struct Old { id: u8, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact> }
-        #[data] #[serde(rename_all = "lowercase")]
-        pub enum Contact { Email(Email), Phone(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| json!(it)) } }
-        }
-    );
-    let row = json!({"id": 1, "kind": "Mail", "email": "a", "phone": "1"});
-    let reason = note_after!(with_row!(contacts, row), reached).unwrap_err();
-    assert!(reason.contains("`email` would be lost"), "{reason}");
 }

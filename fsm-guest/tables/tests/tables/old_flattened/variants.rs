@@ -1,0 +1,175 @@
+//! Conversions whose old type flattens an enum, or has a variant that flattens a field.
+
+use super::*;
+
+#[test]
+fn a_conversion_renames_a_value_in_a_flattened_enum_and_drops_an_optional_one() {
+    version!(raw { #[key] pub id: u8, pub raw: Value, pub note: Value });
+    version!(renamed (version = 2, from = Old) { #[key] pub id: u8, pub text: String }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion drops the note")]
+        pub struct Old { id: u8, note: Option<Value>, #[serde(flatten)] content: Content }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[serde(rename_all = "lowercase")]
+        pub enum Content { Raw(Value), Text(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let text = match old.content { Content::Raw(it) => it.as_str().unwrap().to_owned(), Content::Text(it) => it };
+                Self { id: old.id, text }
+            }
+        }
+    );
+    let row = json!({"id": 1, "raw": "a", "note": "b"});
+    let test = with_row!(raw, row).activate::<renamed::V>().unwrap();
+    assert_eq!(
+        test.read(|db| db.get::<renamed::Item>(1)).unwrap().text,
+        "a"
+    );
+}
+
+#[test]
+fn a_flattened_enum_drops_no_field_of_an_unknown_or_another_variant() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $wrong:tt, $lost:literal) => {
+            check_contacts!(
+                $module,
+                $attribute,
+                $wrong,
+                $lost,
+                |old| old.contact.map(|it| match it {
+                    Contact::Mail { email: it } | Contact::Call { phone: it } => it,
+                }),
+                pub struct Old {
+                    id: u8,
+                    #[serde(flatten)]
+                    contact: Option<Contact>,
+                },
+                #[serde(tag = "kind")]
+                pub enum Contact {
+                    Mail { email: String },
+                    Call { phone: String },
+                }
+            )
+        };
+    }
+    with_each_attribute!(check, {"kind": "mail"}, "email");
+    with_each_attribute!(check, {"phone": "1"}, "phone");
+}
+
+#[test]
+fn a_typed_map_does_not_hide_a_variant_with_a_wrong_value() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $($fields:tt)*) => {
+            check_contacts!($module, $attribute, {"email": "a"}, "email",
+                |old| old.contact.map(|Contact::Email(it)| it),
+                pub struct Old { id: u8, $($fields)* },
+                #[serde(rename_all = "lowercase")] pub enum Contact { Email(Email) }
+            )
+        };
+    }
+    with_each_attribute!(check, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact>);
+    with_each_attribute!(check, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts);
+}
+
+#[test]
+fn one_variant_does_not_stand_for_another_with_the_same_fields() {
+    version!(lax { #[key] pub id: u8, pub list: Vec<Entry> }
+        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)] #[serde(tag = "kind")]
+        pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
+        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Contact { email: Email }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub struct Email(String);
+    );
+    version!(counted (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, list: Vec<Entry> }
+        #[derive(Debug, serde::Deserialize, JsonSchema)] #[serde(tag = "kind")]
+        #[allow(dead_code, reason = "the conversion uses `Debug`")]
+        pub enum Entry { Text { email: String }, Mail { #[serde(flatten)] contact: Option<Contact> } }
+        #[derive(Debug, serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion uses `Debug`")]
+        pub struct Contact { email: Email }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(format!("{:?}", old.list).into()) } }
+        }
+    );
+    let [valid, invalid] = ["a@b", "a"].map(|email| {
+        let list = json!([{"kind": "Text", "email": "x"}, {"kind": "Mail", "email": email}]);
+        note_after!(with_row!(lax, json!({"id": 1, "list": list})), counted)
+    });
+    assert!(valid.unwrap().unwrap().to_string().contains("a@b"));
+    assert!(
+        invalid
+            .unwrap_err()
+            .contains("`list.1.email` would be lost")
+    );
+}
+
+#[test]
+fn a_second_variant_does_not_hide_a_variant_with_a_wrong_value() {
+    version!(reached (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact> }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Email(Email), Phone(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| json!(it)) } }
+        }
+    );
+    let row = json!({"id": 1, "kind": "Mail", "email": "a", "phone": "1"});
+    let reason = note_after!(with_row!(contacts, row), reached).unwrap_err();
+    assert!(reason.contains("`email` would be lost"), "{reason}");
+}
+
+#[test]
+fn a_conversion_keeps_one_variant_and_the_map_that_has_read_a_second() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $($fields:tt)*) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                pub struct Old { id: u8, $($fields)* }
+                #[$attribute] #[serde(rename_all = "lowercase")]
+                pub enum Contact { Email(String), Phone(String) }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self {
+                        let own = old.contact.map(|(Contact::Email(it) | Contact::Phone(it))| it);
+                        Self { id: old.id, note: Some(json!([own, old.rest.get("phone")])) }
+                    }
+                }
+            );
+            [json!("1"), json!(null)].into_iter().find_map(|phone| {
+                let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": phone});
+                let note = note_after!(with_row!(contacts, row), $module);
+                (note != Ok(Some(json!(["a@b", phone])))).then(|| format!("{note:?}"))
+            })
+        }};
+    }
+    with_each_attribute!(check, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest);
+    with_each_attribute!(check, #[serde(flatten)] rest: Rest, #[serde(flatten)] contact: Option<Contact>);
+}
+
+/// The plan lists `legacy`. In a row with an unknown tag, the variant with the map could have been meant.
+#[test]
+fn the_map_of_another_variant_does_not_keep_a_column_from_being_dropped() {
+    version!(wide { #[key] pub id: u8, pub legacy: String, pub mode: String, pub text: String });
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                pub struct Old { id: u8, #[serde(flatten)] content: Option<Content> }
+                #[$attribute] #[serde(tag = "mode")]
+                pub enum Content { Open { #[serde(flatten)] rest: Rest }, Plain { text: String } }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self {
+                        let note = old.content.map(|it| match it { Content::Open { rest } => json!(rest), Content::Plain { text } => json!(text) });
+                        Self { id: old.id, note }
+                    }
+                }
+            );
+            let rows = ["Plain", "open"].map(|mode| json!({"id": 1, "legacy": "l", "mode": mode, "text": "t"}));
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(wide, row), $module)), json!("t"), "legacy")
+        }};
+    }
+    with_each_attribute!(check,);
+}
