@@ -347,3 +347,26 @@ async fn a_relay_drains_an_outbox_that_fills_the_quota_with_little_fuel() {
         "{sent}"
     );
 }
+
+#[tokio::test]
+async fn a_relay_that_stops_before_an_outcome_is_stored_says_so() {
+    let cluster = start_post(1, &[]).await;
+    let one = json!({"from": 0, "to": 1, "keys": 1}).to_string();
+    let path = format!("{POST}/commands/post");
+    cluster.client(1).post(&path, one).await.expect(200);
+    let cluster = Arc::new(Mutex::new(cluster));
+    let shared = Arc::clone(&cluster);
+    let receiver = Receiver::start(move |_| {
+        shared.lock().ok()?.node_mut(1).kill9();
+        Some((OK, String::new()))
+    })
+    .await;
+    let mut relay = relay(&cluster.lock().unwrap(), "mail", &receiver, "relay");
+    until("the message arrives", TIMEOUT, async || {
+        check(!receiver.requests().is_empty(), || relay.log())
+    })
+    .await;
+    relay.terminate();
+    let exit = relay.exit(TIMEOUT).await;
+    assert_exit(&exit, 1, &["stopped before all outcomes were stored"]);
+}
