@@ -81,16 +81,20 @@ impl Names {
         Self::in_variants(schema, types, &[])
     }
 
-    /// Leaves out the other variants of each tagged enum that has a variant among the schemas in `selected`.
+    /// If an enum has a variant among the schemas in `selected`, leaves out the variants that serde does not try: all others of a tagged
+    /// enum, and the later ones of an untagged enum.
     pub(crate) fn in_variants(schema: &Value, types: &Types, selected: &[&Value]) -> Self {
         const KEYWORDS: [&str; 6] = ["type", "$ref", "properties", "allOf", "anyOf", "oneOf"];
         let (mut names, mut visited) = (Self::default(), BTreeSet::new());
+        let is_selected = |variant: &Value| selected.iter().any(|it| ptr::eq(*it, variant));
         let mut unread = vec![schema];
         while let Some(part) = unread.pop() {
             let target = referred(part, types);
             unread.extend(target.filter(|it| visited.insert(it.0)).map(|it| it.1));
-            unread.extend(items(&part["allOf"]).chain(items(&part["anyOf"])));
-            match items(&part["oneOf"]).find(|it| selected.iter().any(|own| ptr::eq(*own, *it))) {
+            unread.extend(items(&part["allOf"]));
+            let tried = items(&part["anyOf"]).position(is_selected);
+            unread.extend(items(&part["anyOf"]).take(tried.map_or(usize::MAX, |at| at + 1)));
+            match items(&part["oneOf"]).find(|it| is_selected(it)) {
                 Some(variant) => unread.push(variant),
                 None => unread.extend(items(&part["oneOf"])),
             }

@@ -71,15 +71,25 @@ impl Shape {
 
 impl Form {
     fn misread_part(&self, old: &Self, language: Language) -> Option<String> {
-        let step = |part: &str| {
-            part.strip_prefix("properties/")
-                .map_or_else(|| "[]".to_owned(), |it| format!(".{it}"))
+        // The fields of a variant or of a flattened type belong to the object itself.
+        let is_inline = |part: &str| {
+            ["$ref", "allOf/", "anyOf/", "oneOf/"]
+                .iter()
+                .any(|it| part.starts_with(it))
+        };
+        let step = |part: &str| match part.strip_prefix("properties/") {
+            Some(name) => format!(".{name}"),
+            None if is_inline(part) => String::new(),
+            None => "[]".to_owned(),
         };
         let changed = old
             .parts
             .iter()
             .find_map(|(part, old)| match self.parts.get(part) {
                 Some(new) => Some(step(part) + &new.misreading(old, language)?),
+                None if is_inline(part) => {
+                    Some(" has a variant or a flattened type that the new type lacks".to_owned())
+                }
                 None => Some(step(part) + " is stored, and the new type lacks it"),
             });
         let mut added = self.parts.keys().filter(|it| !old.parts.contains_key(*it));
@@ -88,8 +98,15 @@ impl Form {
             let change = skipped::change(self, old, part)?;
             Some(format!("{} {change} where it is missing", step(part)))
         };
+        let describe_added = |part: &String| match is_inline(part) {
+            true => {
+                " has a new variant or flattened type, which could read stored values differently"
+                    .to_owned()
+            }
+            false => step(part) + " is required, and stored rows lack it",
+        };
         changed
-            .or_else(|| Some(step(required?) + " is required, and stored rows lack it"))
+            .or_else(|| required.map(describe_added))
             .or_else(|| old.parts.keys().find_map(with_other_default))
     }
 }

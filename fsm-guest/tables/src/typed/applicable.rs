@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::shape::{
     ALIASES, Types, constants, entries, items, names_of, notes, readers, referred,
@@ -55,6 +55,19 @@ impl<'a> Applicable<'a> {
     /// Whether the schema takes any JSON.
     pub(super) fn is_untyped(&self) -> bool {
         self.parts.iter().all(|it| it.get("type").is_none())
+    }
+
+    /// Whether a flattened `Option` may be `None` for lack of a field or variant. The schema shows the required fields of such an `Option`
+    /// as optional, but without a default, and its `None` in place of a variant as an empty schema.
+    pub(super) fn may_have_absent_option(&self) -> bool {
+        let is_lacking = |(name, field): (&String, &Value)| match self.value.get(name) {
+            None => !is_nullable(field) && field.get("default").is_none(),
+            Some(value) => value.is_null() && !is_nullable(field),
+        };
+        self.parts.iter().any(|part| {
+            part.as_object().is_some_and(Map::is_empty)
+                || entries(&part["properties"]).any(is_lacking)
+        })
     }
 
     /// Adds a schema and the schemas that it is built from. Adds nothing, and returns false, if the value does not fit.
@@ -127,6 +140,13 @@ impl<'a> Applicable<'a> {
         self.parts.truncate(parts);
         self.passed_over.truncate(passed_over);
     }
+}
+
+/// Whether a schema names the type null, as that of an `Option` does.
+fn is_nullable(schema: &Value) -> bool {
+    let declared = &schema["type"];
+    items(declared).chain([declared]).any(|it| it == "null")
+        || items(&schema["anyOf"]).any(is_nullable)
 }
 
 /// Whether a member of an object certainly has another type than its field, which is a plain string, number or boolean.

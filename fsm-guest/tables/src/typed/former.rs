@@ -14,8 +14,9 @@ use super::{Marks, Table, lost, lost_in_conversion, parse};
 use crate::map_keys::{self, Reader};
 use crate::members::may_be_nested;
 
-const ADVICE: &str = "Put `#[data]` above the old type and the types that it flattens, so that rkv can see the fields that it reads. \
-    To drop a wrong value, read the field as a type that accepts the value, and drop it in `From`";
+const ADVICE: &str = "If the old type or a type that it flattens has no `#[data]`, add it, so that rkv can see the fields that it reads. \
+    Otherwise declare the field outside of any flattened `Option`, or in the variant of this row, with a type that accepts the value. \
+    `From` can then keep or drop it";
 
 /// The schema and the decoder for rows of the table's previous version.
 #[derive(Debug)]
@@ -35,7 +36,11 @@ pub struct Former<T> {
 impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old type drops a nested field, or if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
-        let row = (self.read)(old)?;
+        let advise = |reason: String| format!("{reason}. {ADVICE}");
+        let row = (self.read)(old).map_err(|reason| match reason.contains("` would be lost") {
+            true => advise(reason),
+            false => reason,
+        })?;
         let converted = encode(&row)?;
         let convert = |it: &[u8]| encode(&(self.read)(it)?);
         let mut rewritten = None;
@@ -43,7 +48,7 @@ impl<T: Table> Former<T> {
             Some(rewrite) => {
                 rewritten = expect_distinct_by(rewrite, old)?;
                 if let Some(again) = &rewritten {
-                    lost::expect_none(T::LAYOUT, old, again, &rewrite)?;
+                    lost::expect_none(T::LAYOUT, old, again, &rewrite).map_err(advise)?;
                 }
             }
             // Only the converted row can be seen, and the conversion may leave out entries on purpose.
@@ -73,7 +78,7 @@ impl<T: Table> Former<T> {
             self.describe,
             checks_own_fields,
         )
-        .map_err(|reason| format!("{reason}. {ADVICE}"))?;
+        .map_err(advise)?;
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }

@@ -10,10 +10,11 @@ use serde_json::Value;
 
 use super::applicable::Applicable;
 use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, would_be_lost};
+use crate::call::brief;
 use crate::map_keys::{MAX_READINGS, Rewrite};
 use crate::members::{children, levels, may_be_nested};
 use crate::shape::flattened_names::Names;
-use crate::shape::{Types, entries, items, readers, referred, schema_of_any_name};
+use crate::shape::{ALIASES, Types, entries, items, readers, referred, schema_of_any_name};
 
 /// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `rewritten` is the result of
 /// `rewrite`, if the caller already has it. `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a
@@ -63,7 +64,7 @@ pub(super) fn expect_none(
     let has_map = |own: &Applicable<'_>| Names::in_variants(schema, types, &own.parts).takes_any;
     let declares_all = declared.takes_any && own.as_ref().is_some_and(has_map);
     if checks_own_fields {
-        search.expect_map_read(&object, &value)?;
+        search.expect_entries_kept(&object, &value)?;
     }
     for (name, text) in all {
         let member = Member {
@@ -138,6 +139,8 @@ struct Object<'a> {
     has_map: bool,
     /// The name of an entry of that map that the converted row lacks.
     missing_entry: Option<String>,
+    /// Whether such an entry exists, and a flattened `Option` may be `None` for lack of a field.
+    has_absent_option: bool,
     /// Equal for objects that have the same schemas and fields, and of which the old type writes the same fields back.
     kind: u64,
 }
@@ -147,17 +150,23 @@ impl<'a> Object<'a> {
         self.has_map && self.own.is_some_and(|it| it.property(name).is_none())
     }
 
-    /// The entries after the member `name` that are other variants of the same flattened enum. serde takes the first variant in an
-    /// object, so such an entry would take the place of that member.
-    fn later_variants(&self, name: &str) -> Vec<String> {
+    /// The names and aliases of all variants of the flattened enum that has a variant `name`, and no inner tag.
+    fn variants_beside(&self, name: &str) -> Option<Vec<&'a str>> {
         let variants_of = |part: &&'a Value| {
-            let variants =
-                items(&part["oneOf"]).filter(|it| entries(&it["properties"]).count() == 1);
-            let names = variants.flat_map(|it| entries(&it["properties"]));
-            Vec::from_iter(names.map(|it| it.0.as_str()))
+            let all = items(&part["oneOf"]).filter(|it| entries(&it["properties"]).count() == 1);
+            Vec::from_iter(all.flat_map(|it| {
+                let aliases = items(&it[ALIASES]).filter_map(Value::as_str);
+                aliases.chain(entries(&it["properties"]).map(|it| it.0.as_str()))
+            }))
         };
-        let parts = self.own.into_iter().flat_map(|it| &it.parts);
-        let Some(variants) = parts.map(variants_of).find(|it| it.contains(&name)) else {
+        let mut enums = self.own?.parts.iter().map(variants_of);
+        enums.find(|it| it.contains(&name))
+    }
+
+    /// The members after the member `name` that are other variants of the same enum. serde takes the first variant in an object, so
+    /// such a member would take the place of that member.
+    fn later_variants(&self, name: &str) -> Vec<String> {
+        let Some(variants) = self.variants_beside(name) else {
             return Vec::new();
         };
         let all = children(self.text)
@@ -165,9 +174,7 @@ impl<'a> Object<'a> {
             .flatten()
             .filter_map(|it| it.0);
         let later = all.skip_while(|it| it != name).skip(1);
-        later
-            .filter(|it| self.is_entry(it) && variants.contains(&it.as_str()))
-            .collect()
+        later.filter(|it| variants.contains(&it.as_str())).collect()
     }
 }
 
@@ -192,10 +199,6 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn applicable(&self, member: &Member<'a>) -> Option<Applicable<'a>> {
-        Applicable::of(member.schema?, member.value, self.types)
-    }
-
     fn object<'o>(
         &self,
         text: &'o str,
@@ -209,6 +212,7 @@ impl<'a> Search<'a> {
             own,
             has_map: parts.iter().any(|it| schema_of_any_name(it).is_some()),
             missing_entry: None,
+            has_absent_option: false,
             kind: 0,
         };
         let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
@@ -231,12 +235,16 @@ impl<'a> Search<'a> {
             .iter()
             .filter(|it| self.converted.lacks(depth, it.0, it.1));
         object.missing_entry = missing.next().map(|it| it.0.clone());
+        object.has_absent_option =
+            object.missing_entry.is_some() && own.is_some_and(Applicable::may_have_absent_option);
         object
     }
 
     /// Tests the members in `outer`. The parser has bounded the depth of its value.
     fn within(&mut self, outer: &Member<'a>) -> Result<(), String> {
-        let own = self.applicable(outer);
+        let own = outer
+            .schema
+            .and_then(|it| Applicable::of(it, outer.value, self.types));
         if !outer.text.contains('{')
             || outer.value.is_null()
             || own.as_ref().is_some_and(Applicable::is_untyped)
@@ -246,7 +254,7 @@ impl<'a> Search<'a> {
         let all = members(outer.text);
         let object = (!outer.value.is_array()).then(|| self.object(outer.text, own.as_ref(), &all));
         if let Some(object) = &object {
-            self.expect_map_read(object, outer.value)?;
+            self.expect_entries_kept(object, outer.value)?;
         }
         for (name, text) in all {
             let position = name.parse().ok().filter(|_| object.is_none());
@@ -286,9 +294,13 @@ impl<'a> Search<'a> {
             None => (&self.converted, is_dropped),
         };
         // No value is wrong for a `Value`, and the conversion of the author must not get an invented one.
-        let takes_any = is_missing && self.takes_any(member);
+        let takes_any = is_missing && self.takes_any(member.schema, member.value);
         let needs_wrong_value = is_missing && !takes_any;
         let needs_repetition = match is_entry {
+            // An earlier variant that is null makes the `Option` of an enum fail, and leaves this variant to the map.
+            true if object.has_absent_option && object.variants_beside(name).is_some() => {
+                is_dropped
+            }
             // Without `Serialize`, the conversion may leave out entries on purpose. A `Value` can be written back as another text.
             true => {
                 takes_any
@@ -307,12 +319,17 @@ impl<'a> Search<'a> {
         if !(needs_wrong_value || needs_repetition) || self.cleared.contains(&kind) {
             return Ok(());
         }
-        let old = old.probe;
-        self.count_test()?;
+        self.tested += 1;
         self.tested_entries += usize::from(is_entry && depth > 0);
+        if self.tested > MAX_READINGS {
+            let field = &self.path[0];
+            return Err(format!(
+                "`{field}` has too many members to test that the old type reads each one"
+            ));
+        }
         let effects = [
-            needs_wrong_value.then(|| old.effect_of(text)),
-            needs_repetition.then(|| self.effect_of_repetition(old, object, name, text)),
+            needs_wrong_value.then(|| old.probe.effect_of(text)),
+            needs_repetition.then(|| self.effect_of_repetition(old.probe, object, name, text)),
         ];
         if effects.contains(&Some(Effect::None)) {
             // An empty field is not lost itself.
@@ -332,45 +349,20 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// A flattened `Option` also fails if a required field is null or absent, and then drops the entries of a map in it. Without
-    /// `Serialize`, such an `Option` shows only in that a repetition of the field has no effect.
-    fn expect_map_read(&mut self, object: &Object<'_>, value: &Value) -> Result<(), String> {
+    /// A flattened `Option` that is `None` drops the entries of a map in it. Without `Serialize`, that looks like a conversion that leaves
+    /// them out, and the schema does not show whether the map is in the `Option`. A map of `Value` has no wrong value to test with.
+    fn expect_entries_kept(&self, object: &Object<'_>, value: &Value) -> Result<(), String> {
         let (Some(entry), Some(own), None) = (&object.missing_entry, object.own, &self.rewritten)
         else {
             return Ok(());
         };
-        let probe = self.converted.probe;
-        let fields = own.parts.iter().flat_map(|it| entries(&it["properties"]));
-        for (name, _) in fields.filter(|it| value[it.0].is_null()) {
-            let kind = hash((object.kind, name, "null"));
-            if self.cleared.contains(&kind) {
-                continue;
-            }
-            self.count_test()?;
-            let effect = probe.effect_of_last(object.text, name, &["null"; 2], &[]);
-            if effect == Effect::Error {
-                self.cleared.insert(kind);
-            } else if effect == Effect::None
-                && probe.effect_of_last(object.text, entry, &[], &[]) == Effect::None
-            {
-                self.path.push(entry.clone());
-                return Err(would_be_lost(&self.path));
-            }
-        }
-        Ok(())
-    }
-
-    fn count_test(&mut self) -> Result<(), String> {
-        self.tested += 1;
-        if self.tested <= MAX_READINGS {
+        if !self.takes_any(own.member(entry), &value[entry]) || !object.has_absent_option {
             return Ok(());
         }
-        let owner = self
-            .path
-            .first()
-            .map_or("the row".to_owned(), |it| format!("`{it}`"));
+        let path = [&self.path[..], std::slice::from_ref(entry)].concat();
         Err(format!(
-            "{owner} has too many members to test that the old type reads each one"
+            "`{}` may be lost, because its map can be part of a flattened `Option` that lacks a field",
+            brief(&path.join("."))
         ))
     }
 
@@ -397,12 +389,11 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the member is a `Value` or a list of them.
-    fn takes_any(&self, member: &Member<'a>) -> bool {
-        self.applicable(member).is_some_and(|own| {
-            let item = own
-                .item(0)
-                .and_then(|it| Applicable::of(it, member.value, self.types));
+    /// Whether a member with this schema and value is a `Value` or a list of them.
+    fn takes_any(&self, schema: Option<&Value>, value: &Value) -> bool {
+        let applicable = |it| Applicable::of(it, value, self.types);
+        schema.and_then(applicable).is_some_and(|own| {
+            let item = own.item(0).and_then(applicable);
             own.is_untyped() || item.is_some_and(|it| it.is_untyped())
         })
     }

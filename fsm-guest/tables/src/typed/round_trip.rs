@@ -10,10 +10,20 @@ use crate::definition::Row;
 use crate::layout::json;
 use crate::members::without_order;
 use crate::row::{self, Object};
+use crate::shape::readers;
+
+const REPEATED_BY_MAP: &str = "a flattened map must not repeat the name of a field, as it does beside a flattened enum with an inner \
+    tag or without tags: give the map a field of its own";
 
 pub(super) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
     let written = encode(row)?;
-    let read = parse::<T>(&written)?;
+    let read = parse::<T>(&written).map_err(|reason| {
+        let is_repeated = reason.contains("duplicate field") || reason.contains("untagged enum");
+        match is_repeated && readers::schema(T::json_schema).has_flattened_map() {
+            true => format!("{reason} ({REPEATED_BY_MAP})"),
+            false => reason,
+        }
+    })?;
     Ok(with_json(&read, expect_same(row, &written, &read)?))
 }
 

@@ -62,10 +62,9 @@ macro_rules! with_each_attribute {
 
 type Note = Result<Option<Value>, String>;
 
-/// Describes the outcomes, unless the valid row has the note `kept`, and the other row is refused for the field `lost`.
+/// Describes the outcomes, unless the valid row has the note `kept`, and the other row is refused for the field `lost`, with advice.
 fn wrong_outcomes([valid, invalid]: [Note; 2], kept: Value, lost: &str) -> Option<String> {
-    let is_refused =
-        matches!(&invalid, Err(reason) if reason.contains(&format!("{lost}` would be lost")));
+    let is_refused = matches!(&invalid, Err(reason) if reason.contains(&format!("{lost}` would be lost")) && reason.contains("declare the field"));
     (valid != Ok(Some(kept)) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
 }
 
@@ -227,9 +226,11 @@ fn a_map_in_an_option_that_lacks_a_field_drops_no_entry() {
         }
     );
     for invalid in [json!({"meta": "m"}), json!({"name": null, "meta": "m"})] {
-        let outcomes = [json!({"name": "n", "meta": "m"}), invalid]
+        let [valid, invalid] = [json!({"name": "n", "meta": "m"}), invalid]
             .map(|inner| note_after!(with_row!(lax, json!({"id": 1, "inner": inner})), plain));
-        assert_eq!(wrong_outcomes(outcomes, json!("m"), "inner.meta"), None);
+        assert_eq!(valid, Ok(Some(json!("m"))));
+        let reason = invalid.unwrap_err();
+        assert!(reason.contains("`inner.meta` may be lost"), "{reason}");
     }
 }
 

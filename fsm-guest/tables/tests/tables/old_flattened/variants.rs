@@ -173,3 +173,135 @@ fn the_map_of_another_variant_does_not_keep_a_column_from_being_dropped() {
     }
     with_each_attribute!(check,);
 }
+
+version!(nullable { #[key] pub id: u8, pub email: Option<String>, pub tel: String });
+
+#[test]
+fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                #[allow(dead_code, reason = "the conversion drops the map")]
+                pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts }
+                #[$attribute] #[serde(rename_all = "lowercase")]
+                pub enum Contact { Email(String), Tel(String) }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|(Contact::Email(it) | Contact::Tel(it))| json!(it)) } }
+                }
+            );
+            let rows = [json!("a@b"), json!(null)].map(|email| json!({"id": 1, "email": email, "tel": "1"}));
+            // A `#[data]` type already refuses to read the first variant.
+            let lost = if stringify!($attribute) == "data" { "email" } else { "tel" };
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(nullable, row), $module)), json!("a@b"), lost)
+        }};
+    }
+    with_each_attribute!(check,);
+}
+
+#[test]
+fn a_conversion_keeps_a_second_variant_that_is_stored_under_an_alias() {
+    version!(aliased (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] contact: Contact, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Email(String), #[serde(alias = "tel")] Phone(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let (Contact::Email(own) | Contact::Phone(own)) = old.contact;
+                Self { id: old.id, note: Some(json!([own, old.rest.get("tel")])) }
+            }
+        }
+    );
+    let row = json!({"id": 1, "email": "a@b", "tel": "1"});
+    assert_eq!(
+        note_after!(with_row!(nullable, row), aliased),
+        Ok(Some(json!(["a@b", "1"])))
+    );
+}
+
+#[test]
+fn a_later_untagged_map_does_not_keep_a_column_from_being_dropped() {
+    version!(fallback (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] contact: Contact }
+        #[data] #[serde(untagged)]
+        pub enum Contact { Call { tel: String }, Unknown(Rest) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!(old.contact)) } }
+        }
+    );
+    let row = json!({"id": 1, "email": "a@b", "tel": "1"});
+    assert_eq!(
+        note_after!(with_row!(nullable, row), fallback),
+        Ok(Some(json!({"tel": "1"})))
+    );
+}
+
+#[test]
+fn a_map_in_an_option_that_lacks_a_variant_drops_no_entry() {
+    version!(plain (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion drops the tag")]
+        pub struct Extra { #[serde(flatten)] state: State, #[serde(flatten)] rest: Rest }
+        #[derive(serde::Deserialize, JsonSchema)] #[serde(tag = "email")]
+        pub enum State { Known }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("tel")) } }
+        }
+    );
+    let [valid, invalid] = [json!("Known"), json!(null)].map(|tag| {
+        note_after!(
+            with_row!(nullable, json!({"id": 1, "email": tag, "tel": "1"})),
+            plain
+        )
+    });
+    assert_eq!(valid, Ok(Some(json!("1"))));
+    let reason = invalid.unwrap_err();
+    assert!(reason.contains("`tel` may be lost"), "{reason}");
+}
+
+#[test]
+fn messages_about_a_flattened_enum_name_their_cause() {
+    macro_rules! marked {
+        ($module:ident, $($variants:tt)*) => {
+            version!($module { #[key] pub id: u8, pub meta: Option<Meta> }
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                pub struct Meta { pub name: String, #[serde(flatten)] pub mark: Mark, #[serde(flatten)] pub rest: Rest }
+                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
+                pub enum Mark { $($variants)* }
+            );
+        };
+    }
+    marked!(one, Chip);
+    marked!(two, Chip, Tattoo);
+    let meta = one::Meta {
+        name: String::new(),
+        mark: one::Mark::Chip,
+        rest: Rest::from([("kind".to_owned(), json!("Chip"))]),
+    };
+    let row = one::Item {
+        id: 1,
+        meta: Some(meta),
+    };
+    let reason = Test::<one::V>::new()
+        .run(|tx| tx.put(&row))
+        .unwrap_err()
+        .message;
+    assert!(
+        reason.contains("give the map a field of its own"),
+        "{reason}"
+    );
+    let added = crate::refusal::<two::V>(&Test::<one::V>::new());
+    assert!(
+        added.starts_with("items.meta has a new variant or flattened type"),
+        "{added}"
+    );
+    let removed = crate::refusal::<one::V>(&Test::<two::V>::new());
+    assert!(
+        removed.starts_with("items.meta has a variant or a flattened type that the new type lacks"),
+        "{removed}"
+    );
+}
