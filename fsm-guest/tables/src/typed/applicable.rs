@@ -57,17 +57,40 @@ impl<'a> Applicable<'a> {
         self.parts.iter().all(|it| it.get("type").is_none())
     }
 
+    /// Whether a field is null although its schema does not allow that. Such a value fits, but its type cannot read it.
+    pub(super) fn has_wrong_null(&self) -> bool {
+        let mut fields = self.parts.iter().flat_map(|it| entries(&it["properties"]));
+        fields
+            .any(|(name, field)| self.value.get(name) == Some(&Value::Null) && !is_nullable(field))
+    }
+
     /// Whether a flattened `Option` may be `None` for lack of a field or variant. The schema shows the required fields of such an `Option`
     /// as optional, but without a default, and its `None` in place of a variant as an empty schema.
     pub(super) fn may_have_absent_option(&self) -> bool {
-        let is_lacking = |(name, field): (&String, &Value)| match self.value.get(name) {
-            None => !is_nullable(field) && field.get("default").is_none(),
-            Some(value) => value.is_null() && !is_nullable(field),
+        let is_absent = |(name, field): (&String, &Value)| {
+            self.value.get(name).is_none() && field.get("default").is_none()
         };
-        self.parts.iter().any(|part| {
-            part.as_object().is_some_and(Map::is_empty)
-                || entries(&part["properties"]).any(is_lacking)
-        })
+        self.has_wrong_null()
+            || self.parts.iter().any(|part| {
+                part.as_object().is_some_and(Map::is_empty)
+                    || entries(&part["properties"]).any(is_absent)
+            })
+    }
+
+    /// For each flattened enum without an inner tag, the names and aliases of all its variants.
+    pub(super) fn variant_names(&self) -> impl Iterator<Item = Vec<&'a str>> {
+        let names = |variant: &'a Value| {
+            let [(name, content)] = Vec::from_iter(entries(&variant["properties"]))[..] else {
+                return None;
+            };
+            let aliases = items(&variant[ALIASES]).filter_map(Value::as_str);
+            content
+                .get("const")
+                .is_none()
+                .then(|| aliases.chain([name.as_str()]))
+        };
+        let enums = self.parts.iter().filter_map(|it| it.get("oneOf"));
+        enums.map(move |all| items(all).filter_map(names).flatten().collect())
     }
 
     /// Adds a schema and the schemas that it is built from. Adds nothing, and returns false, if the value does not fit.
@@ -142,10 +165,14 @@ impl<'a> Applicable<'a> {
     }
 }
 
-/// Whether a schema names the type null, as that of an `Option` does.
+/// Whether a schema is that of an `Option`, a unit or a `Value`. References are not followed.
 fn is_nullable(schema: &Value) -> bool {
     let declared = &schema["type"];
-    items(declared).chain([declared]).any(|it| it == "null")
+    let is_untyped = ["type", "$ref", "anyOf", "oneOf"]
+        .iter()
+        .all(|it| schema.get(it).is_none());
+    is_untyped
+        || items(declared).chain([declared]).any(|it| it == "null")
         || items(&schema["anyOf"]).any(is_nullable)
 }
 

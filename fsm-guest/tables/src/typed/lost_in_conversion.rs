@@ -14,7 +14,7 @@ use crate::call::brief;
 use crate::map_keys::{MAX_READINGS, Rewrite};
 use crate::members::{children, levels, may_be_nested};
 use crate::shape::flattened_names::Names;
-use crate::shape::{ALIASES, Types, entries, items, readers, referred, schema_of_any_name};
+use crate::shape::{Types, items, readers, referred, schema_of_any_name};
 
 /// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `rewritten` is the result of
 /// `rewrite`, if the caller already has it. `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a
@@ -60,9 +60,11 @@ pub(super) fn expect_none(
     let (own, all) = (Applicable::of(schema, &value, types), members(row));
     let object = search.object(row, own.as_ref(), &all);
     let declared = generated.names();
-    // The map of a failed `Option` counts, but not the map of another variant.
-    let has_map = |own: &Applicable<'_>| Names::in_variants(schema, types, &own.parts).takes_any;
-    let declares_all = declared.takes_any && own.as_ref().is_some_and(has_map);
+    // The map of a failed `Option` counts. The map of another variant counts only if the variant of this row is in doubt.
+    let has_map = |own: &Applicable<'_>| {
+        own.has_wrong_null() || Names::in_variants(schema, types, &own.parts).takes_any
+    };
+    let declares_all = declared.takes_any && own.as_ref().is_none_or(has_map);
     if checks_own_fields {
         search.expect_entries_kept(&object, &value)?;
     }
@@ -132,6 +134,9 @@ impl<'a> Reading<'a> {
     }
 }
 
+/// The name and the text of a member.
+type Variant<'a> = (String, &'a str);
+
 struct Object<'a> {
     /// A slice of the row.
     text: &'a str,
@@ -139,42 +144,33 @@ struct Object<'a> {
     has_map: bool,
     /// The name of an entry of that map that the converted row lacks.
     missing_entry: Option<String>,
-    /// Whether such an entry exists, and a flattened `Option` may be `None` for lack of a field.
-    has_absent_option: bool,
+    /// For each flattened enum, the members that are its variants, in the order of the object. serde gives the first one to the enum.
+    variants: Vec<Vec<Variant<'a>>>,
     /// Equal for objects that have the same schemas and fields, and of which the old type writes the same fields back.
     kind: u64,
 }
 
 impl<'a> Object<'a> {
     fn is_entry(&self, name: &str) -> bool {
-        self.has_map && self.own.is_some_and(|it| it.property(name).is_none())
+        let is_field = match self.variants_around(name) {
+            Some((earlier, _)) => earlier.is_empty(),
+            None => self.own.is_none_or(|it| it.property(name).is_some()),
+        };
+        self.has_map && !is_field
     }
 
-    /// The names and aliases of all variants of the flattened enum that has a variant `name`, and no inner tag.
-    fn variants_beside(&self, name: &str) -> Option<Vec<&'a str>> {
-        let variants_of = |part: &&'a Value| {
-            let all = items(&part["oneOf"]).filter(|it| entries(&it["properties"]).count() == 1);
-            Vec::from_iter(all.flat_map(|it| {
-                let aliases = items(&it[ALIASES]).filter_map(Value::as_str);
-                aliases.chain(entries(&it["properties"]).map(|it| it.0.as_str()))
-            }))
-        };
-        let mut enums = self.own?.parts.iter().map(variants_of);
-        enums.find(|it| it.contains(&name))
+    /// The variants before and after the member `name`, if that member is a variant of the same enum.
+    fn variants_around(&self, name: &str) -> Option<(&[Variant<'a>], &[Variant<'a>])> {
+        self.variants.iter().find_map(|all| {
+            let at = all.iter().position(|it| it.0 == name)?;
+            Some((&all[..at], &all[at + 1..]))
+        })
     }
 
-    /// The members after the member `name` that are other variants of the same enum. serde takes the first variant in an object, so
-    /// such a member would take the place of that member.
-    fn later_variants(&self, name: &str) -> Vec<String> {
-        let Some(variants) = self.variants_beside(name) else {
-            return Vec::new();
-        };
-        let all = children(self.text)
-            .into_iter()
-            .flatten()
-            .filter_map(|it| it.0);
-        let later = all.skip_while(|it| it != name).skip(1);
-        later.filter(|it| variants.contains(&it.as_str())).collect()
+    /// Whether the member `name` is a variant that an empty first variant has left to the map.
+    fn follows_empty_variant(&self, name: &str) -> bool {
+        let first = self.variants_around(name).and_then(|it| it.0.first());
+        first.is_some_and(|it| EMPTY.contains(&it.1))
     }
 }
 
@@ -207,12 +203,23 @@ impl<'a> Search<'a> {
     ) -> Object<'o> {
         let depth = self.path.len();
         let parts = own.map_or(&[][..], |it| &it.parts);
+        let present = |names: Vec<&str>| {
+            let all = children(text)
+                .into_iter()
+                .flatten()
+                .filter_map(|it| Some((it.0?, it.1)));
+            Vec::from_iter(all.filter(|it| names.contains(&it.0.as_str())))
+        };
         let mut object = Object {
             text,
             own,
             has_map: parts.iter().any(|it| schema_of_any_name(it).is_some()),
             missing_entry: None,
-            has_absent_option: false,
+            variants: own
+                .into_iter()
+                .flat_map(Applicable::variant_names)
+                .map(present)
+                .collect(),
             kind: 0,
         };
         let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
@@ -235,8 +242,6 @@ impl<'a> Search<'a> {
             .iter()
             .filter(|it| self.converted.lacks(depth, it.0, it.1));
         object.missing_entry = missing.next().map(|it| it.0.clone());
-        object.has_absent_option =
-            object.missing_entry.is_some() && own.is_some_and(Applicable::may_have_absent_option);
         object
     }
 
@@ -297,10 +302,7 @@ impl<'a> Search<'a> {
         let takes_any = is_missing && self.takes_any(member.schema, member.value);
         let needs_wrong_value = is_missing && !takes_any;
         let needs_repetition = match is_entry {
-            // An earlier variant that is null makes the `Option` of an enum fail, and leaves this variant to the map.
-            true if object.has_absent_option && object.variants_beside(name).is_some() => {
-                is_dropped
-            }
+            true if object.follows_empty_variant(name) => is_dropped,
             // Without `Serialize`, the conversion may leave out entries on purpose. A `Value` can be written back as another text.
             true => {
                 takes_any
@@ -356,7 +358,11 @@ impl<'a> Search<'a> {
         else {
             return Ok(());
         };
-        if !self.takes_any(own.member(entry), &value[entry]) || !object.has_absent_option {
+        // `own` has the first variant in the order of the schema, which need not be the variant that the enum reads.
+        let is_unchecked_null = |it: &Variant<'_>| it.1 == "null" && own.property(&it.0).is_none();
+        let mut read_variants = object.variants.iter().filter_map(|it| it.first());
+        let may_have_failed = own.may_have_absent_option() || read_variants.any(is_unchecked_null);
+        if !may_have_failed || !self.takes_any(own.member(entry), &value[entry]) {
             return Ok(());
         }
         let path = [&self.path[..], std::slice::from_ref(entry)].concat();
@@ -374,7 +380,9 @@ impl<'a> Search<'a> {
         name: &str,
         text: &str,
     ) -> Effect {
-        let hidden = object.later_variants(name);
+        // A later variant would take the place of a variant that is moved or removed.
+        let later = object.variants_around(name).map_or(&[][..], |it| it.1);
+        let hidden = Vec::from_iter(later.iter().map(|it| it.0.clone()));
         let effect = |probe: &Probe<'_>, values: &[&str]| {
             probe.effect_of_last(object.text, name, values, &hidden)
         };

@@ -174,7 +174,7 @@ fn the_map_of_another_variant_does_not_keep_a_column_from_being_dropped() {
     with_each_attribute!(check,);
 }
 
-version!(nullable { #[key] pub id: u8, pub email: Option<String>, pub tel: String });
+version!(nullable { #[key] pub id: u8, pub email: Option<String>, pub fax: Option<String>, pub tel: String });
 
 #[test]
 fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
@@ -185,9 +185,9 @@ fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
                 #[allow(dead_code, reason = "the conversion drops the map")]
                 pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts }
                 #[$attribute] #[serde(rename_all = "lowercase")]
-                pub enum Contact { Email(String), Tel(String) }
+                pub enum Contact { Fax(Option<String>), Email(String), Tel(String) }
                 impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|(Contact::Email(it) | Contact::Tel(it))| json!(it)) } }
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| match it { Contact::Fax(it) => json!(it), Contact::Email(it) | Contact::Tel(it) => json!(it) }) } }
                 }
             );
             let rows = [json!("a@b"), json!(null)].map(|email| json!({"id": 1, "email": email, "tel": "1"}));
@@ -303,5 +303,58 @@ fn messages_about_a_flattened_enum_name_their_cause() {
     assert!(
         removed.starts_with("items.meta has a variant or a flattened type that the new type lacks"),
         "{removed}"
+    );
+}
+
+#[test]
+fn a_row_that_fits_no_variant_keeps_the_entries_of_a_map_in_the_option() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta, $($types:item),*) => {{
+            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[$attribute]
+                pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra> }
+                $(#[$attribute] #[derive(Debug)] #[allow(dead_code, reason = "the conversion uses `Debug`")] $types)*
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!(format!("{it:?}"))) } }
+                }
+            );
+            let note = note_after!(with_row!(nullable, json!({"id": 1, "tel": "1"})), $module);
+            (!matches!(&note, Err(reason) if reason.contains("would be lost"))).then(|| format!("{note:?}"))
+        }};
+    }
+    with_each_attribute!(
+        check,
+        #[serde(untagged)]
+        pub enum Extra {
+            Mail {
+                email: String,
+            },
+            Fax {
+                fax: String,
+                #[serde(flatten)]
+                rest: Rest,
+            },
+        }
+    );
+    with_each_attribute!(
+        check,
+        pub struct Extra {
+            #[serde(flatten)]
+            mail: Mail,
+            #[serde(flatten)]
+            fax: Fax,
+            #[serde(flatten)]
+            rest: Rest,
+        },
+        #[serde(tag = "email")]
+        pub enum Mail {
+            Known,
+            Unknown,
+        },
+        #[serde(tag = "fax")]
+        pub enum Fax {
+            Known,
+            Unknown,
+        }
     );
 }
