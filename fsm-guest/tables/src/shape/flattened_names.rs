@@ -81,8 +81,8 @@ impl Names {
         Self::in_variants(schema, types, &[])
     }
 
-    /// If an enum has a variant among the schemas in `selected`, leaves out the variants that serde does not try: all others of a tagged
-    /// enum, and the later ones of an untagged enum.
+    /// Leaves out the other variants of each tagged enum that has a variant among the schemas in `selected`. All variants of an untagged
+    /// enum count, because serde tries the next one if a value is wrong.
     pub(crate) fn in_variants(schema: &Value, types: &Types, selected: &[&Value]) -> Self {
         const KEYWORDS: [&str; 6] = ["type", "$ref", "properties", "allOf", "anyOf", "oneOf"];
         let (mut names, mut visited) = (Self::default(), BTreeSet::new());
@@ -91,9 +91,7 @@ impl Names {
         while let Some(part) = unread.pop() {
             let target = referred(part, types);
             unread.extend(target.filter(|it| visited.insert(it.0)).map(|it| it.1));
-            unread.extend(items(&part["allOf"]));
-            let tried = items(&part["anyOf"]).position(is_selected);
-            unread.extend(items(&part["anyOf"]).take(tried.map_or(usize::MAX, |at| at + 1)));
+            unread.extend(items(&part["allOf"]).chain(items(&part["anyOf"])));
             match items(&part["oneOf"]).find(|it| is_selected(it)) {
                 Some(variant) => unread.push(variant),
                 None => unread.extend(items(&part["oneOf"])),

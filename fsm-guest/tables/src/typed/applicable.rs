@@ -57,24 +57,17 @@ impl<'a> Applicable<'a> {
         self.parts.iter().all(|it| it.get("type").is_none())
     }
 
-    /// Whether a field is null although its schema does not allow that. Such a value fits, but its type cannot read it.
-    pub(super) fn has_wrong_null(&self) -> bool {
-        let mut fields = self.parts.iter().flat_map(|it| entries(&it["properties"]));
-        fields
-            .any(|(name, field)| self.value.get(name) == Some(&Value::Null) && !is_nullable(field))
-    }
-
     /// Whether a flattened `Option` may be `None` for lack of a field or variant. The schema shows the required fields of such an `Option`
-    /// as optional, but without a default, and its `None` in place of a variant as an empty schema.
+    /// as optional, and its `None` in place of a variant as an empty schema. It does not show whether a deserializer accepts null.
     pub(super) fn may_have_absent_option(&self) -> bool {
-        let is_absent = |(name, field): (&String, &Value)| {
-            self.value.get(name).is_none() && field.get("default").is_none()
+        let is_lacking = |(name, field): (&String, &Value)| match self.value.get(name) {
+            Some(value) => value.is_null() && field["type"] != "null",
+            None => field.get("default").is_none(),
         };
-        self.has_wrong_null()
-            || self.parts.iter().any(|part| {
-                part.as_object().is_some_and(Map::is_empty)
-                    || entries(&part["properties"]).any(is_absent)
-            })
+        self.parts.iter().any(|part| {
+            part.as_object().is_some_and(Map::is_empty)
+                || entries(&part["properties"]).any(is_lacking)
+        })
     }
 
     /// For each flattened enum without an inner tag, the names and aliases of all its variants.
@@ -163,17 +156,6 @@ impl<'a> Applicable<'a> {
         self.parts.truncate(parts);
         self.passed_over.truncate(passed_over);
     }
-}
-
-/// Whether a schema is that of an `Option`, a unit or a `Value`. References are not followed.
-fn is_nullable(schema: &Value) -> bool {
-    let declared = &schema["type"];
-    let is_untyped = ["type", "$ref", "anyOf", "oneOf"]
-        .iter()
-        .all(|it| schema.get(it).is_none());
-    is_untyped
-        || items(declared).chain([declared]).any(|it| it == "null")
-        || items(&schema["anyOf"]).any(is_nullable)
 }
 
 /// Whether a member of an object certainly has another type than its field, which is a plain string, number or boolean.

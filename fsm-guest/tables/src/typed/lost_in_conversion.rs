@@ -58,12 +58,10 @@ pub(super) fn expect_none(
     let schema = referred(schema, types).map_or(schema, |it| it.1);
     let value = serde_json::from_str(row).unwrap_or_default();
     let (own, all) = (Applicable::of(schema, &value, types), members(row));
-    let object = search.object(row, own.as_ref(), &all);
+    let object = search.object(row, Some(schema), own.as_ref(), &all);
     let declared = generated.names();
-    // The map of a failed `Option` counts. The map of another variant counts only if the variant of this row is in doubt.
-    let has_map = |own: &Applicable<'_>| {
-        own.has_wrong_null() || Names::in_variants(schema, types, &own.parts).takes_any
-    };
+    // The map of a failed `Option` counts, but not the map of a variant that has another tag.
+    let has_map = |own: &Applicable<'_>| Names::in_variants(schema, types, &own.parts).takes_any;
     let declares_all = declared.takes_any && own.as_ref().is_none_or(has_map);
     if checks_own_fields {
         search.expect_entries_kept(&object, &value)?;
@@ -146,17 +144,16 @@ struct Object<'a> {
     missing_entry: Option<String>,
     /// For each flattened enum, the members that are its variants, in the order of the object. serde gives the first one to the enum.
     variants: Vec<Vec<Variant<'a>>>,
+    /// All names that the type declares, if it has a map and the object does not fit its schema.
+    unfit_fields: BTreeSet<String>,
     /// Equal for objects that have the same schemas and fields, and of which the old type writes the same fields back.
     kind: u64,
 }
 
 impl<'a> Object<'a> {
     fn is_entry(&self, name: &str) -> bool {
-        let is_field = match self.variants_around(name) {
-            Some((earlier, _)) => earlier.is_empty(),
-            None => self.own.is_none_or(|it| it.property(name).is_some()),
-        };
-        self.has_map && !is_field
+        let is_first_variant = self.variants_around(name).is_some_and(|it| it.0.is_empty());
+        self.has_map && !is_first_variant && self.own.is_some_and(|it| it.property(name).is_none())
     }
 
     /// The variants before and after the member `name`, if that member is a variant of the same enum.
@@ -167,10 +164,10 @@ impl<'a> Object<'a> {
         })
     }
 
-    /// Whether the member `name` is a variant that an empty first variant has left to the map.
-    fn follows_empty_variant(&self, name: &str) -> bool {
-        let first = self.variants_around(name).and_then(|it| it.0.first());
-        first.is_some_and(|it| EMPTY.contains(&it.1))
+    /// Whether the type declares the member `name`, but may have left it to a map because of another member.
+    fn may_be_left_to_map(&self, name: &str) -> bool {
+        let earlier = self.variants_around(name).map_or(&[][..], |it| it.0);
+        earlier.iter().any(|it| EMPTY.contains(&it.1)) || self.unfit_fields.contains(name)
     }
 }
 
@@ -198,6 +195,7 @@ impl<'a> Search<'a> {
     fn object<'o>(
         &self,
         text: &'o str,
+        schema: Option<&Value>,
         own: Option<&'o Applicable<'o>>,
         all: &BTreeMap<String, &'a str>,
     ) -> Object<'o> {
@@ -210,6 +208,9 @@ impl<'a> Search<'a> {
                 .filter_map(|it| Some((it.0?, it.1)));
             Vec::from_iter(all.filter(|it| names.contains(&it.0.as_str())))
         };
+        let unfit = schema
+            .filter(|_| own.is_none())
+            .map(|it| Names::in_schema(it, self.types));
         let mut object = Object {
             text,
             own,
@@ -220,6 +221,7 @@ impl<'a> Search<'a> {
                 .flat_map(Applicable::variant_names)
                 .map(present)
                 .collect(),
+            unfit_fields: unfit.filter(|it| it.takes_any).unwrap_or_default().fields,
             kind: 0,
         };
         let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
@@ -257,7 +259,8 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         let all = members(outer.text);
-        let object = (!outer.value.is_array()).then(|| self.object(outer.text, own.as_ref(), &all));
+        let object = (!outer.value.is_array())
+            .then(|| self.object(outer.text, outer.schema, own.as_ref(), &all));
         if let Some(object) = &object {
             self.expect_entries_kept(object, outer.value)?;
         }
@@ -273,7 +276,9 @@ impl<'a> Search<'a> {
             self.path.push(name.clone());
             // The entries of a large map would use up the tests.
             if let Some(object) = &object
-                && (!object.is_entry(&name) || self.tested_entries < MAX_NAMES)
+                && (!object.is_entry(&name)
+                    || object.may_be_left_to_map(&name)
+                    || self.tested_entries < MAX_NAMES)
             {
                 self.expect_read(object, &name, &member)?;
             }
@@ -301,23 +306,25 @@ impl<'a> Search<'a> {
         // No value is wrong for a `Value`, and the conversion of the author must not get an invented one.
         let takes_any = is_missing && self.takes_any(member.schema, member.value);
         let needs_wrong_value = is_missing && !takes_any;
-        let needs_repetition = match is_entry {
-            true if object.follows_empty_variant(name) => is_dropped,
-            // Without `Serialize`, the conversion may leave out entries on purpose. A `Value` can be written back as another text.
-            true => {
-                takes_any
-                    && is_dropped
-                    && self.rewritten.is_some()
-                    && !members(old.probe.written).contains_key(name)
-            }
-            // An empty value can make an `Option` fail that has the map. A field that is written twice is in the map and in a `Some`.
-            false if object.has_map => {
-                (is_dropped || (object.missing_entry.is_some() && matches!(text, "[]" | "{}")))
-                    && old.missing(depth, name, text) >= 0
-            }
-            false => takes_any && is_dropped,
-        };
-        let kind = hash((object.kind, name));
+        let is_left =
+            is_dropped && object.may_be_left_to_map(name) && old.missing(depth, name, text) >= 0;
+        let needs_repetition = is_left
+            || match is_entry {
+                // Without `Serialize`, the conversion may leave out entries on purpose. A `Value` can be written back as another text.
+                true => {
+                    takes_any
+                        && is_dropped
+                        && self.rewritten.is_some()
+                        && !members(old.probe.written).contains_key(name)
+                }
+                // An empty value can make an `Option` fail that has the map. A field that is written twice is in the map and in a `Some`.
+                false if object.has_map => {
+                    (is_dropped || (object.missing_entry.is_some() && matches!(text, "[]" | "{}")))
+                        && old.missing(depth, name, text) >= 0
+                }
+                false => takes_any && is_dropped,
+            };
+        let kind = hash((object.kind, name, is_left));
         if !(needs_wrong_value || needs_repetition) || self.cleared.contains(&kind) {
             return Ok(());
         }

@@ -174,7 +174,7 @@ fn the_map_of_another_variant_does_not_keep_a_column_from_being_dropped() {
     with_each_attribute!(check,);
 }
 
-version!(nullable { #[key] pub id: u8, pub email: Option<String>, pub fax: Option<String>, pub tel: String });
+version!(nullable { #[key] pub id: u8, pub email: Option<String>, pub fax: Option<String>, pub tel: Option<String> });
 
 #[test]
 fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
@@ -190,7 +190,7 @@ fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
                     fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| match it { Contact::Fax(it) => json!(it), Contact::Email(it) | Contact::Tel(it) => json!(it) }) } }
                 }
             );
-            let rows = [json!("a@b"), json!(null)].map(|email| json!({"id": 1, "email": email, "tel": "1"}));
+            let rows = [json!({"id": 1, "email": "a@b"}), json!({"id": 1, "tel": "1"})];
             // A `#[data]` type already refuses to read the first variant.
             let lost = if stringify!($attribute) == "data" { "email" } else { "tel" };
             wrong_outcomes(rows.map(|row| note_after!(with_row!(nullable, row), $module)), json!("a@b"), lost)
@@ -221,21 +221,49 @@ fn a_conversion_keeps_a_second_variant_that_is_stored_under_an_alias() {
 }
 
 #[test]
-fn a_later_untagged_map_does_not_keep_a_column_from_being_dropped() {
-    version!(fallback (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+fn a_null_variant_does_not_hide_a_later_variant_in_a_row_that_fits_no_schema() {
+    version!(unfit (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
         #[data]
-        pub struct Old { id: u8, #[serde(flatten)] contact: Contact }
-        #[data] #[serde(untagged)]
-        pub enum Contact { Call { tel: String }, Unknown(Rest) }
+        pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
+        #[data]
+        pub struct Extra { #[serde(flatten)] contact: Contact, #[serde(flatten)] fax: Fax }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Email(String), Tel(String) }
+        #[data] #[serde(tag = "fax")]
+        pub enum Fax { Known, Unknown }
         impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!(old.contact)) } }
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!(it)) } }
         }
     );
-    let row = json!({"id": 1, "email": "a@b", "tel": "1"});
-    assert_eq!(
-        note_after!(with_row!(nullable, row), fallback),
-        Ok(Some(json!({"tel": "1"})))
+    let reason = note_after!(with_row!(nullable, json!({"id": 1, "tel": "1"})), unfit).unwrap_err();
+    assert!(reason.contains("`tel` would be lost"), "{reason}");
+}
+
+#[test]
+fn an_item_with_a_valid_variant_does_not_stand_for_an_item_with_an_empty_one() {
+    version!(lax { #[key] pub id: u8, pub list: Vec<Entry> }
+        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Entry { #[serde(flatten)] content: Option<Content>, #[serde(flatten)] rest: BTreeMap<String, String> }
+        #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub enum Content { Tags(Tags), Tel(String) }
+        #[data] #[derive(Debug, Clone, PartialEq)]
+        pub struct Tags(Vec<u8>);
     );
+    version!(strict (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, list: Vec<Entry> }
+        #[derive(serde::Deserialize, JsonSchema)]
+        #[allow(dead_code, reason = "the conversion drops the map")]
+        pub struct Entry { #[serde(flatten)] content: Option<Content>, #[serde(flatten)] rest: BTreeMap<String, String> }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub enum Content { Tags(Tags), Tel(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(old.list.iter().map(|it| json!(it.content)).collect()) } }
+        }
+    );
+    let list = json!([{"Tags": [7], "Tel": "1"}, {"Tags": [], "Tel": "2"}]);
+    let reason = note_after!(with_row!(lax, json!({"id": 1, "list": list})), strict).unwrap_err();
+    assert!(reason.contains("`list.1.Tel` would be lost"), "{reason}");
 }
 
 #[test]
