@@ -57,20 +57,20 @@ impl<'a> Applicable<'a> {
         self.parts.iter().all(|it| it.get("type").is_none())
     }
 
-    /// Whether a flattened `Option` may be `None` for lack of a field or variant. The schema shows the required fields of such an `Option`
-    /// as optional, and its `None` in place of a variant as an empty schema. It does not show whether a deserializer accepts null.
-    pub(super) fn may_have_absent_option(&self) -> bool {
-        let is_lacking = |(name, field): (&String, &Value)| match self.value.get(name) {
-            Some(value) => value.is_null() && field["type"] != "null",
-            None => field.get("default").is_none(),
-        };
-        self.parts.iter().any(|part| {
-            part.as_object().is_some_and(Map::is_empty)
-                || entries(&part["properties"]).any(is_lacking)
-        })
+    /// Whether a flattened `Option` of an enum has no variant that fits. Its `None` is an empty schema.
+    pub(super) fn lacks_variant(&self) -> bool {
+        self.parts
+            .iter()
+            .any(|it| it.as_object().is_some_and(Map::is_empty))
     }
 
-    /// For each flattened enum without an inner tag, the names and aliases of all its variants.
+    /// Whether a field, other than a unit variant, is null or not stored under its present name.
+    pub(super) fn lacks_field(&self) -> bool {
+        let mut fields = self.parts.iter().flat_map(|it| entries(&it["properties"]));
+        fields.any(|(name, field)| self.value[name].is_null() && field["type"] != "null")
+    }
+
+    /// For each flattened enum without an inner tag, the names and aliases of its variants, except the names that another part reads.
     pub(super) fn variant_names(&self) -> impl Iterator<Item = Vec<&'a str>> {
         let names = |variant: &'a Value| {
             let [(name, content)] = Vec::from_iter(entries(&variant["properties"]))[..] else {
@@ -83,7 +83,12 @@ impl<'a> Applicable<'a> {
                 .then(|| aliases.chain([name.as_str()]))
         };
         let enums = self.parts.iter().filter_map(|it| it.get("oneOf"));
-        enums.map(move |all| items(all).filter_map(names).flatten().collect())
+        enums.map(move |variants| {
+            let mut others = self.parts.clone();
+            others.retain(|part| !items(variants).any(|it| std::ptr::eq(it, *part)));
+            let all = items(variants).filter_map(names).flatten();
+            all.filter(|it| property(&others, it).is_none()).collect()
+        })
     }
 
     /// Adds a schema and the schemas that it is built from. Adds nothing, and returns false, if the value does not fit.

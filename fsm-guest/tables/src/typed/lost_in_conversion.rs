@@ -144,9 +144,9 @@ struct Object<'a> {
     missing_entry: Option<String>,
     /// For each flattened enum, the members that are its variants, in the order of the object. serde gives the first one to the enum.
     variants: Vec<Vec<Variant<'a>>>,
-    /// All names that the type declares, if it has a map and the object does not fit its schema.
-    unfit_fields: BTreeSet<String>,
-    /// Equal for objects that have the same schemas and fields, and of which the old type writes the same fields back.
+    /// The names that any variant declares, if the type has a map, and a flattened `Option` may have failed and left them to that map.
+    doubted: BTreeSet<String>,
+    /// Equal for objects that have the same schemas, fields and empty fields, and of which the old type writes the same fields back.
     kind: u64,
 }
 
@@ -162,12 +162,6 @@ impl<'a> Object<'a> {
             let at = all.iter().position(|it| it.0 == name)?;
             Some((&all[..at], &all[at + 1..]))
         })
-    }
-
-    /// Whether the type declares the member `name`, but may have left it to a map because of another member.
-    fn may_be_left_to_map(&self, name: &str) -> bool {
-        let earlier = self.variants_around(name).map_or(&[][..], |it| it.0);
-        earlier.iter().any(|it| EMPTY.contains(&it.1)) || self.unfit_fields.contains(name)
     }
 }
 
@@ -208,9 +202,6 @@ impl<'a> Search<'a> {
                 .filter_map(|it| Some((it.0?, it.1)));
             Vec::from_iter(all.filter(|it| names.contains(&it.0.as_str())))
         };
-        let unfit = schema
-            .filter(|_| own.is_none())
-            .map(|it| Names::in_schema(it, self.types));
         let mut object = Object {
             text,
             own,
@@ -221,7 +212,7 @@ impl<'a> Search<'a> {
                 .flat_map(Applicable::variant_names)
                 .map(present)
                 .collect(),
-            unfit_fields: unfit.filter(|it| it.takes_any).unwrap_or_default().fields,
+            doubted: BTreeSet::new(),
             kind: 0,
         };
         let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
@@ -233,17 +224,32 @@ impl<'a> Search<'a> {
                     .map(|it| it.missing(depth, name, text).signum()),
             )
         });
-        let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
-        object.kind = hash((
-            self.path.first(),
-            self.path.len(),
-            schemas,
-            Vec::from_iter(fields),
-        ));
         let mut missing = entries
             .iter()
             .filter(|it| self.converted.lacks(depth, it.0, it.1));
         object.missing_entry = missing.next().map(|it| it.0.clone());
+        let declared = schema.filter(|_| own.is_none() || object.missing_entry.is_some());
+        let declared = declared.map(|it| Names::in_schema(it, self.types));
+        let declared = declared
+            .filter(|it| it.takes_any)
+            .unwrap_or_default()
+            .fields;
+        // A schema does not show which empty values a type refuses, and no test covers a member with such a value.
+        let empty = all
+            .iter()
+            .filter(|it| declared.contains(it.0) && EMPTY.contains(it.1));
+        let empty = Vec::from_iter(empty);
+        if !empty.is_empty() || own.is_none_or(Applicable::lacks_variant) {
+            object.doubted = declared;
+        }
+        let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
+        object.kind = hash((
+            self.path.first(),
+            depth,
+            schemas,
+            Vec::from_iter(fields),
+            empty,
+        ));
         object
     }
 
@@ -277,7 +283,7 @@ impl<'a> Search<'a> {
             // The entries of a large map would use up the tests.
             if let Some(object) = &object
                 && (!object.is_entry(&name)
-                    || object.may_be_left_to_map(&name)
+                    || object.doubted.contains(&name)
                     || self.tested_entries < MAX_NAMES)
             {
                 self.expect_read(object, &name, &member)?;
@@ -307,7 +313,7 @@ impl<'a> Search<'a> {
         let takes_any = is_missing && self.takes_any(member.schema, member.value);
         let needs_wrong_value = is_missing && !takes_any;
         let is_left =
-            is_dropped && object.may_be_left_to_map(name) && old.missing(depth, name, text) >= 0;
+            is_dropped && object.doubted.contains(name) && old.missing(depth, name, text) >= 0;
         let needs_repetition = is_left
             || match is_entry {
                 // Without `Serialize`, the conversion may leave out entries on purpose. A `Value` can be written back as another text.
@@ -324,7 +330,7 @@ impl<'a> Search<'a> {
                 }
                 false => takes_any && is_dropped,
             };
-        let kind = hash((object.kind, name, is_left));
+        let kind = hash((object.kind, name));
         if !(needs_wrong_value || needs_repetition) || self.cleared.contains(&kind) {
             return Ok(());
         }
@@ -368,7 +374,8 @@ impl<'a> Search<'a> {
         // `own` has the first variant in the order of the schema, which need not be the variant that the enum reads.
         let is_unchecked_null = |it: &Variant<'_>| it.1 == "null" && own.property(&it.0).is_none();
         let mut read_variants = object.variants.iter().filter_map(|it| it.first());
-        let may_have_failed = own.may_have_absent_option() || read_variants.any(is_unchecked_null);
+        let may_have_failed =
+            own.lacks_field() || own.lacks_variant() || read_variants.any(is_unchecked_null);
         if !may_have_failed || !self.takes_any(own.member(entry), &value[entry]) {
             return Ok(());
         }

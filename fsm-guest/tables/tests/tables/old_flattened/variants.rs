@@ -386,3 +386,39 @@ fn a_row_that_fits_no_variant_keeps_the_entries_of_a_map_in_the_option() {
         }
     );
 }
+
+#[test]
+fn a_map_does_not_hide_the_fields_of_an_unknown_variant() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {
+            check_contacts!($module, $attribute, {"kind": "mail"}, "email",
+                |old| old.contact.map(|Contact::Mail { email }| email),
+                pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
+                #[serde(tag = "kind")] pub enum Contact { Mail { email: String } }
+            )
+        };
+    }
+    with_each_attribute!(check,);
+}
+
+#[test]
+fn a_field_with_the_name_of_a_variant_is_no_variant() {
+    version!(kinded { #[key] pub id: u8, pub email: String, pub kind: String });
+    version!(both (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, kind: String, #[serde(flatten)] contact: Contact, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Email(String), Kind(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let (Contact::Email(own) | Contact::Kind(own)) = old.contact;
+                Self { id: old.id, note: Some(json!([own, old.kind])) }
+            }
+        }
+    );
+    let row = json!({"id": 1, "kind": "Mail", "email": "a@b"});
+    assert_eq!(
+        note_after!(with_row!(kinded, row), both),
+        Ok(Some(json!(["a@b", "Mail"])))
+    );
+}
