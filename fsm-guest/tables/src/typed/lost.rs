@@ -132,17 +132,33 @@ impl Probe<'_> {
         values: &[&str],
         hidden: &[String],
     ) -> Effect {
-        let all = children(object).into_iter().flatten();
-        let all = all.filter_map(|it| Some((it.0.filter(|it| !hidden.contains(it))?, it.1)));
-        let mut all = Vec::from_iter(all);
-        let read = |all: &[(String, &str)]| {
-            let texts = Vec::from_iter(all.iter().map(|it| member_text(&it.0, it.1)));
-            self.replaced(object, &format!("{{{}}}", texts.join(",")))
-        };
-        let before = (!hidden.is_empty()).then(|| read(&all)).flatten();
-        all.retain(|it| it.0 != name);
-        all.extend(values.iter().map(|it| (name.to_owned(), *it)));
-        effect(before.as_deref().unwrap_or(self.written), read(&all))
+        let before = (!hidden.is_empty()).then(|| self.changed(object, hidden, &[]));
+        let removed = [hidden, &[name.to_owned()]].concat();
+        let added = Vec::from_iter(values.iter().map(|it| member_text(name, it)));
+        let after = self.changed(object, &removed, &added);
+        effect(before.flatten().as_deref().unwrap_or(self.written), after)
+    }
+
+    /// Whether the result loses as much text as `object` does without the members `names`. The result would grow if one of these members
+    /// had made an `Option` fail.
+    pub(super) fn only_copies(&self, object: &str, names: &[String]) -> bool {
+        let own = members(object)
+            .into_iter()
+            .filter(|it| names.contains(&it.0));
+        let removed: usize = own
+            .map(|it| member_text(&it.0, it.1).len() + ",".len())
+            .sum();
+        let result = self.changed(object, names, &[]);
+        result.is_some_and(|it| it.len() + removed == self.written.len())
+    }
+
+    /// The result without the members `removed` of `object`, and with the texts in `added` as its last members.
+    fn changed(&self, object: &str, removed: &[String], added: &[String]) -> Option<String> {
+        let kept = children(object).into_iter().flatten();
+        let kept = kept
+            .filter_map(|it| Some(member_text(&it.0.filter(|it| !removed.contains(it))?, it.1)));
+        let all = Vec::from_iter(kept.chain(added.iter().cloned()));
+        self.replaced(object, &format!("{{{}}}", all.join(",")))
     }
 
     /// `None` if the changed row cannot be read.

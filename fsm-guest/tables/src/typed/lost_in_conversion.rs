@@ -234,11 +234,15 @@ impl<'a> Search<'a> {
             .filter(|it| it.takes_any)
             .unwrap_or_default()
             .fields;
-        // A schema does not show which empty values a type refuses, and no test covers a member with such a value.
-        let empty = all
-            .iter()
-            .filter(|it| declared.contains(it.0) && EMPTY.contains(it.1));
-        let empty = Vec::from_iter(empty);
+        // An empty field can make a variant fail that has no other field to test. The fields outside of all variants select no variant.
+        let outer = parts.iter().find(|it| it["type"] == "object");
+        let is_of_variant = |name: &String| {
+            declared.contains(name) && outer.is_none_or(|it| it["properties"].get(name).is_none())
+        };
+        let empty = Vec::from_iter(
+            all.iter()
+                .filter(|it| is_of_variant(it.0) && EMPTY.contains(it.1)),
+        );
         if !empty.is_empty() || own.is_none_or(Applicable::lacks_variant) {
             object.doubted = declared;
         }
@@ -394,13 +398,18 @@ impl<'a> Search<'a> {
         name: &str,
         text: &str,
     ) -> Effect {
-        // A later variant would take the place of a variant that is moved or removed.
+        // A later variant would take the place of a variant that is moved or removed. Only `Serialize` shows that it can be left out.
         let later = object.variants_around(name).map_or(&[][..], |it| it.1);
-        let hidden = Vec::from_iter(later.iter().map(|it| it.0.clone()));
+        let mut hidden = Vec::from_iter(later.iter().map(|it| it.0.clone()));
+        if !hidden.is_empty()
+            && (self.rewritten.is_none() || !old.only_copies(object.text, &hidden))
+        {
+            hidden.clear();
+        }
         let effect = |probe: &Probe<'_>, values: &[&str]| {
             probe.effect_of_last(object.text, name, values, &hidden)
         };
-        // Without those variants, the order matters only if an `Option` fails, and leaves the members after the wrong one to the map.
+        // The order matters if an `Option` fails, and leaves the members after the wrong one to the map, or if a variant is not hidden.
         if object.has_map && effect(old, &[text]) != Effect::None {
             return Effect::None;
         }

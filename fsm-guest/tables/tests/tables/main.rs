@@ -8,6 +8,7 @@ mod conversions;
 mod defaults;
 mod flattened;
 mod flattened_calls;
+mod flattened_enums;
 mod flattened_sources;
 mod flattened_values;
 mod histories;

@@ -141,7 +141,11 @@ fn a_conversion_keeps_one_variant_and_the_map_that_has_read_a_second() {
             [json!("1"), json!(null)].into_iter().find_map(|phone| {
                 let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": phone});
                 let note = note_after!(with_row!(contacts, row), $module);
-                (note != Ok(Some(json!(["a@b", phone])))).then(|| format!("{note:?}"))
+                let is_expected = match stringify!($module) {
+                    "without_serialize" => note.as_ref().is_err_and(|it| it.contains("has no `#[data]`, add it")),
+                    _ => note == Ok(Some(json!(["a@b", phone]))),
+                };
+                (!is_expected).then(|| format!("{note:?}"))
             })
         }};
     }
@@ -190,10 +194,10 @@ fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
                     fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| match it { Contact::Fax(it) => json!(it), Contact::Email(it) | Contact::Tel(it) => json!(it) }) } }
                 }
             );
-            let rows = [json!({"id": 1, "email": "a@b"}), json!({"id": 1, "tel": "1"})];
+            let note = note_after!(with_row!(nullable, json!({"id": 1, "tel": "1"})), $module);
             // A `#[data]` type already refuses to read the first variant.
-            let lost = if stringify!($attribute) == "data" { "email" } else { "tel" };
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(nullable, row), $module)), json!("a@b"), lost)
+            let lost = if stringify!($attribute) == "data" { "`email` would be lost" } else { "`tel` would be lost" };
+            (!matches!(&note, Err(reason) if reason.contains(lost))).then(|| format!("{note:?}"))
         }};
     }
     with_each_attribute!(check,);
@@ -250,10 +254,9 @@ fn an_item_with_a_valid_variant_does_not_stand_for_an_item_with_an_empty_one() {
         pub struct Tags(Vec<u8>);
     );
     version!(strict (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[derive(serde::Deserialize, JsonSchema)]
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
         pub struct Old { id: u8, list: Vec<Entry> }
-        #[derive(serde::Deserialize, JsonSchema)]
-        #[allow(dead_code, reason = "the conversion drops the map")]
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
         pub struct Entry { #[serde(flatten)] content: Option<Content>, #[serde(flatten)] rest: BTreeMap<String, String> }
         #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
         pub enum Content { Tags(Tags), Tel(String) }
@@ -289,49 +292,6 @@ fn a_map_in_an_option_that_lacks_a_variant_drops_no_entry() {
     assert_eq!(valid, Ok(Some(json!("1"))));
     let reason = invalid.unwrap_err();
     assert!(reason.contains("`tel` may be lost"), "{reason}");
-}
-
-#[test]
-fn messages_about_a_flattened_enum_name_their_cause() {
-    macro_rules! marked {
-        ($module:ident, $($variants:tt)*) => {
-            version!($module { #[key] pub id: u8, pub meta: Option<Meta> }
-                #[data] #[derive(Debug, Clone, PartialEq)]
-                pub struct Meta { pub name: String, #[serde(flatten)] pub mark: Mark, #[serde(flatten)] pub rest: Rest }
-                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind")]
-                pub enum Mark { $($variants)* }
-            );
-        };
-    }
-    marked!(one, Chip);
-    marked!(two, Chip, Tattoo);
-    let meta = one::Meta {
-        name: String::new(),
-        mark: one::Mark::Chip,
-        rest: Rest::from([("kind".to_owned(), json!("Chip"))]),
-    };
-    let row = one::Item {
-        id: 1,
-        meta: Some(meta),
-    };
-    let reason = Test::<one::V>::new()
-        .run(|tx| tx.put(&row))
-        .unwrap_err()
-        .message;
-    assert!(
-        reason.contains("give the map a field of its own"),
-        "{reason}"
-    );
-    let added = crate::refusal::<two::V>(&Test::<one::V>::new());
-    assert!(
-        added.starts_with("items.meta has a new variant or flattened type"),
-        "{added}"
-    );
-    let removed = crate::refusal::<one::V>(&Test::<two::V>::new());
-    assert!(
-        removed.starts_with("items.meta has a variant or a flattened type that the new type lacks"),
-        "{removed}"
-    );
 }
 
 #[test]
@@ -420,5 +380,44 @@ fn a_field_with_the_name_of_a_variant_is_no_variant() {
     assert_eq!(
         note_after!(with_row!(kinded, row), both),
         Ok(Some(json!(["a@b", "Mail"])))
+    );
+}
+
+#[test]
+fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
+    version!(failed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, fax: Option<String>, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
+        #[data]
+        pub struct Extra { #[serde(flatten)] contact: Contact, #[serde(flatten)] texts: BTreeMap<String, String> }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Email(String), Tel(String) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!([it.contact])) } }
+        }
+    );
+    let reason = note_after!(
+        with_row!(nullable, json!({"id": 1, "email": "a@b"})),
+        failed
+    )
+    .unwrap_err();
+    assert!(reason.contains("`email` would be lost"), "{reason}");
+}
+
+#[test]
+fn a_null_outside_of_an_enum_lets_a_conversion_drop_another_variant_with_the_map() {
+    version!(dropped (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, phone: Option<String>, #[serde(flatten)] contact: Contact, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(tag = "kind")]
+        pub enum Contact { Nobody, Mail { email: String } }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!(old.contact)) } }
+        }
+    );
+    let row = json!({"id": 1, "kind": "Nobody", "email": "a@b"});
+    assert_eq!(
+        note_after!(with_row!(contacts, row), dropped),
+        Ok(Some(json!({"kind": "Nobody"})))
     );
 }
