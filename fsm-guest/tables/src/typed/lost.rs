@@ -120,49 +120,24 @@ pub(super) struct Probe<'a> {
 impl Probe<'_> {
     /// Replaces `value`, a slice of the row, by a value that no field accepts.
     pub(super) fn effect_of(&self, value: &str) -> Effect {
-        effect(self.written, self.replaced(value, ODD_VALUE))
+        self.replaced(value, ODD_VALUE)
     }
 
-    /// Removes the member `name` from `object`, a slice of the row, and appends a member of that name for each of `values`. The members
-    /// in `hidden` are left out both before and after that change.
-    pub(super) fn effect_of_last(
-        &self,
-        object: &str,
-        name: &str,
-        values: &[&str],
-        hidden: &[String],
-    ) -> Effect {
-        let before = (!hidden.is_empty()).then(|| self.changed(object, hidden, &[]));
-        let removed = [hidden, &[name.to_owned()]].concat();
-        let added = Vec::from_iter(values.iter().map(|it| member_text(name, it)));
-        let after = self.changed(object, &removed, &added);
-        effect(before.flatten().as_deref().unwrap_or(self.written), after)
+    /// Repeats in its place the member `name`, whose `value` is a slice of the row.
+    pub(super) fn effect_of_copy(&self, name: &str, value: &str) -> Effect {
+        self.replaced(value, &format!("{value},{}", member_text(name, value)))
     }
 
-    /// Whether the result loses as much text as `object` does without the members `names`. The result would grow if one of these members
-    /// had made an `Option` fail.
-    pub(super) fn only_copies(&self, object: &str, names: &[String]) -> bool {
-        let own = members(object)
-            .into_iter()
-            .filter(|it| names.contains(&it.0));
-        let removed: usize = own
-            .map(|it| member_text(&it.0, it.1).len() + ",".len())
-            .sum();
-        let result = self.changed(object, names, &[]);
-        result.is_some_and(|it| it.len() + removed == self.written.len())
+    /// Removes the member `name` from `object`, a slice of the row, and appends a member of that name for each of `values`.
+    pub(super) fn effect_of_last(&self, object: &str, name: &str, values: &[&str]) -> Effect {
+        let others = children(object).into_iter().flatten();
+        let others =
+            others.filter_map(|it| Some(member_text(&it.0.filter(|it| it != name)?, it.1)));
+        let all = others.chain(values.iter().map(|it| member_text(name, it)));
+        self.replaced(object, &format!("{{{}}}", Vec::from_iter(all).join(",")))
     }
 
-    /// The result without the members `removed` of `object`, and with the texts in `added` as its last members.
-    fn changed(&self, object: &str, removed: &[String], added: &[String]) -> Option<String> {
-        let kept = children(object).into_iter().flatten();
-        let kept = kept
-            .filter_map(|it| Some(member_text(&it.0.filter(|it| !removed.contains(it))?, it.1)));
-        let all = Vec::from_iter(kept.chain(added.iter().cloned()));
-        self.replaced(object, &format!("{{{}}}", all.join(",")))
-    }
-
-    /// `None` if the changed row cannot be read.
-    fn replaced(&self, value: &str, replacement: &str) -> Option<String> {
+    fn replaced(&self, value: &str, replacement: &str) -> Effect {
         let start = value.as_ptr().addr() - self.row.as_ptr().addr();
         let odd = [
             &self.row[..start],
@@ -170,16 +145,12 @@ impl Probe<'_> {
             &self.row[start + value.len()..],
         ]
         .concat();
-        String::from_utf8((self.rewrite)(odd.as_bytes()).ok()?).ok()
-    }
-}
-
-fn effect(before: &str, after: Option<String>) -> Effect {
-    match after {
-        Some(it) if without_order(it.as_bytes()) == without_order(before.as_bytes()) => {
-            Effect::None
+        match (self.rewrite)(odd.as_bytes()) {
+            Ok(result) if without_order(&result) == without_order(self.written.as_bytes()) => {
+                Effect::None
+            }
+            Ok(_) => Effect::OtherValue,
+            Err(_) => Effect::Error,
         }
-        Some(_) => Effect::OtherValue,
-        None => Effect::Error,
     }
 }

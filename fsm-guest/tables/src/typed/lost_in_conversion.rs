@@ -132,9 +132,6 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// The name and the text of a member.
-type Variant<'a> = (String, &'a str);
-
 struct Object<'a> {
     /// A slice of the row.
     text: &'a str,
@@ -143,25 +140,26 @@ struct Object<'a> {
     /// The name of an entry of that map that the converted row lacks.
     missing_entry: Option<String>,
     /// For each flattened enum, the members that are its variants, in the order of the object. serde gives the first one to the enum.
-    variants: Vec<Vec<Variant<'a>>>,
+    variants: Vec<Vec<String>>,
     /// The names that any variant declares, if the type has a map, and a flattened `Option` may have failed and left them to that map.
     doubted: BTreeSet<String>,
     /// Equal for objects that have the same schemas, fields and empty fields, and of which the old type writes the same fields back.
     kind: u64,
 }
 
-impl<'a> Object<'a> {
+impl Object<'_> {
     fn is_entry(&self, name: &str) -> bool {
-        let is_first_variant = self.variants_around(name).is_some_and(|it| it.0.is_empty());
-        self.has_map && !is_first_variant && self.own.is_some_and(|it| it.property(name).is_none())
+        let is_field = |it: &Applicable<'_>| it.property(name).is_some();
+        self.has_map && self.variants_from(name).is_none() && !self.own.is_some_and(is_field)
     }
 
-    /// The variants before and after the member `name`, if that member is a variant of the same enum.
-    fn variants_around(&self, name: &str) -> Option<(&[Variant<'a>], &[Variant<'a>])> {
-        self.variants.iter().find_map(|all| {
-            let at = all.iter().position(|it| it.0 == name)?;
-            Some((&all[..at], &all[at + 1..]))
-        })
+    /// How many variants of a flattened enum the object has, if the member `name` is the first one.
+    fn variants_from(&self, name: &str) -> Option<usize> {
+        let own = self
+            .variants
+            .iter()
+            .find(|all| all.first().is_some_and(|it| it == name));
+        own.map(Vec::len)
     }
 }
 
@@ -196,11 +194,8 @@ impl<'a> Search<'a> {
         let depth = self.path.len();
         let parts = own.map_or(&[][..], |it| &it.parts);
         let present = |names: Vec<&str>| {
-            let all = children(text)
-                .into_iter()
-                .flatten()
-                .filter_map(|it| Some((it.0?, it.1)));
-            Vec::from_iter(all.filter(|it| names.contains(&it.0.as_str())))
+            let all = children(text).into_iter().flatten().filter_map(|it| it.0);
+            Vec::from_iter(all.filter(|it| names.contains(&it.as_str())))
         };
         let mut object = Object {
             text,
@@ -235,15 +230,14 @@ impl<'a> Search<'a> {
             .unwrap_or_default()
             .fields;
         // An empty field can make a variant fail that has no other field to test. The fields outside of all variants select no variant.
-        let outer = parts.iter().find(|it| it["type"] == "object");
         let is_of_variant = |name: &String| {
-            declared.contains(name) && outer.is_none_or(|it| it["properties"].get(name).is_none())
+            declared.contains(name) && !own.is_some_and(|it| it.is_outer_field(name))
         };
         let empty = Vec::from_iter(
             all.iter()
                 .filter(|it| is_of_variant(it.0) && EMPTY.contains(it.1)),
         );
-        if !empty.is_empty() || own.is_none_or(Applicable::lacks_variant) {
+        if !empty.is_empty() || own.is_none_or(|it| it.lacks_variant() || it.shares_field()) {
             object.doubted = declared;
         }
         let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
@@ -376,7 +370,7 @@ impl<'a> Search<'a> {
             return Ok(());
         };
         // `own` has the first variant in the order of the schema, which need not be the variant that the enum reads.
-        let is_unchecked_null = |it: &Variant<'_>| it.1 == "null" && own.property(&it.0).is_none();
+        let is_unchecked_null = |it: &String| value[it].is_null() && own.property(it).is_none();
         let mut read_variants = object.variants.iter().filter_map(|it| it.first());
         let may_have_failed =
             own.lacks_field() || own.lacks_variant() || read_variants.any(is_unchecked_null);
@@ -396,27 +390,24 @@ impl<'a> Search<'a> {
         old: &Probe<'_>,
         object: &Object<'_>,
         name: &str,
-        text: &str,
+        text: &'a str,
     ) -> Effect {
-        // A later variant would take the place of a variant that is moved or removed. Only `Serialize` shows that it can be left out.
-        let later = object.variants_around(name).map_or(&[][..], |it| it.1);
-        let mut hidden = Vec::from_iter(later.iter().map(|it| it.0.clone()));
-        if !hidden.is_empty()
-            && (self.rewritten.is_none() || !old.only_copies(object.text, &hidden))
+        // A later variant would take the place of a variant that is moved. If the enum reads the member, a copy goes to the map.
+        let is_written_once = |it: &Reading<'a>| it.missing(self.path.len() - 1, name, text) == 0;
+        if object.variants_from(name) > Some(1)
+            && self.rewritten.as_ref().is_some_and(is_written_once)
+            && old.effect_of_copy(name, text) == Effect::OtherValue
         {
-            hidden.clear();
+            return Effect::OtherValue;
         }
-        let effect = |probe: &Probe<'_>, values: &[&str]| {
-            probe.effect_of_last(object.text, name, values, &hidden)
-        };
-        // The order matters if an `Option` fails, and leaves the members after the wrong one to the map, or if a variant is not hidden.
-        if object.has_map && effect(old, &[text]) != Effect::None {
+        // The order matters if an `Option` fails, and leaves the members after the wrong one to the map, or if there is a later variant.
+        if object.has_map && old.effect_of_last(object.text, name, &[text]) != Effect::None {
             return Effect::None;
         }
-        match effect(old, &[text, text]) {
+        match old.effect_of_last(object.text, name, &[text, text]) {
             // A flattened enum, and a deserializer that reads a `Value` first, take no notice of a repetition either.
-            Effect::None => effect(self.converted.probe, &[]),
-            other => other,
+            Effect::None => self.converted.probe.effect_of_last(object.text, name, &[]),
+            effect => effect,
         }
     }
 

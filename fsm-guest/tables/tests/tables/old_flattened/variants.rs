@@ -421,3 +421,19 @@ fn a_null_outside_of_an_enum_lets_a_conversion_drop_another_variant_with_the_map
         Ok(Some(json!({"kind": "Nobody"})))
     );
 }
+
+#[test]
+fn a_variant_that_fits_through_an_outer_field_does_not_hide_another() {
+    version!(shared (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, email: String, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(untagged)]
+        pub enum Contact { Mail { email: String }, Call { phone: u8 } }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.email, old.contact])) } }
+        }
+    );
+    let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": "1"});
+    let reason = note_after!(with_row!(contacts, row), shared).unwrap_err();
+    assert!(reason.contains("`phone` would be lost"), "{reason}");
+}
