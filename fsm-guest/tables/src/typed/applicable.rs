@@ -66,21 +66,19 @@ impl<'a> Applicable<'a> {
 
     /// Whether the object has a field of this name or alias outside of all flattened enums.
     pub(super) fn is_outer_field(&self, name: &str) -> bool {
-        property(self.outer_and_rest().0, name).is_some()
+        let outer = self.parts.iter().find(|it| it["type"] == "object");
+        outer.is_some_and(|it| property(&[it], name).is_some())
     }
 
-    /// Whether a variant may fit only because of a member that a field outside of its enum takes.
+    /// Whether two parts declare one member. A variant may then fit only because of a member that the other part takes.
     pub(super) fn shares_field(&self) -> bool {
-        let inner = self.outer_and_rest().1.iter();
-        inner
-            .flat_map(|it| entries(&it["properties"]))
-            .any(|it| self.is_outer_field(it.0))
-    }
-
-    /// Splits the parts after the schema of the object itself. The parts before that schema only refer to it.
-    fn outer_and_rest(&self) -> (&[&'a Value], &[&'a Value]) {
-        let outer = self.parts.iter().position(|it| it["type"] == "object");
-        self.parts.split_at(outer.map_or(0, |at| at + 1))
+        entries(self.value).any(|(name, _)| {
+            let readers = self
+                .parts
+                .chunks(1)
+                .filter(|it| property(it, name).is_some());
+            readers.count() > 1
+        })
     }
 
     /// Whether a field, other than a unit variant, is null or not stored under its present name.

@@ -385,23 +385,27 @@ fn a_field_with_the_name_of_a_variant_is_no_variant() {
 
 #[test]
 fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
-    version!(failed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[data]
-        pub struct Old { id: u8, fax: Option<String>, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
-        #[data]
-        pub struct Extra { #[serde(flatten)] contact: Contact, #[serde(flatten)] texts: BTreeMap<String, String> }
-        #[data] #[serde(rename_all = "lowercase")]
-        pub enum Contact { Email(String), Tel(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!([it.contact])) } }
-        }
-    );
-    let reason = note_after!(
-        with_row!(nullable, json!({"id": 1, "email": "a@b"})),
-        failed
-    )
-    .unwrap_err();
-    assert!(reason.contains("`email` would be lost"), "{reason}");
+    macro_rules! check {
+        ($other:ty) => {{
+            version!(failed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[data]
+                pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
+                #[data]
+                pub struct Extra { #[serde(flatten)] contact: Contact, #[serde(flatten)] other: $other }
+                #[data] #[serde(rename_all = "lowercase")]
+                pub enum Contact { Email(String), Fax(String) }
+                #[data] #[serde(rename_all = "lowercase")] #[allow(dead_code, reason = "one check has a map instead")]
+                pub enum Second { Tel(String), Email(String) }
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!([it.contact])) } }
+                }
+            );
+            let reason = note_after!(with_row!(nullable, json!({"id": 1, "email": "a@b"})), failed).unwrap_err();
+            assert!(reason.contains("`email` would be lost"), "{reason}");
+        }};
+    }
+    check!(BTreeMap<String, String>);
+    check!(Second);
 }
 
 #[test]
@@ -428,7 +432,7 @@ fn a_variant_that_fits_through_an_outer_field_does_not_hide_another() {
         #[data]
         pub struct Old { id: u8, email: String, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest }
         #[data] #[serde(untagged)]
-        pub enum Contact { Mail { email: String }, Call { phone: u8 } }
+        pub enum Contact { Mail { #[serde(alias = "email")] address: String }, Call { phone: u8 } }
         impl From<Old> for Item {
             fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.email, old.contact])) } }
         }
