@@ -70,15 +70,23 @@ impl<'a> Applicable<'a> {
         outer.is_some_and(|it| property(&[it], name).is_some())
     }
 
-    /// Whether two parts declare one member. A variant may then fit only because of a member that the other part takes.
-    pub(super) fn shares_field(&self) -> bool {
-        entries(self.value).any(|(name, _)| {
-            let readers = self
-                .parts
+    /// Whether two parts may compete for a member, so that serde reads other variants than those that fit: the parts declare the same
+    /// member, or they are two enums.
+    pub(super) fn has_rivals(&self) -> bool {
+        let is_variant = |it: &&Value| it["type"] != "null" && entries(it).next().is_some();
+        let tagged = self.parts.iter().filter(|it| it.get("oneOf").is_some());
+        let untagged = self
+            .parts
+            .iter()
+            .filter(|it| items(&it["anyOf"]).filter(is_variant).count() > 1);
+        let is_shared = |name: &str| {
+            self.parts
                 .chunks(1)
-                .filter(|it| property(it, name).is_some());
-            readers.count() > 1
-        })
+                .filter(|it| property(it, name).is_some())
+                .count()
+                > 1
+        };
+        tagged.chain(untagged).count() > 1 || entries(self.value).any(|it| is_shared(it.0))
     }
 
     /// Whether a field, other than a unit variant, is null or not stored under its present name.

@@ -237,7 +237,7 @@ impl<'a> Search<'a> {
             all.iter()
                 .filter(|it| is_of_variant(it.0) && EMPTY.contains(it.1)),
         );
-        let is_unsure = |it: &Applicable<'_>| it.lacks_variant() || it.shares_field();
+        let is_unsure = |it: &Applicable<'_>| it.lacks_variant() || it.has_rivals();
         if !declared.is_empty() && (!empty.is_empty() || own.is_none_or(is_unsure)) {
             object.doubted = declared;
         }
@@ -394,10 +394,10 @@ impl<'a> Search<'a> {
         text: &'a str,
     ) -> Effect {
         // A later variant would take the place of a variant that is moved. If the enum reads the member, a copy goes to the map,
-        // unless a second enum takes that copy.
+        // unless another part takes that copy.
         let is_written_once = |it: &Reading<'a>| it.missing(self.path.len() - 1, name, text) == 0;
-        if object.variants.len() == 1
-            && object.variants_from(name) > Some(1)
+        if object.variants_from(name) > Some(1)
+            && !object.own.is_some_and(Applicable::has_rivals)
             && self.rewritten.as_ref().is_some_and(is_written_once)
             && old.effect_of_copy(name, text) == Effect::OtherValue
         {

@@ -305,3 +305,27 @@ fn a_conversion_takes_a_struct_from_a_flattened_map_and_drops_another_entry() {
     }
     with_each_attribute!(check,);
 }
+
+/// `Contact` takes `email`, although its first variant fits the row, too.
+#[test]
+fn a_map_does_not_hide_the_fields_of_a_second_enum_that_has_failed() {
+    version!(all { #[key] pub id: u8, pub email: String, pub fax: String, pub phone: String });
+    version!(two (version = 2, from = Old) { #[key] pub id: u8, pub email: String, pub fax: String, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] contact: Contact, #[serde(flatten)] second: Option<Second>, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Contact { Fax(String), Email(String) }
+        #[data] #[serde(untagged)]
+        pub enum Second { Mail { email: String }, Call { phone: u8 } }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self {
+                let (Contact::Fax(email) | Contact::Email(email)) = old.contact;
+                let fax = old.rest.get("fax").and_then(Value::as_str).unwrap_or_default().to_owned();
+                Self { id: old.id, email, fax, note: old.second.map(|it| json!(it)) }
+            }
+        }
+    );
+    let row = json!({"id": 1, "email": "a@b", "fax": "2", "phone": "1"});
+    let reason = note_after!(with_row!(all, row), two).unwrap_err();
+    assert!(reason.contains("`phone` would be lost"), "{reason}");
+}

@@ -390,12 +390,14 @@ fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
             version!(failed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
                 #[data]
                 pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest }
-                #[data]
+                #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
                 pub struct Extra { #[serde(flatten)] contact: Contact, #[serde(flatten)] other: $other }
                 #[data] #[serde(rename_all = "lowercase")]
                 pub enum Contact { Email(String), Fax(String) }
-                #[data] #[serde(rename_all = "lowercase")] #[allow(dead_code, reason = "one check has a map instead")]
+                #[data] #[serde(rename_all = "lowercase")] #[allow(dead_code, reason = "only one check uses it")]
                 pub enum Second { Tel(String), Email(String) }
+                #[derive(serde::Serialize, serde::Deserialize, JsonSchema)] #[serde(untagged)] #[allow(dead_code, reason = "as above")]
+                pub enum Untagged { Call { tel: String }, Mail { email: String } }
                 impl From<Old> for Item {
                     fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!([it.contact])) } }
                 }
@@ -406,6 +408,7 @@ fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
     }
     check!(BTreeMap<String, String>);
     check!(Second);
+    check!(Untagged);
 }
 
 #[test]
