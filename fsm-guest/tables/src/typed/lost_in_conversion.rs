@@ -310,7 +310,8 @@ impl<'a> Search<'a> {
         };
         // No value is wrong for a `Value`, and the conversion of the author must not get an invented one.
         let takes_any = is_missing && self.takes_any(member.schema, member.value);
-        let needs_wrong_value = is_missing && !takes_any;
+        let may_be_variant = is_entry && self.rewritten.is_some() && object.doubted.contains(name);
+        let needs_wrong_value = is_missing && (!takes_any || may_be_variant);
         let is_left =
             is_dropped && object.doubted.contains(name) && old.missing(depth, name, text) >= 0;
         let needs_repetition = is_left
@@ -409,7 +410,16 @@ impl<'a> Search<'a> {
         }
         match old.effect_of_last(object.text, name, &[text, text]) {
             // A flattened enum, and a deserializer that reads a `Value` first, take no notice of a repetition either.
-            Effect::None => self.converted.probe.effect_of_last(object.text, name, &[]),
+            Effect::None => {}
+            effect => return effect,
+        }
+        // Without a wrong value in an optional field, the `Option` around that field is `Some`, so the result differs in any case.
+        let may_repair = || match self.rewritten {
+            Some(_) => old.gains_without(object.text, name, text),
+            None => !object.own.is_some_and(|it| it.requires(name)),
+        };
+        match self.converted.probe.effect_of_last(object.text, name, &[]) {
+            Effect::OtherValue if object.has_map && may_repair() => Effect::None,
             effect => effect,
         }
     }

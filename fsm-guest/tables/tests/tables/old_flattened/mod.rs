@@ -329,3 +329,36 @@ fn a_map_does_not_hide_the_fields_of_a_second_enum_that_has_failed() {
     let reason = note_after!(with_row!(all, row), two).unwrap_err();
     assert!(reason.contains("`phone` would be lost"), "{reason}");
 }
+
+#[test]
+fn a_map_does_not_hide_a_wrong_value_in_an_optional_field() {
+    macro_rules! check {
+        ($module:ident, $attribute:meta,) => {
+            check_contacts!($module, $attribute, {"email": "a"}, "email",
+                |old| old.contact.map(|it| match it { Contact::Fax { fax } => Some(Email(fax)), Contact::Mail { email } => email }),
+                pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
+                #[serde(untagged)] pub enum Contact { Fax { fax: String }, Mail { email: Option<Email> } }
+            )
+        };
+    }
+    with_each_attribute!(check,);
+}
+
+#[test]
+fn a_map_does_not_hide_a_wrong_variant_of_a_second_enum() {
+    version!(two (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+        pub struct Old { id: u8, #[serde(flatten)] first: First, #[serde(flatten)] second: Option<Second>, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum First { Kind(String), Email(String) }
+        #[data] #[serde(rename_all = "lowercase")]
+        pub enum Second { Email(String), Phone(u8) }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.first, old.second, old.rest])) } }
+        }
+    );
+    version!(all { #[key] pub id: u8, pub email: String, pub kind: String, pub phone: String });
+    let row = json!({"id": 1, "email": "a@b", "kind": "k", "phone": "1"});
+    let reason = note_after!(with_row!(all, row), two).unwrap_err();
+    assert!(reason.contains("`phone` would be lost"), "{reason}");
+}
