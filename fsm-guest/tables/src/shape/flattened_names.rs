@@ -12,7 +12,7 @@ use std::rc::Rc;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 
-use super::{Types, entries, items, names_of, referred, schema_of_any_name};
+use super::{Types, entries, items, names_of, notes, referred, schema_of_any_name};
 
 type Describe = fn(&mut SchemaGenerator) -> Schema;
 
@@ -28,6 +28,8 @@ thread_local! {
 pub(crate) struct Names {
     /// The names and aliases of fields, tags and variants.
     pub(crate) fields: BTreeSet<String>,
+    /// Those of `fields` that some part may read as absent. Only `#[data]` shows the required fields of a flattened `Option`.
+    pub(crate) optional: BTreeSet<String>,
     /// Whether the type also takes all other members, as a map does.
     pub(crate) takes_any: bool,
 }
@@ -98,6 +100,17 @@ impl Names {
             }
             let all = entries(&part["properties"]).flat_map(|it| names_of(part, it.0));
             names.fields.extend(all.map(str::to_owned));
+            let lists = notes::all(std::slice::from_ref(&part))
+                .map(|it| it.1)
+                .chain([part]);
+            let required = Vec::from_iter(lists.flat_map(|it| items(&it["required"])));
+            let optional = entries(&part["properties"])
+                .filter(|(name, _)| !required.iter().any(|it| it == name));
+            names.optional.extend(
+                optional
+                    .flat_map(|it| names_of(part, it.0))
+                    .map(str::to_owned),
+            );
 
             let is_typed = KEYWORDS.iter().any(|it| part.get(it).is_some());
             // An empty object stands for the `None` of a flattened `Option`.

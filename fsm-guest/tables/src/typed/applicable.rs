@@ -57,13 +57,6 @@ impl<'a> Applicable<'a> {
         self.parts.iter().all(|it| it.get("type").is_none())
     }
 
-    /// Whether a part requires the field with this present name.
-    pub(super) fn requires(&self, name: &str) -> bool {
-        self.parts
-            .iter()
-            .any(|part| items(&part["required"]).any(|it| it == name))
-    }
-
     /// Whether a flattened `Option` of an enum has no variant that fits. Its `None` is an empty schema.
     pub(super) fn lacks_variant(&self) -> bool {
         self.parts

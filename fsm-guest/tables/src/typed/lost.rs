@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::call::brief;
 use crate::definition::Layout;
 use crate::map_keys::{ODD_VALUE, Rewrite};
-use crate::members::{MAX_DEPTH, children, levels, may_be_nested, member_text, without_order};
+use crate::members::{MAX_DEPTH, children, may_be_nested, member_text, without_order};
 
 /// The number of different names that are tried in one row. Each one needs a reading of the whole row.
 pub(super) const MAX_NAMES: usize = 32;
@@ -130,34 +130,14 @@ impl Probe<'_> {
 
     /// Removes the member `name` from `object`, a slice of the row, and appends a member of that name for each of `values`.
     pub(super) fn effect_of_last(&self, object: &str, name: &str, values: &[&str]) -> Effect {
-        self.replaced(object, &with_last(object, name, values))
-    }
-
-    /// Whether the result gains a member if `object` loses its member `name` with the text `value`.
-    pub(super) fn gains_without(&self, object: &str, name: &str, value: &str) -> bool {
-        let count = |json: &str| {
-            levels(json)
-                .flatten()
-                .map(|it| it.list.len())
-                .sum::<usize>()
-        };
-        let result = self.result(object, &with_last(object, name, &[]));
-        result.is_ok_and(|it| {
-            count(&String::from_utf8_lossy(&it)) + count(value) >= count(self.written)
-        })
+        let others = children(object).into_iter().flatten();
+        let others =
+            others.filter_map(|it| Some(member_text(&it.0.filter(|it| it != name)?, it.1)));
+        let all = others.chain(values.iter().map(|it| member_text(name, it)));
+        self.replaced(object, &format!("{{{}}}", Vec::from_iter(all).join(",")))
     }
 
     fn replaced(&self, value: &str, replacement: &str) -> Effect {
-        match self.result(value, replacement) {
-            Ok(result) if without_order(&result) == without_order(self.written.as_bytes()) => {
-                Effect::None
-            }
-            Ok(_) => Effect::OtherValue,
-            Err(_) => Effect::Error,
-        }
-    }
-
-    fn result(&self, value: &str, replacement: &str) -> Result<Vec<u8>, String> {
         let start = value.as_ptr().addr() - self.row.as_ptr().addr();
         let odd = [
             &self.row[..start],
@@ -165,13 +145,12 @@ impl Probe<'_> {
             &self.row[start + value.len()..],
         ]
         .concat();
-        (self.rewrite)(odd.as_bytes())
+        match (self.rewrite)(odd.as_bytes()) {
+            Ok(result) if without_order(&result) == without_order(self.written.as_bytes()) => {
+                Effect::None
+            }
+            Ok(_) => Effect::OtherValue,
+            Err(_) => Effect::Error,
+        }
     }
-}
-
-fn with_last(object: &str, name: &str, values: &[&str]) -> String {
-    let others = children(object).into_iter().flatten();
-    let others = others.filter_map(|it| Some(member_text(&it.0.filter(|it| it != name)?, it.1)));
-    let all = others.chain(values.iter().map(|it| member_text(name, it)));
-    format!("{{{}}}", Vec::from_iter(all).join(","))
 }

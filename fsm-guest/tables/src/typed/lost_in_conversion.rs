@@ -135,6 +135,7 @@ impl<'a> Reading<'a> {
 struct Object<'a> {
     /// A slice of the row.
     text: &'a str,
+    schema: Option<&'a Value>,
     own: Option<&'a Applicable<'a>>,
     has_map: bool,
     /// The name of an entry of that map that the converted row lacks.
@@ -187,7 +188,7 @@ impl<'a> Search<'a> {
     fn object<'o>(
         &self,
         text: &'o str,
-        schema: Option<&Value>,
+        schema: Option<&'o Value>,
         own: Option<&'o Applicable<'o>>,
         all: &BTreeMap<String, &'a str>,
     ) -> Object<'o> {
@@ -199,6 +200,7 @@ impl<'a> Search<'a> {
         };
         let mut object = Object {
             text,
+            schema,
             own,
             has_map: parts.iter().any(|it| schema_of_any_name(it).is_some()),
             missing_entry: None,
@@ -237,7 +239,9 @@ impl<'a> Search<'a> {
             all.iter()
                 .filter(|it| is_of_variant(it.0) && EMPTY.contains(it.1)),
         );
-        let is_unsure = |it: &Applicable<'_>| it.lacks_variant() || it.has_rivals();
+        let is_unsure = |it: &Applicable<'_>| {
+            it.lacks_variant() || it.has_rivals() || !it.passed_over.is_empty()
+        };
         if !declared.is_empty() && (!empty.is_empty() || own.is_none_or(is_unsure)) {
             object.doubted = declared;
         }
@@ -414,12 +418,11 @@ impl<'a> Search<'a> {
             effect => return effect,
         }
         // Without a wrong value in an optional field, the `Option` around that field is `Some`, so the result differs in any case.
-        let may_repair = || match self.rewritten {
-            Some(_) => old.gains_without(object.text, name, text),
-            None => !object.own.is_some_and(|it| it.requires(name)),
-        };
+        let is_optional = |it| Names::in_schema(it, self.types).optional.contains(name);
         match self.converted.probe.effect_of_last(object.text, name, &[]) {
-            Effect::OtherValue if object.has_map && may_repair() => Effect::None,
+            Effect::OtherValue if object.has_map && object.schema.is_some_and(is_optional) => {
+                Effect::None
+            }
             effect => effect,
         }
     }

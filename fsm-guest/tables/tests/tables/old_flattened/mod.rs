@@ -337,7 +337,7 @@ fn a_map_does_not_hide_a_wrong_value_in_an_optional_field() {
             check_contacts!($module, $attribute, {"email": "a"}, "email",
                 |old| old.contact.map(|it| match it { Contact::Fax { fax } => Some(Email(fax)), Contact::Mail { email } => email }),
                 pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
-                #[serde(untagged)] pub enum Contact { Fax { fax: String }, Mail { email: Option<Email> } }
+                #[serde(untagged)] pub enum Contact { Fax { fax: String }, Mail { #[serde(default, skip_serializing_if = "Option::is_none")] email: Option<Email> } }
             )
         };
     }
@@ -360,5 +360,21 @@ fn a_map_does_not_hide_a_wrong_variant_of_a_second_enum() {
     version!(all { #[key] pub id: u8, pub email: String, pub kind: String, pub phone: String });
     let row = json!({"id": 1, "email": "a@b", "kind": "k", "phone": "1"});
     let reason = note_after!(with_row!(all, row), two).unwrap_err();
+    assert!(reason.contains("`phone` would be lost"), "{reason}");
+}
+
+#[test]
+fn a_map_does_not_hide_the_wrong_value_of_a_variant_that_is_passed_over() {
+    version!(passed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+        #[data]
+        pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest }
+        #[data] #[serde(untagged)]
+        pub enum Contact { Call { phone: Option<u8> }, Mail { email: String } }
+        impl From<Old> for Item {
+            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!(old.contact)) } }
+        }
+    );
+    let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": "1"});
+    let reason = note_after!(with_row!(contacts, row), passed).unwrap_err();
     assert!(reason.contains("`phone` would be lost"), "{reason}");
 }
