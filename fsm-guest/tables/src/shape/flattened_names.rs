@@ -12,7 +12,9 @@ use std::rc::Rc;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 
-use super::{Types, entries, items, names_of, notes, referred, schema_of_any_name};
+use super::{
+    Types, entries, is_untagged_enum, items, names_of, notes, referred, schema_of_any_name,
+};
 
 type Describe = fn(&mut SchemaGenerator) -> Schema;
 
@@ -30,6 +32,7 @@ pub(crate) struct Names {
     pub(crate) fields: BTreeSet<String>,
     /// Those of `fields` that some part may read as absent. Only `#[data]` shows the required fields of a flattened `Option`.
     pub(crate) optional: BTreeSet<String>,
+    pub(crate) has_untagged: bool,
     /// Whether the type also takes all other members, as a map does.
     pub(crate) takes_any: bool,
 }
@@ -115,6 +118,7 @@ impl Names {
             let is_typed = KEYWORDS.iter().any(|it| part.get(it).is_some());
             // An empty object stands for the `None` of a flattened `Option`.
             let is_any = *part == true || (!is_typed && entries(part).next().is_some());
+            names.has_untagged |= is_untagged_enum(part);
             names.takes_any |= is_any || schema_of_any_name(part).is_some();
         }
         names

@@ -43,6 +43,12 @@ pub(crate) fn schema_of_any_name(object: &Value) -> Option<&Value> {
     by_pattern.chain(others).find(|it| **it != false)
 }
 
+/// Whether a schema has several untagged variants. The `None` of an `Option` is no variant.
+pub(crate) fn is_untagged_enum(schema: &Value) -> bool {
+    let is_variant = |it: &&Value| it["type"] != "null" && entries(it).next().is_some();
+    items(&schema["anyOf"]).filter(is_variant).count() > 1
+}
+
 /// The name and the aliases of a property. The only property of a variant without a tag has the aliases of that variant.
 pub(crate) fn names_of<'a>(object: &'a Value, property: &'a str) -> impl Iterator<Item = &'a str> {
     let is_variant =

@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use serde_json::{Map, Value};
 
 use crate::shape::{
-    ALIASES, Types, constants, entries, items, names_of, notes, readers, referred,
-    schema_of_any_name, untagged,
+    ALIASES, Types, constants, entries, is_untagged_enum, items, names_of, notes, readers,
+    referred, schema_of_any_name, untagged,
 };
 
 /// Bounds the expansion of a schema that refers to itself.
@@ -73,12 +73,8 @@ impl<'a> Applicable<'a> {
     /// Whether two parts may compete for a member, so that serde reads other variants than those that fit: the parts declare the same
     /// member, or they are two enums.
     pub(super) fn has_rivals(&self) -> bool {
-        let is_variant = |it: &&Value| it["type"] != "null" && entries(it).next().is_some();
         let tagged = self.parts.iter().filter(|it| it.get("oneOf").is_some());
-        let untagged = self
-            .parts
-            .iter()
-            .filter(|it| items(&it["anyOf"]).filter(is_variant).count() > 1);
+        let untagged = self.parts.iter().filter(|it| is_untagged_enum(it));
         let is_shared = |name: &str| {
             self.parts
                 .chunks(1)

@@ -227,10 +227,11 @@ impl<'a> Search<'a> {
         object.missing_entry = missing.next().map(|it| it.0.clone());
         let declared = schema.filter(|_| own.is_none() || object.missing_entry.is_some());
         let declared = declared.map(|it| Names::in_schema(it, self.types));
-        let declared = declared
-            .filter(|it| it.takes_any)
-            .unwrap_or_default()
-            .fields;
+        let Names {
+            fields: declared,
+            has_untagged,
+            ..
+        } = declared.filter(|it| it.takes_any).unwrap_or_default();
         // An empty field can make a variant fail that has no other field to test. The fields outside of all variants select no variant.
         let is_of_variant = |name: &String| {
             declared.contains(name) && !own.is_some_and(|it| it.is_outer_field(name))
@@ -239,10 +240,9 @@ impl<'a> Search<'a> {
             all.iter()
                 .filter(|it| is_of_variant(it.0) && EMPTY.contains(it.1)),
         );
-        let is_unsure = |it: &Applicable<'_>| {
-            it.lacks_variant() || it.has_rivals() || !it.passed_over.is_empty()
-        };
-        if !declared.is_empty() && (!empty.is_empty() || own.is_none_or(is_unsure)) {
+        let is_unsure = |it: &Applicable<'_>| it.lacks_variant() || it.has_rivals();
+        if !declared.is_empty() && (has_untagged || !empty.is_empty() || own.is_none_or(is_unsure))
+        {
             object.doubted = declared;
         }
         let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
@@ -417,10 +417,13 @@ impl<'a> Search<'a> {
             Effect::None => {}
             effect => return effect,
         }
-        // Without a wrong value in an optional field, the `Option` around that field is `Some`, so the result differs in any case.
-        let is_optional = |it| Names::in_schema(it, self.types).optional.contains(name);
+        // The result differs in any case if the removal of a wrong value repairs an `Option`, or selects another untagged variant.
+        let may_repair = |schema| {
+            let names = Names::in_schema(schema, self.types);
+            names.has_untagged || names.optional.contains(name)
+        };
         match self.converted.probe.effect_of_last(object.text, name, &[]) {
-            Effect::OtherValue if object.has_map && object.schema.is_some_and(is_optional) => {
+            Effect::OtherValue if object.has_map && object.schema.is_some_and(may_repair) => {
                 Effect::None
             }
             effect => effect,

@@ -364,17 +364,42 @@ fn a_map_does_not_hide_a_wrong_variant_of_a_second_enum() {
 }
 
 #[test]
-fn a_map_does_not_hide_the_wrong_value_of_a_variant_that_is_passed_over() {
-    version!(passed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[data]
-        pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest }
-        #[data] #[serde(untagged)]
-        pub enum Contact { Call { phone: Option<u8> }, Mail { email: String } }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!(old.contact)) } }
+fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
+    version!(phoned { #[key] pub id: u8, pub phone: String });
+    macro_rules! check {
+        ($contact:ty, $($definition:tt)*) => {{
+            version!(passed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
+                #[data]
+                pub struct Old { id: u8, #[serde(flatten)] contact: Option<$contact>, #[serde(flatten)] rest: Rest }
+                #[data] #[serde(untagged)] $($definition)*
+                impl From<Old> for Item {
+                    fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.contact])) } }
+                }
+            );
+            let reason = note_after!(with_row!(phoned, json!({"id": 1, "phone": "1"})), passed).unwrap_err();
+            assert!(reason.contains("`phone` would be lost"), "{reason}");
+        }};
+    }
+    check!(
+        Contact,
+        pub enum Contact {
+            Call { phone: Option<u8> },
+            Nothing {},
         }
     );
-    let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": "1"});
-    let reason = note_after!(with_row!(contacts, row), passed).unwrap_err();
-    assert!(reason.contains("`phone` would be lost"), "{reason}");
+    check!(
+        Contact<u8>,
+        pub enum Contact<T> {
+            Call { phone: T },
+            Nothing {},
+        }
+    );
+    check!(
+        Contact,
+        #[serde(deny_unknown_fields)]
+        pub enum Contact {
+            Call { phone: u8 },
+            Nothing {},
+        }
+    );
 }
