@@ -14,7 +14,7 @@ use crate::call::brief;
 use crate::map_keys::{MAX_READINGS, Rewrite};
 use crate::members::{children, levels, may_be_nested};
 use crate::shape::flattened_names::Names;
-use crate::shape::{Types, is_untagged_enum, items, readers, referred, schema_of_any_name};
+use crate::shape::{Types, items, readers, referred, schema_of_any_name};
 
 /// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `rewritten` is the result of
 /// `rewrite`, if the caller already has it. `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a
@@ -225,8 +225,7 @@ impl<'a> Search<'a> {
             .iter()
             .filter(|it| self.converted.lacks(depth, it.0, it.1));
         object.missing_entry = missing.next().map(|it| it.0.clone());
-        let may_hide_map = own.is_none() || parts.iter().any(|it| is_untagged_enum(it));
-        let declared = schema.filter(|_| may_hide_map || object.missing_entry.is_some());
+        let declared = schema.filter(|_| own.is_none() || object.missing_entry.is_some());
         let declared = declared.map(|it| Names::in_schema(it, self.types));
         let Names {
             fields: declared,

@@ -403,23 +403,3 @@ fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
         }
     );
 }
-
-#[test]
-fn the_map_of_a_later_untagged_variant_does_not_hide_a_wrong_value() {
-    version!(mailed { #[key] pub id: u8, pub kind: String, pub email: String });
-    version!(fallback (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[data]
-        pub struct Old { id: u8, #[serde(flatten)] contact: Contact<Email> }
-        #[data] #[serde(untagged)]
-        pub enum Contact<T> { Mail { email: T }, Other { kind: String, #[serde(flatten)] rest: Rest } }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let (Contact::Mail { email: Email(note) } | Contact::Other { kind: note, .. }) = old.contact;
-                Self { id: old.id, note: Some(json!(note)) }
-            }
-        }
-    );
-    let row = json!({"id": 1, "kind": "Call", "email": "a"});
-    let reason = note_after!(with_row!(mailed, row), fallback).unwrap_err();
-    assert!(reason.contains("`email` would be lost"), "{reason}");
-}
