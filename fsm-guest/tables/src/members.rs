@@ -125,7 +125,7 @@ pub(crate) fn member_text(name: &str, value: &str) -> String {
     format!("{}:{value}", Value::from(name))
 }
 
-fn is_container(json: &str) -> bool {
+pub(crate) fn is_container(json: &str) -> bool {
     json.starts_with(['{', '['])
 }
 

@@ -30,8 +30,9 @@ thread_local! {
 pub(crate) struct Names {
     /// The names and aliases of fields, tags and variants.
     pub(crate) fields: BTreeSet<String>,
-    /// Those of `fields` that some part may read as absent. Only `#[data]` shows the required fields of a flattened `Option`.
+    /// The fields that at least one struct or variant does not require. Only `#[data]` shows the required fields of a flattened `Option`.
     pub(crate) optional: BTreeSet<String>,
+    /// Whether the type is or flattens an enum with an untagged variant.
     pub(crate) has_untagged: bool,
     /// Whether the type also takes all other members, as a map does.
     pub(crate) takes_any: bool,

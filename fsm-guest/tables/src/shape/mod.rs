@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub(crate) use schemas::{
-    constants, entries, is_untagged_enum, items, names_of, parts, referred, schema_of_any_name,
+    constants, entries, is_untagged_enum, is_variant, items, names_of, parts, referred,
+    schema_of_any_name,
 };
 
 /// The targets of `$ref`, by name.

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::flattened_names::{self, Names};
-use super::{Types, entries, items, schema_of_any_name};
+use super::{Types, entries, is_untagged_enum, items, parts, schema_of_any_name};
 use crate::members::member_text;
 
 /// The keyword for the name of the reader of a variant.
@@ -26,6 +26,7 @@ pub(crate) struct Generated {
     pub(crate) types: Types,
     names: OnceCell<Names>,
     has_flattened_map: OnceCell<bool>,
+    has_untagged_enum: OnceCell<bool>,
 }
 
 impl Generated {
@@ -40,6 +41,16 @@ impl Generated {
         *self
             .has_flattened_map
             .get_or_init(|| all.any(has_flattened_map))
+    }
+
+    /// Whether a value at any depth may be an untagged enum.
+    pub(crate) fn has_untagged_enum(&self) -> bool {
+        let find = || {
+            parts(&self.root, &self.types)
+                .into_iter()
+                .any(is_untagged_enum)
+        };
+        *self.has_untagged_enum.get_or_init(find)
     }
 }
 
@@ -69,6 +80,7 @@ pub(crate) fn schema(describe: fn(&mut SchemaGenerator) -> Schema) -> Rc<Generat
                 types: generator.take_definitions(false),
                 names: OnceCell::new(),
                 has_flattened_map: OnceCell::new(),
+                has_untagged_enum: OnceCell::new(),
             });
             SCHEMAS.with_borrow_mut(|all| all.insert(address, Rc::clone(&generated)));
             generated

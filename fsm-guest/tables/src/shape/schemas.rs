@@ -43,10 +43,14 @@ pub(crate) fn schema_of_any_name(object: &Value) -> Option<&Value> {
     by_pattern.chain(others).find(|it| **it != false)
 }
 
-/// Whether a schema has several untagged variants. The `None` of an `Option` is no variant.
+/// Whether a schema has several untagged variants.
 pub(crate) fn is_untagged_enum(schema: &Value) -> bool {
-    let is_variant = |it: &&Value| it["type"] != "null" && entries(it).next().is_some();
-    items(&schema["anyOf"]).filter(is_variant).count() > 1
+    items(&schema["anyOf"]).filter(|it| is_variant(it)).count() > 1
+}
+
+/// Whether an item of `anyOf` is a variant, and not the `None` of an `Option`, which is null or, if flattened, an empty object.
+pub(crate) fn is_variant(schema: &Value) -> bool {
+    *schema == true || (schema["type"] != "null" && entries(schema).next().is_some())
 }
 
 /// The name and the aliases of a property. The only property of a variant without a tag has the aliases of that variant.

@@ -4,9 +4,10 @@ use std::cmp::Ordering;
 
 use serde_json::{Map, Value};
 
+use crate::shape::flattened_names::Names;
 use crate::shape::{
-    ALIASES, Types, constants, entries, is_untagged_enum, items, names_of, notes, readers,
-    referred, schema_of_any_name, untagged,
+    ALIASES, Types, constants, entries, is_untagged_enum, is_variant, items, names_of, notes,
+    readers, referred, schema_of_any_name, untagged,
 };
 
 /// Bounds the expansion of a schema that refers to itself.
@@ -26,13 +27,39 @@ pub(super) struct Applicable<'a> {
 impl<'a> Applicable<'a> {
     /// `None` if `value` does not fit.
     pub(super) fn of(schema: &'a Value, value: &'a Value, types: &'a Types) -> Option<Self> {
-        let mut found = Self {
+        let mut found = Self::empty(value, types);
+        found.add(schema, 0).then_some(found)
+    }
+
+    /// As [`Self::of`] for a value that its type is known to read. Such a value can still fit no variant of a flattened enum, for example
+    /// with `#[serde(other)]`. The parts that fit are then used without that enum.
+    pub(super) fn of_readable(schema: &'a Value, value: &'a Value, types: &'a Types) -> Self {
+        let mut found = Self::empty(value, types);
+        let mut unread = vec![(schema, 0)];
+        while let Some((part, depth)) = unread.pop() {
+            if depth <= MAX_REFERENCES && !found.add(part, depth) {
+                found.parts.push(part);
+                if let Some(variants) = part.get("anyOf")
+                    && !found.add_variant(variants, depth + 1)
+                {
+                    unread.extend(items(variants).map(|it| (it, depth + 1)));
+                }
+                let target = referred(part, types).map(|it| it.1);
+                // A deserializer can read one item in place of a list.
+                let inner = target.into_iter().chain(part.get("items"));
+                unread.extend(inner.chain(items(&part["allOf"])).map(|it| (it, depth + 1)));
+            }
+        }
+        found
+    }
+
+    fn empty(value: &'a Value, types: &'a Types) -> Self {
+        Self {
             types,
             value,
             parts: Vec::new(),
             passed_over: Vec::new(),
-        };
-        found.add(schema, 0).then_some(found)
+        }
     }
 
     /// The present name and the schema of the property that has this name or alias.
@@ -83,6 +110,43 @@ impl<'a> Applicable<'a> {
                 > 1
         };
         tagged.chain(untagged).count() > 1 || entries(self.value).any(|it| is_shared(it.0))
+    }
+
+    /// As [`Self::passed_over`], but with all possible pairs of each enum that cannot be asked which variant reads the value.
+    pub(super) fn possibly_passed_over(&self) -> Vec<[&'a Value; 2]> {
+        let mut pairs = Vec::new();
+        for own in self.parts.iter().filter(|it| is_untagged_enum(it)) {
+            let can_ask = has_readers(&own["anyOf"]);
+            let variants = items(&own["anyOf"]).filter(|it| is_variant(it));
+            let possible = Vec::from_iter(variants.filter(|it| self.may_try(it, can_ask)));
+            for (at, later) in possible.iter().enumerate() {
+                if !can_ask || self.parts.iter().any(|it| std::ptr::eq(*it, *later)) {
+                    pairs.extend(possible[..at].iter().map(|earlier| [*earlier, *later]));
+                }
+            }
+        }
+        pairs
+    }
+
+    /// Whether the value may have the form of this variant. A schema shows no `#[serde(other)]` of a flattened enum, and
+    /// without `#[data]` no aliases.
+    fn may_try(&self, variant: &Value, can_ask: bool) -> bool {
+        let fits = |value| Applicable::of(variant, value, self.types).is_some();
+        let target = referred(variant, self.types).map(|it| it.1);
+        let content = target.unwrap_or(variant);
+        let is_plain = target.is_some_and(|it| notes::field_types(&[it]).is_empty());
+        let flattens_enum = ["oneOf", "allOf"]
+            .iter()
+            .any(|it| content.get(it).is_some());
+        let hides_names =
+            !can_ask || (content.get("properties").is_some() && (is_plain || flattens_enum));
+        let reads =
+            || readers::of_variant(variant).is_some_and(|reads| reads(&self.value.to_string()));
+        // Nor does it show a deserializer that reads a number from a string.
+        let number = Value::from(0);
+        fits(self.value)
+            || (hides_names && may_be_meant_for(variant, self.value, self.types))
+            || (self.value.is_string() && fits(&number) && !reads())
     }
 
     /// Whether a field, other than a unit variant, is null or not stored under its present name.
@@ -137,7 +201,7 @@ impl<'a> Applicable<'a> {
     /// Adds the variant of an untagged enum that reads the value. If the enum cannot be asked, that is the first variant that fits
     /// and has no wrong scalar.
     fn add_variant(&mut self, variants: &'a Value, depth: usize) -> bool {
-        if !items(variants).any(|it| readers::of_variant(it).is_some()) {
+        if !has_readers(variants) {
             // Only the notes of `#[data]` show which fields have their own deserializer.
             let has_wrong = |it: &&Value| match referred(it, self.types) {
                 Some((_, content)) => {
@@ -182,6 +246,17 @@ impl<'a> Applicable<'a> {
         self.parts.truncate(parts);
         self.passed_over.truncate(passed_over);
     }
+}
+
+/// Whether a value fits a schema, or is an object where the schema has fields. Such an object may lack a field, or use an alias, which
+/// only the schema of a `#[data]` type shows.
+pub(super) fn may_be_meant_for(schema: &Value, value: &Value, types: &Types) -> bool {
+    Applicable::of(schema, value, types).is_some()
+        || (value.is_object() && !Names::in_schema(schema, types).fields.is_empty())
+}
+
+fn has_readers(variants: &Value) -> bool {
+    items(variants).any(|it| readers::of_variant(it).is_some())
 }
 
 /// Whether a member of an object certainly has another type than its field, which is a plain string, number or boolean.

@@ -79,6 +79,7 @@ impl<T: Table> Former<T> {
             checks_own_fields,
         )
         .map_err(advise)?;
+        lost_in_conversion::fallbacks::expect_kept(&probe, self.describe)?;
         if !Marks::of(&row).is_empty() {
             return read_back(&row).map(|it| it.json);
         }

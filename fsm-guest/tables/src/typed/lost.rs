@@ -102,6 +102,10 @@ pub(super) fn would_be_lost(path: &[String]) -> String {
     )
 }
 
+pub(super) fn too_many_members(field: &str) -> String {
+    format!("`{field}` has too many members to test that the old type reads each one")
+}
+
 /// The effect of a change to the row.
 #[derive(PartialEq)]
 pub(super) enum Effect {
@@ -137,7 +141,8 @@ impl Probe<'_> {
         self.replaced(object, &format!("{{{}}}", Vec::from_iter(all).join(",")))
     }
 
-    fn replaced(&self, value: &str, replacement: &str) -> Effect {
+    /// Replaces `value`, a slice of the row.
+    pub(super) fn replaced(&self, value: &str, replacement: &str) -> Effect {
         let start = value.as_ptr().addr() - self.row.as_ptr().addr();
         let odd = [
             &self.row[..start],

@@ -62,9 +62,18 @@ macro_rules! with_each_attribute {
 
 type Note = Result<Option<Value>, String>;
 
-/// Describes the outcomes, unless the valid row has the note `kept`, and the other row is refused for the field `lost`, with advice.
+/// Describes the outcomes, unless the valid row has the note `kept`, and the other row is refused for the path `lost`, with advice.
 fn wrong_outcomes([valid, invalid]: [Note; 2], kept: Value, lost: &str) -> Option<String> {
-    let is_refused = matches!(&invalid, Err(reason) if reason.contains(&format!("{lost}` would be lost")) && reason.contains("declare the field"));
+    // A `#[data]` type that refuses to read a nested field names the object before the field.
+    let (object, field) = lost.rsplit_once('.').unwrap_or_default();
+    let paths = [format!("`{lost}`"), format!("{object}: `{field}`")];
+    let has_path = |reason: &str| {
+        paths
+            .iter()
+            .any(|it| reason.contains(&format!("{it} would be lost")))
+    };
+    let is_refused =
+        matches!(&invalid, Err(reason) if has_path(reason) && reason.contains("declare the field"));
     (valid != Ok(Some(kept)) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
 }
 
@@ -120,7 +129,7 @@ fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
                 }
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "inner": {"meta": "m", "tags": tags}}));
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!("m"), "meta")
+            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!("m"), "inner.meta")
         }};
     }
     with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
@@ -167,7 +176,9 @@ macro_rules! check_contacts {
     }};
 }
 
-// After the macros, which the module uses.
+// After the macros, which the modules use.
+mod fallback_columns;
+mod fallbacks;
 mod variants;
 
 #[test]

@@ -2,19 +2,23 @@
 //! beside a flattened map, and all members if the old type has no `Serialize`. Only the converted row can be seen then, and the conversion
 //! can move, rename or change any member. So each member that the result lacks, at any place, is tested.
 
+pub(super) mod fallbacks;
+mod object;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
+use self::object::Object;
 use super::applicable::Applicable;
-use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, would_be_lost};
+use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, too_many_members, would_be_lost};
 use crate::call::brief;
 use crate::map_keys::{MAX_READINGS, Rewrite};
-use crate::members::{children, levels, may_be_nested};
+use crate::members::{levels, may_be_nested};
 use crate::shape::flattened_names::Names;
-use crate::shape::{Types, items, readers, referred, schema_of_any_name};
+use crate::shape::{Types, items, readers, referred};
 
 /// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `rewritten` is the result of
 /// `rewrite`, if the caller already has it. `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a
@@ -58,7 +62,7 @@ pub(super) fn expect_none(
     let schema = referred(schema, types).map_or(schema, |it| it.1);
     let value = serde_json::from_str(row).unwrap_or_default();
     let (own, all) = (Applicable::of(schema, &value, types), members(row));
-    let object = search.object(row, Some(schema), own.as_ref(), &all);
+    let object = Object::of(row, Some(schema), own.as_ref(), &all, &search);
     let declared = generated.names();
     // The map of a failed `Option` counts, but not the map of a variant that has another tag.
     let has_map = |own: &Applicable<'_>| Names::in_variants(schema, types, &own.parts).takes_any;
@@ -132,43 +136,23 @@ impl<'a> Reading<'a> {
     }
 }
 
-struct Object<'a> {
-    /// A slice of the row.
-    text: &'a str,
-    schema: Option<&'a Value>,
-    own: Option<&'a Applicable<'a>>,
-    has_map: bool,
-    /// The name of an entry of that map that the converted row lacks.
-    missing_entry: Option<String>,
-    /// For each flattened enum, the members that are its variants, in the order of the object. serde gives the first one to the enum.
-    variants: Vec<Vec<String>>,
-    /// The names that any variant declares, if the type has a map, and a flattened `Option` may have failed and left them to that map.
-    doubted: BTreeSet<String>,
-    /// Equal for objects that have the same schemas, fields and empty fields, and of which the old type writes the same fields back.
-    kind: u64,
-}
-
-impl Object<'_> {
-    fn is_entry(&self, name: &str) -> bool {
-        let is_field = |it: &Applicable<'_>| it.property(name).is_some();
-        self.has_map && self.variants_from(name).is_none() && !self.own.is_some_and(is_field)
-    }
-
-    /// How many variants of a flattened enum the object has, if the member `name` is the first one.
-    fn variants_from(&self, name: &str) -> Option<usize> {
-        let own = self
-            .variants
-            .iter()
-            .find(|all| all.first().is_some_and(|it| it == name));
-        own.map(Vec::len)
-    }
-}
-
 struct Member<'a> {
     /// A slice of the row.
     text: &'a str,
     value: &'a Value,
     schema: Option<&'a Value>,
+}
+
+impl<'a> Member<'a> {
+    /// The member with this name, or the item with this position. `own` has the schemas of `self`.
+    fn child(&self, name: &str, text: &'a str, own: Option<&Applicable<'a>>) -> Self {
+        let position = name.parse().ok().filter(|_| self.value.is_array());
+        Self {
+            text,
+            value: position.map_or_else(|| &self.value[name], |at: usize| &self.value[at]),
+            schema: own.and_then(|it| position.map_or_else(|| it.member(name), |at| it.item(at))),
+        }
+    }
 }
 
 struct Search<'a> {
@@ -185,77 +169,6 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn object<'o>(
-        &self,
-        text: &'o str,
-        schema: Option<&'o Value>,
-        own: Option<&'o Applicable<'o>>,
-        all: &BTreeMap<String, &'a str>,
-    ) -> Object<'o> {
-        let depth = self.path.len();
-        let parts = own.map_or(&[][..], |it| &it.parts);
-        let present = |names: Vec<&str>| {
-            let all = children(text).into_iter().flatten().filter_map(|it| it.0);
-            Vec::from_iter(all.filter(|it| names.contains(&it.as_str())))
-        };
-        let mut object = Object {
-            text,
-            schema,
-            own,
-            has_map: parts.iter().any(|it| schema_of_any_name(it).is_some()),
-            missing_entry: None,
-            variants: own
-                .into_iter()
-                .flat_map(Applicable::variant_names)
-                .map(present)
-                .collect(),
-            doubted: BTreeSet::new(),
-            kind: 0,
-        };
-        let (entries, fields): (Vec<_>, Vec<_>) = all.iter().partition(|it| object.is_entry(it.0));
-        let fields = fields.into_iter().map(|(name, text)| {
-            (
-                name,
-                self.rewritten
-                    .as_ref()
-                    .map(|it| it.missing(depth, name, text).signum()),
-            )
-        });
-        let mut missing = entries
-            .iter()
-            .filter(|it| self.converted.lacks(depth, it.0, it.1));
-        object.missing_entry = missing.next().map(|it| it.0.clone());
-        let declared = schema.filter(|_| own.is_none() || object.missing_entry.is_some());
-        let declared = declared.map(|it| Names::in_schema(it, self.types));
-        let Names {
-            fields: declared,
-            has_untagged,
-            ..
-        } = declared.filter(|it| it.takes_any).unwrap_or_default();
-        // An empty field can make a variant fail that has no other field to test. The fields outside of all variants select no variant.
-        let is_of_variant = |name: &String| {
-            declared.contains(name) && !own.is_some_and(|it| it.is_outer_field(name))
-        };
-        let empty = Vec::from_iter(
-            all.iter()
-                .filter(|it| is_of_variant(it.0) && EMPTY.contains(it.1)),
-        );
-        let is_unsure = |it: &Applicable<'_>| it.lacks_variant() || it.has_rivals();
-        if !declared.is_empty() && (has_untagged || !empty.is_empty() || own.is_none_or(is_unsure))
-        {
-            object.doubted = declared;
-        }
-        let schemas = Vec::from_iter(parts.iter().map(|it| std::ptr::from_ref(*it)));
-        object.kind = hash((
-            self.path.first(),
-            depth,
-            schemas,
-            Vec::from_iter(fields),
-            empty,
-        ));
-        object
-    }
-
     /// Tests the members in `outer`. The parser has bounded the depth of its value.
     fn within(&mut self, outer: &Member<'a>) -> Result<(), String> {
         let own = outer
@@ -269,19 +182,12 @@ impl<'a> Search<'a> {
         }
         let all = members(outer.text);
         let object = (!outer.value.is_array())
-            .then(|| self.object(outer.text, outer.schema, own.as_ref(), &all));
+            .then(|| Object::of(outer.text, outer.schema, own.as_ref(), &all, self));
         if let Some(object) = &object {
             self.expect_entries_kept(object, outer.value)?;
         }
         for (name, text) in all {
-            let position = name.parse().ok().filter(|_| object.is_none());
-            let member = Member {
-                text,
-                value: position.map_or_else(|| &outer.value[&name], |at: usize| &outer.value[at]),
-                schema: own
-                    .as_ref()
-                    .and_then(|it| position.map_or_else(|| it.member(&name), |at| it.item(at))),
-            };
+            let member = outer.child(&name, text, own.as_ref());
             self.path.push(name.clone());
             // The entries of a large map would use up the tests.
             if let Some(object) = &object
@@ -341,10 +247,7 @@ impl<'a> Search<'a> {
         self.tested += 1;
         self.tested_entries += usize::from(is_entry && depth > 0);
         if self.tested > MAX_READINGS {
-            let field = &self.path[0];
-            return Err(format!(
-                "`{field}` has too many members to test that the old type reads each one"
-            ));
+            return Err(too_many_members(&self.path[0]));
         }
         let effects = [
             needs_wrong_value.then(|| old.probe.effect_of(text)),
@@ -418,14 +321,12 @@ impl<'a> Search<'a> {
             effect => return effect,
         }
         // The result differs in any case if the removal of a wrong value repairs an `Option`, or selects another untagged variant.
-        let may_repair = |schema| {
-            let names = Names::in_schema(schema, self.types);
+        let may_repair = || {
+            let names = object.declared(self.types);
             names.has_untagged || names.optional.contains(name)
         };
         match self.converted.probe.effect_of_last(object.text, name, &[]) {
-            Effect::OtherValue if object.has_map && object.schema.is_some_and(may_repair) => {
-                Effect::None
-            }
+            Effect::OtherValue if object.has_map && may_repair() => Effect::None,
             effect => effect,
         }
     }
