@@ -18,6 +18,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from itertools import pairwise
 from pathlib import Path
 
 from secure import Cluster, cpu_seconds
@@ -25,7 +26,8 @@ from tables import CLIENTS, load, module, send
 
 ACCOUNTS, WATCHERS = 500, 10
 MODERATE_RATE = 200
-IDLE_SECONDS = 15
+# A multiple of the 15 s between the keep-alives of a stream, so that each stream counts equally.
+IDLE_SECONDS = 30
 SOURCES = {"rust": "fsm-guest/examples/ledger", "typescript": "fsm-guest/examples/ledger/ledger.ts"}
 
 
@@ -52,6 +54,7 @@ class Streams:
     def __init__(self, cluster: Cluster, machine: str, stack: ExitStack) -> None:
         self.poll = stack.enter_context(select.epoll())
         self.all: dict[int, tuple[int, socket.socket]] = {}
+        self.keep_alives = 0
         for account in range(1, ACCOUNTS + 1):
             for watcher in range(WATCHERS):
                 stream = subscribe(cluster, machine, "balance", f'{{"account":{" " * watcher}"{account}"}}')
@@ -65,6 +68,7 @@ class Streams:
                 account, stream = self.all[number]
                 received = stream.recv(1 << 16)
                 assert received and b"event: failed" not in received, received
+                self.keep_alives += (b"\n" + received).count(b"\n:")
                 if b"event: result" in received:
                     yield account, time.monotonic()
 
@@ -99,14 +103,37 @@ def delays_ms(cluster: Cluster, machine: str, streams: Streams, seconds: int) ->
     return sorted(1e3 * min((at - it for it in acknowledged[account]), key=abs) for account, at in arrivals)
 
 
+def idle_share(cluster: Cluster) -> float:
+    """The share of a core that the node uses without clients."""
+    before = cpu_seconds(cluster.nodes[0].pid)
+    time.sleep(IDLE_SECONDS)
+    return (cpu_seconds(cluster.nodes[0].pid) - before) / IDLE_SECONDS
+
+
+def idle_cost(cluster: Cluster, streams: Streams, baseline: float) -> str:
+    """Describes the CPU time of idle streams. They were opened together, so most seconds have no keep-alive."""
+    samples = [(cpu_seconds(cluster.nodes[0].pid), streams.keep_alives)]
+    for _ in range(IDLE_SECONDS):
+        results = list(streams.read(time.monotonic() + 1))
+        assert not results, "an idle stream got a result"
+        samples.append((cpu_seconds(cluster.nodes[0].pid), streams.keep_alives))
+    seconds = [(after[0] - before[0], after[1] - before[1]) for before, after in pairwise(samples)]
+    share = statistics.mean(cpu for cpu, _ in seconds)
+    keep_alives = sum(count for _, count in seconds)
+    assert keep_alives, "no keep-alive arrived"
+    quiet = [cpu for cpu, count in seconds if count == 0]
+    between = f"{statistics.mean(quiet):.1%} between keep-alives" if quiet else "no second without a keep-alive"
+    each_us = 1e6 * (share - baseline) * IDLE_SECONDS / keep_alives
+    return f"{share:.1%} of a core, {baseline:.1%} without streams, {between}, {each_us:.0f} µs for each of {keep_alives} keep-alives"
+
+
 def measure(cluster: Cluster, machine: str, rounds: int, seconds: int) -> None:
     send(cluster, f"{machine}/commands/open", ({"account": str(number + 1)} for number in range(ACCOUNTS)))
+    baseline = idle_share(cluster)
     before = resident_mib(cluster)
     with streams_of(cluster, machine) as streams:
-        grown, cpu = resident_mib(cluster) - before, cpu_seconds(cluster.nodes[0].pid)
-        list(streams.read(time.monotonic() + IDLE_SECONDS))
-        share = (cpu_seconds(cluster.nodes[0].pid) - cpu) / IDLE_SECONDS
-        print(f"{machine:<10} idle: {grown:.0f} MiB more, {share:.1%} of a core")
+        grown = resident_mib(cluster) - before
+        print(f"{machine:<10} idle: {grown:.0f} MiB more, {idle_cost(cluster, streams, baseline)}")
         delays = delays_ms(cluster, machine, streams, 2 * seconds)
         print(f"{machine:<10} {MODERATE_RATE} commands a second: p50 {statistics.median(delays):.1f} ms, p99 {delays[len(delays) * 99 // 100]:.1f} ms")
     ratios = []
@@ -117,19 +144,19 @@ def measure(cluster: Cluster, machine: str, rounds: int, seconds: int) -> None:
             results = sum(1 for _ in streams.read(time.monotonic() + seconds))
             ratios.append(figures()["rate"] / alone)
         print(f"{machine:<10} {alone:.0f} commands a second, {ratios[-1]:.0%} of that with {results / seconds:.0f} results a second")
-        # A node refuses new live queries for a while after its reruns were late.
-        time.sleep(2)
+        # A node refuses new live queries for 2 s after a late rerun, and reruns continue until it has closed the streams.
+        time.sleep(5)
     print(f"{machine:<10} commands keep {statistics.median(ratios):.0%}", flush=True)
 
 
-def stalled(cluster: Cluster, seconds: int) -> None:
+def stalled(cluster: Cluster, machine: str, seconds: int) -> None:
     """The memory of the node while a page of accounts changes all the time, and its reader reads nothing."""
-    with subscribe(cluster, "rust", "accounts", "{}"):
+    with subscribe(cluster, machine, "accounts", "{}"):
         sizes = []
         for _ in range(5):
-            load(cluster, 4, seconds, "deposit", ACCOUNTS, 0, "rust")()
+            load(cluster, 4, seconds, "deposit", ACCOUNTS, 0, machine)()
             sizes.append(f"{resident_mib(cluster):.0f}")
-    print(f"with a reader that has stopped: {', '.join(sizes)} MiB")
+    print(f"{machine:<10} with a reader that has stopped: {', '.join(sizes)} MiB")
 
 
 def main() -> None:
@@ -138,16 +165,14 @@ def main() -> None:
     rounds, seconds = (*map(int, sys.argv[2:]), *[3, 5][len(sys.argv) - 2 :])
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    with ExitStack() as stack:
-        cluster = Cluster(sys.argv[1], stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-live-")), False, 1)
-        stack.callback(cluster.stop)
-        idle = cpu_seconds(cluster.nodes[0].pid)
-        time.sleep(seconds)
-        print(f"without streams: {(cpu_seconds(cluster.nodes[0].pid) - idle) / seconds:.1%} of a core")
-        for machine, source in SOURCES.items():
+    for machine, source in SOURCES.items():
+        # A new node for each language: after a load, a node stays busy for a while and has free memory to reuse.
+        with ExitStack() as stack:
+            cluster = Cluster(sys.argv[1], stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-live-")), False, 1)
+            stack.callback(cluster.stop)
             cluster.rkv("machine", "add", machine, module(cluster, source), "--unchecked")
             measure(cluster, machine, rounds, seconds)
-        stalled(cluster, seconds)
+            stalled(cluster, machine, seconds)
 
 
 if __name__ == "__main__":
