@@ -83,7 +83,6 @@ def main() -> int:
         os.symlink(os.path.abspath(__file__), f"{folder}/etcd")
         os.symlink("/usr/bin/etcdctl", f"{folder}/etcdctl")
         program = f"{folder}/tests"
-        environment["GOCACHE"] = f"{folder}/cache"
         subprocess.run(["go", "test", "-c", "-o", program, PACKAGE], env=environment, check=True, cwd=folder)
         listed = subprocess.check_output([program, "-test.list", pattern], text=True, cwd=folder).split()
         names = [name for name in listed if name.startswith("Test")]

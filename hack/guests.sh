@@ -13,7 +13,8 @@ readonly ZIG=ziglang==0.17.1 # clang, wasm-ld and wasi-libc in one package
 readonly COMPONENTIZE=componentize-py==0.25.1
 readonly NO_TOOLS=3
 
-target=${CARGO_TARGET_DIR:-target}
+# shellcheck source=lib/tested.sh
+source hack/lib/tested.sh
 work=$target/guests
 out=$work
 wanted=()
@@ -79,9 +80,7 @@ build_c() {
     local source=fsm-guest/examples/$1/src folder=$work/$1 world=$2 python guest_tools
     local bindings=$folder/bindings
     python=$(tool $ZIG)
-    # Build with --workspace, so that cargo uses the same features as other builds and compiles
-    # nothing twice.
-    cargo build --locked --quiet --workspace --bin rkv-guest-tools
+    cargo build --quiet "${without_tests[@]}" --bin rkv-guest-tools
     guest_tools=$target/debug/rkv-guest-tools
     "$guest_tools" c-bindings --world "$world" "${@:3}" "$bindings"
     # A reactor has no main function. The default stack of 16 MiB would be part of every instance's

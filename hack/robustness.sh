@@ -17,6 +17,6 @@ if ((EUID != 0)); then
 fi
 
 hack/setup.sh
-build_programs
+build_programs --bin rkv-robustness
 "$prepare"
 exec "$target/debug/rkv-robustness" "${what[@]}" ${2:+--seed "$2"}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds rkv and starts a cluster of three nodes on this machine, in the background. Data, logs and
+# Builds rkvd and starts a cluster of three nodes on this machine, in the background. Data, logs and
 # pid files are in rkv-data/, and ./hack/stop.sh keeps them. Nodes that already run are not
 # restarted. With --docker the nodes are containers, and their data is in volumes. --down removes
 # both.
@@ -24,7 +24,7 @@ usage() {
     cat >&2 <<EOF
 usage: hack/startup.sh [--docker | --down]
 
-  (nothing)  build rkv and start three nodes on this machine; ./hack/stop.sh stops them
+  (nothing)  build rkvd and start three nodes on this machine; ./hack/stop.sh stops them
   --docker   build rkv and an image, and start three containers; data is in volumes
   --down     remove the containers, their network, image and volumes, with all data
 EOF
@@ -39,7 +39,7 @@ print_help() {
   curl http://$(http_addr 2)/keys/hello                          read, from any node
   curl http://$(http_addr 3)/servers                             the members
   curl http://$(http_addr 1)/stats                               the statistics of a node
-  ${CARGO_TARGET_DIR:-target}/debug/rkv status                                      the same cluster on the command line
+  ./hack/rkv status                                            the command line, which is built at its first use
 
 EOF
 }
@@ -62,9 +62,10 @@ EOF
     echo "Remove everything, including the data: ./hack/startup.sh --down"
 }
 
+# build [OPTION OF CARGO...]
 build() {
     hack/setup.sh
-    cargo build "${without_tests[@]}"
+    cargo build "${without_tests[@]}" --bin rkvd "$@"
     rkvd=$target/debug/rkvd
 }
 
@@ -107,7 +108,7 @@ case "$*" in
 --docker)
     find_docker
     check_ports
-    build
+    build --bin rkv
     start_containers "$rkvd"
     echo "The cluster of three containers is running. Try:"
     print_help_containers

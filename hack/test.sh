@@ -10,39 +10,59 @@ source hack/lib/results.sh
 source hack/lib/tested.sh
 
 # The commits whose clusters must be able to upgrade to this one. docs/reference/formats.md names their formats.
-readonly RELEASED=(bfa9e47 ab93f48 0b9493d)
+readonly RELEASED=(bfa9e47 ab93f48 0b9493d f50c2828)
 readonly SEED=1
 readonly JUNIT=target/nextest/default/junit.xml
 
+# Each phase is a function `run_{name}`.
+readonly DEFAULT_PHASES=(tests docs faults)
+readonly ALL_PHASES=(tests docs long console all_faults bugs etcd image helm kubernetes patroni upgrades)
+
 usage() {
     cat <<END
-usage: hack/test.sh [--all] [--build | [--test SUITE] [NAME...] [-- OPTION...]]
+usage: hack/test.sh [--all] [--build | --phase PHASE... | [--test SUITE] [--module MODULE]... [NAME...] [-- OPTION...]]
 
-  (nothing)     unit tests, suites with real nodes, and one minute of faults. Needs no root
-  --all         also the tests that need root, Docker, other programs or much time. Installs Debian packages
-  --build       only build what the tests need
-  --test SUITE  only this test program, such as api or cluster
-  NAME          only the tests whose names contain this. Those that need other programs run only with --all
-  OPTION        for nextest, or without it for the test programs
+  (nothing)        the phases ${DEFAULT_PHASES[*]}. Needs no root
+  --all            also what needs root, other programs or much time. Installs Debian packages. The phases are
+                   ${ALL_PHASES[*]}
+  --build          only build what the tests need
+  --phase PHASE    only this phase. May be repeated
+  --test SUITE     build and run only this test program, such as api or cluster
+  --module MODULE  build only this state machine beside the store, such as rkv-example-seats or seats-ts
+  NAME             only the tests whose names contain this. Those of the phase long run only with --all
+  OPTION           for nextest, or without it for the test programs
 END
 }
 
 all=false
 only_build=false
-suite=
+phases=()
+suite=()
+modules=()
 chosen=()
 while (($# > 0)); do
     case $1 in
     --all) all=true ;;
     --build) only_build=true ;;
     -h | --help) usage && exit ;;
-    --test) suite=${2:?--test needs the name of a suite} && shift ;;
+    --phase)
+        [[ " ${DEFAULT_PHASES[*]} ${ALL_PHASES[*]} " == *" ${2:-} "* ]] || { usage >&2 && exit 2; }
+        [[ " ${DEFAULT_PHASES[*]} " == *" $2 "* ]] || all=true
+        phases+=("$2") && shift
+        ;;
+    --test) suite+=(--test "${2:?--test needs the name of a suite}") && shift ;;
+    --module) modules+=(--module "${2:?--module needs the name of a state machine}") && shift ;;
     --) chosen+=("${@:2}") && break ;;
     -*) usage >&2 && exit 2 ;;
     *) chosen+=("$1") ;;
     esac
     shift
 done
+if ((${#phases[@]} == 0)); then
+    phases=("${DEFAULT_PHASES[@]}")
+    ! $all || phases=("${ALL_PHASES[@]}")
+    [[ -z ${suite[*]}${chosen[*]} ]] || phases=(chosen)
+fi
 
 report=$target/test-report
 results=$report/tests.tsv
@@ -54,25 +74,27 @@ threads=${RUST_TEST_THREADS:-$((2 * $(nproc) + 1))}
 # The output is read below.
 export CARGO_TERM_COLOR=never
 
+build() {
+    if ((${#suite[@]} == 0)); then build_tests; else build_programs "${suite[@]}"; fi
+}
+
 guests() {
     local -a others=()
     local printed status=0
     if $all; then
         # If these cannot be built, the tests of all other state machines can still run.
         printed=$(hack/guests.sh) && mapfile -t others <<<"$printed" || status=1
+        others+=(--all)
     fi
-    "$prepare" "${others[@]}"
+    "$prepare" "${modules[@]}" "${others[@]}"
     return "$status"
 }
 
+# with_nextest OPTION OF A TEST PROGRAM...
 with_nextest() {
-    local status=0 ignored=default
-    ! $all || ignored=all
-    # A filter, since cargo compiles some dependencies again if it builds fewer targets.
-    [[ -z $suite ]] || chosen+=(--filterset "binary(=$suite)")
+    local status=0
     rm -f "$JUNIT"
-    cargo nextest run "${tested[@]}" --profile default --test-threads "$threads" --run-ignored "$ignored" "${chosen[@]}" ||
-        status=$?
+    cargo nextest run "${tested[@]}" "${suite[@]}" --profile default --test-threads "$threads" "${chosen[@]}" -- "$@" || status=$?
     [[ ! -f $JUNIT ]] || results_of_nextest "$JUNIT" >>"$results"
     return "$status"
 }
@@ -85,30 +107,54 @@ with_cargo() {
     return "$status"
 }
 
+# tests [--ignored | --include-ignored]
 tests() {
+    local name
+    if (($# > 0)) && ! docker info >/dev/null 2>&1; then
+        for name in $(grep -rh -A 2 'ignore = "needs Docker"' tests/docker | grep -oP 'fn \K\w+'); do
+            echo "$name: no Docker engine answers" >>"$report/not-run"
+            set -- "$@" --skip "$name"
+        done
+    fi
     if cargo nextest --version >/dev/null 2>&1; then
-        with_nextest
+        with_compiled with_nextest "$@"
         return
     fi
-    local -a targets=(--tests) options=(--test-threads "$threads" -Z unstable-options --report-time)
-    [[ -z $suite ]] || targets=(--test "$suite")
-    ! $all || options+=(--include-ignored)
     # A test program reports times only with this variable. cargo must not see it: it would compile everything again.
-    with_cargo --config 'target."cfg(all())".runner = ["env", "RUSTC_BOOTSTRAP=1"]' "${targets[@]}" \
-        -- "${options[@]}" "${chosen[@]}"
+    with_compiled with_cargo --config 'target."cfg(all())".runner = ["env", "RUSTC_BOOTSTRAP=1"]' "${suite[@]:---tests}" \
+        -- --test-threads "$threads" -Z unstable-options --report-time "$@" "${chosen[@]}"
     [[ -s $results ]] || { echo "no test has run" >&2 && return 1; }
 }
 
-# Chosen by their names, which end in "(line 3)": --doc would compile dependencies again.
-doc_tests() { with_cargo -- '(line' | sed -E '/^ *$|^ *(Running|Doc-tests) |^running 0 |^test result: ok. 0 /d'; }
-
 faults() { "$target/debug/rkv-robustness" --seed "$SEED" "$@"; }
+
+run_tests() { tests; }
+run_long() { tests --ignored; }
+run_chosen() { if $all; then tests --include-ignored; else tests; fi; }
+run_docs() { with_cargo --doc; }
+run_faults() { faults --minutes 0.5 --without full-disk; }
+run_all_faults() { faults --minutes 3; }
+run_bugs() { faults --mutations; }
+run_console() { with_compiled hack/console.sh test -s; }
+run_etcd() { hack/etcd_tests.py "$target/debug/rkvd"; }
+run_image() { tests/release/image.py "$target/debug/rkvd"; }
+run_helm() { tests/kubernetes/chart.py "$target/debug/rkvd"; }
+run_kubernetes() { tests/kubernetes/move.py "$target/debug/rkvd"; }
+run_patroni() { tests/etcd/patroni_move.py "$target/debug/rkvd"; }
+
+run_upgrades() {
+    local commit status=0
+    for commit in "${RELEASED[@]}"; do
+        echo "From $commit:"
+        RKV_PREPARED=1 hack/upgrade.sh "$commit" || { echo "the upgrade from $commit has failed" >&2 && status=1; }
+    done
+    return "$status"
+}
 
 left_to_all() {
     grep -rhoP --include='*.rs' '^\s*#\[ignore = "needs \K[^"]+' tests host fsm-guest hack | sort | uniq -c |
         sed -E 's/^ *1 /      1 test that needs /; t; s/([0-9]) /\1 tests that need /'
-    printf '        %s\n' "the console in a browser" "three minutes of faults, with a full disk" "the deliberate bugs" "etcd's own tests" \
-        "the Helm chart" "moving Kubernetes and Patroni from etcd" "upgrades from ${RELEASED[*]}"
+    echo "        the phases ${ALL_PHASES[*]:3}"
 }
 
 # Prints the report, and exits with 1 if a phase has failed.
@@ -118,6 +164,7 @@ close() {
     mapfile -t lines < <(sort -t $'\t' -k 2,2gr "$results" | awk -F '\t' 'NR <= 10 { printf "%7.1f s  %s\n", $2, $3 }')
     ((${#lines[@]} == 0)) || section "Ten slowest tests" "${lines[@]}"
     $all || $only_build || section "Left to ./hack/test.sh --all" "$(left_to_all)"
+    [[ ! -s $report/not-run ]] || section "Not run" "$(<"$report/not-run")"
     mapfile -t failures < <(awk -F '\t' '$1 == "failed" { print "test   " $3 }' "$results")
     all_phases_passed || section Failures "${failed_phases[@]/#/phase  }" "${failures[@]}"
     [[ ! -s $results ]] || printf '\n%d passed, %d failed\n' "$(grep -c ^passed "$results")" "${#failures[@]}"
@@ -129,25 +176,11 @@ phase Tools hack/setup.sh
 all_phases_passed || exit 0
 ! $all || phase "Other programs" hack/setup.sh --all
 before=${#failed_phases[@]}
-phase Build build_programs
+phase Build build
 ((${#failed_phases[@]} == before)) || exit 0
 phase "State machines" guests
 ! $only_build || exit 0
 
-phase Tests tests
-[[ -z $suite${chosen[*]} ]] || exit 0
-phase "Doc tests" doc_tests
-if $all; then
-    phase Console hack/console.sh test -s
-    phase Faults faults --minutes 3
-    phase "Deliberate bugs" faults --mutations
-    phase "etcd's own tests" hack/etcd_tests.py "$target/debug/rkvd"
-    phase "Helm chart" tests/kubernetes/chart.py "$target/debug/rkvd"
-    phase "Moving Kubernetes" tests/kubernetes/move.py "$target/debug/rkvd"
-    phase "Moving Patroni" tests/etcd/patroni_move.py "$target/debug/rkvd"
-    for commit in "${RELEASED[@]}"; do
-        phase "Upgrade from $commit" hack/upgrade.sh "$commit"
-    done
-else
-    phase Faults faults --minutes 1 --without full-disk
-fi
+for name in "${phases[@]}"; do
+    phase "$name" "run_$name"
+done

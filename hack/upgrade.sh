@@ -20,29 +20,32 @@ commit=$(git rev-parse --verify --quiet "$1^{commit}") || {
 }
 
 hack/setup.sh
-old=$target/upgrade/rkvd-$commit
+# Outside of the target folder, so that each commit is built once on a machine.
+old=${XDG_CACHE_HOME:-$HOME/.cache}/rkv/releases/$commit/rkvd
 
-if [[ ! -x $old ]]; then
-    source=$target/upgrade/source
+build_old() (
+    source=$target/upgrade
+    trap 'rm -rf "$source"' EXIT
     rm -rf "$source"
-    mkdir -p "$source"
+    mkdir -p "$source/target" "${old%/*}"
     git archive "$commit" | tar --extract --touch --directory "$source"
-    # The same profiles and target folder, so that unchanged dependencies are not compiled again. The profiles end the manifest.
+    # With today's profiles, which end the manifest, and a copy of today's dependencies, only the differences are compiled.
     sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
-    # But another setting for our own crates: cargo would otherwise take those of the other commit for the present ones.
-    # hack/lib/tested.sh explains the further targets.
-    targets=(--bin rkvd)
-    [[ ! -d $source/host/cli ]] || targets+=(--bin rkv --bin rkv-guest-tools --examples)
-    (cd "$source" && CARGO_TARGET_DIR=$target CARGO_PROFILE_DEV_DEBUG=limited cargo build --locked --workspace "${targets[@]}")
-    cp "$target/debug/rkvd" "$old"
-    # The libraries of state machines have no hash in their names, so the old ones have replaced the present ones.
-    find "$target/debug/deps" -name 'librkv*' ! -name '*-*' -newer "$source/Cargo.toml" -delete
-    rm -rf "$source"
-fi
+    tar --create --format posix --directory "$target" --exclude '*rkv*' debug/{.fingerprint,build,deps} guest/release |
+        tar --extract --directory "$source/target"
+    cd "$source"
+    # hack/lib/tested.sh explains the example.
+    mkdir -p fsm-guest/build/examples
+    echo 'fn main() {}' >fsm-guest/build/examples/empty.rs
+    CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 cargo build --locked --workspace --bin rkvd --example empty
+    cp target/debug/rkvd "$old.new"
+    mv "$old.new" "$old"
+)
 
-build_programs
-"$prepare"
+build_programs --bin rkv-replace
+[[ -x $old ]] || build_old
+[[ -n ${RKV_PREPARED:-} ]] || "$prepare" --module rkv-faulty --module seats-ts
 if git grep --quiet 'package rkv:fsm@0\.2' "$commit" -- wit/fsm.wit; then
     "$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd"
     # Several state machines came after TLS and users.
@@ -51,5 +54,5 @@ if git grep --quiet 'package rkv:fsm@0\.2' "$commit" -- wit/fsm.wit; then
         "$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd" --secure
     fi
 else
-    RKV_OLD_DAEMON=$old cargo test "${tested[@]}" --quiet --tests another_cluster_is_copied
+    RKV_OLD_DAEMON=$old cargo test "${tested[@]}" --quiet --test cli another_cluster_is_copied
 fi

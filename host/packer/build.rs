@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
-use rkv_guest_build::{SHARED_FOLDER, cannot};
+use rkv_guest_build::{INCREMENTAL, SHARED_FOLDER, cannot};
 
 /// The sources of the component, without tests.
 const SOURCES: [&str; 8] = [
@@ -49,10 +49,13 @@ fn embed() -> Result<(), String> {
     let component = if let Some(clang) = clang() {
         // As in host/bundled.
         let target = out_dir.ancestors().nth(4).unwrap_or(&out_dir);
-        let variables = [
+        let mut variables = vec![
             ("CC_wasm32_unknown_unknown", clang),
             ("CFLAGS_wasm32_unknown_unknown", C_FLAGS),
         ];
+        if env::var_os("PROFILE").is_some_and(|profile| profile == "debug") {
+            variables.extend(INCREMENTAL);
+        }
         rkv_guest_build::build_with(
             workspace,
             "rkv-script",

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use reqwest::Method;
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Client, Cluster, guest, next_version};
+use rkv_tests::{Client, Cluster, guest};
 use serde_json::Value;
 
 use crate::users::{As, log_in};
@@ -171,13 +171,13 @@ async fn a_node_that_cannot_catch_up_denies_nobody_a_right() {
 async fn a_module_can_be_tried_and_read_right_after_its_upload() {
     let mut cluster = Cluster::start(2).await;
     let (leader, module) = (cluster.client(1), guest("rkv-faulty"));
-    leader.add_machine("counter", module.clone(), "").await;
+    leader.add_machine("counter", module, "").await;
     cluster.set_failpoints(Some("module-before-store=sleep(1000)".to_owned()));
     cluster.grow_to(3).await;
     let late = cluster.client(3);
     let known = late.post_until_final("/machines/counter/query", "get");
     known.await.expect(200);
-    let next = next_version(&module);
+    let next = guest("next-rkv-faulty");
     let uploaded: Value = leader.post("/fsm/modules", next).await.expect(201).json();
     let id = uploaded["module"].as_str().expect("an id");
     let dry_run = format!("/machines/counter/modules/{id}/dry-run");

@@ -154,17 +154,11 @@ async fn the_tutorial_goes_from_an_empty_folder_to_a_second_version_and_back() {
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
 async fn so_does_the_tutorial_for_rust() {
-    let folder = TempDir::new().expect("a folder");
-    run_program(shell(&[], "rkv module new todo", folder.path())).await;
-    // The versions of this workspace need no download.
-    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
-    fs::copy(lock, folder.path().join("todo/Cargo.lock")).expect("a copy");
-    follow_tutorial(
-        include_str!("../../docs/services/tutorial-rust.md"),
-        folder.path(),
-    )
-    .await;
+    let place = place_with_build_cache("todo");
+    let new = "rkv module new todo && ln -s ../target todo/target";
+    run_program(shell(&[], new, &place)).await;
+    follow_tutorial(include_str!("../../docs/services/tutorial-rust.md"), &place).await;
     let test = "CARGO_TARGET_DIR=target rkv module test todo";
-    let tested = run_program(shell(&[], test, folder.path())).await;
+    let tested = run_program(shell(&[], test, &place)).await;
     assert!(tested.contains("1 passed"), "{tested}");
 }

@@ -18,7 +18,7 @@ mod users;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 use std::{env, fs};
@@ -70,6 +70,17 @@ async fn develops(dev: Command) {
     process.terminate();
     let exit = process.exit(TIMEOUT).await;
     assert!(exit.status.success(), "{}", exit.log);
+}
+
+/// A folder in which the module `name` can be created, with the `target` of earlier runs. Its path is fixed, because cargo
+/// reuses its build cache only for the same path.
+fn place_with_build_cache(name: &str) -> PathBuf {
+    let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    if place.join(name).exists() {
+        fs::remove_dir_all(place.join(name)).expect("the folder of the last run is removed");
+    }
+    rkv_tests::share_macros(&place.join("target"));
+    place
 }
 
 /// Standard output and error. Fails unless the program has ended with this code.
@@ -251,21 +262,13 @@ async fn a_state_machine_is_shipped_and_taken_back() {
 async fn a_new_folder_is_built_and_shipped() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    // Use a fixed path, because cargo reuses its build cache only for the same path.
-    let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join("new-folder");
+    let place = place_with_build_cache("errands");
     let (folder, kept) = (place.join("errands"), place.join("target"));
-    if folder.exists() {
-        fs::remove_dir_all(&folder).expect("the folder of the last run is removed");
-    }
     let folder = folder.to_str().expect("a path");
     said(&nodes, &["fsm", "new", folder, "--memory"], 0).await;
     said(&nodes, &["fsm", "new", folder], 1).await;
     let manifest = fs::read_to_string(format!("{folder}/Cargo.toml")).expect("a manifest");
     assert!(manifest.contains("{ path = \"sdk\","), "{manifest}");
-    // The versions of this workspace need no download.
-    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock");
-    fs::copy(lock, format!("{folder}/Cargo.lock")).expect("a copy");
-    rkv_tests::share_macros(&kept);
     symlink(&kept, format!("{folder}/target")).expect("a link");
     let mut ship = command(&nodes, &["fsm", "ship", "errands", "--reset"]);
     ship.current_dir(&place);

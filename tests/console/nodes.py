@@ -59,7 +59,7 @@ class Cluster:
         data = self.folder / f"node-{node}"
         (data / "cache").mkdir(parents=True)
         for compiled in (BUILT / "prepared/compiled").iterdir():
-            (data / "cache" / compiled.name).write_bytes(compiled.read_bytes())
+            (data / "cache" / compiled.name).symlink_to(compiled)
         flags = {"id": node, "data-dir": data, "server-addr": self.addresses[node]}
         flags["raft-addr"] = f"{self.host}:{free_port(self.host)}"
         if node > 1:

@@ -2,35 +2,20 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use bytes::Bytes;
 use rkv_guest_build::{PROFILE, SHARED_FOLDER};
+use rkv_guest_tools::target_folder;
 
 /// The component of a package, such as `rkv-example-ledger`, as `rkv-prepare` has built it.
 pub fn guest(package: &str) -> Bytes {
     rkv_guest_tools::guest(package).into()
 }
 
-/// The same module with another id: an empty custom section is appended.
-pub fn next_version(module: &[u8]) -> Bytes {
-    [module, b"\0\x05\x04next"].concat().into()
-}
-
-/// The target folder in which the modules of this workspace are built.
-///
-/// # Panics
-///
-/// If the running program is not in a target folder.
-pub fn guest_target() -> PathBuf {
-    let components = rkv_guest_tools::components();
-    let target = components.ancestors().nth(2).expect("the target folder");
-    target.join(SHARED_FOLDER)
-}
-
 /// Creates the target folder for a module outside of this workspace, sharing the procedural macros
-/// of [`guest_target`], which take a minute to compile. The WebAssembly artifacts are not shared:
+/// of its modules, which take a minute to compile. The WebAssembly artifacts are not shared:
 /// their flags contain the workspace's path, so the workspaces would overwrite each other's.
 ///
 /// # Panics
@@ -42,7 +27,7 @@ pub fn share_macros(target: &Path) {
     // Remove an old link, which dangles if the target folder was moved. A real folder stays.
     let _ = fs::remove_file(&link);
     if !link.exists() {
-        symlink(guest_target().join("release"), link).expect("a link");
+        symlink(target_folder().join(SHARED_FOLDER).join("release"), link).expect("a link");
     }
 }
 

@@ -68,7 +68,7 @@ pub use cluster::Cluster;
 pub use connection::{Connection, Ended};
 pub use credentials::{Connector, Credentials};
 pub use event_stream::{EventData, EventStream, SentEvent, StreamEnd};
-pub use guest::{guest, guest_target, next_version, share_macros, use_shared_macros};
+pub use guest::{guest, share_macros, use_shared_macros};
 pub use history::{History, Outcome, Write};
 pub use incidents::{Incident, IncidentKind, Incidents};
 pub use loopback::Loopback;

@@ -3,7 +3,7 @@
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Workload, guest, next_version};
+use rkv_tests::{Client, Cluster, Workload, guest};
 use serde_json::{Value, json};
 
 use crate::guests::{fsm, upload};
@@ -140,7 +140,9 @@ async fn a_new_version_is_tried_on_the_last_commands_and_rolled_back_with_the_pr
     let (leader, rows) = (cluster.leader().await, guest("rkv-rows-stored"));
     let client = cluster.client(leader);
     client.add_machine("rows", rows.clone(), "").await;
-    let next = upload(&mut cluster, next_version(&rows)).await.module;
+    let next = upload(&mut cluster, guest("next-rkv-rows-stored"))
+        .await
+        .module;
     // With cuts in between, which the dry run has to take back.
     for _ in 0..3 {
         call(&client, "rows", json!({ "add": { "rows": 10 } }))
@@ -198,7 +200,7 @@ async fn a_quota_outlasts_a_memory_machine() {
     client
         .add_machine("rows", stored.clone(), "&quota_mb=7")
         .await;
-    for bytes in [guest("rkv-rows"), next_version(&stored)] {
+    for bytes in [guest("rkv-rows"), guest("next-rkv-rows-stored")] {
         let module = upload(&mut cluster, bytes).await.module;
         let path = format!("/machines/rows/activate?module={module}");
         client.post(&path, "").await.expect(200);

@@ -1,163 +1,202 @@
-//! The step before the tests: builds the state machines that they use, and has a node compile them.
+//! The step before the tests: builds the state machines that they use, and compiles them to native code.
+
+mod versions;
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::mpsc::{self, Sender};
 
-use bytes::Bytes;
+use anyhow::{Context, Error, Result, ensure};
 use clap::Parser;
-use reqwest::Method;
-use rkv_guest_tools::{compiled, components};
-use rkv_packer::INTERPRETER;
-use rkv_tests::wait::{check, until};
-use rkv_tests::{Cluster, guest_target, next_version};
-use serde::Deserialize;
-use sha2::{Digest, Sha256};
+use rkv_guest_build::{INCREMENTAL, SHARED_FOLDER};
+use rkv_guest_tools::{compiled, components, link_compiled, target_folder};
+use rkv_wasm::{Engine, MAX_MODULE_BYTES};
 
-const PACKAGES: [&str; 19] = [
+/// Modules with tables. They are built together, and incrementally.
+const SERVICES: [&str; 8] = [
     "rkv-example-billing",
-    "rkv-example-inventory",
     "rkv-example-ledger",
-    "rkv-example-lock",
     "rkv-example-queue",
     "rkv-example-seats",
-    "rkv-faulty",
-    "rkv-faulty-next",
-    "rkv-jobs",
-    "rkv-kv",
     "rkv-post",
-    "rkv-quota",
-    "rkv-quota-memory",
-    "rkv-rate-limiter",
-    "rkv-rows",
-    "rkv-rows-stored",
     "rkv-seats-0",
     "rkv-seats-2",
     "rkv-seats-3",
 ];
 
-/// The examples that have a version in TypeScript. Its component has the name of the example, and `-ts`.
-const SCRIPTS: [&str; 4] = ["billing", "ledger", "seat-map", "seats"];
+/// Modules on the plain SDK. They are built one by one, because some use others without the feature `component`.
+const PLAIN: [&str; 11] = [
+    "rkv-example-inventory",
+    "rkv-example-lock",
+    "rkv-faulty",
+    "rkv-faulty-next",
+    "rkv-jobs",
+    "rkv-kv",
+    "rkv-quota",
+    "rkv-quota-memory",
+    "rkv-rate-limiter",
+    "rkv-rows",
+    "rkv-rows-stored",
+];
 
-/// The module in Python has 18 MB, and takes a debug build longer than a request may.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The component of `seats.ts` is named `seats-ts`.
+const SCRIPTS: [&str; 7] = [
+    "fsm-guest/examples/billing/billing.ts",
+    "fsm-guest/examples/ledger/ledger.ts",
+    "fsm-guest/examples/seat-map/seat-map.ts",
+    "fsm-guest/examples/seats/seats.ts",
+    "tests/tables/typescript/contract.ts",
+    "tests/tables/typescript/hazards.ts",
+    "tests/tables/typescript/payments.ts",
+];
+
+/// Components that also exist as `next-{name}`, with an empty custom section that gives them another id.
+const WITH_NEXT: [&str; 3] = ["store", "rkv-faulty", "rkv-rows-stored"];
 
 /// Builds and compiles the state machines that tests use
 #[derive(Debug, Parser)]
 #[command(name = "rkv-prepare")]
 struct Flags {
+    /// Only this module, beside the bundled store
+    #[arg(long)]
+    module: Vec<String>,
+    /// Also the modules of tests/tables/versions.rs
+    #[arg(long)]
+    all: bool,
     /// Further components, such as those of hack/guests.sh
     others: Vec<PathBuf>,
 }
 
-#[derive(Debug, Deserialize)]
-struct Module {
-    module: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct Fsm {
-    active: Module,
-}
-
-#[tokio::main]
-async fn main() {
+fn main() -> Result<()> {
     let flags = Flags::parse();
-    fs::create_dir_all(compiled()).expect("a folder");
     // A test must not find what an earlier run has built from other sources.
-    for file in files(&components()) {
-        fs::remove_file(file).expect("an old component is removed");
-    }
-    for package in PACKAGES {
-        keep(package, &build(package));
-    }
-    for name in SCRIPTS {
-        let entry = workspace().join(format!("fsm-guest/examples/{name}/{name}.ts"));
-        keep(
-            &format!("{name}-ts"),
-            &rkv_packer::pack(&entry).unwrap_or_else(|error| panic!("{error}")),
-        );
-    }
-    // The bundled store with another sha256, by a custom section.
-    let store = build("rkv-kv-stored");
-    keep("next-store", &next_version(&store));
-    for other in &flags.others {
-        let name = other.file_name().expect("the path of a file");
-        let copied = fs::copy(other, components().join(name));
-        copied.unwrap_or_else(|error| panic!("{}: {error}", other.display()));
-    }
-
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    let bundled = client.get("/fsm").await.expect(200).json::<Fsm>().active;
-    let mut ids = BTreeSet::from([bundled.module]);
-    for file in files(&components()) {
-        let component = Bytes::from(fs::read(&file).expect("a component"));
-        let what = format!("{} is compiled", file.display());
-        until(&what, COMPILE_TIMEOUT, async || {
-            let sent = client.try_send(Method::POST, "/fsm/modules", component.clone());
-            let answer = sent.await.map_err(|error| error.to_string())?;
-            check(answer.status < 500, || answer.to_string())?;
-            assert!(answer.status < 300, "{}: {answer}", file.display());
-            Ok(())
+    clear(&components())?;
+    clear(&compiled())?;
+    let (built, to_compile) = mpsc::channel::<(String, Vec<u8>)>();
+    let compiler = std::thread::spawn(move || {
+        let mut done = BTreeSet::new();
+        to_compile.into_iter().try_for_each(|(name, component)| {
+            fs::write(components().join(format!("{name}.wasm")), &component)?;
+            // All scripts share the native code of their interpreter.
+            let name = if name.ends_with("-ts") {
+                "interpreter"
+            } else {
+                &name
+            };
+            if done.insert(name.to_owned()) {
+                compile(name, &component).with_context(|| format!("cannot compile {name}"))?;
+            }
+            anyhow::Ok(())
         })
-        .await;
-        // All scripts share the native code of their interpreter.
-        let code = if component.starts_with(INTERPRETER) {
-            INTERPRETER
-        } else {
-            &component
-        };
-        ids.insert(
-            Sha256::digest(code)
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
-        );
-    }
-    keep_compiled(&cluster.data_dir(1).join("cache"), &ids);
+    });
+    let result = build(&flags, built);
+    compiler.join().expect("no panic").and(result)?;
+    // hack/test.sh makes this the cache of `rkvd check`.
+    let cache = components().join("cache/rkv/compiled");
+    clear(&cache)?;
+    link_compiled(&cache);
+    Ok(())
 }
 
-fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the workspace")
-}
-
-fn build(package: &str) -> Vec<u8> {
-    let built = rkv_guest_build::build(workspace(), package, &guest_target());
-    built.unwrap_or_else(|error| panic!("{error}"))
-}
-
-fn keep(name: &str, component: &[u8]) {
-    fs::write(components().join(format!("{name}.wasm")), component).expect("writes");
-}
-
-/// Takes over what the node has compiled, and keeps of the earlier entries only those that it has used instead.
-fn keep_compiled(cache: &Path, ids: &BTreeSet<String>) {
-    let id_of = |file: &Path| {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        name.split('-').next().unwrap_or_default().to_owned()
+fn build(flags: &Flags, built: Sender<(String, Vec<u8>)>) -> Result<()> {
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .context("no workspace")?;
+    let target = target_folder().join(SHARED_FOLDER);
+    let is_wanted =
+        |name: &&str| flags.module.is_empty() || flags.module.iter().any(|it| it == name);
+    let keep = |name: &str, component: Result<Vec<u8>, String>| {
+        let component = component.map_err(Error::msg)?;
+        if WITH_NEXT.contains(&name) {
+            built.send((
+                format!("next-{name}"),
+                [&component[..], b"\0\x05\x04next"].concat(),
+            ))?;
+        }
+        anyhow::Ok(built.send((name.to_owned(), component))?)
     };
-    let mut new = files(cache);
-    new.retain(|file| !file.is_symlink());
-    for old in files(&compiled()) {
-        let id = id_of(&old);
-        if !ids.contains(&id) || new.iter().any(|file| id_of(file) == id) {
-            fs::remove_file(old).expect("an old entry is removed");
+    let together = |packages: Vec<&str>, options: &[&str]| {
+        let mut cargo =
+            rkv_guest_build::cargo(checkout, &["build", "--quiet"], &target).map_err(Error::msg)?;
+        cargo.args(options).envs(INCREMENTAL);
+        cargo.args(packages.iter().flat_map(|it| ["--package", it]));
+        ensure!(
+            packages.is_empty() || cargo.status()?.success(),
+            "cannot build {packages:?}"
+        );
+        packages
+            .iter()
+            .try_for_each(|it| keep(it, rkv_guest_build::component(it, &target)))
+    };
+
+    keep("store", Ok(rkv_bundled::KV.to_vec()))?;
+    for script in SCRIPTS {
+        let name = script
+            .rsplit('/')
+            .next()
+            .unwrap_or(script)
+            .replace('.', "-");
+        if is_wanted(&&*name) {
+            keep(&name, rkv_packer::pack(&checkout.join(script)))?;
         }
     }
-    for file in new {
-        let name = file.file_name().expect("a file");
-        fs::copy(&file, compiled().join(name)).expect("a copy");
+    // With the same features for any choice of services.
+    let tables = [
+        "--package",
+        "rkv-tables",
+        "--features",
+        "rkv-tables/decimal",
+    ];
+    together(SERVICES.into_iter().filter(is_wanted).collect(), &tables)?;
+    for package in PLAIN.into_iter().filter(is_wanted) {
+        keep(package, rkv_guest_build::build(checkout, package, &target))?;
     }
-    let kept: BTreeSet<String> = files(&compiled()).iter().map(|file| id_of(file)).collect();
-    assert_eq!(&kept, ids, "each module is in the node's cache");
+    for file in &flags.others {
+        let name = file.file_stem().unwrap_or_default().to_string_lossy();
+        keep(
+            &name,
+            Ok(fs::read(file).with_context(|| file.display().to_string())?),
+        )?;
+    }
+    if flags.all {
+        let folder = target_folder().join("versions");
+        let names = versions::write(checkout, &folder)?;
+        let manifest = format!("--manifest-path={}/Cargo.toml", folder.display());
+        together(
+            names.iter().map(String::as_str).filter(is_wanted).collect(),
+            &[&manifest],
+        )?;
+    }
+    Ok(())
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
-    paths.filter(|path| path.is_file()).collect()
+/// Links the native code of a component into [`compiled`]. Each name has a cache of its own, which keeps the newest entry.
+fn compile(name: &str, component: &[u8]) -> Result<()> {
+    let cache = components().join("native").join(name);
+    let engine = Engine::new(Some(cache.clone()))?;
+    let before = files(&cache)?;
+    engine.load(component, MAX_MODULE_BYTES)?;
+    if files(&cache)?.len() > before.len() {
+        before.iter().try_for_each(fs::remove_file)?;
+    }
+    for entry in files(&cache)? {
+        symlink(&entry, compiled().join(entry.strip_prefix(&cache)?))?;
+    }
+    Ok(())
+}
+
+fn clear(folder: &Path) -> Result<()> {
+    fs::create_dir_all(folder)?;
+    Ok(files(folder)?.iter().try_for_each(fs::remove_file)?)
+}
+
+/// The entries of a folder, except folders.
+fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+    let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
+    let mut paths = paths.collect::<Result<Vec<_>>>()?;
+    paths.retain(|path| !path.is_dir());
+    Ok(paths)
 }

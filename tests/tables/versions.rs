@@ -1,67 +1,23 @@
-//! Services whose versions are built as their authors would build them.
+//! Services that go through several versions. `tests/prepare/versions.rs` has their sources.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rkv_tests::command_line::{self, addresses, said, warned};
+use rkv_tests::command_line::{addresses, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{guest_target, run_program, share_macros};
 
 use super::*;
 
-/// The last release before this SDK.
-const RELEASED: &str = "0b9493d";
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the workspace")
-}
-
-/// Writes a part of the released commit into an empty folder. An empty `part` is the whole commit.
-fn unpack(part: &str, folder: &Path) {
-    fs::create_dir_all(folder).expect("a folder");
-    let mut unpack = Command::new("sh");
-    unpack.args([
-        "-c",
-        r#"git archive "$0" | tar --extract --touch --directory "$1""#,
-    ]);
-    let status = unpack
-        .arg(format!("{RELEASED}:{part}"))
-        .arg(folder)
-        .current_dir(root())
-        .status();
-    assert!(status.expect("sh runs").success());
-}
-
-/// Creates a package that uses the SDK of this checkout, and has no sources yet.
-fn package(name: &str) -> PathBuf {
-    let folder = guest_target().with_file_name(name);
-    let _ = fs::remove_dir_all(folder.join("src"));
-    fs::create_dir_all(folder.join("src")).expect("a folder");
-    let manifest = format!(
-        "[workspace]\n[package]\nname = \"service\"\nversion = \"1.0.0\"\nedition = \"2024\"\n[dependencies]\n\
-         rkv-tables = {{ path = {:?}, features = [\"decimal\"] }}\n\
-         serde = {{ version = \"1\", features = [\"derive\"] }}\n\
-         serde_json = {{ version = \"1\", features = [\"raw_value\"] }}\n",
-        root().join("fsm-guest/tables")
-    );
-    fs::write(folder.join("Cargo.toml"), manifest).expect("writes");
-    fs::copy(root().join("Cargo.lock"), folder.join("Cargo.lock")).expect("copies");
-    share_macros(&folder.join("target"));
-    folder
-}
-
-async fn build(folder: &Path) -> Bytes {
-    let mut build = command_line::command(&[], &["module", "build", &folder.display().to_string()]);
-    // Another workspace has other flags, and would make cargo compile all modules of this checkout again.
-    build.env_remove("CARGO_TARGET_DIR");
-    let path = run_program(build).await;
-    fs::read(path.trim()).expect("a component").into()
+/// The example `seats`, as it was built with the first SDK that had tables.
+fn seats_of_format_6() -> Bytes {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/recovery/formats/6.tar.gz");
+    let mut tar = Command::new("tar");
+    tar.args(["-xzOf", archive, "--wildcards", "./modules/d6acc4ad*"]);
+    let output = tar.output().expect("tar runs");
+    assert!(output.status.success(), "{output:?}");
+    output.stdout.into()
 }
 
 /// Repeats the upload, because on a busy machine the nodes compile for longer than a request may take.
@@ -79,53 +35,18 @@ async fn upload_bytes(client: &Client, module: Bytes) -> String {
         .to_owned()
 }
 
-/// The edits from each version of `billing` to the next.
-const EDITS: [&[(&str, &str)]; 4] = [
-    // A new field with an index.
-    &[
-        ("    pub total: Decimal,", "    pub total: Decimal, #[index] #[serde(default)] pub paid: bool,"),
-        ("            subscription: row.id,", "            subscription: row.id, paid: true,"),
-    ],
-    // The timer reads an index, and fails while that is being built.
-    &[
-        ("unique(period(subscription, month))", "unique(period(subscription, month)), index(month(month))"),
-        ("        tx.insert(&invoice)?;", "        tx.find(Invoice::BY_MONTH, month)?.next(); tx.insert(&invoice)?;"),
-    ],
-    // A renamed table and a renamed field.
-    &[
-        ("#[table(usage)]", "#[table(readings, alias = usage)]"),
-        ("    pub total: Decimal,", "    #[serde(rename = \"amount\", alias = \"total\")] pub total: Decimal,"),
-    ],
-    // A conversion of an indexed field.
-    &[
-        ("#[table(subscriptions)]", "#[data] struct Old { id: u64, customer: String, plan: String, cancelled: Option<Timestamp>, bills_at: Option<Timestamp> }
-            impl From<Old> for Subscription {
-                fn from(Old { id, customer, plan, cancelled, bills_at }: Old) -> Self {
-                    Self { id, customer: customer.to_uppercase(), plan, cancelled, bills_at }
-                }
-            }
-            #[table(subscriptions, version = 2, from = Old)]"),
-    ],
-];
-
 #[tokio::test]
-#[ignore = "needs minutes to build modules"]
+#[ignore = "needs further modules"]
 async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_and_crashes() {
     const SUBSCRIPTIONS_PER_STEP: usize = 20;
-    let (folder, mut versions) = (
-        package("billing-versions"),
-        vec![guest("rkv-example-billing")],
-    );
-    let mut source =
-        fs::read_to_string(root().join("fsm-guest/examples/billing/src/lib.rs")).expect("reads");
-    for edits in EDITS {
-        for (old, new) in edits {
-            assert_eq!(source.matches(old).count(), 1, "{old}");
-            source = source.replace(old, new);
-        }
-        fs::write(folder.join("src/lib.rs"), &source).expect("writes");
-        versions.push(build(&folder).await);
-    }
+    let versions = [
+        "rkv-example-billing",
+        "billing-2",
+        "billing-3",
+        "billing-4",
+        "billing-5",
+    ]
+    .map(guest);
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let (nodes, mut modules) = (addresses(&cluster), Vec::new());
     for version in versions {
@@ -233,21 +154,10 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
 }
 
 #[tokio::test]
-#[ignore = "needs minutes to build modules"]
-async fn a_module_of_the_last_release_takes_turns_with_its_source_built_again() {
-    let released = guest_target().with_file_name("released-sdk");
-    unpack("", &released);
-    share_macros(&released.join("target").join(rkv_guest_build::SHARED_FOLDER));
-    let old = build(&released.join("fsm-guest/examples/seats")).await;
-    let mut built = Bytes::new();
-    for example in ["ledger", "queue", "seats"] {
-        let folder = package("released-sources");
-        unpack(
-            &format!("fsm-guest/examples/{example}/src"),
-            &folder.join("src"),
-        );
-        built = build(&folder).await;
-    }
+#[ignore = "needs further modules"]
+async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again() {
+    let old = seats_of_format_6();
+    let built = guest("released-seats");
     let cluster = Cluster::start(1).await;
     let (client, nodes) = (cluster.client(1), addresses(&cluster));
     client.add_machine("seats", old, "").await;

@@ -47,6 +47,14 @@ pub const PROFILE: [(&str, &str); 7] = [
     ("CARGO_PROFILE_RELEASE_STRIP", "debuginfo"),
 ];
 
+/// Variables that replace link-time optimisation by incremental compilation, for modules that debug builds and tests rebuild
+/// after each edit.
+pub const INCREMENTAL: [(&str, &str); 3] = [
+    ("CARGO_PROFILE_RELEASE_LTO", "false"),
+    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
+    ("CARGO_PROFILE_RELEASE_INCREMENTAL", "true"),
+];
+
 /// Compiles the library of `package` and wraps it into a component. Uses its own target folder,
 /// because the outer cargo holds the lock of the main one.
 pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u8>, String> {
@@ -60,6 +68,30 @@ pub fn build_with(
     target_dir: &Path,
     variables: &[(&str, &str)],
 ) -> Result<Vec<u8>, String> {
+    // `rustc` instead of `build`: for link-time optimisation the cdylib must be built alone.
+    let arguments = [
+        "rustc",
+        "--package",
+        package,
+        "--lib",
+        "--crate-type",
+        "cdylib",
+    ];
+    let output = cargo(workspace, &arguments, target_dir)?
+        .envs(variables.iter().copied())
+        .output()
+        .map_err(|error| format!("cannot run cargo: {error}"))?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(format!(
+            "the state machine {package} did not compile for {TARGET}:\n{reason}"
+        ));
+    }
+    component(package, target_dir)
+}
+
+/// A command of cargo that compiles for WebAssembly. `arguments` begins with the subcommand.
+pub fn cargo(workspace: &Path, arguments: &[&str], target_dir: &Path) -> Result<Command, String> {
     let toolchain = Toolchain::find()?;
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in env::vars_os() {
@@ -73,25 +105,18 @@ pub fn build_with(
     }
     cargo
         .current_dir(workspace)
-        // `rustc` instead of `build`: for link-time optimisation the cdylib must be built alone.
-        .args(["rustc", "--release", "--package", package, "--lib"])
-        .args(["--crate-type", "cdylib", "--target", TARGET, "--target-dir"])
+        .args(arguments)
+        .args(["--release", "--target", TARGET, "--target-dir"])
         .arg(target_dir)
         .envs(PROFILE)
         // Empty values also disable wrappers from a configuration file.
         .envs([("RUSTC_WRAPPER", ""), ("RUSTC_WORKSPACE_WRAPPER", "")]);
     toolchain.configure(&mut cargo, workspace);
-    cargo.envs(variables.iter().copied());
+    Ok(cargo)
+}
 
-    let output = cargo
-        .output()
-        .map_err(|error| format!("cannot run cargo: {error}"))?;
-    if !output.status.success() {
-        let reason = String::from_utf8_lossy(&output.stderr);
-        return Err(format!(
-            "the state machine {package} did not compile for {TARGET}:\n{reason}"
-        ));
-    }
+/// Wraps the module that [`cargo`] has built of `package` into a component.
+pub fn component(package: &str, target_dir: &Path) -> Result<Vec<u8>, String> {
     let file = format!("release/{}.wasm", package.replace('-', "_"));
     let module = target_dir.join(TARGET).join(file);
     let module = fs::read(&module).map_err(|error| cannot("read", &module, error))?;

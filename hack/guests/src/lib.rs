@@ -45,6 +45,14 @@ pub fn components() -> PathBuf {
     profile.join("prepared")
 }
 
+/// The target folder of cargo.
+pub fn target_folder() -> PathBuf {
+    let mut folder = components();
+    folder.pop();
+    folder.pop();
+    folder
+}
+
 /// The folder with their native code, in the format of a node's `cache/`.
 pub fn compiled() -> PathBuf {
     components().join("compiled")
@@ -56,7 +64,7 @@ pub fn compiled() -> PathBuf {
 ///
 /// If it was not built.
 pub fn guest(package: &str) -> Vec<u8> {
-    read(package, "hack/test.sh --build")
+    read(package, "hack/test.sh [--all] --build")
 }
 
 /// The counter in this language, as a component.

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Instant;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotOf;
 use rkv_storage::SnapshotFile;
@@ -45,13 +45,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(self.0.last_entry().await)
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
+    async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while let Some(entry) = entries.next().await {
-            let (entry, responder) = entry?;
+        let entries: Vec<_> = entries.try_collect().await?;
+        let end = entries.last().map_or(0, |(last, _)| last.log_id.index + 1);
+        let mut pages = self.0.catalog().stores.log.pages(end);
+        for (entry, responder) in entries {
+            let entry = pages.fill(entry).await?;
             bytes += command_of(&entry).map_or(0, |command| command.bytes.len());
             let responder = responder.map(|it| Box::new(|reply| it.send(reply)) as Responder);
             batch.push((entry, responder));

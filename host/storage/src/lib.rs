@@ -47,7 +47,7 @@ pub use error::StorageError;
 pub use force_new_cluster::{NewCluster, force_new_cluster};
 pub use identity::{Identity, Origin, random_bytes};
 pub use inspection::{Inspection, LogSummary};
-pub use log::{LogFile, LogLimits, LogStore, PurgeFloor, WriterStats};
+pub use log::{LogFile, LogLimits, LogStore, Pages, PurgeFloor, WriterStats};
 pub use machine_folders::MachineFolders;
 pub use module_store::{ModuleStore, module_id};
 pub use own_files::foreign_files;

@@ -30,7 +30,7 @@ openraft::declare_raft_types!(
 // for them, and other crates must be able to implement the same traits for their own types.
 type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, NodeId>;
 type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
-type Payload = openraft::EntryPayload<Content, NodeId, NodeInfo>;
+type Payload = openraft::EntryPayload<Content, openraft::Membership<NodeId, NodeInfo>>;
 
 /// A log entry.
 pub type Entry = openraft::impls::Entry<CommittedLeaderId, Payload>;

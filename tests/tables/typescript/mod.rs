@@ -18,11 +18,7 @@ fn file(name: &str) -> PathBuf {
 
 async fn add_script(client: &Client, machine: &str, script: &str, limits: &str) {
     client
-        .add_machine(
-            machine,
-            rkv_packer::pack(&file(script)).unwrap().into(),
-            limits,
-        )
+        .add_machine(machine, guest(&script.replace('.', "-")), limits)
         .await;
 }
 

@@ -145,7 +145,7 @@ impl Members {
         node: NodeInfo,
     ) -> Result<NodeId, ChangeError> {
         self.expect_first_module()?;
-        if before.membership().learner_ids().count() >= MAX_LEARNERS {
+        if before.membership().non_write_voter_ids().count() >= MAX_LEARNERS {
             let reason = format!("the cluster has {MAX_LEARNERS} learners: promote or remove some");
             return Err(Declined::TooManyLearners.because(reason));
         }

@@ -62,9 +62,7 @@ fn raft_config(id: NodeId, timing: &RaftTiming, keep_entries: u64) -> openraft::
         // The daemon takes snapshots by the size of the log, which openraft does not know.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: keep_entries,
-        // By default a leader that restarts continues its term without an election. But an entry
-        // can be committed by the followers before the leader has written it to disk. If the leader
-        // then loses it in a crash, it would use the same index for another command.
+        // A leader that restarts would stand for election without a pre-vote, and before it has checked its data directory.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     }

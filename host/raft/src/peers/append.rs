@@ -12,8 +12,8 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Timeout};
 use openraft::network::RPCTypes;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
-use tokio::time::Instant;
+use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError, StreamAppendResult};
+use tokio::time::{Instant, timeout};
 
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::message::{Append, AppendResponse, Envelope};
@@ -21,7 +21,7 @@ use super::witness::Witness;
 use crate::base::SetBack;
 use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
-use rkv_wire::{LogId, TypeConfig};
+use rkv_wire::TypeConfig;
 
 /// Requests in flight to one follower. Each has about 1 MiB of entries at most, so this limits what a leader buffers
 /// for a slow follower.
@@ -30,7 +30,7 @@ const MAX_INFLIGHT: usize = 16;
 /// If a follower takes longer than this for one append, replication to it starts again, with backoff.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(5);
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type Answer = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// An open connection of the append lane.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub(super) fn stream<'s, S>(
     input: S,
     local: NodeId,
     target: Arc<Witness>,
-) -> BoxStream<'s, AppendResult>
+) -> BoxStream<'s, Answer>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
@@ -78,7 +78,7 @@ where
             Ok(Some(Ok(acked))) => Some((Ok(Ok(acked)), Some((slot, connection, session)))),
             Ok(Some(Err(rejected))) => {
                 *slot = Some(connection);
-                Some((Ok(Err(rejected)), None))
+                Some((Ok(Err(rejected.into())), None))
             }
             Ok(None) => {
                 *slot = Some(connection);
@@ -94,8 +94,6 @@ struct InFlight {
     id: u64,
     /// The term of the leader.
     term: u64,
-    /// The end of the follower's log once it has accepted the request.
-    last: Option<LogId>,
 }
 
 struct Session<S> {
@@ -139,20 +137,26 @@ where
                             if self.inflight.is_empty() {
                                 deadline = Instant::now() + PROGRESS_DEADLINE;
                             }
-                            self.send(lane, request).await.map_err(|error| network(&error))?;
+                            // openraft never cancels a session, so a follower that stops reading must not block one.
+                            let sent = timeout(PROGRESS_DEADLINE, self.send(lane, request)).await;
+                            sent.map_err(|_| self.timed_out())?.map_err(|error| network(&error))?;
                         }
                     }
                 }
                 () = tokio::time::sleep_until(deadline), if !self.inflight.is_empty() => {
-                    return Err(Timeout {
-                        action: RPCTypes::AppendEntries,
-                        id: self.local,
-                        target: self.target.peer,
-                        timeout: PROGRESS_DEADLINE,
-                    }.into());
+                    return Err(self.timed_out());
                 }
             }
         }
+    }
+
+    fn timed_out(&self) -> RPCError<TypeConfig> {
+        RPCError::Timeout(Timeout {
+            action: RPCTypes::AppendEntries,
+            id: self.local,
+            target: self.target.peer,
+            timeout: PROGRESS_DEADLINE,
+        })
     }
 
     async fn send(
@@ -162,10 +166,8 @@ where
     ) -> io::Result<()> {
         let id = lane.next_id;
         lane.next_id += 1;
-        let entry = request.entries.last();
-        let last = entry.map_or(request.prev_log_id, |entry| Some(entry.log_id));
         let term = request.vote.leader_id.term;
-        self.inflight.push_back(InFlight { id, term, last });
+        self.inflight.push_back(InFlight { id, term });
         let message = Append {
             session: self.number,
             request,
@@ -201,21 +203,9 @@ where
                 self.target.note_set_back(Some(SetBack::Node));
                 Err(NetworkError::from_string("the follower has lost entries").into())
             }
-            Ok(Ok(matching)) if self.is_ambiguous(matching.as_ref()) => Ok(None),
             Ok(result) => Ok(Some(result)),
             Err(reason) => Err(NetworkError::from_string(reason).into()),
         }
-    }
-
-    /// Whether openraft could mistake an answer with the log id `matching` for the answer to a later request.
-    ///
-    /// openraft matches answers by log id. A request that carries only a new commit index ends with the same log id
-    /// as the request before it. An old answer would then count as one to the later request. If it was sent
-    /// before an election, it would confirm a leader that has been replaced since, and reads would be stale. Such
-    /// an answer is dropped: the later request gets its own, with the same log id.
-    fn is_ambiguous(&self, matching: Option<&LogId>) -> bool {
-        let next = self.inflight.front();
-        next.is_some_and(|request| request.last.as_ref() <= matching)
     }
 }
 
@@ -238,7 +228,7 @@ mod tests {
 
     use super::super::frame;
     use super::*;
-    use rkv_wire::{Entry, Vote};
+    use rkv_wire::{Entry, LogId, Vote};
 
     fn id(index: u64) -> LogId {
         LogId::new_term_index(1, index)
@@ -270,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_never_taken_for_that_of_a_later_request() {
+    async fn each_request_gets_its_answer_in_order() {
         let (leader, mut follower) = connected().await;
         let (requests, mut input) = mpsc::unbounded_channel();
         let input = Box::pin(futures::stream::poll_fn(move |cx| input.poll_recv(cx)));
@@ -291,8 +281,20 @@ mod tests {
         let answers = stream(&mut slot, leader, input, 1, Arc::new(Witness::new(2)));
         let answers = answers.map(|answer| answer.unwrap().unwrap());
         let (answers, ()) = tokio::join!(answers.collect::<Vec<_>>(), serve);
-        assert_eq!(answers, [Some(id(10)), Some(id(11))]);
+        assert_eq!(answers, [10, 10, 11].map(|index| Some(id(index))));
         assert!(slot.is_some(), "the session ended in order");
+    }
+
+    #[tokio::test]
+    async fn a_follower_that_stops_reading_ends_the_session() {
+        let (leader, _follower) = connected().await;
+        tokio::time::pause();
+        // More than the buffers of both sockets hold.
+        let input = futures::stream::repeat(request(0, 100_000));
+        let mut slot = None;
+        let answers = stream(&mut slot, leader, input, 1, Arc::new(Witness::new(2)));
+        let answers = timeout(100 * PROGRESS_DEADLINE, answers.collect::<Vec<_>>()).await;
+        assert!(matches!(answers.unwrap()[..], [Err(RPCError::Timeout(_))]));
     }
 
     #[tokio::test]

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -17,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::dial::{DialError, Target, dial};
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::handshake::Lane;
-use super::message::{ControlRequest, ControlResponse, Envelope};
+use super::message::{ControlRequest, ControlResponse, Envelope, HeartbeatResponse};
 use super::witness::Witness;
 use crate::base::{Local, NodeStatus, SetBack};
 use rkv_net::stream::NetStream;
@@ -193,7 +192,7 @@ impl ControlLane {
                 reason,
             }),
             // openraft would count this answer towards the quorum of the leader.
-            Ok(Ok(ControlResponse::Heartbeat(AppendEntriesResponse::Conflict))) => {
+            Ok(Ok(ControlResponse::Heartbeat(HeartbeatResponse::Conflict))) => {
                 self.witness.note_set_back(Some(SetBack::Node));
                 Err(set_back())
             }

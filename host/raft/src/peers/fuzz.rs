@@ -109,12 +109,10 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     use std::collections::BTreeMap;
 
     use openraft::entry::RaftEntry;
-    use openraft::raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest,
-    };
+    use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest};
     use openraft::{EntryPayload, Membership};
 
-    use super::message::Purpose;
+    use super::message::{HeartbeatResponse, Purpose};
     use crate::base::{Declined, Newcomer, ProposeError};
     use rkv_storage::SnapshotId;
     use rkv_types::{ClusterId, InstanceId, Mark, ModuleId, NodeInfo, StateDigest};
@@ -197,7 +195,10 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     };
     let enveloped = |message| Envelope { id: 5, message };
     let control = [
-        ControlRequest::Vote(VoteRequest::new(vote, Some(id(9)))),
+        ControlRequest::Vote {
+            request: VoteRequest::new(vote, Some(id(9))),
+            is_transfer: false,
+        },
         ControlRequest::Heartbeat(heartbeat),
         ControlRequest::ReadIndex,
         ControlRequest::Donate {
@@ -215,7 +216,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         },
     ];
     let answers = [
-        ControlResponse::Heartbeat(AppendEntriesResponse::Success),
+        ControlResponse::Heartbeat(HeartbeatResponse::Success),
         ControlResponse::ReadIndex(12),
         ControlResponse::Failed("no".to_owned()),
         ControlResponse::Digest(Some(StateDigest([8; 32]))),

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::witness::Durable;
@@ -28,7 +28,12 @@ pub(crate) struct Envelope<M> {
 /// Short requests: elections, heartbeats, reads. The peer answers the requests of a connection one after the other.
 #[derive(Debug, Clone)]
 pub(crate) enum ControlRequest {
-    Vote(VoteRequest<TypeConfig>),
+    Vote {
+        /// Its `leadership_transfer_from` is not sent.
+        request: VoteRequest<TypeConfig>,
+        /// Whether the leader of the previous term has asked for this election.
+        is_transfer: bool,
+    },
     PreVote(VoteRequest<TypeConfig>),
     Heartbeat(AppendEntriesRequest<TypeConfig>),
     TransferLeader(TransferLeaderRequest<TypeConfig>),
@@ -87,7 +92,7 @@ impl ControlRequest {
     pub(crate) fn relies_on_votes(&self) -> bool {
         matches!(
             self,
-            Self::Vote(_) | Self::PreVote(_) | Self::TransferLeader(_) | Self::IsLatest(_)
+            Self::Vote { .. } | Self::PreVote(_) | Self::TransferLeader(_) | Self::IsLatest(_)
         )
     }
 }
@@ -95,7 +100,7 @@ impl ControlRequest {
 #[derive(Debug)]
 pub(crate) enum ControlResponse {
     Vote(VoteResponse<TypeConfig>),
-    Heartbeat(AppendEntriesResponse<TypeConfig>),
+    Heartbeat(HeartbeatResponse),
     TransferLeader(TransferLeaderResponse<TypeConfig>),
     ReadIndex(LogIndex),
     Status(Box<NodeStatus>),
@@ -112,6 +117,14 @@ pub(crate) enum ControlResponse {
     Seen(Durable),
     /// The member that a change concerned.
     Changed(Result<NodeId, ChangeError>),
+}
+
+/// The answer to a heartbeat. It refers to the `prev_log_id` of the request.
+#[derive(Debug)]
+pub(crate) enum HeartbeatResponse {
+    Success,
+    Conflict,
+    HigherVote(Vote),
 }
 
 /// A replication request. `session` groups the requests of one openraft stream: a stream that ends in a conflict

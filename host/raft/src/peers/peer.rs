@@ -15,8 +15,8 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ use super::control::{CallError, ControlLane};
 use super::dial::{DialError, Target, dial};
 use super::handshake::Lane;
 use super::history::History;
-use super::message::{ControlRequest, ControlResponse, Purpose, SnapshotOffer};
+use super::message::{ControlRequest, ControlResponse, HeartbeatResponse, Purpose, SnapshotOffer};
 use super::snapshot_copies::SnapshotCopies;
 use super::transfer;
 use crate::base::Local;
@@ -229,7 +229,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let matching = rpc.last_log_id();
         let request = ControlRequest::Heartbeat(rpc);
         let started = Instant::now();
         match self
@@ -238,7 +239,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         {
             ControlResponse::Heartbeat(answer) => {
                 self.round_trip.note(started);
-                Ok(answer)
+                match answer {
+                    HeartbeatResponse::Success => Ok(Ok(matching)),
+                    HeartbeatResponse::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
+                    // The control lane returns a conflict as an error.
+                    HeartbeatResponse::Conflict => Err(wrong_answer()),
+                }
             }
             _ => Err(wrong_answer()),
         }
@@ -251,7 +257,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -291,8 +297,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let request = ControlRequest::Vote {
+            is_transfer: rpc.leadership_transfer_from.is_some(),
+            request: rpc,
+        };
         match self
-            .call(ControlRequest::Vote(rpc), option.hard_ttl(), RPCTypes::Vote)
+            .call(request, option.hard_ttl(), RPCTypes::Vote)
             .await?
         {
             ControlResponse::Vote(answer) => Ok(answer),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::stream::SplitStream;
 use futures::{Sink, SinkExt, Stream, StreamExt};
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -77,11 +77,8 @@ where
         };
         let ids = Arc::new(Mutex::new(VecDeque::new()));
         let stream = session_stream(session, Arc::clone(&requests), Arc::clone(&ids));
-        // openraft reads the stream in a task of its own, which may outlast this node.
-        let guard = Arc::downgrade(node);
-        let stream = stream.take_while(move |request| {
-            std::future::ready(guard.upgrade().is_some_and(|node| node.admits(request)))
-        });
+        let guard = Arc::clone(node);
+        let stream = stream.take_while(move |request| std::future::ready(guard.admits(request)));
         let results = node.raft.stream_append(stream);
         answer(results, &ids, &mut answers).await?;
     }
@@ -91,7 +88,7 @@ where
 /// such as those that waited for the same log commit, are sent together, so that they wake the
 /// leader only once.
 async fn answer<K>(
-    results: impl Stream<Item = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>>,
+    results: impl Stream<Item = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>>,
     ids: &Mutex<VecDeque<u64>>,
     answers: &mut K,
 ) -> io::Result<()>
@@ -105,6 +102,7 @@ where
             let Some(id) = id else {
                 return Err(io::Error::other("an answer without a request"));
             };
+            let result = result.map(|appended| appended.map_err(Into::into));
             let message = AppendResponse(result.map_err(|fatal| fatal.to_string()));
             frame::feed(answers, &Envelope { id, message }).await?;
         }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -25,7 +25,7 @@ use crate::peers::dial::tune;
 use crate::peers::frame::{self, Connection, decode_message};
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, answer_hello, first_frame};
 use crate::peers::inquiry;
-use crate::peers::message::{ControlRequest, ControlResponse, Envelope};
+use crate::peers::message::{ControlRequest, ControlResponse, Envelope, HeartbeatResponse};
 use admission::{PeerSlot, Peers};
 use appends::serve_appends;
 use forwards::serve_forwards;
@@ -306,11 +306,26 @@ async fn answer(
     }
     let raft = &node.raft;
     let answered = match request {
-        ControlRequest::Vote(vote) => raft
-            .vote(vote)
-            .await
-            .map(ControlResponse::Vote)
-            .map_err(|error| error.to_string()),
+        ControlRequest::Vote {
+            mut request,
+            is_transfer,
+        } => {
+            // A term has one leader, so the term identifies the leader that has asked for the election.
+            let asked_in = request
+                .vote
+                .leader_id
+                .term
+                .checked_sub(1)
+                .filter(|_| is_transfer);
+            request.leadership_transfer_from = node
+                .log
+                .vote()
+                .filter(|own| Some(own.leader_id.term) == asked_in);
+            let answer = raft.vote(request).await;
+            answer
+                .map(ControlResponse::Vote)
+                .map_err(|error| error.to_string())
+        }
         ControlRequest::PreVote(vote) => raft
             .pre_vote(vote)
             .await
@@ -318,12 +333,18 @@ async fn answer(
             .map_err(|error| error.to_string()),
         ControlRequest::Heartbeat(append) => {
             node.note_leader_contact();
-            let answer = raft.append_entries(append).await;
-            // A heartbeat names an entry that this node has acknowledged, so a conflict means that
-            // the entry was lost.
-            if matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
-                node.declare_set_back(SetBack::Node);
-            }
+            let answer = raft
+                .append_entries(append)
+                .await
+                .map(|result| match result {
+                    Ok(_) => HeartbeatResponse::Success,
+                    Err(AppendError::HigherVote(vote)) => HeartbeatResponse::HigherVote(vote),
+                    // A heartbeat names an entry that this node has acknowledged, so the entry was lost.
+                    Err(AppendError::Conflict { .. }) => {
+                        node.declare_set_back(SetBack::Node);
+                        HeartbeatResponse::Conflict
+                    }
+                });
             answer
                 .map(ControlResponse::Heartbeat)
                 .map_err(|error| error.to_string())

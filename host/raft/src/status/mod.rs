@@ -82,7 +82,7 @@ impl Status {
             snapshot_index: index(&metrics.snapshot),
             purged_index: index(&metrics.purged),
             voters: view.voters(),
-            learners: view.membership().learner_ids().collect(),
+            learners: view.membership().non_write_voter_ids().collect(),
             stopped: self.node.stopped(),
             fsm: MachineStatus::of(self.main()),
             machines: others
@@ -139,7 +139,9 @@ impl Status {
     /// What keeps this node from becoming a voter, if it is a learner and knows a reason.
     fn why_learner(&self, view: &ClusterView) -> Option<String> {
         let id = self.node.local.id;
-        view.membership().learner_ids().find(|it| *it == id)?;
+        view.membership()
+            .non_write_voter_ids()
+            .find(|it| *it == id)?;
         let machines = self.node.machines.all();
         let of_machine = |handle: &MachineHandle| {
             promotion::obstacle_in(handle.name(), &MachineStatus::of(handle))

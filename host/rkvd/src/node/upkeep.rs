@@ -86,7 +86,7 @@ fn log_members(membership: &StoredMembership) {
         return;
     };
     let voters: Vec<NodeId> = membership.voter_ids().collect();
-    let learners: Vec<NodeId> = membership.membership().learner_ids().collect();
+    let learners: Vec<NodeId> = membership.membership().non_write_voter_ids().collect();
     tracing::info!(
         index = id.index,
         ?voters,

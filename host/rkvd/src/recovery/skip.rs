@@ -98,7 +98,9 @@ pub fn skip(options: &SkipOptions, out: &mut impl Write) -> Result<Outcome, Reco
 
 /// Describes an entry. Returns the description as `Err` if the entry cannot be
 /// skipped.
-fn describe(payload: &EntryPayload<Content, u64, NodeInfo>) -> Result<String, &'static str> {
+fn describe(
+    payload: &EntryPayload<Content, openraft::Membership<u64, NodeInfo>>,
+) -> Result<String, &'static str> {
     let proposal = match payload {
         EntryPayload::Blank => return Err("an empty entry of a new leader"),
         EntryPayload::Membership(_) => return Err("a change of the membership"),

@@ -23,6 +23,7 @@ pub(super) use entry::{decode_entry, encode_entry, last_entry, weight};
 pub use file::LogFile;
 pub(super) use file::{create_log, open_file};
 pub(super) use ids::{from_wal_id, from_wal_vote, to_wal_id, to_wal_vote};
+pub use reader::Pages;
 pub use stats::WriterStats;
 pub use store::{LogLimits, LogStore};
 pub use tail::PurgeFloor;

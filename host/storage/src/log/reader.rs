@@ -6,7 +6,8 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use futures::{Stream, stream};
-use openraft::{OptionalSend, RaftLogReader};
+use openraft::entry::RaftEntry;
+use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 
 use super::store::{Inner, LogStore};
 use super::tail::{BytesAfter, Slice};
@@ -17,6 +18,15 @@ use rkv_wal::ReadGuard;
 use rkv_wire::{Entry, TypeConfig, Vote};
 
 impl LogStore {
+    /// A reader of the entries before `end`.
+    pub fn pages(&self, end: LogIndex) -> Pages {
+        Pages {
+            log: self.clone(),
+            page: Vec::new().into_iter(),
+            end,
+        }
+    }
+
     /// Runs a read that needs the disk on a thread that may block. Even a short one can take
     /// milliseconds if the page is not cached.
     async fn blocking(
@@ -108,7 +118,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(self.read_limited(start, end).await?)
     }
 
-    /// For the state machine. Reads one page at a time, because a restart may replay the whole log.
+    /// For the state machine. Every entry is blank, and [`Pages::fill`] reads its payload: openraft collects thousands of
+    /// entries before it applies them, however large they are.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -117,39 +128,38 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<LogIndex> + Clone + Debug + OptionalSend,
     {
         let Range { start, end } = half_open(&range);
-        let pages = Pages {
-            log: self.clone(),
-            page: Vec::new().into_iter(),
-            next: start,
-            end,
-        };
-        stream::try_unfold(pages, async |mut pages| {
-            Ok(pages.next().await?.map(|entry| (entry, pages)))
+        stream::try_unfold((self.pages(end), start), async |(mut pages, index)| {
+            let id = pages.first_from(index).await?.map(|entry| entry.log_id);
+            Ok(id.map(|id| (Entry::new_blank(id), (pages, id.index + 1))))
         })
     }
 }
 
-/// Reads entries page by page.
-struct Pages {
+/// Reads entries in ascending order, and keeps one page of them in memory.
+#[derive(Debug)]
+pub struct Pages {
     log: LogStore,
     page: std::vec::IntoIter<Entry>,
-    /// The first index of the next page.
-    next: LogIndex,
     end: LogIndex,
 }
 
 impl Pages {
-    async fn next(&mut self) -> Result<Option<Entry>, StorageError> {
-        if let Some(entry) = self.page.next() {
-            return Ok(Some(entry));
+    /// Returns a blank entry as it is in the log, and any other entry unchanged.
+    pub async fn fill(&mut self, entry: Entry) -> Result<Entry, StorageError> {
+        if !matches!(entry.payload, EntryPayload::Blank) {
+            return Ok(entry);
         }
-        if self.next >= self.end {
-            return Ok(None);
+        let stored = self.first_from(entry.log_id.index).await?;
+        let stored = stored.filter(|it| it.log_id == entry.log_id);
+        stored.ok_or_else(|| StorageError::damaged("log.wal", "a committed entry is missing"))
+    }
+
+    async fn first_from(&mut self, index: LogIndex) -> Result<Option<Entry>, StorageError> {
+        let found = self.page.find(|entry| entry.log_id.index >= index);
+        if found.is_some() || index >= self.end {
+            return Ok(found);
         }
-        let page = self.log.read_limited(self.next, self.end).await?;
-        // An empty page means the end of the log.
-        self.next = page.last().map_or(self.end, |entry| entry.log_id.index + 1);
-        self.page = page.into_iter();
+        self.page = self.log.read_limited(index, self.end).await?.into_iter();
         Ok(self.page.next())
     }
 }

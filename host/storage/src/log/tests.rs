@@ -296,7 +296,24 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
         assert_eq!(limited, entries(1, start..start + limited.len() as u64));
     }
     let streamed: Vec<Entry> = log.entries_stream(2..19).await.try_collect().await.unwrap();
-    assert_eq!(streamed, entries(1, 2..19));
+    let (mut pages, mut filled) = (log.pages(19), Vec::new());
+    for entry in streamed {
+        assert_eq!(
+            entry.payload,
+            openraft::EntryPayload::Blank,
+            "openraft holds no payload"
+        );
+        filled.push(pages.fill(entry).await.unwrap());
+    }
+    assert_eq!(filled, entries(1, 2..19));
+    for (term, index) in [(2, 5), (1, 20)] {
+        let missing =
+            openraft::entry::RaftEntry::new_blank(rkv_wire::LogId::new_term_index(term, index));
+        log.pages(21)
+            .fill(missing)
+            .await
+            .expect_err("not in the log");
+    }
 }
 
 #[tokio::test]

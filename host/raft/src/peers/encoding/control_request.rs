@@ -137,7 +137,13 @@ impl From<&ControlRequest> for ControlRequestMessage {
     fn from(request: &ControlRequest) -> Self {
         let question = match request {
             ControlRequest::Unknown => return Self::default(),
-            ControlRequest::Vote(request) => Question::Vote(request.into()),
+            ControlRequest::Vote {
+                request,
+                is_transfer,
+            } => Question::Vote(VoteMessage {
+                leadership_transfer: *is_transfer,
+                ..request.into()
+            }),
             ControlRequest::PreVote(request) => Question::PreVote(request.into()),
             ControlRequest::Heartbeat(request) => {
                 Question::Heartbeat(AppendMessage::new(0, request))
@@ -192,7 +198,10 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             return Ok(Self::Unknown);
         };
         Ok(match question {
-            Question::Vote(vote) => Self::Vote(vote.try_into()?),
+            Question::Vote(vote) => Self::Vote {
+                request: vote.try_into()?,
+                is_transfer: vote.leadership_transfer,
+            },
             Question::PreVote(vote) => Self::PreVote(vote.try_into()?),
             Question::Heartbeat(append) => Self::Heartbeat(Append::try_from(append)?.request),
             Question::TransferLeader(transfer) => Self::TransferLeader(TransferLeaderRequest::new(
@@ -250,7 +259,7 @@ impl From<&VoteRequest<TypeConfig>> for VoteMessage {
         Self {
             vote: Some((&request.vote).into()),
             last_log_id: message_of(request.last_log_id.as_ref()),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: false,
         }
     }
 }
@@ -259,10 +268,9 @@ impl TryFrom<VoteMessage> for VoteRequest<TypeConfig> {
     type Error = WireError;
 
     fn try_from(message: VoteMessage) -> Result<Self, WireError> {
-        let request = Self::new(vote_of(message.vote)?, id_of(message.last_log_id));
-        Ok(Self {
-            leadership_transfer: message.leadership_transfer,
-            ..request
-        })
+        Ok(Self::new(
+            vote_of(message.vote)?,
+            id_of(message.last_log_id),
+        ))
     }
 }

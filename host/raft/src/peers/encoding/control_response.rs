@@ -1,15 +1,15 @@
 //! The responses of the control lane.
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderError, VoteResponse};
+use openraft::raft::{TransferLeaderError, VoteResponse};
 use prost::{Message, Oneof};
 
 use super::control_request::ReportMessage;
-use super::{OptionalLogId, id_of, message_of, vote_of};
-use crate::peers::message::ControlResponse;
+use super::{id_of, message_of, vote_of};
+use crate::peers::message::{ControlResponse, HeartbeatResponse};
 use rkv_types::StateDigest;
 use rkv_wire::schema::{self, Nothing};
-use rkv_wire::{TypeConfig, WireError, array, impl_wire};
+use rkv_wire::{WireError, array, impl_wire};
 
 impl_wire! {
     ControlResponse as ControlResponseMessage;
@@ -64,7 +64,7 @@ struct VoteAnswerMessage {
 
 #[derive(Clone, Copy, PartialEq, Message)]
 struct HeartbeatAnswerMessage {
-    #[prost(oneof = "HeartbeatAnswer", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "HeartbeatAnswer", tags = "1, 3, 4")]
     answer: Option<HeartbeatAnswer>,
 }
 
@@ -72,8 +72,7 @@ struct HeartbeatAnswerMessage {
 enum HeartbeatAnswer {
     #[prost(message, tag = "1")]
     Success(Nothing),
-    #[prost(message, tag = "2")]
-    PartialSuccess(OptionalLogId),
+    // Older builds read tag 2 as a partial success, which no build sends.
     #[prost(message, tag = "3")]
     Conflict(Nothing),
     #[prost(message, tag = "4")]
@@ -211,16 +210,12 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
     }
 }
 
-impl From<&AppendEntriesResponse<TypeConfig>> for HeartbeatAnswerMessage {
-    fn from(response: &AppendEntriesResponse<TypeConfig>) -> Self {
+impl From<&HeartbeatResponse> for HeartbeatAnswerMessage {
+    fn from(response: &HeartbeatResponse) -> Self {
         let answer = match response {
-            AppendEntriesResponse::Success => HeartbeatAnswer::Success(Nothing {}),
-            AppendEntriesResponse::PartialSuccess(id) => {
-                let log_id = message_of(id.as_ref());
-                HeartbeatAnswer::PartialSuccess(OptionalLogId { log_id })
-            }
-            AppendEntriesResponse::Conflict => HeartbeatAnswer::Conflict(Nothing {}),
-            AppendEntriesResponse::HigherVote(vote) => HeartbeatAnswer::HigherVote(vote.into()),
+            HeartbeatResponse::Success => HeartbeatAnswer::Success(Nothing {}),
+            HeartbeatResponse::Conflict => HeartbeatAnswer::Conflict(Nothing {}),
+            HeartbeatResponse::HigherVote(vote) => HeartbeatAnswer::HigherVote(vote.into()),
         };
         Self {
             answer: Some(answer),
@@ -228,14 +223,13 @@ impl From<&AppendEntriesResponse<TypeConfig>> for HeartbeatAnswerMessage {
     }
 }
 
-impl TryFrom<HeartbeatAnswerMessage> for AppendEntriesResponse<TypeConfig> {
+impl TryFrom<HeartbeatAnswerMessage> for HeartbeatResponse {
     type Error = WireError;
 
     fn try_from(message: HeartbeatAnswerMessage) -> Result<Self, WireError> {
         let answer = message.answer;
         Ok(match answer.ok_or(WireError::UnknownKind("an answer"))? {
             HeartbeatAnswer::Success(Nothing {}) => Self::Success,
-            HeartbeatAnswer::PartialSuccess(id) => Self::PartialSuccess(id_of(id.log_id)),
             HeartbeatAnswer::Conflict(Nothing {}) => Self::Conflict,
             HeartbeatAnswer::HigherVote(vote) => Self::HigherVote(vote.into()),
         })
