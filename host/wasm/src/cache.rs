@@ -1,6 +1,6 @@
 //! Stores compiled modules on disk, so that a restart does not compile them again.
 //!
-//! Entries are native code, so they are only ever written by this node itself. Nothing that came
+//! Entries are native code, so they are only ever written by this user. Nothing that came
 //! over the network or in a snapshot may be stored here.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
@@ -53,7 +53,8 @@ impl CompiledCache {
         let cache = Self { dir, suffix };
         for (path, _) in cache.entries()? {
             if path.extension().is_some_and(|extension| extension == "tmp") {
-                fs::remove_file(path)?;
+                // If another process is writing this file, it fails to store one entry.
+                let _ = fs::remove_file(path);
             }
         }
         Ok(cache)
@@ -96,9 +97,11 @@ impl CompiledCache {
         let mut entries = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
-            if is_entry(&path) {
-                let modified = fs::metadata(&path)?.modified()?;
-                entries.push((path, modified));
+            // Another process may have removed the file.
+            if is_entry(&path)
+                && let Ok(file) = fs::metadata(&path)
+            {
+                entries.push((path, file.modified()?));
             }
         }
         Ok(entries)
@@ -141,9 +144,10 @@ fn read_entry(path: &Path) -> io::Result<Vec<u8>> {
     reason = "a lost or torn entry is compiled again"
 )]
 fn write_entry(path: &Path, code: &[u8]) -> io::Result<()> {
-    // Two threads may store the same module at once.
+    // Two threads or processes may store the same module at once.
     static WRITES: AtomicU64 = AtomicU64::new(0);
-    let temporary = path.with_extension(format!("{}.tmp", WRITES.fetch_add(1, Ordering::Relaxed)));
+    let write = WRITES.fetch_add(1, Ordering::Relaxed);
+    let temporary = path.with_extension(format!("{}.{write}.tmp", std::process::id()));
     let written = OpenOptions::new()
         .write(true)
         .create(true)

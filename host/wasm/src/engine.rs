@@ -59,8 +59,8 @@ pub enum EngineError {
 }
 
 impl Engine {
-    /// Creates an engine. `cache_dir` stores compiled modules and must not be used by another
-    /// process. Without it every load compiles the module, which takes from 60 ms for a small Rust
+    /// Creates an engine. `cache_dir` stores compiled modules, and processes of one user may
+    /// share it. Without it every load compiles the module, which takes from 60 ms for a small Rust
     /// module to 20 s for a Python one.
     pub fn new(cache_dir: Option<PathBuf>) -> Result<Self, EngineError> {
         Self::of(&config(), cache_dir)

@@ -11,6 +11,7 @@
 
 mod answer;
 mod baseline;
+mod cache;
 mod compare;
 mod finding;
 mod history;

@@ -12,7 +12,7 @@ use super::text::{BadLine, parse_lines};
 use super::{report, samples};
 use fastrand::Rng;
 use rkv_types::Limits;
-use rkv_wasm::{Engine, EngineError, MAX_MODULE_BYTES, Module, ModuleError, with_guest_stack};
+use rkv_wasm::{EngineError, MAX_MODULE_BYTES, Module, ModuleError, with_guest_stack};
 
 /// Limits of a module during a check. The fuel is that of a new cluster. The memory is less,
 /// because tests that fill it are repeated.
@@ -177,7 +177,7 @@ fn read_entries(path: &Path) -> Result<Vec<Vec<u8>>, CheckError> {
 /// Loads the module as an upload would.
 fn load(path: &Path) -> Result<Result<Module, ModuleError>, CheckError> {
     let wasm = read(path, MAX_MODULE_BYTES)?;
-    let loaded = Engine::new(None)?.load(&wasm, MAX_MODULE_BYTES);
+    let loaded = super::cache::engine()?.load(&wasm, MAX_MODULE_BYTES);
     Ok(loaded.map_err(|error| match (error, fs::metadata(path)) {
         // The size in the error is that of the part that was read.
         (ModuleError::TooLarge { limit, size }, Ok(file)) => {
