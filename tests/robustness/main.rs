@@ -40,7 +40,7 @@ use crate::scenario::{Options, Report, run_scenario};
 /// The share of the run for the key-value store. The rest is for the ledger.
 const KEY_VALUE_SHARE: f64 = 0.8;
 
-/// How often the leader is killed, and how often terminated, to measure the interruption.
+/// How often the leader is killed, and how often terminated, to measure the interruption. Once in a run below a minute.
 const FAILOVERS: usize = 5;
 
 /// Runs clusters under faults and checks what their clients saw.
@@ -94,7 +94,7 @@ async fn main() -> ExitCode {
     println!("seed {seed}");
     let passes = async {
         if flags.mutations {
-            mutations::find_all(seed, flags.clients, &flags.without).await
+            mutations::find_all(seed, flags.clients).await
         } else {
             print_summary(run(&flags, seed).await, seed)
         }
@@ -178,7 +178,11 @@ async fn run(flags: &Flags, seed: u64) -> Vec<Report> {
         };
         let report = match scenario {
             Scenario::KeyValue => {
-                let failovers = if flags.fault.is_empty() { FAILOVERS } else { 0 };
+                let failovers = match flags.fault[..] {
+                    [] if flags.minutes < 1.0 => 1,
+                    [] => FAILOVERS,
+                    _ => 0,
+                };
                 run_scenario(key_value::run(options, failovers)).await
             }
             Scenario::Ledger => run_scenario(ledger::run(options)).await,

@@ -4,71 +4,92 @@ use std::time::Duration;
 
 use crate::key_value;
 use crate::nemesis::Fault;
+use crate::run::Violation;
 use crate::scenario::{Options, run_scenario};
 
 /// A deliberate bug, and the failpoints that enable it.
 struct Mutation {
     bug: &'static str,
     failpoints: &'static str,
-    /// The faults that reveal the bug, if they are too rare in a random order. Empty means all
-    /// faults.
-    faults: &'static [Fault],
+    /// The fault that reveals the bug, or a mild one if the bug needs none.
+    fault: Fault,
+    /// The violation that the bug should cause contains one of these texts.
+    violations: &'static [&'static str],
 }
+
+/// A client has missed an acknowledged write: of a key, a counter or a lease, or by its revision.
+const MISSED_WRITE: &[&str] = &[
+    "is not linearizable",
+    "the sum should be",
+    "two additions made",
+    "was answered after",
+    "the library has counted",
+    ": Gone {",
+];
 
 const MUTATIONS: [Mutation; 9] = [
     Mutation {
         bug: "a leader reads without asking whether it still leads",
         failpoints: "read-not-confirmed=return",
-        faults: &[Fault::IsolateLeader],
+        fault: Fault::IsolateLeader,
+        violations: MISSED_WRITE,
     },
     Mutation {
         bug: "entries are acknowledged before they are on disk (a slow one)",
         // The disk must be slower than a request on a busy machine. Otherwise each entry is written before its response arrives.
         failpoints: "append-not-awaited=return;log-before-commit=sleep(200)",
-        faults: &[Fault::KillAll],
+        fault: Fault::KillAll,
+        violations: MISSED_WRITE,
     },
     Mutation {
         bug: "a leader acknowledges before a quorum has the entry",
         failpoints: "quorum-not-awaited=return",
-        faults: &[],
+        fault: Fault::IsolateLeader,
+        violations: MISSED_WRITE,
     },
     Mutation {
         bug: "votes are not saved",
         failpoints: "vote-not-saved=return",
-        faults: &[Fault::KillLeader],
+        fault: Fault::KillLeader,
+        violations: &["the term of node"],
     },
     Mutation {
         bug: "a node applies one command in two hundred wrongly",
         failpoints: "command-garbled=0.5%return",
-        faults: &[],
+        fault: Fault::Reset,
+        violations: &["has the digest", "without a cause"],
     },
     Mutation {
         bug: "the leader's steady clock runs twice as fast",
         failpoints: "lease-ends-early=return",
-        faults: &[],
+        fault: Fault::Reset,
+        violations: &[": Gone {"],
     },
     Mutation {
         bug: "a watch that continues loses a revision",
         failpoints: "watch-skips=10%return",
-        faults: &[],
+        fault: Fault::Reset,
+        violations: &["except revision"],
     },
     Mutation {
         bug: "a transaction is applied as two commands",
         failpoints: "txn-torn=return",
-        faults: &[],
+        fault: Fault::Reset,
+        violations: &["the total of all accounts", "in one batch"],
     },
     Mutation {
         bug: "an idempotency key answers another command, too",
         failpoints: "replays-for-another-body=return",
-        faults: &[],
+        fault: Fault::Reset,
+        violations: &["the sum should be", "two additions made"],
     },
 ];
 
 /// How long to look for each bug.
 const SEARCH_TIME: Duration = Duration::from_secs(120);
 
-/// Looks for each bug. Returns whether all were found.
-pub(crate) async fn find_all(seed: u64, clients: u32, without: &[Fault]) -> bool {
+/// Looks for each bug. Returns whether each was found, by a violation that it should cause.
+pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
     let mut all_found = true;
     for mutation in MUTATIONS {
         let options = Options {
@@ -76,18 +97,27 @@ pub(crate) async fn find_all(seed: u64, clients: u32, without: &[Fault]) -> bool
             duration: SEARCH_TIME,
             clients,
             failpoints: Some(mutation.failpoints.to_owned()),
-            only: mutation.faults.to_vec(),
-            without: without.to_vec(),
+            only: vec![mutation.fault],
+            without: Vec::new(),
         };
         let report = run_scenario(key_value::run(options, 0)).await;
-        match report.violations.first() {
+        let is_expected = |it: &&Violation| {
+            mutation
+                .violations
+                .iter()
+                .any(|text| it.what.contains(text))
+        };
+        match report.violations.iter().find(is_expected) {
             Some(violation) => println!(
                 "found within {:.0?}: {}",
                 Duration::from_nanos(violation.at),
                 mutation.bug
             ),
             None => {
-                println!("NOT FOUND within {SEARCH_TIME:?}: {}", mutation.bug);
+                println!(
+                    "NOT FOUND: {}. No violation has one of {:?}",
+                    mutation.bug, mutation.violations
+                );
                 all_found = false;
             }
         }
