@@ -5,6 +5,7 @@ import json
 import subprocess
 from collections import defaultdict
 from pathlib import Path
+from urllib.parse import quote
 
 # The packages whose dependencies are shipped, each with the target that it is built for.
 WASM = ["--target", "wasm32-unknown-unknown"]
@@ -14,9 +15,16 @@ RULE = "=" * 100
 
 HEAD = """rkvd and rkv contain the following third-party code.
 
-The programs of the tarball and the image are linked statically to the GNU C library, which is licensed under the
-LGPL-2.1-or-later, and to GCC's runtime library (GPL-3.0-or-later WITH GCC-exception-3.1). hack/release.sh in the source
-of rkv links them again, with any version of these libraries. Rust's standard library is licensed under MIT OR Apache-2.0.
+The programs of the tarball, the Debian package and the image are linked statically to the GNU C library, which is licensed
+under the LGPL-2.1-or-later (its text is below). They contain {package} {version} of Debian. Its source is
+the package {source} {source_version}: run `apt-get source {source}={source_version}`, or download it from
+https://snapshot.debian.org/package/{source}/{quoted}/
+
+To link the programs to another or a changed GNU C library, install that library as the package {package} on Debian, and
+run `hack/release.sh FOLDER` in a checkout of this version of rkv. It builds all files of the release again.
+
+The programs also contain GCC's runtime library (GPL-3.0-or-later WITH GCC-exception-3.1) and Rust's standard library
+(MIT OR Apache-2.0).
 """
 
 
@@ -33,11 +41,18 @@ def shipped() -> set[str]:
     return crates
 
 
+def head() -> str:
+    fields = "--showformat=${Package} ${Version} ${source:Package} ${source:Version}\n"
+    shown = subprocess.check_output(["dpkg-query", "--show", fields, "libc6-dev"], text=True)
+    package, version, source, source_version = shown.split()[:4]
+    return HEAD.format(package=package, version=version, source=source, source_version=source_version, quoted=quote(source_version))
+
+
 def main() -> None:
     wanted = shipped()
     packages = json.loads(cargo("metadata", "--format-version", "1"))["packages"]
     users: defaultdict[str, list[str]] = defaultdict(list)
-    print(HEAD)
+    print(head())
     for package in sorted(packages, key=lambda package: (package["name"], package["version"])):
         crate = f"{package['name']} v{package['version']}"
         if package["source"] is None or crate not in wanted:
