@@ -2,7 +2,7 @@
 # Builds a Debian package with rkvd, rkv, their manual pages, completions and the systemd unit, and prints its path.
 # Usage: hack/package.sh [FOLDER [PROGRAMS]]
 # The package is written into FOLDER, or else into the current one. PROGRAMS is a folder with built programs; without it,
-# both are built with optimisations.
+# both are built with optimisations. DEBFULLNAME and DEBEMAIL name the maintainer.
 set -euo pipefail
 
 out=$(realpath "${1:-.}")
@@ -58,7 +58,7 @@ cat >"$root/DEBIAN/control" <<END
 Package: rkv
 Version: $version
 Architecture: $(dpkg --print-architecture)
-Maintainer: The rkv maintainers <maintainers@example.com>
+Maintainer: ${DEBFULLNAME:-The rkv project} <${DEBEMAIL:-rkv@example.invalid}>
 Installed-Size: $size$(depends)
 Section: database
 Priority: optional

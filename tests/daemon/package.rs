@@ -38,11 +38,20 @@ async fn the_package_runs_in_an_empty_root() {
     require_program("dpkg-deb", "this is not Debian");
     let folder = TempDir::new().expect("a folder");
     let programs = rkvd();
-    let mut build = Command::new(hack("package.sh"));
-    build
-        .arg(folder.path())
-        .arg(programs.parent().expect("a folder"));
-    let package = run_program(build).await;
+    let build = async |variables: &[(&str, &str)], maintainer: &str| {
+        let mut build = Command::new(hack("package.sh"));
+        build.args([folder.path(), programs.parent().expect("a folder")]);
+        build.env_remove("DEBFULLNAME").env_remove("DEBEMAIL");
+        build.envs(variables.iter().copied());
+        let package = run_program(build).await;
+        let mut field = Command::new("dpkg-deb");
+        field.args(["--field", package.trim(), "Maintainer"]);
+        assert_eq!(run_program(field).await.trim(), maintainer);
+        package
+    };
+    let named = [("DEBFULLNAME", "Packaging"), ("DEBEMAIL", "p@example.org")];
+    build(&named, "Packaging <p@example.org>").await;
+    let package = build(&[], "The rkv project <rkv@example.invalid>").await;
 
     let root = folder.path().join("root");
     for name in ["info", "updates"] {
