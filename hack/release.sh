@@ -2,7 +2,7 @@
 # Builds all files of a release from a clean checkout.
 # Usage: hack/release.sh FOLDER [PROGRAMS]
 # FOLDER must be empty or missing. PROGRAMS is a folder with a static rkvd and rkv; without it, both are built with
-# optimisations. Needs Debian, Docker and helm.
+# optimisations. Needs Debian, buildah and helm.
 set -euo pipefail
 
 if (($# < 1 || $# > 2)); then
@@ -53,13 +53,6 @@ archive() {
         gzip --no-name >"$out/$2"
 }
 
-images() {
-    build_image "$work/$name/rkvd" "rkv:$version"
-    # kubeadm's manifest for etcd names no user, and only root can read its keys.
-    printf 'FROM %s\nUSER 0:0\n' "rkv:$version" | docker build --quiet --tag "rkv:$version-root" - >/dev/null
-    docker save "rkv:$version" "rkv:$version-root" | gzip --no-name >"$out/rkv-$version-image-$machine.tar.gz"
-}
-
 version=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 machine=$(uname -m)
 name=rkv-$version-linux-$machine
@@ -70,8 +63,7 @@ export SOURCE_DATE_EPOCH
 [[ ! -e $out || -z $(ls -A "$out") ]] || fail "$out is not empty"
 (($(grep -cxE "(version|appVersion): $version" hack/helm/rkv/Chart.yaml) == 2)) ||
     fail "hack/helm/rkv/Chart.yaml does not have the version $version"
-command -v helm >/dev/null || fail "helm is missing: run hack/setup.sh --helm"
-docker info >/dev/null 2>&1 || fail "no Docker engine answers: start one"
+hash buildah helm || fail "run hack/setup.sh --helm"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -84,7 +76,7 @@ git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,BENCHMARKS}.md docs wit 
 archive "$work" "$name.tar.gz"
 archive "$work/debug" "$name-debug.tar.gz"
 hack/package.sh "$out" "$work/$name" >/dev/null
-images
+archive_images "$work/$name/rkvd" "rkv:$version" | gzip --no-name >"$out/rkv-$version-image-$machine.tar.gz"
 helm package hack/helm/rkv --destination "$out" >/dev/null
 mv "$out/rkv-$version.tgz" "$out/rkv-$version-chart.tgz"
 (cd "$out" && sha256sum -- * >"$work/SHA256SUMS" && cp "$work/SHA256SUMS" .)

@@ -10,7 +10,7 @@
 # --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
-# --helm installs helm, kubeadm and the servers of Kubernetes, for hack/release.sh and tests/kubernetes.
+# --helm installs buildah, helm, kubeadm and the servers of Kubernetes, for hack/release.sh, its test and tests/kubernetes.
 # --bench installs what hack/bench.sh needs: the load generators, etcd 3.5 and PostgreSQL.
 set -euo pipefail
 
@@ -216,7 +216,6 @@ install_all() {
   fi
   install_console
   install_helm
-  docker info >/dev/null 2>&1 || fail "no Docker engine answers. Install and start one yourself: it is a service"
   [[ $EUID -eq 0 ]] || fail "tests that fill a disk, limit memory or read packets need root"
 }
 
@@ -286,6 +285,7 @@ unpack_newer_etcd() {
 install_helm() {
   local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
   has ip || apt_install "network namespaces" iproute2
+  has buildah || apt_install "building images" buildah uidmap
   [[ -x $tools/bench/etcd ]] || unpack_newer_etcd "$tools/bench/etcd"
   [[ ! -x $tools/kubernetes/bin/helm ]] || return 0
   has micromamba || fail "helm and Kubernetes: install micromamba, or put their programs into $tools/kubernetes/bin"

@@ -54,3 +54,33 @@ build_image() (
         return 1
     fi
 )
+
+# archive_images DAEMON TAG: prints an archive for `docker load`, with the images TAG and TAG-root. Needs no engine.
+archive_images() (
+    set -euo pipefail
+    # Without a registry in the name, buildah would add "localhost/". Docker leaves this one out.
+    tag=docker.io/library/$2
+    temporary=$(mktemp -d)
+    buildah=(buildah --root "$temporary/storage" --runroot "$temporary/run" --storage-driver vfs)
+    # Only buildah can remove files of the image's user, unless this is root.
+    trap '"${buildah[@]}" rmi --all --force >/dev/null; rm -rf "$temporary"' EXIT
+    prepare_context "$1" "$temporary/context"
+    # The format of OCI has no health check.
+    build=("${buildah[@]}" build --quiet --format docker --isolation chroot --pull-never --identity-label=false)
+    "${build[@]}" --tag "$tag" --file hack/Dockerfile "$temporary/context" >/dev/null
+    # kubeadm's manifest for etcd names no user, and only root can read its keys.
+    printf 'FROM %s\nUSER 0:0\n' "$tag" | "${build[@]}" --layers --tag "$tag-root" --file - "$temporary/context/owned" >/dev/null
+
+    # buildah writes one image per archive. Files are named by their content, so only the manifests need merging.
+    cd "$temporary"
+    mkdir merged
+    for each in "$tag" "$tag-root"; do
+        "${buildah[@]}" push --quiet "$each" "docker-archive:one.tar:$each"
+        tar --extract --file one.tar --directory merged --exclude '*/*' --exclude repositories
+        cat merged/manifest.json >>manifests
+        rm one.tar merged/manifest.json
+    done
+    cd merged
+    sed 's/\]\[/,/' ../manifests >manifest.json
+    tar --create --owner=0 --group=0 --numeric-owner -- *
+)
