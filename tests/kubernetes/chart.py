@@ -2,23 +2,24 @@
 """Installs the Helm chart into a real API server, and runs its pods through the failures that an orchestrator causes.
 
 Usage: tests/kubernetes/chart.py RKVD
-Needs root, Docker, and `hack/setup.sh --all`. `rkv` has to be beside the daemon.
+Needs root, and `hack/setup.sh --all`. `rkv` has to be beside the daemon.
 """
 
 import json
 import os
 import sys
+from contextlib import closing
 
-from containers import Containers
+from containers import Containers, Image
 from plane import REPOSITORY, control_plane, get, isolate, run, until
 
 CHART = REPOSITORY / "hack/helm/rkv"
 
 
 class Release:
-    def __init__(self, name, containers, image):
+    def __init__(self, name, containers):
         self.name, self.containers = name, containers
-        self.values = [f"--set=image.repository={image}", "--set=image.tag=test"]
+        self.values = ["--set=image.repository=rkv", "--set=image.tag=test"]
 
     def hook(self, name, *values):
         """The job of a hook, once the API server has accepted all hooks."""
@@ -59,8 +60,8 @@ class Release:
         return ids
 
 
-def check(containers, image):
-    release = Release("db", containers, image)
+def check(containers):
+    release = Release("db", containers)
     run("helm", "lint", "--strict", CHART)
     run("kubectl", "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
     release.apply("--set=metrics=true", "--set=env.RKV_SNAPSHOT_BYTES=67108864")
@@ -137,20 +138,13 @@ def check(containers, image):
 
 def main(rkvd):
     isolate()
-    image = f"rkv-chart-{os.getpid()}"
-    run("bash", "-ec", 'source hack/lib/image.sh; build_image "$0" "$1"', rkvd, f"{image}:test", cwd=REPOSITORY)
-    try:
-        with control_plane() as plane:
-            plane.start_store(rkvd, "etcd")
-            plane.start_api_server()
-            plane.start_controllers("statefulset,serviceaccount")
-            containers = Containers(plane.folder, image)
-            try:
-                check(containers, image)
-            finally:
-                containers.close()
-    finally:
-        run("docker", "rmi", f"{image}:test")
+    with control_plane() as plane:
+        image = Image(rkvd, plane.folder / "image")
+        plane.start_store(rkvd, "etcd")
+        plane.start_api_server()
+        plane.start_controllers("statefulset,serviceaccount")
+        with closing(Containers(plane.folder, image)) as containers:
+            check(containers)
 
 
 if __name__ == "__main__":

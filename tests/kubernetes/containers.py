@@ -1,33 +1,53 @@
-"""Runs the containers of pod specifications with Docker, in place of a kubelet."""
+"""Runs the image of a release in namespaces, in place of a container engine and a kubelet. Call `plane.isolate` first."""
 
 import base64
+import json
 import os
 import re
+import shlex
 import shutil
+import subprocess
 
-from plane import get, run
+from plane import REPOSITORY, get, run
+
+TAG = "rkv:test"
+
+
+class Image:
+    """Builds the archive of a release from a daemon, and unpacks it."""
+
+    def __init__(self, rkvd, folder):
+        self.root = folder / "root"
+        self.root.mkdir(parents=True)
+        script = 'source hack/lib/image.sh; archive_images "$0" "$1" | tar --extract --directory "$2"'
+        run("bash", "-o", "pipefail", "-ec", script, rkvd, TAG, folder, cwd=REPOSITORY)
+        self.manifest = json.loads((folder / "manifest.json").read_text())
+        self.config = json.loads((folder / self.manifest[0]["Config"]).read_text())["config"]
+        for layer in self.manifest[0]["Layers"]:
+            run("tar", "--extract", "--numeric-owner", "--file", folder / layer, "--directory", self.root)
+
+    def launcher(self, user, mounts, variables=()):
+        """The words before a command that run it in the read-only image. A mount is (source, path, "ro" or "rw")."""
+        script = []
+        for source, path, mode in [(self.root, "/", "ro"), ("/dev", "/dev", "ro"), ("/proc", "/proc", "ro"), *mounts]:
+            os.makedirs(f"{self.root}{path}", exist_ok=True)
+            script.append(shlex.join(["mount", "--bind", "-o", mode, str(source), f"{self.root}{path}"]))
+        uid, gid = user.split(":")
+        inside = ["env", "-i", *self.config["Env"], *variables, "unshare", f"--root={self.root}", "-S", uid, "-G", gid]
+        return ["unshare", "--mount", "sh", "-ec", "\n".join([*script, 'exec "$@"']), "sh", *inside]
 
 
 class Containers:
-    """Each pod has its DNS name while it runs, and gets a new address at each start."""
+    """Each pod has its host name while it runs, and gets a new address at each start."""
 
-    def __init__(self, folder, network):
-        self.folder, self.network, self.addresses = folder, network, 1
-        self.started = set()
-        # Docker assigns a chosen address only in a subnet that was given to it.
-        run("docker", "network", "create", "--internal", network)
-        subnet = run("docker", "network", "inspect", "--format={{(index .IPAM.Config 0).Subnet}}", network).strip()
-        run("docker", "network", "rm", network)
-        run("docker", "network", "create", "--internal", f"--subnet={subnet}", network)
-        self.prefix = subnet.rsplit(".", 1)[0]
+    def __init__(self, folder, image):
+        self.folder, self.image, self.addresses = folder, image, 0
+        self.started, self.launchers, self.hosts = {}, {}, {}
+        run("ip", "link", "add", "name", "pods", "up", "type", "bridge")
 
     def close(self):
-        for name in list(self.started):
-            self.remove(name)
-        run("docker", "network", "rm", self.network)
-
-    def name(self, pod):
-        return f"{self.network}-{pod}"
+        for pod in list(self.started):
+            self.remove(pod)
 
     def claim(self, name):
         """A new volume belongs to root, has `lost+found`, and is writable through the pod's fsGroup."""
@@ -51,8 +71,10 @@ class Containers:
             (folder / key).chmod(volume["secret"].get("defaultMode", 0o644))
         return folder
 
-    def options(self, pod, spec):
+    def create(self, pod, spec):
+        """Prepares the volumes and the network of a pod. Returns its command."""
         [container] = spec["containers"]
+        assert container["image"] == TAG
         variables = {}
 
         def expand(text):
@@ -64,33 +86,49 @@ class Containers:
         for volume in spec["volumes"]:
             claim = volume.get("persistentVolumeClaim")
             volumes[volume["name"]] = self.claim(claim["claimName"]) if claim else self.secret(pod, volume)
+        mounts = [(volumes[it["name"]], it["mountPath"], "ro" if it.get("readOnly") else "rw") for it in container["volumeMounts"]]
+        user = "{runAsUser}:{fsGroup}".format(**spec["securityContext"])
+        launcher = self.image.launcher(user, mounts, map("=".join, variables.items()))
+
         self.addresses += 1
-        user = spec["securityContext"]
-        options = [f"--name={self.name(pod)}", f"--network={self.network}", f"--ip={self.prefix}.{self.addresses}"]
-        options += ["--read-only", "--cap-drop=ALL", "--no-healthcheck", f"--user={user['runAsUser']}:{user['fsGroup']}"]
-        options += [f"--env={name}={text}" for name, text in variables.items()]
-        for mount in container["volumeMounts"]:
-            options.append(f"--volume={volumes[mount['name']]}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}")
-        return [*options, f"--entrypoint={container['command'][0]}", container["image"], *map(expand, container["args"])]
+        name = f"pod{self.addresses}"
+        run("ip", "netns", "add", name)
+        run("ip", "link", "add", name, "up", "master", "pods", "type", "veth", "peer", "name", "eth0", "netns", name)
+        for step in [f"address add 10.1.0.{self.addresses}/24 dev eth0", "link set eth0 up", "link set lo up"]:
+            run("ip", "-netns", name, *step.split())
+        self.launchers[pod] = ["nsenter", f"--net=/run/netns/{name}", *launcher]
+        return [*self.launchers[pod], *container["command"], *map(expand, container["args"])]
+
+    def publish(self):
+        (self.folder / "hosts").write_text("127.0.0.1 localhost\n" + "".join(self.hosts.values()))
+        (self.folder / "hosts").replace(self.image.root / "etc/hosts")
 
     def start(self, pod, spec, host):
-        self.started.add(pod)
-        run("docker", "run", "--detach", f"--network-alias={host}", *self.options(pod, spec))
+        command = self.create(pod, spec)
+        self.hosts[pod] = f"10.1.0.{self.addresses} {host}\n"
+        self.publish()
+        with open(self.folder / f"{pod}.log", "a") as log:
+            self.started[pod] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def run_job(self, job):
-        return run("docker", "run", "--rm", *self.options("job", job["spec"]["template"]["spec"]))
+        return run(*self.create("job", job["spec"]["template"]["spec"]))
 
     def execute(self, pod, *command):
-        return run("docker", "exec", self.name(pod), *command)
+        return run(*self.launchers[pod], *command)
 
     def stop(self, pod):
-        run("docker", "stop", "--time=30", self.name(pod))
+        self.started[pod].terminate()
+        self.started[pod].wait(30)
         self.remove(pod)
 
     def remove(self, pod):
-        self.started.remove(pod)
-        with open(self.folder / f"{pod}.log", "a") as log:
-            log.write(run("sh", "-c", 'docker logs "$0" 2>&1; docker rm --force --volumes "$0"', self.name(pod)))
+        process = self.started.pop(pod)
+        process.kill()
+        process.wait()
+        # The old address answers nothing from now on.
+        run(*self.launchers.pop(pod)[:2], "ip", "link", "delete", "eth0")
+        del self.hosts[pod]
+        self.publish()
 
 
 def value(pod, source):

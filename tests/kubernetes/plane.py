@@ -39,10 +39,11 @@ def until(what, condition):
 
 
 def isolate():
-    """Runs this script again in a new network namespace, because kubeadm's ports are fixed."""
+    """Runs this script again in new namespaces, because its ports and the names of its network namespaces are fixed."""
     if os.environ.get("RKV_TEST_ISOLATED") is None:
         os.environ["RKV_TEST_ISOLATED"] = "1"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, "-B", *sys.argv])
+        os.execvp("unshare", ["unshare", "--net", "--mount", sys.executable, "-B", *sys.argv])
+    run("mount", "--mkdir", "--types=tmpfs", "tmpfs", "/run/netns")
     run("ip", "link", "set", "lo", "up")
     run("ip", "address", "add", f"{ADDRESS}/32", "dev", "lo")
     os.environ["PATH"] = f"{TOOLS}/kubernetes/bin:{os.environ['PATH']}"
