@@ -287,7 +287,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_follower_that_stops_reading_ends_the_session() {
-        let (leader, _follower) = connected().await;
+        let (mut leader, _follower) = connected().await;
+        leader.connection.codec_mut().set_max_bytes(usize::MAX);
         tokio::time::pause();
         // More than the buffers of both sockets hold.
         let input = futures::stream::repeat(request(0, 100_000));

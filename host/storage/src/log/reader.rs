@@ -6,7 +6,6 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use futures::{Stream, stream};
-use openraft::entry::RaftEntry;
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 
 use super::store::{Inner, LogStore};
@@ -118,8 +117,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(self.read_limited(start, end).await?)
     }
 
-    /// For the state machine. Every entry is blank, and [`Pages::fill`] reads its payload: openraft collects thousands of
-    /// entries before it applies them, however large they are.
+    /// For the state machine. A proposal appears as a blank entry, and [`Pages::fill`] reads it: openraft collects
+    /// thousands of entries before it applies them, however large they are. Memberships stay, because openraft answers with them.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -129,8 +128,14 @@ impl RaftLogReader<TypeConfig> for LogStore {
     {
         let Range { start, end } = half_open(&range);
         stream::try_unfold((self.pages(end), start), async |(mut pages, index)| {
-            let id = pages.first_from(index).await?.map(|entry| entry.log_id);
-            Ok(id.map(|id| (Entry::new_blank(id), (pages, id.index + 1))))
+            let Some(mut entry) = pages.first_from(index).await? else {
+                return Ok(None);
+            };
+            if let EntryPayload::Normal(_) = entry.payload {
+                entry.payload = EntryPayload::Blank;
+            }
+            let next = entry.log_id.index + 1;
+            Ok(Some((entry, (pages, next))))
         })
     }
 }
