@@ -4,9 +4,12 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use include_dir::{Dir, DirEntry, include_dir};
+
 /// The name of the SDK's package.
 pub(crate) const PACKAGE: &str = "rkv-fsm-sdk";
 
+const WORKSPACE: &str = include_str!("../../../Cargo.toml");
 const WIT: &str = include_str!("../../../wit/fsm.wit");
 const STORED_WIT: &str = include_str!("../../../wit/stored/stored.wit");
 
@@ -17,153 +20,87 @@ const WIT_PLACES: (&str, &str) = ("\"../../wit", "\"wit");
 struct Package {
     /// Its folder in the copy.
     folder: &'static str,
-    /// A standalone manifest. The crate's real manifest inherits from rkv's workspace.
     manifest: &'static str,
-    sources: &'static [(&'static str, &'static str)],
+    /// An edit of one of these files rebuilds `rkv`. So does a new file, through the `mod` that declares it.
+    sources: Dir<'static>,
 }
 
-macro_rules! package {
-    ($name:literal in $folder:literal: $($file:literal),*) => {
-        Package {
-            folder: $folder,
-            manifest: include_str!(concat!("../template/", $name, ".toml")),
-            sources: &[$(($file, include_str!(concat!("../../../fsm-guest/", $name, "/src/", $file)))),*],
+static PACKAGES: [Package; 4] = [
+    Package {
+        folder: ".",
+        manifest: include_str!("../../../fsm-guest/sdk/Cargo.toml"),
+        sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/sdk/src"),
+    },
+    Package {
+        folder: "tables",
+        manifest: include_str!("../../../fsm-guest/tables/Cargo.toml"),
+        sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/tables/src"),
+    },
+    Package {
+        folder: "tables-macros",
+        manifest: include_str!("../../../fsm-guest/tables-macros/Cargo.toml"),
+        sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/tables-macros/src"),
+    },
+    Package {
+        folder: "tuple",
+        manifest: include_str!("../../../fsm-guest/tuple/Cargo.toml"),
+        sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/tuple/src"),
+    },
+];
+
+impl Package {
+    /// The parts of the manifest that a user of the crate needs, with the values that they inherit from rkv's workspace.
+    fn standalone_manifest(&self) -> String {
+        const NEEDED: [&str; 4] = ["[package]", "[lib]", "[features]", "[dependencies]"];
+        let sections = self.manifest.split_inclusive("\n\n");
+        let sections = sections.filter(|it| NEEDED.iter().any(|name| it.starts_with(name)));
+        let lines = sections.flat_map(str::lines);
+        let mut text = "# A copy of a part of rkv's SDK, written by `rkv module new`.\n".to_owned();
+        for line in lines.filter(|it| !it.starts_with("rust-version")) {
+            let key = line.split(['.', ' ']).next().unwrap_or_default();
+            let inherited = |it: &'static str| it.strip_prefix(key)?.strip_prefix(" = ");
+            text += &match WORKSPACE.lines().find_map(inherited) {
+                _ if key == PACKAGE => format!("{key} = {{ path = \"..\" }}"),
+                _ if key.starts_with("rkv-") => {
+                    format!("{key} = {{ path = \"../{}\" }}", &key[4..])
+                }
+                Some(value) if line.ends_with(".workspace = true") => format!("{key} = {value}"),
+                Some(version) if version.starts_with('"') => {
+                    line.replace("workspace = true", &format!("version = {version}"))
+                }
+                Some(table) => {
+                    line.replace("workspace = true", table.trim_matches(['{', ' ', '}']))
+                }
+                None => line.to_owned(),
+            };
+            text.push('\n');
         }
-    };
+        text
+    }
 }
-
-const CORE: Package = package!["sdk" in ".":
-    "bindings.rs",
-    "chunks.rs",
-    "events.rs",
-    "export.rs",
-    "failure.rs",
-    "json.rs",
-    "lib.rs",
-    "located.rs",
-    "log.rs",
-    "machine.rs",
-    "serde_state.rs",
-    "stored/bindings.rs",
-    "stored/export.rs",
-    "stored/imported.rs",
-    "stored/json.rs",
-    "stored/machine.rs",
-    "stored/map.rs",
-    "stored/migration.rs",
-    "stored/mod.rs",
-    "stored/native.rs",
-    "stored/scan.rs",
-    "stored/testing.rs",
-    "stored/transfer.rs",
-    "testing/mod.rs",
-    "testing/random.rs",
-    "testing/replicate.rs",
-    "testing/snapshots.rs"
-];
-
-const TABLES: Package = package!["tables" in "tables":
-    "adopt/columns.rs",
-    "adopt/earlier_maps.rs",
-    "adopt/indexes.rs",
-    "adopt/mod.rs",
-    "adopt/outboxes.rs",
-    "adopt/refusals.rs",
-    "adopt/survey.rs",
-    "call.rs",
-    "db.rs",
-    "definition.rs",
-    "jobs.rs",
-    "key.rs",
-    "language.rs",
-    "layout.rs",
-    "lib.rs",
-    "machine.rs",
-    "map_keys.rs",
-    "members.rs",
-    "operator/imports.rs",
-    "operator/input.rs",
-    "operator/mod.rs",
-    "outbox/backlog.rs",
-    "outbox/calls.rs",
-    "outbox/delivery.rs",
-    "outbox/mod.rs",
-    "outbox/operator.rs",
-    "outbox/room.rs",
-    "row.rs",
-    "scan.rs",
-    "schema.rs",
-    "shape/flattened.rs",
-    "shape/flattened_names.rs",
-    "shape/messages.rs",
-    "shape/mod.rs",
-    "shape/notes.rs",
-    "shape/readers.rs",
-    "shape/schemas.rs",
-    "shape/skipped.rs",
-    "shape/untagged.rs",
-    "shape/values.rs",
-    "testing.rs",
-    "timers/due.rs",
-    "timers/mod.rs",
-    "timers/retries.rs",
-    "tx.rs",
-    "typed/ambiguous.rs",
-    "typed/applicable.rs",
-    "typed/arguments.rs",
-    "typed/flattened.rs",
-    "typed/former.rs",
-    "typed/lost.rs",
-    "typed/lost_in_conversion/fallbacks.rs",
-    "typed/lost_in_conversion/mod.rs",
-    "typed/lost_in_conversion/object.rs",
-    "typed/mod.rs",
-    "typed/passed_over.rs",
-    "typed/round_trip.rs",
-    "typed/rows.rs",
-    "typed/strict.rs",
-    "typed/watched.rs",
-    "values/bytes.rs",
-    "values/decimal.rs",
-    "values/mod.rs",
-    "values/timestamp.rs",
-    "verify.rs",
-    "write.rs"
-];
-
-const TUPLE: Package = package!["tuple" in "tuple":
-    "decimal.rs",
-    "kind.rs",
-    "lib.rs",
-    "text.rs",
-    "time.rs"
-];
-
-const MACROS: Package = package!["tables-macros" in "tables-macros": "data.rs", "flattened.rs", "lib.rs", "notes.rs", "outbox.rs", "service.rs", "syntax.rs", "table.rs", "untagged.rs"];
 
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
-    let write = |name: &str, text: &str| {
+    let write = |name: &Path, text: &str| {
         let path: PathBuf = folder.join(name).components().collect();
         fs::create_dir_all(path.parent().unwrap_or(folder))?;
         fs::write(path, text)
     };
-    write("wit/fsm.wit", WIT)?;
-    write("wit/stored/stored.wit", STORED_WIT)?;
+    write("wit/fsm.wit".as_ref(), WIT)?;
+    write("wit/stored/stored.wit".as_ref(), STORED_WIT)?;
     let (checkout, copy) = WIT_PLACES;
-    for Package {
-        folder,
-        manifest,
-        sources,
-    } in [CORE, TABLES, MACROS, TUPLE]
-    {
-        let manifest = manifest.replace("0.0.0", env!("CARGO_PKG_VERSION"));
-        write(&format!("{folder}/Cargo.toml"), &manifest)?;
-        for (name, text) in sources {
-            write(
-                &format!("{folder}/src/{name}"),
-                &text.replace(checkout, copy),
-            )?;
+    for package in &PACKAGES {
+        let own = Path::new(package.folder);
+        write(&own.join("Cargo.toml"), &package.standalone_manifest())?;
+        let mut unread: Vec<&DirEntry<'_>> = package.sources.entries().iter().collect();
+        while let Some(entry) = unread.pop() {
+            unread.extend(entry.children());
+            let is_source = entry.path().extension().is_some_and(|it| it == "rs");
+            let file = entry.as_file().filter(|_| is_source);
+            if let Some(text) = file.and_then(|it| it.contents_utf8()) {
+                let name = own.join("src").join(entry.path());
+                write(&name, &text.replace(checkout, copy))?;
+            }
         }
     }
     Ok(())
@@ -180,48 +117,34 @@ mod tests {
         }
     }
 
-    fn packages() -> [(PathBuf, Package); 4] {
-        let guests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fsm-guest");
-        [
-            ("sdk", CORE),
-            ("tables", TABLES),
-            ("tables-macros", MACROS),
-            ("tuple", TUPLE),
-        ]
-        .map(|(name, it)| (guests.join(name), it))
-    }
-
     #[test]
     fn the_copy_has_all_sources() {
-        for (folder, package) in packages() {
-            assert_eq!(count_files(&folder.join("src")), package.sources.len());
+        let copy = tempfile::tempdir().unwrap();
+        write(copy.path()).unwrap();
+        let guests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fsm-guest");
+        for package in &PACKAGES {
+            let folder = guests.join(package.folder.replace('.', "sdk"));
+            let copied = count_files(&copy.path().join(package.folder).join("src"));
+            assert_eq!(count_files(&folder.join("src")), copied);
         }
-        assert!(
-            CORE.sources
-                .iter()
-                .any(|(_, text)| text.contains(WIT_PLACES.0))
-        );
-    }
-
-    fn dependencies(manifest: &str) -> impl Iterator<Item = &str> {
-        let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
-        rest.lines().take_while(|line| !line.is_empty())
+        let bindings = fs::read_to_string(copy.path().join("src/bindings.rs")).unwrap();
+        assert!(bindings.contains(WIT_PLACES.1) && !bindings.contains(WIT_PLACES.0));
     }
 
     #[test]
     fn the_copy_has_the_dependencies_of_the_workspace() {
-        let workspace = include_str!("../../../Cargo.toml");
-        for (folder, Package { manifest, .. }) in packages() {
-            let own = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
-            assert_eq!(dependencies(&own).count(), dependencies(manifest).count());
-            for line in dependencies(manifest).filter(|line| !line.starts_with("rkv-")) {
-                // The same as that of the crate, which adds features to the workspace's.
-                let inherited = line.replace("version = \"1\"", "workspace = true");
-                let long = line.replace(", optional = true", "");
-                let short = long.replace("{ version = ", "").replace(" }", "");
-                let is_known = workspace.lines().any(|it| it == long || it == short);
-                assert!(is_known || own.contains(&inherited), "{line}");
-            }
+        let dependencies = |manifest: &str| {
+            let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
+            rest.lines().take_while(|it| !it.is_empty()).count()
+        };
+        for it in &PACKAGES {
+            assert_eq!(
+                dependencies(&it.standalone_manifest()),
+                dependencies(it.manifest)
+            );
         }
+        let copy = PACKAGES[1].standalone_manifest();
+        let json = r#"serde_json = { version = "1", features = ["float_roundtrip", "raw_value"] }"#;
+        assert!(copy.contains(json) && !copy.contains("workspace"), "{copy}");
     }
 }
