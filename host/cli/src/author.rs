@@ -1,6 +1,8 @@
 //! `rkv module new` and `rkv module build`.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -37,6 +39,10 @@ const MEMORY: Template = Template {
     name: "\"jobs\"",
     place: "path = \"sdk\"",
 };
+
+/// The versions with which the SDK is tested: its checks of types depend on details of serde and schemars. At the first build, cargo
+/// removes the packages that the service does not need, and keeps the versions of the others.
+const LOCK: &str = include_str!("../../../Cargo.lock");
 
 const SDK_FOLDER: &str = "sdk";
 
@@ -91,11 +97,15 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::
         &path,
         manifest.split("[dependencies]").next().unwrap_or_default(),
     )?;
-    let is_foreign = is_in_foreign_workspace(folder);
-    if is_foreign {
+    let root = root_of_workspace(folder);
+    if root.is_none() {
         manifest += OWN_WORKSPACE;
     }
-    let shared = || (!is_foreign).then(|| sdk_of_workspace(folder)).flatten();
+    let lock = root.as_deref().unwrap_or(folder).join("Cargo.lock");
+    if !lock.exists() {
+        fs::write(&lock, LOCK).with_context(|| format!("cannot write {}", lock.display()))?;
+    }
+    let shared = || root.and_then(|_| sdk_of_workspace(folder));
     let place = match given {
         Some(place) => Some(place),
         None => shared().map(package_in).transpose()?,
@@ -139,13 +149,16 @@ fn sdk_of_workspace(folder: &Path) -> Option<PathBuf> {
     None
 }
 
-/// Whether the folder is below a workspace that does not list it, such as a checkout of rkv. cargo refuses to build
-/// such a package.
-fn is_in_foreign_workspace(folder: &Path) -> bool {
+/// The folder of a package's workspace, or without cargo that of the package. `None` if the package is below a workspace that does not
+/// list it, such as a checkout of rkv. cargo refuses to build such a package.
+fn root_of_workspace(folder: &Path) -> Option<PathBuf> {
     let mut cargo = Command::new("cargo");
-    cargo.args(["locate-project", "--workspace"]);
-    let located = cargo.current_dir(folder).output();
-    located.is_ok_and(|output| !output.status.success())
+    cargo.args(["locate-project", "--workspace", "--message-format", "plain"]);
+    let Ok(output) = cargo.current_dir(folder).output() else {
+        return Some(folder.to_owned());
+    };
+    let manifest = Path::new(OsStr::from_bytes(&output.stdout));
+    output.status.success().then(|| manifest.with_file_name(""))
 }
 
 /// What `cargo metadata` says about the workspace of a folder.
@@ -235,6 +248,26 @@ mod tests {
             // The SDK must be a copy, because an installed `rkv` has no checkout to refer to.
             let copy = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
             assert!(copy.expect("an SDK").manifest_path.starts_with(&root));
+            assert_eq!(fs::read_to_string(root.join("Cargo.lock")).unwrap(), LOCK);
+        }
+    }
+
+    #[test]
+    fn a_new_folder_resolves_to_the_tested_versions() {
+        for in_memory in [true, false] {
+            let outer = tempfile::tempdir().expect("a folder");
+            let folder = outer.path().join("new");
+            new(&folder, None, in_memory).expect("a new folder");
+            let lock = || fs::read_to_string(folder.join("Cargo.lock")).expect("a lock file");
+            let given = lock();
+            let mut cargo = Command::new("cargo");
+            cargo.args(["update", "--workspace", "--offline", "--quiet"]);
+            assert!(cargo.current_dir(&folder).status().unwrap().success());
+            let resolved = lock();
+            assert!(resolved.contains("name = \"serde\"") && !resolved.contains("openraft"));
+            for checksum in resolved.lines().filter(|it| it.starts_with("checksum")) {
+                assert!(given.contains(checksum), "{checksum} in {resolved}");
+            }
         }
     }
 
