@@ -4,8 +4,9 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Attribute, Error, Fields, Item, Result, parse_quote};
 
-use crate::flattened::{Owner, borrows_static};
-use crate::{misplaced, notes, untagged};
+use crate::heuristics::flattened::{Owner, borrows_static};
+use crate::heuristics::{notes, untagged};
+use crate::misplaced;
 
 /// Inserts the derives first, because the author's `#[serde(..)]` attributes must follow the derive that defines them.
 pub(crate) fn derive(attributes: &mut Vec<Attribute>) {

@@ -1,13 +1,11 @@
 //! The macros of `rkv-tables`, which exports them. An error points at the author's token, and names the fix.
 
 mod data;
-mod flattened;
-mod notes;
+mod heuristics;
 mod outbox;
 mod service;
 mod syntax;
 mod table;
-mod untagged;
 
 use proc_macro::TokenStream;
 use proc_macro2::TokenStream as Tokens;

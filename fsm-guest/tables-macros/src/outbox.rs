@@ -5,7 +5,7 @@ use quote::quote;
 use syn::meta::ParseNestedMeta;
 use syn::{Ident, LitInt, Path, Result, Token, Type};
 
-use crate::service::list;
+use crate::syntax::list;
 use crate::{constant, misplaced, name_of};
 
 const USAGE: &str = "an outbox has either `data` or `changes`, as in `outboxes(mail = Mail)`, \

@@ -3,15 +3,17 @@
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote, quote_spanned};
 use syn::meta::ParseNestedMeta;
-use syn::parse::{Parse, Parser};
+use syn::parse::Parser;
 use syn::spanned::Spanned;
 use syn::{
     Attribute, Expr, Field, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Lit, LitStr, Pat,
     PatType, Path, Result, ReturnType, Signature, Token, Type, Visibility, parse_quote,
 };
 
+use crate::heuristics::{flattened, notes};
 use crate::outbox::Outbox;
-use crate::{constant, flattened, misplaced, name_of, notes};
+use crate::syntax::list;
+use crate::{constant, misplaced, name_of};
 
 const FIRST_PARAMETER: &str =
     "a command begins with `tx: &mut Tx`, and a query with `db: &Db`; remove `pub` from a helper";
@@ -52,13 +54,6 @@ impl Options {
         }
         Ok(())
     }
-}
-
-pub(crate) fn list<T: Parse>(option: &ParseNestedMeta<'_>) -> Result<Vec<T>> {
-    let content;
-    syn::parenthesized!(content in option.input);
-    let items = content.parse_terminated(T::parse, Token![,])?;
-    Ok(items.into_iter().collect())
 }
 
 pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {

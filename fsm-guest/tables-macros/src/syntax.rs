@@ -2,7 +2,8 @@
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote};
-use syn::parse::Parser;
+use syn::meta::ParseNestedMeta;
+use syn::parse::{Parse, Parser};
 use syn::punctuated::Punctuated;
 use syn::{
     Attribute, GenericArgument, Ident, LitStr, Meta, MetaList, PathArguments, PathSegment, Token,
@@ -117,4 +118,12 @@ pub(crate) fn contains_word(tokens: TokenStream, is_wanted: &dyn Fn(&Ident) -> b
         TokenTree::Ident(word) => is_wanted(&word),
         TokenTree::Punct(_) | TokenTree::Literal(_) => false,
     })
+}
+
+/// The items of an option such as `tables(A, B)`.
+pub(crate) fn list<T: Parse>(option: &ParseNestedMeta<'_>) -> syn::Result<Vec<T>> {
+    let content;
+    syn::parenthesized!(content in option.input);
+    let items = content.parse_terminated(T::parse, Token![,])?;
+    Ok(items.into_iter().collect())
 }

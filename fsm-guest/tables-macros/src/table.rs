@@ -64,7 +64,9 @@ pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<Token
     for (field, marks) in row.fields.iter().zip(marks) {
         table.add_field(field, &marks)?;
     }
-    row.fields.iter_mut().for_each(crate::notes::add_map_keys);
+    row.fields
+        .iter_mut()
+        .for_each(crate::heuristics::notes::add_map_keys);
     syn::meta::parser(|option| table.add_option(&option)).parse2(options)?;
     table.check(&row.ident)?;
     table.implement(row)
@@ -233,7 +235,7 @@ impl Table {
         let former = self.from.as_ref().map_or(quote!(None), |old| {
             quote_spanned!(old.span()=> Some(::rkv_tables::generated::Former {
                 describe: ::rkv_tables::generated::referenced::<#old>,
-                read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
+                read: |row| ::rkv_tables::generated::parse_former::<#old>(row).map(<#ident as From<#old>>::from),
                 check: ::rkv_tables::generated::check::<#old>,
                 may_have_flattened: ::rkv_tables::generated::may_have_flattened::<#old>,
                 rewrite: {

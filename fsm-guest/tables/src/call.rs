@@ -9,16 +9,8 @@ use serde_json::value::RawValue;
 
 use crate::definition::{Call, Definition, TableInfo};
 use crate::failure::MALFORMED;
+use crate::text::{brief, list};
 use crate::{Result, outbox, refuse};
-
-/// The maximum number of characters of a client's input that an error message quotes.
-const MAX_QUOTED: usize = 200;
-
-/// Shortens a text to one line of limited length.
-pub(crate) fn brief(text: &str) -> String {
-    let line = |char: char| if char.is_control() { ' ' } else { char };
-    text.chars().take(MAX_QUOTED).map(line).collect()
-}
 
 struct Message<'a> {
     name: Cow<'a, str>,
@@ -92,17 +84,4 @@ pub(crate) fn find<'a, Own, OfOutbox>(
             .chain(generated.iter().map(String::as_str)),
     );
     refuse(MALFORMED, format!("{reason}. There are: {names}"))
-}
-
-/// Joins names for a message.
-pub fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    match &names.collect::<Vec<_>>()[..] {
-        [] => "none".to_owned(),
-        names => names.join(", "),
-    }
-}
-
-/// An error of serde without its line and column, which count from the start of a part, not of the client's message.
-pub(crate) fn without_position(error: &str) -> &str {
-    error.rsplit_once(" at line ").map_or(error, |it| it.0)
 }

@@ -8,7 +8,6 @@ use crate::definition::{Definition, IndexInfo, TableInfo};
 use crate::failure::BUILDING;
 use crate::key::{span_of, within};
 use crate::layout::{Catalog, Place};
-use crate::scan::Scan;
 use crate::{Result, Steady, Timestamp, refuse, row};
 
 #[derive(Debug)]
@@ -65,26 +64,6 @@ impl<'a> Db<'a> {
     pub fn get_json(&self, table: &TableInfo, key: &[u8]) -> Option<Vec<u8>> {
         let current = row::current(table, self.catalog, self.stored(table, key)?);
         Some(row::expect(table.layout, key, current))
-    }
-
-    /// The rows whose first values in the index at position `index` are the tuple `prefix`. Without an index, the prefix
-    /// is that of the key.
-    ///
-    /// # Errors
-    ///
-    /// [`BUILDING`].
-    pub fn scan(
-        &self,
-        table: &'static TableInfo,
-        index: Option<usize>,
-        prefix: &[u8],
-    ) -> Result<Scan<'_>> {
-        let index = index.map(|at| &table.layout.indexes[at]);
-        let id = match index {
-            Some(index) => self.complete_index(table, index)?,
-            None => self.place(table).id,
-        };
-        Ok(Scan::new(self, table, index, id, prefix))
     }
 
     pub(crate) fn index_id(&self, table: &TableInfo, index: &IndexInfo) -> u32 {

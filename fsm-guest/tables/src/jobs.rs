@@ -3,111 +3,24 @@
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::{Context, log};
 use rkv_tuple::{numbered, skip};
-use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, IndexInfo, Layout, TableInfo};
 use crate::failure::DUPLICATE;
 use crate::key::{entry, shown, span_of};
-use crate::layout::Catalog;
-use crate::row::{self, Carried, Object};
+use crate::layout::{Catalog, Job, Kind, State};
+use crate::row::{self, Object};
 use crate::{Cursor, Tx};
 
 const WAITS: &str = "and waits for the next activation or `rkv machine retry`";
 
-/// The maximum number of rows, and of bytes, that one step reads.
-const STEP_ROWS: u32 = 1_000;
+/// The maximum number of bytes that one step reads.
 const STEP_BYTES: u32 = 1 << 20;
 
 /// The pause between two steps, and the pause before a full quota is checked again.
 const PAUSE_MS: u64 = 50;
 const FULL_PAUSE_MS: u64 = 5_000;
 
-/// The number of rows in the next step. It drops after a trap, and doubles after a success.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Pace(u32);
-
-impl Default for Pace {
-    fn default() -> Self {
-        Self(STEP_ROWS)
-    }
-}
-
-impl Pace {
-    pub(crate) fn rows(self) -> usize {
-        self.0 as usize
-    }
-
-    pub(crate) fn raise(&mut self) {
-        self.0 = STEP_ROWS.min(self.0 * 2);
-    }
-
-    pub(crate) fn set(&mut self, rows: usize) {
-        self.0 = (rows as u32).max(1);
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Kind {
-    /// Adds the entries of an index.
-    Build,
-    /// Rewrites the rows of the table's previous version.
-    Convert,
-    /// Deletes a table or an index.
-    Delete,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum State {
-    /// The job runs the next step.
-    Running,
-    /// Another job comes first.
-    Queued,
-    /// The job is paused, because 90 % of the quota is used.
-    Full,
-    /// The active module does not declare the job's table.
-    Unused,
-    /// The job has failed or trapped on a row, and waits for the next activation or for an operator.
-    Failed,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Job {
-    pub(crate) kind: Kind,
-    pub(crate) table: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) index: Option<String>,
-    /// The id of the table or index that the job writes.
-    pub(crate) id: u32,
-    pub(crate) state: State,
-    /// The number of rows or entries visited so far, and the key of the last one.
-    rows: u64,
-    pub(crate) after: Option<Cursor>,
-    pace: Pace,
-    /// The key of the row on which the job has trapped, until the job runs again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) trapped_on: Option<Cursor>,
-    #[serde(default, skip_serializing_if = "Carried::is_empty")]
-    pub(crate) carried: Carried,
-}
-
 impl Job {
-    pub(crate) fn new(kind: Kind, table: &str, index: Option<&str>, id: u32) -> Self {
-        Self {
-            kind,
-            table: table.to_owned(),
-            index: index.map(str::to_owned),
-            id,
-            state: State::Queued,
-            rows: 0,
-            after: None,
-            pace: Pace::default(),
-            trapped_on: None,
-            carried: Carried::new(),
-        }
-    }
-
     /// The span of keys that the job has not read yet.
     pub(crate) fn rest(&self, catalog: &Catalog) -> Span {
         let all = span_of(&numbered(match self.kind {

@@ -163,7 +163,7 @@ pub(crate) fn has_null(values: &[u8]) -> bool {
 
 /// Formats a tuple for an error message.
 pub(crate) fn shown(tuple: &[u8]) -> String {
-    crate::call::brief(&rkv_tuple::to_json(tuple))
+    crate::text::brief(&rkv_tuple::to_json(tuple))
 }
 
 /// The key of a row after the name of its table, as in `bookings/1/A1`.

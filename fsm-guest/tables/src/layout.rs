@@ -24,8 +24,8 @@ use rkv_tuple::numbered;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::Cursor;
 use crate::definition::Layout;
-use crate::jobs::{Job, Kind};
 use crate::key::span_of;
 
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
@@ -178,3 +178,97 @@ impl Catalog {
         map.wake_at(timer_ms.into_iter().chain(self.jobs_ms).min());
     }
 }
+
+/// The maximum number of rows that one step of a job reads.
+const STEP_ROWS: u32 = 1_000;
+
+/// The number of rows in the next step. It drops after a trap, and doubles after a success.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Pace(pub(crate) u32);
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self(STEP_ROWS)
+    }
+}
+
+impl Pace {
+    pub(crate) fn rows(self) -> usize {
+        self.0 as usize
+    }
+
+    pub(crate) fn raise(&mut self) {
+        self.0 = STEP_ROWS.min(self.0 * 2);
+    }
+
+    pub(crate) fn set(&mut self, rows: usize) {
+        self.0 = (rows as u32).max(1);
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    /// Adds the entries of an index.
+    Build,
+    /// Rewrites the rows of the table's previous version.
+    Convert,
+    /// Deletes a table or an index.
+    Delete,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    /// The job runs the next step.
+    Running,
+    /// Another job comes first.
+    Queued,
+    /// The job is paused, because 90 % of the quota is used.
+    Full,
+    /// The active module does not declare the job's table.
+    Unused,
+    /// The job has failed or trapped on a row, and waits for the next activation or for an operator.
+    Failed,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub(crate) kind: Kind,
+    pub(crate) table: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) index: Option<String>,
+    /// The id of the table or index that the job writes.
+    pub(crate) id: u32,
+    pub(crate) state: State,
+    /// The number of rows or entries visited so far, and the key of the last one.
+    pub(crate) rows: u64,
+    pub(crate) after: Option<Cursor>,
+    pub(crate) pace: Pace,
+    /// The key of the row on which the job has trapped, until the job runs again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) trapped_on: Option<Cursor>,
+    #[serde(default, skip_serializing_if = "Carried::is_empty")]
+    pub(crate) carried: Carried,
+}
+
+impl Job {
+    pub(crate) fn new(kind: Kind, table: &str, index: Option<&str>, id: u32) -> Self {
+        Self {
+            kind,
+            table: table.to_owned(),
+            index: index.map(str::to_owned),
+            id,
+            state: State::Queued,
+            rows: 0,
+            after: None,
+            pace: Pace::default(),
+            trapped_on: None,
+            carried: Carried::new(),
+        }
+    }
+}
+
+/// The key and indexed fields that a conversion is expected to leave unchanged, by their stored names. Each has its
+/// default as JSON, for rows that lack the field.
+pub(crate) type Carried = BTreeMap<String, String>;

@@ -5,13 +5,13 @@ use std::marker::PhantomData;
 use rkv_fsm::stored::{Map, StoredMachine, check_adoptable};
 use rkv_fsm::{Context, Description, Events, log};
 
-use crate::call::Function;
+use crate::call::{self, Function};
 use crate::db::Access;
 use crate::failure::BUILDING;
+use crate::heuristics::flattened_reader::Caches;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
 use crate::timers::{self, Timers};
-use crate::typed::Caches;
-use crate::{Db, Result, Service, Tx, adopt, call, jobs, operator, outbox, refuse};
+use crate::{Db, Result, Service, Tx, adopt, jobs, operator, outbox, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
 

@@ -8,7 +8,7 @@ use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::call::brief;
+use crate::text::brief;
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
 pub(crate) const MAX_DEPTH: u32 = 128;

@@ -9,19 +9,14 @@ use serde_json::value::RawValue;
 
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::NOT_FOUND;
-use crate::jobs::State;
 use crate::key::shown;
-use crate::layout::{Catalog, json};
+use crate::layout::{Carried, Catalog, State, json};
 use crate::{Cursor, Result, refuse};
 
 pub(crate) const VERSION: &str = "$v";
 
 /// The fields of a JSON object. The values stay text, because `serde_json::Value` would round integers of 128 bits.
 pub(crate) type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
-
-/// The key and indexed fields that a conversion is expected to leave unchanged, by their stored names. Each has its
-/// default as JSON, for rows that lack the field.
-pub(crate) type Carried = BTreeMap<String, String>;
 
 pub(crate) fn object(row: &[u8]) -> Result<Object<'_>, String> {
     serde_json::from_slice(row).map_err(|error| error.to_string())

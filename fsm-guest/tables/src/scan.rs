@@ -187,3 +187,25 @@ impl Iterator for Scan<'_> {
         }
     }
 }
+
+impl Db<'_> {
+    /// The rows whose first values in the index at position `index` are the tuple `prefix`. Without an index, the prefix
+    /// is that of the key.
+    ///
+    /// # Errors
+    ///
+    /// [`BUILDING`](crate::failure::BUILDING).
+    pub fn scan(
+        &self,
+        table: &'static TableInfo,
+        index: Option<usize>,
+        prefix: &[u8],
+    ) -> Result<Scan<'_>> {
+        let index = index.map(|at| &table.layout.indexes[at]);
+        let id = match index {
+            Some(index) => self.complete_index(table, index)?,
+            None => self.place(table).id,
+        };
+        Ok(Scan::new(self, table, index, id, prefix))
+    }
+}

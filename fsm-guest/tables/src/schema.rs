@@ -8,11 +8,12 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
+use crate::heuristics::notes;
+use crate::heuristics::untagged::{self, Risk};
 use crate::language::Language;
 use crate::outbox;
 use crate::outbox::calls::{COMMANDS, QUERIES};
-use crate::shape::untagged::Risk;
-use crate::shape::{Fields, fields, notes, stored_fields, untagged};
+use crate::shape::{Fields, fields, stored_fields};
 
 /// A service's types.
 #[derive(Debug)]

@@ -15,7 +15,8 @@ use crate::failure::MALFORMED;
 use crate::key::span_of;
 use crate::layout::{self, CATALOG, Catalog, SCHEMA};
 use crate::outbox::delivery;
-use crate::timers::{DueTime, Timers};
+use crate::timers::Timers;
+use crate::tx::DueTime;
 use crate::verify::{self, Fault};
 use crate::{Db, Machine, Result, Service, Steady, Timestamp, Tx, refuse};
 

@@ -11,8 +11,14 @@ use serde::Serialize;
 use crate::db::Access;
 use crate::definition::{Definition, TableInfo};
 use crate::layout::{self, Catalog, LAST_ID, json, own_key};
-use crate::timers::DueTime;
 use crate::{Db, Result, Steady, Timestamp, Uuid};
+
+/// The time in a timer's field.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum DueTime {
+    Steady(Steady),
+    Wall(Timestamp),
+}
 
 /// A key of the map, and its value before a write.
 type Replaced = (Vec<u8>, Option<Vec<u8>>);

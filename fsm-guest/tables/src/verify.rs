@@ -4,8 +4,9 @@ use rkv_tuple::skip;
 use serde::Serialize;
 
 use crate::definition::{IndexInfo, TableInfo};
+use crate::heuristics::map_keys;
 use crate::key::{entry, shown};
-use crate::{Db, map_keys, outbox, row};
+use crate::{Db, outbox, row};
 
 /// Something that is wrong with a row or an index entry.
 #[derive(Debug, Serialize)]

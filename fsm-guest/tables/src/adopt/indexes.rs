@@ -2,8 +2,8 @@
 
 use rkv_tuple::{numbered, skip};
 
-use super::columns::{Stored, StoredIndex};
 use super::{AT_ONCE, Adoption};
+use crate::columns::{Stored, StoredIndex};
 use crate::definition::{IndexInfo, Layout};
 use crate::jobs::not_unique;
 use crate::key::{has_null, span_of};

@@ -1,8 +1,6 @@
 //! Activation of a service: compares the module's tables with the stored ones, and either refuses the module or starts
 //! the jobs that migrate the rows.
 
-mod columns;
-mod earlier_maps;
 mod indexes;
 mod outboxes;
 mod refusals;
@@ -12,17 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::{Context, log};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::columns::{Columns, Shapes, Stored, broken_calls};
 use crate::definition::{Definition, Layout, TableInfo};
 use crate::failure::FOREIGN_SNAPSHOT;
-use crate::jobs::{self, Job, Kind, State};
-use crate::layout::{self, CATALOG, Catalog, LAST_ID, Place, SCHEMA, SHAPES, json, own_key};
+use crate::heuristics::earlier_maps::lacks_map;
+use crate::layout::{
+    self, CATALOG, Catalog, Job, Kind, LAST_ID, Place, SCHEMA, SHAPES, State, json, own_key,
+};
 use crate::schema::{self, Described, TableFields};
 use crate::timers::Timers;
-use crate::{Result, Tx, refuse};
-pub(crate) use columns::{Columns, Shapes};
-use columns::{Stored, broken_calls};
+use crate::{Result, Tx, jobs, refuse};
 
 /// The number of rows that the activation itself migrates, while commands wait. Larger jobs run in the background.
 const AT_ONCE: u64 = 10_000;
@@ -244,6 +243,24 @@ impl Adoption<'_> {
         if !is_new {
             self.survey(table, fields, &before);
             self.expect_unique(layout, &before);
+        }
+    }
+
+    /// `stored` must not be updated yet. A conversion needs no such check, because it reads every row.
+    fn check_earlier_maps(&mut self, table: &Layout, stored: &Stored, schema: &Value) {
+        if !stored.type_names.is_empty() || stored.version != table.version {
+            return;
+        }
+        let earlier: Value = layout::read(self.map, SCHEMA);
+        let fields = table.fields.iter();
+        for field in fields.filter(|it| lacks_map(table, it, [&earlier, schema])) {
+            self.reasons.push(format!(
+                "in {}.{}, the entries of a flattened map are stored, and the new type lacks that map or has other fields beside it: \
+                 keep the type, or convert the rows with {}",
+                table.name,
+                field.name,
+                self.definition.language.conversion(table.name, table.version + 1)
+            ));
         }
     }
 

@@ -8,13 +8,14 @@ use schemars::SchemaGenerator;
 use serde_json::json;
 
 use super::Adoption;
-use super::columns::{Columns, Stored};
+use crate::columns::{Columns, Stored};
 use crate::definition::{Definition, Layout, TableInfo};
+use crate::heuristics::flattened_options::Flattened;
+use crate::json_schema::referred;
 use crate::key::span_of;
 use crate::outbox::operator::{WHOLE_DATA, misreading_of_row};
 use crate::outbox::{self, OutboxInfo, Reply, calls};
-use crate::shape::flattened::Flattened;
-use crate::shape::{Field, Fields, fields, referred};
+use crate::shape::{Field, Fields, fields};
 
 /// The most waiting messages, and bytes, that an activation reads of one outbox.
 const READ_MESSAGES: u32 = 1_000;

@@ -1,6 +1,6 @@
 //! The reasons for refusing a module that follow from its declarations alone.
 
-use super::columns::{Columns, Stored};
+use crate::columns::{Columns, Stored};
 use crate::definition::{Definition, Layout};
 use crate::language::Language;
 use crate::outbox::OutboxInfo;

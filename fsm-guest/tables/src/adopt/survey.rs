@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use rkv_tuple::{numbered, skip};
 
-use super::columns::Stored;
 use super::{AT_ONCE, Adoption};
+use crate::columns::Stored;
 use crate::db::Access;
 use crate::definition::TableInfo;
 use crate::key::span_of;

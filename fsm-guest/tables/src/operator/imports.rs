@@ -97,8 +97,9 @@ pub(super) fn expect_latest(catalog: &Catalog, import: u64) -> Result<()> {
     }
 }
 
-/// Fails unless this import may still write. After its end, timers run and the service gives out new numbers.
-pub(super) fn expect_running(catalog: &Catalog, import: u64) -> Result<()> {
+/// Fails if a command is part of an import that may no longer write. After its end, timers run and the service gives out new numbers.
+pub(super) fn expect_running(catalog: &Catalog, import: Option<u64>) -> Result<()> {
+    let Some(import) = import else { return Ok(()) };
     expect_latest(catalog, import)?;
     match catalog.import {
         Some(_) => Ok(()),

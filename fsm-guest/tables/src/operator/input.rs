@@ -6,16 +6,17 @@ use rkv_tuple::TAG;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::adopt::Shapes;
-use crate::call::brief;
+use crate::columns::Shapes;
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::{FIRST_OWN, MALFORMED};
+use crate::heuristics::map_keys;
 use crate::key::{has_null, shown};
 use crate::layout::{self, Import, SHAPES, json};
-use crate::outbox::OutboxInfo;
+use crate::outbox::{self, OutboxInfo};
 use crate::row::{self, Object, VERSION};
+use crate::text::{brief, malformed};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, map_keys, members, outbox, refuse};
+use crate::{Db, Failure, Result, members, refuse};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
@@ -149,10 +150,7 @@ impl Batch<'_> {
             table.rows.check_read(&given, &row)?;
             Ok((row, kept))
         };
-        let (row, kept) = read().map_err(|message| Failure {
-            code: MALFORMED,
-            message,
-        })?;
+        let (row, kept) = read().map_err(malformed)?;
         let old = (!self.replaces)
             .then(|| db.stored(table, &row.key))
             .flatten();

@@ -12,15 +12,14 @@ use rkv_fsm::{Context, Events};
 use rkv_tuple::{Kind as KeyKind, numbered};
 use serde::{Deserialize, Serialize};
 
-use crate::call::{brief, list};
-use crate::definition::{Definition, IndexInfo, TableInfo};
+use crate::definition::{Definition, IndexInfo, Layout, TableInfo};
 use crate::failure::MALFORMED;
-use crate::jobs::{self, State};
 use crate::key::{entry, span_of};
-use crate::layout::{self, CATALOG, Catalog, LAST_ID, json, own_key};
-use crate::row::Object;
+use crate::layout::{self, CATALOG, Catalog, LAST_ID, State, json, own_key};
+use crate::row::{self, Object};
+use crate::text::{brief, list, malformed};
 use crate::timers::Timers;
-use crate::{Cursor, Db, Result, Tx, outbox, refuse, row, verify};
+use crate::{Cursor, Db, Result, Tx, jobs, outbox, refuse, verify};
 use input::{Batch, Input, expect_tag};
 
 pub(crate) const PROTOCOL: &str = "rkv:tables-operator@1";
@@ -93,31 +92,16 @@ fn table(definition: &Definition, name: &str) -> Result<&'static TableInfo> {
     let tables = definition.tables;
     let found = tables.iter().find(|it| it.layout.name == name);
     // A dry run repeats the commands from before a rename.
-    found.or_else(|| definition.table(name)).map_or_else(
-        || {
-            let names = list(tables.iter().map(|it| it.layout.name));
-            refuse(
-                MALFORMED,
-                format!("there is no table `{}`. There are: {names}", brief(name)),
-            )
-        },
-        Ok,
-    )
+    found.or_else(|| definition.table(name)).ok_or_else(|| {
+        let (name, names) = (brief(name), list(tables.iter().map(|it| it.layout.name)));
+        malformed(format!("there is no table `{name}`. There are: {names}"))
+    })
 }
 
 fn position(table: &TableInfo, index: &str) -> Result<usize> {
-    let missing = || {
-        refuse(
-            MALFORMED,
-            format!("{} has no index `{}`", table.layout.name, brief(index)),
-        )
-    };
-    table
-        .layout
-        .indexes
-        .iter()
-        .position(|it| it.name == index)
-        .map_or_else(missing, Ok)
+    let Layout { name, indexes, .. } = table.layout;
+    let found = indexes.iter().position(|it| it.name == index);
+    found.ok_or_else(|| malformed(format!("{name} has no index `{}`", brief(index))))
 }
 
 /// The indexes that a command leaves with wrong entries, by the stored names of table and index.
@@ -203,10 +187,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, effects: &mut Effects) -> Resul
             if batch.replaces {
                 return refuse(MALFORMED, "`replaces` is only for a check");
             }
-            batch
-                .import
-                .iter()
-                .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
+            imports::expect_running(tx.catalog, batch.import)?;
             for input in &batch.rows {
                 let Input {
                     row,
@@ -252,9 +233,7 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, effects: &mut Effects) -> Resul
                 Some(name) => own_key(LAST_ID, tx.place(table(definition, name)?).id),
                 None => LAST_ID.to_vec(),
             };
-            import
-                .iter()
-                .try_for_each(|it| imports::expect_running(tx.catalog, *it))?;
+            imports::expect_running(tx.catalog, *import)?;
             let present: u64 = layout::read(tx.map(), &key);
             if *last >= present || *lowers {
                 tx.write(key, Some(&json(last)));

@@ -9,10 +9,10 @@ use super::calls::{
     Take, Taken,
 };
 use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, decode, packed, room};
-use crate::call::brief;
 use crate::definition::TableInfo;
 use crate::failure::{MALFORMED, NOT_FOUND};
 use crate::scan::Found;
+use crate::text::{brief, malformed};
 use crate::{Db, Page, Result, Steady, Timestamp, Tx, Uuid, refuse};
 
 /// The most messages of one call.
@@ -50,15 +50,8 @@ impl Receipt {
                 id: parts.next()?.parse().ok()?,
             })
         };
-        parsed().map_or_else(
-            || {
-                refuse(
-                    MALFORMED,
-                    format!("`{}` is not the receipt of a message", brief(text)),
-                )
-            },
-            Ok,
-        )
+        let wrong = || format!("`{}` is not the receipt of a message", brief(text));
+        parsed().ok_or_else(|| malformed(wrong()))
     }
 
     fn message(&self, db: &Db<'_>, table: &TableInfo) -> Option<OutboxMessage> {
@@ -71,17 +64,12 @@ fn info(table: &TableInfo) -> &'static OutboxInfo {
 }
 
 fn expect_within(name: &str, value: usize, range: std::ops::RangeInclusive<u32>) -> Result<()> {
-    match u32::try_from(value).is_ok_and(|it| range.contains(&it)) {
-        true => Ok(()),
-        false => refuse(
-            MALFORMED,
-            format!(
-                "{name} must be from {} to {}, not {value}",
-                range.start(),
-                range.end()
-            ),
-        ),
+    if u32::try_from(value).is_ok_and(|it| range.contains(&it)) {
+        return Ok(());
     }
+    let (least, most) = range.into_inner();
+    let message = format!("{name} must be from {least} to {most}, not {value}");
+    refuse(MALFORMED, message)
 }
 
 fn expect_few<T>(list: &[T]) -> Result<()> {

@@ -10,20 +10,18 @@ pub(crate) mod operator;
 mod room;
 
 use std::any::Any;
-use std::fmt::{self, Display};
-use std::marker::PhantomData;
+use std::fmt;
 
 use rkv_tuple::{Element, pack_text, skip};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::call::brief;
 use crate::definition::{Definition, Describe, Layout, Row, RowType, TableInfo};
-use crate::failure::{MALFORMED, TOO_LONG};
+use crate::failure::TOO_LONG;
 use crate::key::{path_of, span_of, within};
 use crate::layout::json;
+use crate::text::{brief, malformed};
 use crate::typed::{self, parse, table_of};
 use crate::{Db, Result, Steady, Table, Timestamp, Tx, Uuid, refuse, row, table};
 
@@ -181,100 +179,12 @@ pub(crate) fn feeds(
         .map(|it| it.0)
 }
 
-/// An outbox whose messages have a `T` as their data. A service has a constant for each outbox.
-#[derive(Debug)]
-pub struct Outbox<T> {
-    name: &'static str,
-    data: PhantomData<fn(T)>,
-}
-
-impl<T> Outbox<T> {
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            data: PhantomData,
-        }
-    }
-}
-
-/// The schema of the reply that a function takes.
-pub fn describe_reply<T, R: JsonSchema>(
-    _: fn(&mut Tx<'_>, T, R) -> Result<()>,
-    generator: &mut SchemaGenerator,
-) -> Schema {
-    generator.subschema_for::<R>()
-}
-
-/// Calls the function for a reply. Unknown fields are ignored, because the receiver of a message is another program.
-///
-/// # Errors
-///
-/// [`MALFORMED`] if the data or the reply has another type, and those of the function.
-pub fn run_reply<T: DeserializeOwned + JsonSchema, R: DeserializeOwned + JsonSchema>(
-    function: fn(&mut Tx<'_>, T, R) -> Result<()>,
-    tx: &mut Tx<'_>,
-    [data, reply]: [&str; 2],
-) -> Result<()> {
-    let data = parse(data.as_bytes());
-    let data = data.or_else(|reason| refuse(MALFORMED, format!("the data: {reason}")))?;
-    let reply = typed::parse_reply(reply);
-    let reply = reply.or_else(|reason| refuse(MALFORMED, format!("the reply: {reason}")))?;
-    function(tx, data, reply)
-}
-
 impl Tx<'_> {
-    /// Stores a message until a consumer has acknowledged it. If the command is undone, so is the message.
-    ///
-    /// # Errors
-    ///
-    /// [`TOO_LONG`] if the data has more than 1 MiB. [`MALFORMED`] if the data could not be read back.
-    pub fn send<T: Serialize + DeserializeOwned + JsonSchema>(
-        &mut self,
-        outbox: Outbox<T>,
-        data: &T,
-    ) -> Result<()> {
-        self.send_typed(outbox.name, None, data)
-    }
-
-    /// Like [`send`](Self::send). The message is delivered only after all earlier messages with this key were acknowledged.
-    ///
-    /// # Errors
-    ///
-    /// As [`send`](Self::send), and [`TOO_LONG`] if the key has more than 1 KiB.
-    pub fn send_in_order<T: Serialize + DeserializeOwned + JsonSchema>(
-        &mut self,
-        outbox: Outbox<T>,
-        key: impl Display,
-        data: &T,
-    ) -> Result<()> {
-        self.send_typed(outbox.name, Some(key.to_string()), data)
-    }
-
-    fn send_typed<T: Serialize + DeserializeOwned + JsonSchema>(
-        &mut self,
-        outbox: &str,
-        key: Option<String>,
-        data: &T,
-    ) -> Result<()> {
-        match typed::encode_data(data) {
-            Ok(data) => self.send_json(outbox, key, data),
-            Err(reason) => refuse(
-                MALFORMED,
-                format!(
-                    "the data of a message for {outbox} could not be read back: {reason}. Use serde attributes that apply \
-                     in both directions, and skip only the default of a field"
-                ),
-            ),
-        }
-    }
-
     /// Sends a message without Rust types.
     ///
     /// # Errors
     ///
-    /// As [`send_in_order`](Self::send_in_order), and [`MALFORMED`] if the service has no such outbox.
+    /// As [`send_in_order`](Self::send_in_order), and [`MALFORMED`](crate::failure::MALFORMED) if the service has no such outbox.
     pub fn send_json(&mut self, outbox: &str, key: Option<String>, data: Vec<u8>) -> Result<()> {
         let table = self.outbox(outbox)?;
         check_size(outbox, "data", data.len(), MAX_DATA_BYTES)?;
@@ -356,15 +266,8 @@ impl Db<'_> {
 
     pub(crate) fn outbox(&self, name: &str) -> Result<&'static TableInfo> {
         let found = all(self.definition).find(|it| it.0.layout.name == name);
-        found.map_or_else(
-            || {
-                refuse(
-                    MALFORMED,
-                    format!("add {} to the `outboxes` of the service", brief(name)),
-                )
-            },
-            |it| Ok(it.0),
-        )
+        let advice = || format!("add {} to the `outboxes` of the service", brief(name));
+        Ok(found.ok_or_else(|| malformed(advice()))?.0)
     }
 
     fn message(&self, table: &TableInfo, number: u64) -> Option<OutboxMessage> {

@@ -3,12 +3,12 @@
 use super::{
     MAX_KEY_BYTES, OutboxInfo, OutboxMessage, Reply, check_size, decode, delivery, feeds, room,
 };
-use crate::adopt::{Columns, Shapes};
-use crate::call::brief;
+use crate::columns::{Columns, Shapes};
 use crate::definition::{Row, TableInfo};
 use crate::failure::{BUILDING, MALFORMED, NOT_FOUND};
 use crate::key::path_of;
 use crate::layout::{Import, json};
+use crate::text::brief;
 use crate::typed::parse;
 use crate::{Db, Result, refuse, row};
 

@@ -5,8 +5,8 @@ use std::fmt;
 use serde_json::Value;
 
 use super::{Form, Shape, skipped};
-use crate::call::brief;
 use crate::language::Language;
+use crate::text::brief;
 
 impl Shape {
     /// Describes the innermost part of `old` that this shape does not read, as text to follow the name of the field.

@@ -1,30 +1,18 @@
 //! The shape of a type: which JSON values it can read. It is the type's schema without type names and documentation.
 
-pub(crate) mod flattened;
-pub(crate) mod flattened_names;
+mod flattened;
 mod messages;
-pub(crate) mod notes;
-pub(crate) mod readers;
-mod schemas;
 mod skipped;
-pub(crate) mod untagged;
 mod values;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-pub(crate) use schemas::{
-    constants, entries, is_untagged_enum, is_variant, items, names_of, parts, referred,
-    schema_of_any_name,
-};
-
-/// The targets of `$ref`, by name.
-pub(crate) type Types = Map<String, Value>;
-
-/// The keyword under which `#[data]` lists the aliases of a variant or a field.
-pub(crate) const ALIASES: &str = "x-aliases";
+use crate::heuristics::flattened_options::Flattened;
+use crate::heuristics::notes;
+use crate::json_schema::{ALIASES, Types, constants, entries, items, parts, referred};
 
 /// The schema keywords whose values must not change between versions.
 const RULES: [&str; 9] = [
@@ -81,7 +69,7 @@ pub(crate) struct Field {
     pub(crate) map_keys: notes::MapKeys,
     /// The flattened `Option`s at any depth.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    flattened: Vec<flattened::Flattened>,
+    flattened: Vec<Flattened>,
     /// Whether stored values may lack this field although their writer knew it. Only for the data of messages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_be_omitted: bool,
@@ -103,7 +91,7 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
                 default,
                 inner_types: notes::field_types(&parts),
                 map_keys: notes::map_keys(&parts),
-                flattened: flattened::Flattened::in_parts(&parts),
+                flattened: Flattened::in_parts(&parts),
                 may_be_omitted: false,
             },
         )

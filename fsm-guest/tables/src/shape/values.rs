@@ -3,7 +3,8 @@
 use rkv_tuple::Kind;
 use serde_json::Value;
 
-use super::{Form, Shape, entries, items, range_of};
+use super::{Form, Shape, range_of};
+use crate::json_schema::{entries, items};
 
 const FORMATS: [&str; 8] = [
     "int8", "int16", "int32", "int64", "uint8", "uint16", "uint32", "uint64",

@@ -9,18 +9,12 @@ use super::retries::{self, Retry};
 use crate::definition::{IndexInfo, TableInfo};
 use crate::key::span_of;
 use crate::layout::{PASSED, own_key};
+use crate::tx::DueTime;
 use crate::{Db, Steady, Timestamp};
 
 /// The host wakes a machine by the steady clock, which stands still during an outage. So a machine that waits for the
 /// wall clock wakes at least this often.
 const WALL_CHECK_MS: u64 = 30_000;
-
-/// The time in a timer's field.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum DueTime {
-    Steady(Steady),
-    Wall(Timestamp),
-}
 
 impl DueTime {
     /// The time of an entry. It follows the id of the index.

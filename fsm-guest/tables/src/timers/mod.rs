@@ -13,11 +13,11 @@ use serde_json::value::RawValue;
 
 use crate::definition::Row;
 use crate::failure::MALFORMED;
-use crate::jobs::Pace;
 use crate::key::{entry, shown};
-use crate::layout::{self, NEXT_TIMER, PASSED, TIMERS, json, own_key};
+use crate::layout::{self, NEXT_TIMER, PASSED, Pace, TIMERS, json, own_key};
+use crate::tx::DueTime;
 use crate::{Cursor, Db, Failure, Result, Tx, refuse, row};
-pub(crate) use due::{Due, DueTime};
+pub(crate) use due::Due;
 pub(crate) use retries::cancel as cancel_retry;
 
 /// A timer is stopped after it has trapped on this many rows. Each trap costs several log entries, and every wake reads

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::due::{Due, Timer};
-use crate::call::brief;
 use crate::key::shown;
 use crate::layout::{RETRY, json};
+use crate::text::brief;
 use crate::{Db, Failure, KeyPart, Tx};
 
 /// The pause after the first failure. It doubles with each further one, up to the maximum.

@@ -4,30 +4,26 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::strict;
-use crate::call::list;
-use crate::failure::MALFORMED;
+use crate::Result;
+use crate::heuristics::flattened_names::Names;
+use crate::heuristics::strict;
 use crate::layout::json;
-use crate::shape::flattened_names::Names;
-use crate::{Result, refuse};
+use crate::text::{list, malformed};
 
 /// Parses the arguments of the function `name`. Refuses unknown fields at any depth. `needs_schema` is false if `A` is a
 /// struct that refuses unknown fields by itself.
 ///
 /// # Errors
 ///
-/// [`MALFORMED`]. The message names the invalid argument, and lists all arguments.
+/// [`MALFORMED`](crate::failure::MALFORMED). The message names the invalid argument, and lists all arguments.
 pub fn arguments<A: DeserializeOwned + JsonSchema>(
     name: &str,
     json: &str,
     needs_schema: bool,
 ) -> Result<A> {
-    strict::parse(json, needs_schema).or_else(|reason| {
+    strict::parse(json, needs_schema).map_err(|reason| {
         let names = list(Names::of(A::json_schema).fields.iter().map(String::as_str));
-        refuse(
-            MALFORMED,
-            format!("{reason}. The arguments of {name}: {names}"),
-        )
+        malformed(format!("{reason}. The arguments of {name}: {names}"))
     })
 }
 

@@ -5,18 +5,50 @@ use std::marker::PhantomData;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-use super::lost::Probe;
 use super::round_trip::{encode, read_back};
-use super::watched::{Reading, Watched};
-use super::{Marks, Table, lost, lost_in_conversion, parse};
-use crate::map_keys::{self, Reader};
+use super::{Table, parse};
+use crate::heuristics::ambiguous::Marks;
+use crate::heuristics::flattened_reader::is_loss;
+use crate::heuristics::lost::{self, Probe};
+use crate::heuristics::lost_in_conversion;
+use crate::heuristics::map_keys::{self, Reader};
+use crate::heuristics::{flattened_names, strict};
 use crate::members::may_be_nested;
 
 const ADVICE: &str = "If the old type or a type that it flattens has no `#[data]`, add it, so that rkv can see the fields that it reads. \
     Otherwise declare the field outside of any flattened `Option`, or in the variant of this row, with a type that accepts the value. \
     `From` can then keep or drop it";
+
+/// Why a row of the previous version cannot be decoded. The message begins with the field that is wrong.
+#[derive(Debug)]
+pub enum Unreadable {
+    /// A flattened `Option` would drop a member.
+    Loss(String),
+    /// Any other error of the type.
+    Other(String),
+}
+
+impl From<Unreadable> for String {
+    fn from(error: Unreadable) -> Self {
+        let (Unreadable::Loss(reason) | Unreadable::Other(reason)) = error;
+        reason
+    }
+}
+
+/// Like [`parse`], for [`Former::read`].
+///
+/// # Errors
+///
+/// If `json` is not a `T`.
+pub fn parse_former<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, Unreadable> {
+    flattened_names::within::<T, _>(|| {
+        serde_json::from_slice(json).map_err(|error| match is_loss(&error) {
+            true => Unreadable::Loss(strict::locate::<T>(json, &error)),
+            false => Unreadable::Other(strict::locate::<T>(json, &error)),
+        })
+    })
+}
 
 /// The schema and the decoder for rows of the table's previous version.
 #[derive(Debug)]
@@ -24,12 +56,12 @@ pub struct Former<T> {
     /// The schema of the previous row type.
     pub describe: fn(&mut SchemaGenerator) -> Schema,
     /// Decodes a row of the previous version, and converts it.
-    pub read: fn(&[u8]) -> Result<T, String>,
+    pub read: fn(&[u8]) -> Result<T, Unreadable>,
     /// Fails if a row has a field that `read` would ignore.
     pub check: fn(&str) -> Result<(), String>,
     /// Decodes a row of the previous version, and encodes it again. `None` if the type has no `Serialize`.
     pub rewrite: Option<Rewrite>,
-    /// [`may_have_flattened`] for the previous row type.
+    /// [`may_have_flattened`](crate::generated::may_have_flattened) for the previous row type.
     pub may_have_flattened: fn() -> bool,
 }
 
@@ -37,12 +69,12 @@ impl<T: Table> Former<T> {
     /// Converts a row, and fails if the old type drops a nested field, or if the old or the new type reads two keys of a map as one.
     pub(super) fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {
         let advise = |reason: String| format!("{reason}. {ADVICE}");
-        let row = (self.read)(old).map_err(|reason| match reason.contains("` would be lost") {
-            true => advise(reason),
-            false => reason,
+        let row = (self.read)(old).map_err(|error| match error {
+            Unreadable::Loss(reason) => advise(reason),
+            Unreadable::Other(reason) => reason,
         })?;
         let converted = encode(&row)?;
-        let convert = |it: &[u8]| encode(&(self.read)(it)?);
+        let convert = |it: &[u8]| encode(&(self.read)(it).map_err(String::from)?);
         let mut rewritten = None;
         match self.rewrite {
             Some(rewrite) => {
@@ -85,14 +117,6 @@ impl<T: Table> Former<T> {
         }
         expect_distinct_by(rewrite::<T>, &converted).map(|_| converted)
     }
-}
-
-/// False if `T` is a struct without a flattened field. serde names the fields of only such a struct to its deserializer.
-#[must_use]
-pub fn may_have_flattened<T: DeserializeOwned>() -> bool {
-    let reading = Reading::default();
-    let _ = T::deserialize(Watched(Value::Null, &reading));
-    !reading.is_selective.get()
 }
 
 /// Returns the rewritten row, if it has nested objects. The caller reports a row that cannot be read at all.

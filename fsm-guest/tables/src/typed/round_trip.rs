@@ -4,18 +4,19 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Marks, Table, parse, strict, with_json};
-use crate::call::brief;
+use super::{Table, parse, with_json};
 use crate::definition::Row;
+use crate::heuristics::ambiguous::Marks;
+use crate::heuristics::{readers, strict};
 use crate::layout::json;
 use crate::members::without_order;
 use crate::row::{self, Object};
-use crate::shape::readers;
+use crate::text::brief;
 
 const REPEATED_BY_MAP: &str = "a flattened map must not repeat the name of a field, as it does beside a flattened enum with an inner \
     tag or without tags: give the map a field of its own";
 
-pub(super) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
+pub(crate) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
     let written = encode(row)?;
     let read = parse::<T>(&written).map_err(|reason| {
         let is_repeated = reason.contains("duplicate field") || reason.contains("untagged enum");

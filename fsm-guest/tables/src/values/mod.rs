@@ -146,3 +146,13 @@ impl TryFrom<String> for Cursor {
         bytes.map(Self).ok_or("not the `next` of a page")
     }
 }
+
+/// Some rows, and where the next ones begin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "PageOf{T}")]
+pub struct Page<T> {
+    /// The rows.
+    pub items: Vec<T>,
+    /// Pass it on to get the next page. None at the end.
+    pub next: Option<Cursor>,
+}

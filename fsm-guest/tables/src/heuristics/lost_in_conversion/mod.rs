@@ -2,7 +2,7 @@
 //! beside a flattened map, and all members if the old type has no `Serialize`. Only the converted row can be seen then, and the conversion
 //! can move, rename or change any member. So each member that the result lacks, at any place, is tested.
 
-pub(super) mod fallbacks;
+pub(crate) mod fallbacks;
 mod object;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,17 +13,18 @@ use serde_json::Value;
 
 use self::object::Object;
 use super::applicable::Applicable;
+use super::flattened_names::Names;
 use super::lost::{EMPTY, Effect, MAX_NAMES, Probe, members, too_many_members, would_be_lost};
-use crate::call::brief;
-use crate::map_keys::{MAX_READINGS, Rewrite};
+use super::map_keys::{MAX_READINGS, Rewrite};
+use super::readers;
+use crate::json_schema::{Types, items, referred};
 use crate::members::{levels, may_be_nested};
-use crate::shape::flattened_names::Names;
-use crate::shape::{Types, items, readers, referred};
+use crate::text::brief;
 
 /// `converted` reads the row with the conversion of the author, and `rewrite` with the old type alone. `rewritten` is the result of
 /// `rewrite`, if the caller already has it. `describe` gives the schema of the old type. With `checks_own_fields`, that type may have a
 /// flattened `Option`.
-pub(super) fn expect_none(
+pub(crate) fn expect_none(
     converted: &Probe<'_>,
     rewrite: Option<&Rewrite<'_>>,
     rewritten: Option<Vec<u8>>,

@@ -8,9 +8,9 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat_n;
 
-use crate::call::brief;
 use crate::definition::{Row, TableInfo};
 use crate::members::{Members, levels, may_be_nested, member_text};
+use crate::text::brief;
 
 /// The most readings for one row. Three are usually enough for all maps or all structs at one depth. Each renamed field of a
 /// struct that keeps or refuses unknown fields needs about three.

@@ -4,10 +4,11 @@ use std::cmp::Ordering;
 
 use serde_json::{Map, Value};
 
-use crate::shape::flattened_names::Names;
-use crate::shape::{
-    ALIASES, Types, constants, entries, is_untagged_enum, is_variant, items, names_of, notes,
-    readers, referred, schema_of_any_name, untagged,
+use super::flattened_names::Names;
+use super::{notes, readers, untagged};
+use crate::json_schema::{
+    ALIASES, Types, constants, entries, is_untagged_enum, is_variant, items, names_of, referred,
+    schema_of_any_name,
 };
 
 /// Bounds the expansion of a schema that refers to itself.

@@ -10,16 +10,16 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::applicable::{Applicable, Path};
-use super::flattened::read_input;
-use super::passed_over;
-use crate::call::{brief, without_position};
+use super::flattened_names::{self, Names};
+use super::flattened_options::Flattened;
+use super::flattened_reader::read_input;
+use super::{notes, passed_over, readers};
+use crate::json_schema::{ALIASES, Types, entries, items, schema_of_any_name};
 use crate::members::may_be_nested;
-use crate::shape::flattened::Flattened;
-use crate::shape::flattened_names::{self, Names};
-use crate::shape::{ALIASES, Types, entries, items, notes, readers, schema_of_any_name};
+use crate::text::{brief, without_position};
 
 /// `may_be_enum` is false if `T` is known to be a plain struct, so that only nested objects need the schema.
-pub(super) fn parse<T: DeserializeOwned + JsonSchema>(
+pub(crate) fn parse<T: DeserializeOwned + JsonSchema>(
     json: &str,
     may_be_enum: bool,
 ) -> Result<T, String> {
@@ -47,7 +47,7 @@ pub(crate) fn parse_reply<T: DeserializeOwned + JsonSchema>(json: &str) -> Resul
 
 /// Fails unless `T` reads all of `json` under the names that an activation compares: the present names of fields, and the variants
 /// that the schema lists. `written` is the JSON of the value that `T` reads from `json`.
-pub(super) fn expect_declared<T: DeserializeOwned + JsonSchema>(
+pub(crate) fn expect_declared<T: DeserializeOwned + JsonSchema>(
     json: &str,
     written: &Value,
 ) -> Result<(), String> {
@@ -64,7 +64,7 @@ pub(super) fn expect_declared<T: DeserializeOwned + JsonSchema>(
 }
 
 /// Whether `whole` equals `part`, apart from further members of its objects. The parser has bounded the depth of both.
-pub(super) fn contains(whole: &Value, part: &Value) -> bool {
+pub(crate) fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (Value::Object(whole), Value::Object(part)) => part
             .iter()
@@ -93,7 +93,7 @@ fn unknown_field(path: &str) -> String {
 }
 
 /// Parses `json` again, to prefix the message of `error` with the path of the field.
-pub(super) fn locate<T: DeserializeOwned>(json: &[u8], error: &serde_json::Error) -> String {
+pub(crate) fn locate<T: DeserializeOwned>(json: &[u8], error: &serde_json::Error) -> String {
     let reader = &mut serde_json::Deserializer::from_slice(json);
     let located = serde_path_to_error::deserialize::<_, T>(reader).err();
     let reason = located.map_or_else(|| error.to_string(), |it| it.to_string());

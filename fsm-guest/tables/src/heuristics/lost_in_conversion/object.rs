@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{Search, hash};
+use crate::heuristics::applicable::Applicable;
+use crate::heuristics::flattened_names::Names;
+use crate::heuristics::lost::EMPTY;
+use crate::json_schema::{Types, schema_of_any_name};
 use crate::members::children;
-use crate::shape::flattened_names::Names;
-use crate::shape::{Types, schema_of_any_name};
-use crate::typed::applicable::Applicable;
-use crate::typed::lost::EMPTY;
 
 pub(super) struct Object<'a> {
     /// A slice of the row.

@@ -11,13 +11,13 @@ use serde::de::value::MapDeserializer;
 use serde::{Deserialize, Deserializer, de};
 
 use super::watched::{Reading, Watched};
-use crate::call::brief;
-use crate::shape::{flattened_names, readers};
+use super::{flattened_names, readers};
+use crate::text::brief;
 
 thread_local! {
     /// For each object whose last flattened field is still to be read, the earlier ones. serde passes nothing from one field to the next.
     static UNFINISHED: RefCell<Vec<Vec<Part>>> = const { RefCell::new(Vec::new()) };
-    /// The last error about a lost member, while [`read_input`] runs.
+    /// The last error about a lost member.
     static LAST_LOSS: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -31,6 +31,14 @@ pub(super) fn read_input<T: JsonSchema>(
     let value = flattened_names::within::<T, _>(read);
     let hidden = LAST_LOSS.take();
     value.and_then(|value| hidden.map_or(Ok(value), |it| Err(brief(&it))))
+}
+
+/// Whether an error of serde, which is only a text, is the one that [`read_flattened`] has last returned for a lost member.
+pub(crate) fn is_loss(error: &serde_json::Error) -> bool {
+    LAST_LOSS.with_borrow(|loss| {
+        loss.as_ref()
+            .is_some_and(|it| error.to_string().contains(it))
+    })
 }
 
 /// The `deserialize_with` of each flattened field of a `#[data]` type. `T` need not be an `Option`. The constants give the place of

@@ -7,7 +7,7 @@ use quote::{ToTokens, quote};
 use syn::ext::IdentExt;
 use syn::{Attribute, ExprPath, Field, Fields, Generics, Ident, Member, Type, parse_quote};
 
-use crate::flattened;
+use super::flattened;
 use crate::syntax::{
     contains_word, has_option, in_any_build, last_segment, remove_option, renamed_for_reading,
     serde_options, type_arguments, type_name,
@@ -189,7 +189,8 @@ pub(crate) fn add_map_keys(field: &mut Field) {
     field.attrs.extend(note);
 }
 
-/// The expression for the enums that are keys of the maps in a field. schemars leaves out an enum that has doc comments.
+/// An expression that lists the enums which are keys of the maps in a field. The schema of a map lacks its keys if their enum has doc
+/// comments.
 fn map_keys(field: &Field) -> Option<TokenStream> {
     if replaces_schema(&field.attrs) {
         return None;

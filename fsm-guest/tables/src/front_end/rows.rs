@@ -3,22 +3,9 @@
 use std::marker::PhantomData;
 use std::ops::RangeBounds;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-use super::{Table, parse};
 use crate::scan::{Found, Scan};
-use crate::{Cursor, KeyPart, Parts, Result, row};
-
-/// Some rows, and where the next ones begin.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "PageOf{T}")]
-pub struct Page<T> {
-    /// The rows.
-    pub items: Vec<T>,
-    /// Pass it on to get the next page. None at the end.
-    pub next: Option<Cursor>,
-}
+use crate::typed::{Table, parse};
+use crate::{Cursor, KeyPart, Page, Parts, Result, row};
 
 /// An iterator that reads rows as they are needed. To write while going through them, collect some first.
 ///

@@ -1,14 +1,15 @@
 //! Finds the untagged enums that may be read back as another variant without a write noticing it.
 //!
 //! A write is refused if the row that is read back has other JSON, or if an enum with `#[data]` reports another variant (see
-//! `typed::ambiguous`). For any other enum, the schema must therefore show that no two variants write the same JSON.
+//! [`ambiguous`](super::ambiguous)). For any other enum, the schema must therefore show that no two variants write the same JSON.
 
 use std::collections::BTreeMap;
 
 use schemars::Schema;
 use serde_json::Value;
 
-use super::{Types, constants, entries, items, parts, readers, referred};
+use super::readers;
+use crate::json_schema::{Types, constants, entries, items, parts, referred};
 
 const CHECKED: &str = "x-note checked";
 

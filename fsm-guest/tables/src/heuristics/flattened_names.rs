@@ -12,8 +12,9 @@ use std::rc::Rc;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 
-use super::{
-    Types, entries, is_untagged_enum, items, names_of, notes, referred, schema_of_any_name,
+use super::notes;
+use crate::json_schema::{
+    Types, entries, is_untagged_enum, items, names_of, referred, schema_of_any_name,
 };
 
 type Describe = fn(&mut SchemaGenerator) -> Schema;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::call::brief;
+use super::map_keys::{ODD_VALUE, Rewrite};
 use crate::definition::Layout;
-use crate::map_keys::{ODD_VALUE, Rewrite};
 use crate::members::{MAX_DEPTH, children, may_be_nested, member_text, without_order};
+use crate::text::brief;
 
 /// The number of different names that are tried in one row. Each one needs a reading of the whole row.
 pub(super) const MAX_NAMES: usize = 32;
@@ -18,7 +18,7 @@ pub(super) const EMPTY: [&str; 3] = ["null", "[]", "{}"];
 
 /// `written` is the result of `rewrite` for `row`. Top-level fields that it lacks are left alone: a write keeps them, and the plan of
 /// a conversion lists them.
-pub(super) fn expect_none(
+pub(crate) fn expect_none(
     layout: &Layout,
     row: &[u8],
     written: &[u8],
@@ -115,10 +115,10 @@ pub(super) enum Effect {
 }
 
 /// Reads a row again, with one member replaced. `written` is the result of `rewrite` for `row`.
-pub(super) struct Probe<'a> {
-    pub(super) row: &'a str,
-    pub(super) written: &'a str,
-    pub(super) rewrite: &'a Rewrite<'a>,
+pub(crate) struct Probe<'a> {
+    pub(crate) row: &'a str,
+    pub(crate) written: &'a str,
+    pub(crate) rewrite: &'a Rewrite<'a>,
 }
 
 impl Probe<'_> {

@@ -82,10 +82,10 @@ fn is_optional_map(type_name: &str) -> bool {
 }
 
 /// The ambiguous parts of a value. They are sorted, because a set may change its order.
-pub(super) struct Marks(Vec<Mark>);
+pub(crate) struct Marks(Vec<Mark>);
 
 impl Marks {
-    pub(super) fn of(value: &impl Serialize) -> Self {
+    pub(crate) fn of(value: &impl Serialize) -> Self {
         FOUND.set(Some(Vec::new()));
         // Writing the value as JSON reports the same error.
         let _ = value.serialize(Walk);
@@ -94,12 +94,12 @@ impl Marks {
         Self(marks)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Describes a mark that `other` has less often.
-    pub(super) fn lost_in(&self, other: &impl Serialize) -> Option<String> {
+    pub(crate) fn lost_in(&self, other: &impl Serialize) -> Option<String> {
         if self.is_empty() {
             return None;
         }

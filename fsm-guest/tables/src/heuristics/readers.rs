@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::flattened_names::{self, Names};
-use super::{Types, entries, is_untagged_enum, items, parts, schema_of_any_name};
+use crate::json_schema::{Types, entries, is_untagged_enum, items, parts, schema_of_any_name};
 use crate::members::member_text;
 
 /// The keyword for the name of the reader of a variant.

@@ -8,7 +8,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{ALIASES, constants, entries, items, referred, untagged};
+use super::untagged;
+use crate::json_schema::{ALIASES, constants, entries, items, referred};
 
 const PREFIX: &str = "x-note ";
 
@@ -47,7 +48,7 @@ pub(super) fn serde_names<'a>(schema: &'a Value, owner: &str, name: &'a str) -> 
 }
 
 /// The enums that are keys of the maps in the parts of a schema.
-pub(super) fn map_keys(parts: &[&Value]) -> MapKeys {
+pub(crate) fn map_keys(parts: &[&Value]) -> MapKeys {
     let lists = all(parts).filter(|it| it.0.starts_with("keys"));
     let enums = lists
         .flat_map(|it| items(it.1))

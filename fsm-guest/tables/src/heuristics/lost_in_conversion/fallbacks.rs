@@ -10,13 +10,13 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
 use super::Member;
-use crate::call::brief;
-use crate::map_keys::{MAX_READINGS, ODD_VALUE};
+use crate::heuristics::applicable::{Applicable, Path, may_be_meant_for};
+use crate::heuristics::lost::{EMPTY, Effect, Probe, members, too_many_members};
+use crate::heuristics::map_keys::{MAX_READINGS, ODD_VALUE};
+use crate::heuristics::readers::{self, Generated};
+use crate::json_schema::{is_untagged_enum, parts};
 use crate::members::{children, is_container};
-use crate::shape::readers::{self, Generated};
-use crate::shape::{is_untagged_enum, parts};
-use crate::typed::applicable::{Applicable, Path, may_be_meant_for};
-use crate::typed::lost::{EMPTY, Effect, Probe, members, too_many_members};
+use crate::text::brief;
 
 const ADVICE: &str = "Find the value that the earlier variant refuses, and declare the field with a type that accepts it. Or keep the named \
     field under its name, or the whole value of the enum, in the converted row. Taking the value from a `Value` is enough only if `From` gives \
@@ -27,7 +27,7 @@ const ADVICE: &str = "Find the value that the earlier variant refuses, and decla
 static ANY: Value = Value::Bool(true);
 
 /// `converted` reads the row with the conversion of the author. `describe` gives the schema of the old type.
-pub(in crate::typed) fn expect_kept(
+pub(crate) fn expect_kept(
     converted: &Probe<'_>,
     describe: fn(&mut SchemaGenerator) -> Schema,
 ) -> Result<(), String> {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::brief;
 use crate::definition::{FieldInfo, Layout, is_builtin};
+use crate::heuristics::flattened_options::Flattened;
 use crate::language::Language;
-use crate::shape::flattened::Flattened;
 use crate::shape::{Field, Fields};
+use crate::text::brief;
 
 /// The tables that all modules so far have declared, and the calls of the latest module.
 #[derive(Debug, Default, Serialize, Deserialize)]

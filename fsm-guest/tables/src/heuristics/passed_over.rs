@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::applicable::{Applicable, Path};
-use crate::shape::{Types, constants, entries, items, referred};
+use crate::json_schema::{Types, constants, entries, items, referred};
 
 /// The members of `value`, at any depth, that only the earlier of two variants declares. Empty if the members show that the sender
 /// means the later variant, as in `{"id": "", "error": "declined"}`.

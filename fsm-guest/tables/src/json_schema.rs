@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::{ALIASES, Types};
+/// The targets of `$ref`, by name.
+pub(crate) type Types = Map<String, Value>;
+
+/// The keyword under which `#[data]` lists the aliases of a variant or a field.
+pub(crate) const ALIASES: &str = "x-aliases";
 
 pub(crate) fn referred<'a>(schema: &Value, types: &'a Types) -> Option<(&'a String, &'a Value)> {
     types.get_key_value(schema["$ref"].as_str()?.rsplit('/').next()?)

@@ -281,3 +281,11 @@ impl<'de, S: DeserializeSeed<'de>> Visitor<'de> for UnlessNull<'_, S> {
         self.seed.deserialize(Value::Null).map_err(E::custom)
     }
 }
+
+/// False if `T` is a struct without a flattened field. serde names the fields of only such a struct to its deserializer.
+#[must_use]
+pub fn may_have_flattened<T: de::DeserializeOwned>() -> bool {
+    let reading = Reading::default();
+    let _ = T::deserialize(Watched(Value::Null, &reading));
+    !reading.is_selective.get()
+}
