@@ -4,6 +4,7 @@ use rkv_tables::Test;
 use rkv_tables::prelude::*;
 use serde_json::json;
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 version!(base { #[key] pub id: u32, pub count: u16 });
@@ -32,11 +33,10 @@ fn a_new_field_needs_no_rewrite_and_outlasts_a_rollback() {
     let mut row: more::Item = new.read(|db| db.require(1)).unwrap();
     assert_eq!((row.count, &row.note, row.level), (5, &None, 7));
     (row.note, row.level) = (Some("kept".to_owned()), 9);
-    new.run(|tx| tx.put(&row)).unwrap();
+    new.store(&row);
 
     let mut old = new.activate::<base::V>().unwrap();
-    old.run(|tx| tx.put(&base::Item { id: 1, count: 6 }))
-        .unwrap();
+    old.store(&base::Item { id: 1, count: 6 });
     let again = old.activate::<more::V>().unwrap();
     assert_eq!(
         again.read(|db| db.get(1)),
@@ -52,9 +52,8 @@ fn a_removed_field_keeps_its_values_and_returns_only_with_a_default() {
     let mut test = base().activate::<bare::V>().unwrap();
     test.run(|tx| [1, 9].iter().try_for_each(|&id| tx.put(&bare::Item { id })))
         .unwrap();
-    assert!(
-        refusal::<base::V>(&test).contains("items.count is required, and stored rows may lack it")
-    );
+    refusal::<base::V>(&test)
+        .assert_contains("items.count is required, and stored rows may lack it");
     let back = test.activate::<defaulted::V>().unwrap();
     let counts: Vec<u16> =
         back.read(|db| db.range::<defaulted::Item>(..).map(|it| it.count).collect());
@@ -74,16 +73,12 @@ fn a_wider_type_is_automatic_and_has_no_way_back() {
         wide.read(|db| db.get(3)),
         Some(wider::Item { id: 3, count: 7 })
     );
-    assert!(
-        refusal::<base::V>(&wide)
-            .contains("items.count is stored as `i32`, which `u16` does not read")
-    );
-    assert!(refusal::<signed::V>(&base()).contains("`u16`, which `i16`"));
-    assert!(
-        refusal::<base::V>(&base().activate::<optional::V>().unwrap()).contains("`u16 | null`")
-    );
+    refusal::<base::V>(&wide)
+        .assert_contains("items.count is stored as `i32`, which `u16` does not read");
+    refusal::<signed::V>(&base()).assert_contains("`u16`, which `i16`");
+    refusal::<base::V>(&base().activate::<optional::V>().unwrap()).assert_contains("`u16 | null`");
     let variants = Test::<two::V>::new().activate::<three::V>().unwrap();
-    assert!(refusal::<two::V>(&variants).contains(r#""Off""#));
+    refusal::<two::V>(&variants).assert_contains(r#""Off""#);
 }
 
 version!(indexed { #[key] pub id: u32, #[index] pub count: u16 });
@@ -101,8 +96,7 @@ fn an_index_of_a_small_table_is_built_and_deleted_at_once() {
         map.count(&rkv_tables::rkv_fsm::stored::Span::all(), 99)
     };
     assert_eq!(pairs(test.host().map()) - pairs(back.host().map()), 3);
-    back.run(|tx| tx.put(&base::Item { id: 1, count: 7 }))
-        .unwrap();
+    back.store(&base::Item { id: 1, count: 7 });
     let again = back.activate::<indexed::V>().unwrap();
     assert_eq!(
         again.read(|db| db.find(indexed::Item::BY_COUNT, 7).unwrap().count()),
@@ -116,13 +110,10 @@ version!(timed { #[key] pub id: u32, #[timer(end)] pub end: Option<Steady> } fn 
 #[test]
 fn a_new_timer_runs_for_the_stored_rows() {
     let mut test = Test::<dated::V>::new();
-    test.run(|tx| {
-        tx.put(&dated::Item {
-            id: 1,
-            end: Some(Steady(5)),
-        })
-    })
-    .unwrap();
+    test.store(&dated::Item {
+        id: 1,
+        end: Some(Steady(5)),
+    });
     let mut test = test.activate::<timed::V>().unwrap();
     test.advance(Duration::from_millis(5));
     assert_eq!(test.read(|db| db.range::<timed::Item>(..).count()), 0);
@@ -145,8 +136,7 @@ fn duplicates_refuse_a_unique_index_whether_it_is_new_or_not() {
                 .is_err()
         );
         let mut back = test.activate::<indexed::V>().unwrap();
-        back.run(|tx| tx.put(&indexed::Item { id: 2, count: 7 }))
-            .unwrap();
+        back.store(&indexed::Item { id: 2, count: 7 });
     }
 }
 
@@ -169,33 +159,25 @@ fn what_would_misread_rows_is_refused_with_all_reasons() {
     ] {
         assert!(all.contains(reason), "{all}");
     }
-    assert!(refusal::<renamed::V>(&base()).contains("loses count and gains amount"));
+    refusal::<renamed::V>(&base()).assert_contains("loses count and gains amount");
     assert_eq!(
         base().activate::<same_name::V>().unwrap().schema()["changes"],
         json!([])
     );
     let nested = Test::<nested::V>::new().activate::<nested::V>().unwrap();
     let deeper = nested.activate::<deeper::V>().unwrap();
-    assert!(
-        refusal::<nested::V>(&deeper)
-            .starts_with("items.at[].y is stored, and the new type lacks it;")
-    );
-    assert!(
-        refusal::<required::V>(&nested)
-            .starts_with("items.at[].y is required, and stored rows lack it;")
-    );
-    assert!(refusal::<floating::V>(&base()).contains("use `Finite`"));
+    refusal::<nested::V>(&deeper)
+        .assert_starts_with("items.at[].y is stored, and the new type lacks it;");
+    refusal::<required::V>(&nested)
+        .assert_starts_with("items.at[].y is required, and stored rows lack it;");
+    refusal::<floating::V>(&base()).assert_contains("use `Finite`");
 }
 
 macro_rules! converted {
     ($module:ident, $old:ty, $($mark:meta)?, $id:expr) => {
         version!($module (version = 2, from = Old) { #[key] pub id: u32, $(#[$mark])? pub count: String }
             #[data] pub struct Old { id: u32, count: $old }
-            impl From<Old> for Item {
-                fn from(old: Old) -> Self {
-                    Self { id: old.id + $id, count: format!("{} pieces", old.count) }
-                }
-            }
+            conversion!(|old| Self { id: old.id + $id, count: format!("{} pieces", old.count) });
         );
     };
 }
@@ -219,12 +201,12 @@ fn a_function_converts_rows_and_there_is_no_way_back() {
             .count()),
         2
     );
-    assert!(refusal::<base::V>(&test).contains("items is stored in version 2"));
+    refusal::<base::V>(&test).assert_contains("items is stored in version 2");
     test.activate::<without_from::V>().unwrap();
-    assert!(refusal::<without_from::V>(&base()).contains("needs `from = Old`"));
-    assert!(refusal::<third::V>(&base()).contains("only versions 1 and 2"));
-    assert!(refusal::<wrong_old::V>(&base()).contains("in `from`, items.count is stored as `u16`"));
-    assert!(refusal::<moving::V>(&base()).contains("changes `id`, which is part of the key"));
+    refusal::<without_from::V>(&base()).assert_contains("needs `from = Old`");
+    refusal::<third::V>(&base()).assert_contains("only versions 1 and 2");
+    refusal::<wrong_old::V>(&base()).assert_contains("in `from`, items.count is stored as `u16`");
+    refusal::<moving::V>(&base()).assert_contains("changes `id`, which is part of the key");
 }
 
 version!(rekeyed { #[key] pub id: u32, #[key] pub count: u16 });
@@ -236,7 +218,7 @@ fn another_key_is_refused() {
         refusal::<rekeyed::V>(&base()),
         refusal::<retyped::V>(&base()),
     ] {
-        assert!(reason.contains("the key of items is (id)"), "{reason}");
+        reason.assert_contains("the key of items is (id)");
     }
 }
 
@@ -276,5 +258,5 @@ fn the_rows_of_a_removed_table_stay_until_it_is_dropped() {
     );
     assert_eq!(count(dropped.activate().unwrap()), 0);
     dropped.activate::<retyped::V>().unwrap();
-    assert!(refusal::<Foreign>(&without).contains("other reads no state of"));
+    refusal::<Foreign>(&without).assert_contains("other reads no state of");
 }

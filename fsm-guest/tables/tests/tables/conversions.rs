@@ -7,7 +7,8 @@ use rkv_tables::failure::BUILDING;
 use rkv_tables::prelude::*;
 use serde_json::json;
 
-use crate::{inquire, operate, own_value, refusal, version};
+use crate::shorthands::*;
+use crate::{inquire, own_value, refusal, version};
 
 /// The number of rows that an activation tries.
 const TRIED: u32 = 10_000;
@@ -19,11 +20,7 @@ macro_rules! converted {
     ($module:ident, $note:ident, $convert:expr) => {
         version!($module (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
             #[data] pub struct Old { id: u32, amount: u32, code: Option<u32>, $note: Option<String> }
-            impl From<Old> for Item {
-                fn from(Old { id, amount, code, .. }: Old) -> Self {
-                    ($convert)(Self { id, amount, code })
-                }
-            }
+            conversion!(|Old { id, amount, code, .. }| ($convert)(Self { id, amount, code }));
         );
     };
 }
@@ -76,15 +73,10 @@ fn indexed_fields_are_converted_in_every_row() {
 fn a_wrong_name_in_the_old_type_is_refused_and_unread_fields_are_announced() {
     version!(forgetful (version = 2, from = Old) { #[key] pub id: u32 }
         #[data] pub struct Old { id: u32, amount: u32 }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                Self { id: old.id }
-            }
-        }
+        conversion!(|old| Self { id: old.id });
     );
-    assert!(
-        refusal::<typo::V>(&table(0)).contains("reads memo, which no row has, and would lose note")
-    );
+    refusal::<typo::V>(&table(0))
+        .assert_contains("reads memo, which no row has, and would lose note");
     let schema = table(0).activate::<forgetful::V>().unwrap().schema();
     assert_eq!(schema["lost_fields"], json!({"items": ["code", "note"]}));
 }
@@ -110,15 +102,13 @@ fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
     };
     assert_eq!(test.run(|tx| tx.put(&new)).unwrap_err().code, BUILDING);
     let fixed = [1, 2].map(|it| json!({"id": TRIED + it, "amount": 0, "code": it}));
-    operate(&mut test, json!({"put": {"table": "items", "rows": fixed}})).unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.operate(json!({"put": {"table": "items", "rows": fixed}}))
+        .unwrap();
+    test.operate(json!({"resume": {}})).unwrap();
     test.advance(LONG);
-    test.run(|tx| tx.put(&new)).unwrap();
+    test.store(&new);
     let misspelled = json!([{"id": 1, "amount": 0, "nite": "", "$v": 1}]);
-    let refused = operate(
-        &mut test,
-        json!({"put": {"table": "items", "rows": misspelled}}),
-    );
+    let refused = test.operate(json!({"put": {"table": "items", "rows": misspelled}}));
     assert!(refused.unwrap_err().message.ends_with("`nite`"));
 
     let mut test = large.activate::<moving::V>().unwrap();
@@ -129,24 +119,14 @@ fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
     );
     let mut fixed = test.activate::<cents::V>().unwrap();
     fixed.advance(LONG);
-    assert_eq!(
-        fixed
-            .read(|db| db.get::<cents::Item>(TRIED))
-            .unwrap()
-            .amount,
-        4_900
-    );
+    assert_eq!(fixed.row::<cents::Item>(TRIED).amount, 4_900);
 }
 
 #[test]
 fn a_field_that_a_second_module_no_longer_converts_is_announced() {
     version!(second (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
         #[data] pub struct Old { id: u32, amount: u32, code: Option<u32> }
-        impl From<Old> for Item {
-            fn from(Old { id, amount, code }: Old) -> Self {
-                Self { id, amount, code }
-            }
-        }
+        conversion!(|Old { id, amount, code }| Self { id, amount, code });
     );
     let first = table(TRIED).activate::<cents::V>().unwrap();
     let second = first.activate::<second::V>().unwrap();
@@ -189,15 +169,13 @@ fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
         (&json!(3), &json!([]))
     );
 
-    operate(
-        &mut test,
-        json!({"delete": {"table": "items", "key": key(TRIED)}}),
-    )
-    .unwrap();
+    test.operate(json!({"delete": {"table": "items", "key": key(TRIED)}}))
+        .unwrap();
     assert_eq!(faults(&mut test), json!([]));
     let fixed = [1, 2].map(|it| json!({"id": TRIED + it, "amount": 7}));
-    operate(&mut test, json!({"put": {"table": "items", "rows": fixed}})).unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.operate(json!({"put": {"table": "items", "rows": fixed}}))
+        .unwrap();
+    test.operate(json!({"resume": {}})).unwrap();
     test.advance(LONG);
     assert!(!test.has_jobs());
     let count =
@@ -210,17 +188,13 @@ fn an_old_row_of_an_operator_loses_no_nested_field() {
     version!(nested (version = 2, from = Old) { #[key] pub id: u32, pub shelf: u8 }
         #[data] pub struct Old { id: u32, place: Place }
         #[data] pub struct Place { shelf: u8 }
-        impl From<Old> for Item {
-            fn from(Old { id, place }: Old) -> Self {
-                Self { id, shelf: place.shelf }
-            }
-        }
+        conversion!(|Old { id, place }| Self { id, shelf: place.shelf });
     );
     let mut test = Test::<nested::V>::new();
     let put =
         |place| json!({"put": {"table": "items", "rows": [{"$v": 1, "id": 1, "place": place}]}});
-    operate(&mut test, put(json!({"shelf": 1}))).unwrap();
-    let refused = operate(&mut test, put(json!({"shelf": 1, "slot": "a"})));
+    test.operate(put(json!({"shelf": 1}))).unwrap();
+    let refused = test.operate(put(json!({"shelf": 1, "slot": "a"})));
     assert!(
         refused
             .unwrap_err()

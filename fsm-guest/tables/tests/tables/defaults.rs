@@ -2,6 +2,7 @@
 
 use rkv_tables::Test;
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 macro_rules! skipping {
@@ -29,10 +30,8 @@ skipping!(seven, 7);
 #[test]
 fn a_default_that_is_not_stored_cannot_change() {
     let test = Test::<five::V>::new().activate::<five::V>().unwrap();
-    assert!(
-        refusal::<seven::V>(&test)
-            .starts_with("in items.limits, `days` would read as 7 instead of 5")
-    );
+    refusal::<seven::V>(&test)
+        .assert_starts_with("in items.limits, `days` would read as 7 instead of 5");
 }
 
 version!(optional { #[key] pub id: u32, pub limits: Option<Limits> }
@@ -61,10 +60,7 @@ in_variant!(renamed_with_week, Tariff, default = "week",);
 #[test]
 fn a_default_that_is_not_stored_is_followed_through_other_types() {
     let reason = refusal::<optional::V>(&Test::<five::V>::new());
-    assert!(
-        reason.contains("`days` would read as null instead of 5"),
-        "{reason}"
-    );
+    reason.assert_contains("`days` would read as null instead of 5");
     let test = Test::<plan::V>::new()
         .activate::<renamed_plan::V>()
         .unwrap();
@@ -73,10 +69,7 @@ fn a_default_that_is_not_stored_is_followed_through_other_types() {
         refusal::<renamed_with_week::V>(&Test::<plan::V>::new()),
         refusal::<renamed_with_week::V>(&test),
     ] {
-        assert!(
-            reason.starts_with("in items.plans, `days` would read as 7 instead of null"),
-            "{reason}"
-        );
+        reason.assert_starts_with("in items.plans, `days` would read as 7 instead of null");
     }
 }
 
@@ -105,10 +98,7 @@ fn a_field_may_stop_being_skipped_and_a_tuple_keeps_its_default() {
         .activate::<thrice_in_full::V>()
         .unwrap();
     let reason = refusal::<twice::V>(&test);
-    assert!(
-        reason.starts_with("in items.pair, `1` would read as 2 instead of 3"),
-        "{reason}"
-    );
+    reason.assert_starts_with("in items.pair, `1` would read as 2 instead of 3");
 }
 
 macro_rules! pausing {
@@ -182,7 +172,7 @@ fn only_the_last_field_of_a_tuple_is_skipped() {
     let mut test = Test::<ranges::V>::new();
     for range in [ranges::Range(None, Some(5)), ranges::Range(Some(5), None)] {
         let row = ranges::Item { id: 1, range };
-        test.run(|tx| tx.put(&row)).unwrap();
+        test.store(&row);
         assert_eq!(test.read(|db| db.get(1)), Some(row));
     }
 }
@@ -275,7 +265,7 @@ fn a_default_without_json_is_checked_or_not_skipped() {
         mark: opaque::mark(),
     });
     let row = opaque::Item { id: 1, limits };
-    test.run(|tx| tx.put(&row)).unwrap();
+    test.store(&row);
     assert_eq!(test.read(|db| db.get(1)), Some(row));
     for (reason, expected) in [
         (

@@ -3,6 +3,7 @@
 use rkv_tables::Test;
 use serde_json::{Value, json};
 
+use crate::shorthands::*;
 use crate::{own_value, refusal, tamper, version};
 
 #[test]
@@ -35,10 +36,7 @@ fn a_new_field_in_a_flattened_option_needs_a_default() {
     );
     let test = Test::<line::V>::new();
     let reason = refusal::<plane::V>(&test);
-    assert!(
-        reason.contains("would lose `x`, because it needs a default for `y`"),
-        "{reason}"
-    );
+    reason.assert_contains("would lose `x`, because it needs a default for `y`");
     assert_eq!(refusal::<custom::V>(&test), reason);
     test.activate::<defaulted::V>().unwrap();
     test.activate::<recursive::V>().unwrap();
@@ -65,8 +63,8 @@ fn a_field_of_a_flattened_option_neither_moves_to_another_one_nor_gets_a_stricte
     with_options!(stricter { #[serde(rename = "X")] x: Level, z: u8 } { y: u8 });
     with_options!(respelled { #[serde(rename = "X")] x: super::Level, z: u8 } { y: u8 });
     let test = Test::<before::V>::new().activate::<before::V>().unwrap();
-    assert!(refusal::<moved::V>(&test).contains("would lose `y`"));
-    assert!(refusal::<stricter::V>(&test).contains("`First.x: u8` must keep"));
+    refusal::<moved::V>(&test).assert_contains("would lose `y`");
+    refusal::<stricter::V>(&test).assert_contains("`First.x: u8` must keep");
     Test::<stricter::V>::new()
         .activate::<respelled::V>()
         .unwrap();
@@ -132,7 +130,7 @@ fn flattened_options_may_have_types_of_one_name_and_a_renamed_owner() {
     with_owner!(stricter, Outer, (Level, Level));
     let test = Test::<before::V>::new().activate::<before::V>().unwrap();
     test.activate::<renamed::V>().unwrap();
-    assert!(refusal::<stricter::V>(&test).contains("`Address.zip: (u8,Level)`"));
+    refusal::<stricter::V>(&test).assert_contains("`Address.zip: (u8,Level)`");
 }
 
 #[test]
@@ -155,7 +153,7 @@ fn an_activation_finds_the_row_that_a_flattened_option_cannot_read() {
         let row = json!({"id": 1, "all": [{}, {"email": email, "count": 1}]});
         let row: before::Item = serde_json::from_value(row).unwrap();
         let mut test = Test::<before::V>::new();
-        test.run(|tx| tx.put(&row)).unwrap();
+        test.store(&row);
         test
     };
     with("a@b").activate::<stricter::V>().unwrap();
@@ -182,7 +180,7 @@ fn an_enum_in_a_flattened_option_keeps_its_variants() {
     with_variants!(before { Open, Held, Closed });
     with_variants!(fewer { Open, Closed });
     let reason = refusal::<fewer::V>(&Test::<before::V>::new());
-    assert!(reason.contains("stored variant \"Held\""), "{reason}");
+    reason.assert_contains("stored variant \"Held\"");
 }
 
 /// serde reads no 128-bit integer there, and the error of an untagged enum does not show that.
@@ -201,7 +199,7 @@ fn a_field_of_an_untagged_enum_in_a_flattened_option_is_not_widened() {
     with_count!(before, u64);
     with_count!(wider, u128);
     let reason = refusal::<wider::V>(&Test::<before::V>::new());
-    assert!(reason.contains("does not read"), "{reason}");
+    reason.assert_contains("does not read");
 }
 
 #[test]
@@ -220,7 +218,7 @@ fn a_flattened_map_is_not_removed_and_keeps_its_entries() {
     with_rest!(second {} { #[serde(flatten)] rest: Rest<u8> });
     with_rest!(promoted { color: Option<u8>, #[serde(flatten)] rest: Rest<Value> } { #[serde(flatten)] rest: Rest<u8> });
     let test = Test::<both::V>::new().activate::<both::V>().unwrap();
-    assert!(refusal::<promoted::V>(&test).contains("`color` would take an entry"));
+    refusal::<promoted::V>(&test).assert_contains("`color` would take an entry");
     // The SDK of 0b9493d has recorded neither these maps nor the names of types.
     let mut earlier = test.activate::<both::V>().unwrap();
     let mut shapes = own_value(&mut earlier, "shapes");
@@ -228,10 +226,10 @@ fn a_flattened_map_is_not_removed_and_keeps_its_entries() {
     let shapes = shapes.to_string().replace("\"others\":", "\"unknown\":");
     tamper(&mut earlier, b"\x14\x02shapes\0", Some(&shapes));
     earlier.activate::<both::V>().unwrap();
-    assert!(refusal::<promoted::V>(&earlier).contains("has other fields beside it"));
+    refusal::<promoted::V>(&earlier).assert_contains("has other fields beside it");
     for test in [&test, &earlier] {
         for reason in [refusal::<first::V>(test), refusal::<second::V>(test)] {
-            assert!(reason.contains("the new type lacks that map"), "{reason}");
+            reason.assert_contains("the new type lacks that map");
         }
     }
 }
@@ -264,10 +262,7 @@ fn a_new_field_does_not_take_the_member_of_a_flattened_option() {
         refusal::<renamed::V>(&test),
         refusal::<aliased::V>(&test),
     ] {
-        assert!(
-            reason.contains("a new field `bannedBy` would take"),
-            "{reason}"
-        );
+        reason.assert_contains("a new field `bannedBy` would take");
     }
 }
 
@@ -286,7 +281,7 @@ fn a_new_field_does_not_take_the_member_of_a_flattened_struct() {
     with_fields!(aliased { #[serde(alias = "note")] remark: Option<String> });
     let test = Test::<before::V>::new();
     test.activate::<other::V>().unwrap();
-    assert!(refusal::<aliased::V>(&test).contains("a new field `note` would take"));
+    refusal::<aliased::V>(&test).assert_contains("a new field `note` would take");
 }
 
 mod other {

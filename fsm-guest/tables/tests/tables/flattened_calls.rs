@@ -6,6 +6,7 @@ use rkv_tables::schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::flattened_values::{Address, Contact, External, Tagged, With};
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 /// A type without `Serialize`.
@@ -175,7 +176,7 @@ fn no_part_of_an_argument_is_dropped() {
     );
     let both = r#"{"keep":{"external":{"id":1,"Post":"a","Mail":"a@b"}}}"#;
     let message = test.host().apply(now, both).response.unwrap_err().message;
-    assert!(message.contains("unknown field"), "{message}");
+    message.assert_contains("unknown field");
 }
 
 /// The versions differ only in the target of a type alias, which an activation cannot see.
@@ -212,10 +213,7 @@ with_address!(stricter, crate::readable::Email;
 #[test]
 fn an_activation_finds_the_row_that_fits_no_variant() {
     let reason = refusal::<stricter::V>(&with_rows::<before::V, before::Item>(2));
-    assert!(
-        reason.contains("former[1]: `email` would be lost: data did not match"),
-        "{reason}"
-    );
+    reason.assert_contains("former[1]: `email` would be lost: data did not match");
 }
 
 #[test]
@@ -225,11 +223,7 @@ fn an_activation_finds_the_row_that_fits_no_variant() {
 fn a_call_does_not_read_a_part_of_a_row_that_the_activation_has_not_seen() {
     let test = with_rows::<before::V, before::Item>(1_000);
     let test = test.activate::<stricter::V>().unwrap();
-    assert!(
-        test.read(|db| db.get::<stricter::Item>(999)).unwrap().all[1]
-            .it
-            .is_some()
-    );
+    assert!(test.row::<stricter::Item>(999).all[1].it.is_some());
     test.read(|db| db.get::<stricter::Item>(1_000));
 }
 
@@ -239,15 +233,10 @@ fn a_conversion_does_not_read_a_part_of_a_row() {
         #[data] #[derive(Debug, Clone, PartialEq)]
         pub struct Outer { #[serde(flatten)] it: Option<Address> }
         #[data] pub struct Old { id: u32, #[serde(alias = "former")] all: Vec<Outer> }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, all: old.all } }
-        }
+        conversion!(|old| Self { id: old.id, all: old.all });
     );
     let reason = refusal::<converted::V>(&with_rows::<before::V, before::Item>(2));
-    assert!(
-        reason.contains("former[1]: `email` would be lost"),
-        "{reason}"
-    );
+    reason.assert_contains("former[1]: `email` would be lost");
 }
 
 #[test]
@@ -263,7 +252,7 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
     derived!(lenient, String);
     derived!(strict, crate::readable::Email);
     let reason = refusal::<strict::V>(&with_rows::<lenient::V, lenient::Item>(2));
-    assert!(reason.contains("`all.1.email` would be lost"), "{reason}");
+    reason.assert_contains("`all.1.email` would be lost");
 
     macro_rules! converted {
         ($module:ident, $($serialize:path)?) => {
@@ -272,12 +261,10 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
                 pub struct Outer { #[serde(flatten)] it: Option<Address> }
                 #[derive(serde::Deserialize, JsonSchema, $($serialize)?)]
                 pub struct Old { id: u32, #[serde(rename = "former")] all: Vec<Outer> }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, all: old.all } }
-                }
+                conversion!(|old| Self { id: old.id, all: old.all });
             );
             let reason = refusal::<$module::V>(&with_rows::<lenient::V, lenient::Item>(2));
-            assert!(reason.contains(".1.email` would be lost"), "{reason}");
+            reason.assert_contains(".1.email` would be lost");
         };
     }
     converted!(with_serialize, serde::Serialize);
@@ -290,23 +277,20 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
         pub struct Outer { #[serde(flatten)] it: Option<Mail> }
         #[derive(serde::Deserialize, JsonSchema)] #[serde(untagged)]
         pub enum Mail { Mail { email: crate::readable::Email } }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let mails = old.all.into_iter().filter_map(|it| it.it);
-                Self { id: old.id, lengths: mails.map(|Mail::Mail { email }| json!(email).to_string().len()).collect() }
-            }
-        }
+        conversion!(|old| {
+            let mails = old.all.into_iter().filter_map(|it| it.it);
+            Self { id: old.id, lengths: mails.map(|Mail::Mail { email }| json!(email).to_string().len()).collect() }
+        });
     );
     let stored = |last: &str| {
         let row = json!({"id": 1, "all": [{"email": "a@b"}, {}, {"email": last}]});
         let mut test = Test::<lenient::V>::new();
-        test.run(|tx| tx.put(&serde_json::from_value::<lenient::Item>(row).unwrap()))
-            .unwrap();
+        test.store(&serde_json::from_value::<lenient::Item>(row).unwrap());
         test
     };
     stored("c@d").activate::<moved::V>().unwrap();
     let reason = refusal::<moved::V>(&stored("c"));
-    assert!(reason.contains(".2.email` would be lost"), "{reason}");
+    reason.assert_contains(".2.email` would be lost");
 
     let mut test = crate::map_keys::importing(Test::<strict::V>::new());
     let mut import = |email| {
@@ -317,7 +301,7 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
     };
     import("a@b").unwrap();
     let reason = import("a").unwrap_err().message;
-    assert!(reason.contains("`all.0.email` would be lost"), "{reason}");
+    reason.assert_contains("`all.0.email` would be lost");
 }
 
 #[test]
@@ -388,5 +372,5 @@ fn a_flattened_option_keeps_a_required_field() {
     cancelled!(required, String);
     cancelled!(optional, Option<String>);
     let reason = refusal::<optional::V>(&Test::<required::V>::new());
-    assert!(reason.contains("would read `None` as `Some`"), "{reason}");
+    reason.assert_contains("would read `None` as `Some`");
 }

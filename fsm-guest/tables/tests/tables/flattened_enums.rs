@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rkv_tables::Test;
 use serde_json::{Value, json};
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 #[test]
@@ -34,18 +35,10 @@ fn messages_about_a_flattened_enum_name_their_cause() {
         .run(|tx| tx.put(&row))
         .unwrap_err()
         .message;
-    assert!(
-        reason.contains("give the map a field of its own"),
-        "{reason}"
-    );
+    reason.assert_contains("give the map a field of its own");
     let added = refusal::<two::V>(&Test::<one::V>::new());
-    assert!(
-        added.starts_with("items.meta has a new variant or flattened type"),
-        "{added}"
-    );
+    added.assert_starts_with("items.meta has a new variant or flattened type");
     let removed = refusal::<one::V>(&Test::<two::V>::new());
-    assert!(
-        removed.starts_with("items.meta has a variant or a flattened type that the new type lacks"),
-        "{removed}"
-    );
+    removed
+        .assert_starts_with("items.meta has a variant or a flattened type that the new type lacks");
 }

@@ -9,6 +9,7 @@ use rkv_tables::prelude::*;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 
+use crate::shorthands::*;
 use crate::version;
 
 #[data]
@@ -121,11 +122,8 @@ fn a_flattened_map_can_be_none_and_have_a_name_of_an_absent_option() {
         all: vec![with(None), with(named)],
     };
     let mut test = Test::<open::V>::new();
-    test.run(|tx| tx.put(&row)).unwrap();
-    assert_eq!(
-        test.read(|db| db.get::<open::Item>(1)).unwrap().all[1],
-        row.all[1]
-    );
+    test.store(&row);
+    assert_eq!(test.row::<open::Item>(1).all[1], row.all[1]);
 }
 
 #[test]
@@ -178,11 +176,6 @@ fn an_alias_does_not_hide_a_misspelled_argument() {
         };
         assert_eq!(call(&arguments).unwrap(), b"2");
         arguments["limt"] = json!(1);
-        assert!(
-            call(&arguments)
-                .unwrap_err()
-                .message
-                .contains("unknown field `limt`")
-        );
+        call(&arguments).assert_refused("unknown field `limt`");
     }
 }

@@ -10,6 +10,7 @@ use rkv_tables::serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::readable::Email;
+use crate::shorthands::*;
 
 #[data]
 pub struct With<T> {
@@ -58,7 +59,7 @@ fn expect_all_or_error<T: Serialize + DeserializeOwned + JsonSchema>(fields: &Va
     assert_eq!(again::<T>(&json!({"id": 1})).unwrap(), json!({"id": 1}));
     let wrong = whole.to_string().replace('@', "").parse().unwrap();
     let error = again::<T>(&wrong).unwrap_err();
-    assert!(error.contains("not an address"), "{error}");
+    error.assert_contains("not an address");
 }
 
 #[test]
@@ -118,11 +119,9 @@ fn a_flattened_option_returns_the_error_of_its_content() {
         json!({"id": 1, "name": "a"}),
         json!({"id": 1, "email": "a@b"}),
     ] {
-        assert!(
-            again::<With<Contact>>(&partial)
-                .unwrap_err()
-                .contains("missing field")
-        );
+        again::<With<Contact>>(&partial)
+            .unwrap_err()
+            .assert_contains("missing field");
         again::<With<Nested>>(&partial).unwrap_err();
         again::<With<Open>>(&partial).unwrap_err();
         again::<Hidden<Maybe>>(&partial).unwrap_err();
@@ -142,17 +141,14 @@ fn a_missing_nested_tag_is_not_taken_for_the_tag_of_the_option() {
     again::<With<Order>>(&json!({"id": 1})).unwrap();
     let nested = json!({"id": 1, "kind": "Sent", "to": {"email": "a@b"}});
     let error = again::<With<Order>>(&nested).unwrap_err();
-    assert!(error.contains("missing field `kind`"), "{error}");
+    error.assert_contains("missing field `kind`");
 }
 
 /// Expects that reading `input` fails, and that the message names this member.
 #[track_caller]
 fn expect_lost<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value, name: &str) {
     let error = again::<T>(input).unwrap_err();
-    assert!(
-        error.contains(&format!("`{name}` would be lost")),
-        "{error}"
-    );
+    error.assert_contains(&format!("`{name}` would be lost"));
 }
 
 #[test]
@@ -351,7 +347,7 @@ fn a_map_that_refuses_to_be_empty_is_absent_only_without_entries() {
     again::<With<Shares>>(&json!({"id": 1})).unwrap();
     again::<With<Shares>>(&json!({"id": 1, "a": 100})).unwrap();
     let error = again::<With<Shares>>(&json!({"id": 1, "a": 99})).unwrap_err();
-    assert!(error.contains("not 100"), "{error}");
+    error.assert_contains("not 100");
 }
 
 #[test]

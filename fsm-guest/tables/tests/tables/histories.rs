@@ -35,11 +35,7 @@ version!(other_default {
 version!(wide { #[key] id: u32, #[index] a: u16, b: Option<u8> });
 version!(converted (version = 2, from = Old) { #[key] id: u32, #[index] a: u16, #[index] b: Option<String> }
     #[data] struct Old { id: u32, a: u16, b: Option<u8> }
-    impl From<Old> for Item {
-        fn from(Old { id, a, b }: Old) -> Self {
-            Self { id, a, b: b.map(|b| b.to_string()) }
-        }
-    }
+    conversion!(|Old { id, a, b }| Self { id, a, b: b.map(|b| b.to_string()) });
 );
 
 type Row = Map<String, Value>;

@@ -4,6 +4,7 @@ use rkv_tables::Test;
 use rkv_tables::failure::BUILDING;
 use rkv_tables::prelude::*;
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 const ROWS: u32 = 10_001;
@@ -24,13 +25,13 @@ fn large() -> Test<base::V> {
 #[test]
 fn an_index_is_built_in_steps_and_only_then_used_or_made_unique() {
     let base = large();
-    assert!(refusal::<unique::V>(&base).contains("ship it as an `#[index]` first"));
+    refusal::<unique::V>(&base).assert_contains("ship it as an `#[index]` first");
     let mut test = base.activate::<indexed::V>().unwrap();
     let count =
         |test: &Test<_>| test.read(|db| db.find(indexed::Item::BY_COUNT, ()).map(Iterator::count));
     test.advance(STEP * 10);
     assert_eq!(count(&test).unwrap_err().code, BUILDING);
-    assert!(refusal::<unique::V>(&test).contains("wait until that is built"));
+    refusal::<unique::V>(&test).assert_contains("wait until that is built");
     test.advance(STEP);
     assert_eq!(count(&test), Ok(ROWS as usize));
     let mut back = test
@@ -59,12 +60,10 @@ macro_rules! converted {
     ($module:ident, $version:literal, $cursed:expr) => {
         version!($module (version = $version, from = Old) { #[key] pub id: u32, pub text: String }
             #[data] pub struct Old { id: u32, count: u32 }
-            impl From<Old> for Item {
-                fn from(Old { id, count }: Old) -> Self {
-                    assert_ne!(id, $cursed);
-                    Self { id, text: count.to_string() }
-                }
-            }
+            conversion!(|Old { id, count }| {
+                assert_ne!(id, $cursed);
+                Self { id, text: count.to_string() }
+            });
         );
     };
 }
@@ -84,8 +83,8 @@ fn a_conversion_that_traps_waits_for_a_module_that_mends_it() {
     assert_eq!(test.read(|db| db.get(9_999)), Some(last));
     test.advance(LONG);
     assert!(test.has_jobs() && test.host().wake_ms().is_none() && !test.host().is_clock_held());
-    assert!(refusal::<third::V>(&test).contains("wait for that job"));
-    assert!(refusal::<hasty::V>(&test).contains("keep `from`"));
+    refusal::<third::V>(&test).assert_contains("wait for that job");
+    refusal::<hasty::V>(&test).assert_contains("keep `from`");
     let mut test = test.activate::<mended::V>().unwrap();
     test.advance(LONG);
     let test = test.activate::<hasty::V>().unwrap();

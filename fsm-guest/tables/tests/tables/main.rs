@@ -2,6 +2,17 @@
 
 #![allow(unreachable_pub, reason = "`pub` makes a function a command")]
 
+/// Converts the type `Old` of a [`version`] to its rows.
+macro_rules! conversion {
+    (|$old:pat_param| $new:expr) => {
+        impl From<Old> for Item {
+            fn from($old: Old) -> Self {
+                $new
+            }
+        }
+    };
+}
+
 mod calls;
 mod changes;
 mod conversions;
@@ -25,6 +36,7 @@ mod readable;
 mod renames;
 mod retries;
 mod rows;
+mod shorthands;
 mod stored_keys;
 mod timers;
 mod untagged;
@@ -32,7 +44,7 @@ mod untyped;
 mod values;
 
 use rkv_tables::rkv_fsm::Context;
-use rkv_tables::{Result, Service, Test};
+use rkv_tables::{Service, Test};
 use serde_json::Value;
 
 /// A module with a table `items`, and a service `V` that has it.
@@ -70,15 +82,6 @@ fn of_operator(test: &Test<impl Service>) -> Context {
         caller: Some("\0operator".to_owned()),
         ..test.read(|db| db.context().clone())
     }
-}
-
-/// A command that is given as text keeps the order and the repetitions of its members.
-fn operate(test: &mut Test<impl Service>, command: impl std::fmt::Display) -> Result<()> {
-    let now = of_operator(test);
-    test.host()
-        .apply(now, format!("\0{command}"))
-        .response
-        .map(drop)
 }
 
 fn inquire(test: &mut Test<impl Service>, query: Value) -> Value {

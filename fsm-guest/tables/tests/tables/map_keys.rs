@@ -8,7 +8,8 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::operator::begin_import;
-use crate::{operate, version};
+use crate::shorthands::*;
+use crate::version;
 
 pub(crate) const SPELLINGS: &str = "a map has two spellings of one key";
 const UNWRITTEN: &str = "is not written back, so two spellings of one key cannot be ruled out";
@@ -53,11 +54,11 @@ version!(days { #[key] pub id: u32, pub sales: BTreeMap<Timestamp, Day> });
 
 pub(crate) fn import(test: &mut Test<impl Service>, row: &str) -> Result<()> {
     let command = format!(r#"{{"put":{{"table":"items","import":1,"rows":[{row}]}}}}"#);
-    operate(test, command)
+    test.operate(command)
 }
 
 pub(crate) fn importing<S: Service>(mut test: Test<S>) -> Test<S> {
-    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    test.operate(begin_import(&["items"], false)).unwrap();
     test
 }
 
@@ -81,10 +82,7 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
         json!({"2027-01-31": {"staff": {id: 1, id.to_uppercase(): 2}}}),
     ] {
         let reason = put(sales).unwrap_err().message;
-        assert!(
-            reason.starts_with(&format!("sales: {SPELLINGS}")),
-            "{reason}"
-        );
+        reason.assert_starts_with(&format!("sales: {SPELLINGS}"));
     }
 }
 
@@ -96,7 +94,7 @@ fn values_that_differ_only_in_the_order_of_a_list_are_different() {
         &mut test,
         r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]},"tags":[1,2,3]}"#,
     );
-    assert!(refused.unwrap_err().message.contains(SPELLINGS));
+    refused.assert_refused(SPELLINGS);
 }
 
 #[test]
@@ -122,12 +120,7 @@ fn a_type_that_needs_its_tag_first_is_checked_too() {
         format!(r#"{{"id":1,"order":{{"kind":"Tables","cups":{{"1":{{"Chai":1,"{other}":2}}}}}}}}"#)
     };
     import(&mut test, &row("Water")).unwrap();
-    assert!(
-        import(&mut test, &row("Tea"))
-            .unwrap_err()
-            .message
-            .contains(SPELLINGS)
-    );
+    import(&mut test, &row("Tea")).assert_refused(SPELLINGS);
 }
 
 #[test]
@@ -146,12 +139,7 @@ fn a_raw_value_that_needs_its_tag_first_does_not_hide_a_lost_key() {
         )
     };
     import(&mut test, &row("Water")).unwrap();
-    assert!(
-        import(&mut test, &row("Tea"))
-            .unwrap_err()
-            .message
-            .contains(SPELLINGS)
-    );
+    import(&mut test, &row("Tea")).assert_refused(SPELLINGS);
 }
 
 #[cfg(feature = "decimal")]
@@ -162,7 +150,7 @@ fn a_key_that_keeps_its_spelling_is_checked_too() {
     let mut put = |counts| import(&mut test, &format!(r#"{{"id":1,"counts":{counts}}}"#));
     put(r#"{"1.0":2,"2.00":2}"#).unwrap();
     for counts in [r#"{"1.0":2,"1.00":2}"#, r#"{"1.00":1,"1.0":2}"#] {
-        assert!(put(counts).unwrap_err().message.contains(SPELLINGS));
+        put(counts).assert_refused(SPELLINGS);
     }
 }
 
@@ -269,7 +257,7 @@ fn a_default_does_not_hide_a_lost_name() {
         &mut test,
         r#"{"id":1,"drinks":{"Chai":1,"Tea":1},"menu":{}}"#,
     );
-    assert!(refused.unwrap_err().message.contains(SPELLINGS));
+    refused.assert_refused(SPELLINGS);
 }
 
 #[test]
@@ -308,12 +296,7 @@ fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
         format!(r#"{{"id":1,"drinks":{{"Chai":1,"{other}":2}},"place":{{"left":1,"y":2}}}}"#)
     };
     import(&mut test, &row("Water")).unwrap();
-    assert!(
-        import(&mut test, &row("Tea"))
-            .unwrap_err()
-            .message
-            .contains(SPELLINGS)
-    );
+    import(&mut test, &row("Tea")).assert_refused(SPELLINGS);
 }
 
 #[test]
@@ -332,7 +315,7 @@ fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
     let mut put = |shares| import(&mut test, &format!(r#"{{"id":1,"shares":{shares}}}"#));
     put(r#"{"Chai":60,"Water":40}"#).unwrap();
     let refused = put(r#"{"Tea":5,"Chai":60,"Water":40}"#);
-    assert!(refused.unwrap_err().message.contains(SPELLINGS));
+    refused.assert_refused(SPELLINGS);
 }
 
 #[test]
@@ -390,7 +373,7 @@ fn a_large_map_is_checked_within_the_limit_of_readings() {
     import(&mut test, &json!({"id": 1, "sales": sales}).to_string()).unwrap();
     sales["3000-01-31T00:00:00Z"] = day;
     let refused = import(&mut test, &json!({"id": 1, "sales": sales}).to_string());
-    assert!(refused.unwrap_err().message.contains("`3000-01-31` is one"));
+    refused.assert_refused("`3000-01-31` is one");
 }
 
 #[test]
@@ -420,8 +403,5 @@ fn a_map_whose_keys_json_cannot_hold_is_refused() {
     let cells = [((1, 2), 3)].into();
     let written = Test::<pairs::V>::new().run(|tx| tx.put(&pairs::Item { id: 1, cells }));
     let reason = written.unwrap_err().message;
-    assert!(
-        reason.contains("cells: key must be a string: use"),
-        "{reason}"
-    );
+    reason.assert_contains("cells: key must be a string: use");
 }

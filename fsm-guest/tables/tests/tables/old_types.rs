@@ -7,6 +7,7 @@ use rkv_tables::schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::readable::Email;
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 version!(first { #[key] pub id: u8, pub name: String, pub email: String, pub meta: BTreeMap<String, Value> });
@@ -15,8 +16,7 @@ fn stored(email: &str) -> Test<first::V> {
     let row =
         json!({"id": 1, "name": "a", "email": email, "meta": {"color": "red", "unused": {"a": 1}}});
     let mut test = Test::new();
-    test.run(|tx| tx.put(&serde_json::from_value::<first::Item>(row).unwrap()))
-        .unwrap();
+    test.store(&serde_json::from_value::<first::Item>(row).unwrap());
     test
 }
 
@@ -29,17 +29,15 @@ fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
                 pub struct Old { id: u8, meta: BTreeMap<String, Value>, #[serde(flatten)] contact: Option<Contact> }
                 #[derive(serde::Deserialize, JsonSchema, $($serialize)?)]
                 pub struct Contact { name: String, email: Email }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self {
-                        let who = old.contact.map(|it| format!("{} {}", it.name, json!(it.email)));
-                        Self { id: old.id, who, color: old.meta.get("color").and_then(Value::as_str).unwrap_or_default().to_uppercase() }
-                    }
-                }
+                conversion!(|old| {
+                    let who = old.contact.map(|it| format!("{} {}", it.name, json!(it.email)));
+                    Self { id: old.id, who, color: old.meta.get("color").and_then(Value::as_str).unwrap_or_default().to_uppercase() }
+                });
             );
             let test = stored("a@b").activate::<$module::V>().unwrap();
-            assert_eq!(test.read(|db| db.get::<$module::Item>(1)).unwrap().color, "RED");
+            assert_eq!(test.row::<$module::Item>(1).color, "RED");
             let reason = refusal::<$module::V>(&stored("a"));
-            assert!(reason.contains("`email` would be lost"), "{reason}");
+            reason.assert_contains("`email` would be lost");
         };
     }
     converted!(with_serialize, serde::Serialize);
@@ -53,12 +51,10 @@ fn a_flattened_option_drops_no_field_in_any_mix_of_plain_and_data_types() {
         ($module:ident, |$old:ident| $contact:expr, $($types:item),*) => {{
             version!($module (version = 2, from = Old) { #[key] pub id: u8, pub email: Option<String> }
                 $($types)*
-                impl From<Old> for Item {
-                    fn from($old: Old) -> Self { Self { id: $old.id, email: $contact.map(|it| json!(it.email).to_string()) } }
-                }
+                conversion!(|$old| Self { id: $old.id, email: $contact.map(|it| json!(it.email).to_string()) });
             );
             let test = stored("a@b").activate::<$module::V>().unwrap();
-            let row = test.read(|db| db.get::<$module::Item>(1)).unwrap();
+            let row = test.row::<$module::Item>(1);
             assert_eq!(row.email.as_deref(), Some(r#""a@b""#));
             let refusal = stored("a").activate::<$module::V>().err();
             (stringify!($module), refusal.is_some_and(|it| it.message.contains("`email` would be lost")))
@@ -124,16 +120,14 @@ fn a_conversion_drops_a_wrong_value_that_the_old_type_accepts() {
         pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact> }
         #[data]
         pub struct Contact { email: String, #[serde(default, skip_serializing)] name: String }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let email = old.contact.filter(|it| it.email.contains('@')).map(|it| format!("{} {}", it.name, it.email));
-                Self { id: old.id, email }
-            }
-        }
+        conversion!(|old| {
+            let email = old.contact.filter(|it| it.email.contains('@')).map(|it| format!("{} {}", it.name, it.email));
+            Self { id: old.id, email }
+        });
     );
     for (email, converted) in [("a", None), ("a@b", Some("a a@b"))] {
         let test = stored(email).activate::<cleaned::V>().unwrap();
-        let row = test.read(|db| db.get::<cleaned::Item>(1)).unwrap();
+        let row = test.row::<cleaned::Item>(1);
         assert_eq!(row.email.as_deref(), converted);
     }
 }
@@ -146,15 +140,8 @@ fn a_deserializer_of_the_old_type_can_drop_a_field_of_the_row() {
         fn if_valid<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Email>, D::Error> {
             <Value as serde::Deserialize>::deserialize(from).map(|it| serde_json::from_value(it).ok())
         }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, is_reachable: old.email.is_some() } }
-        }
+        conversion!(|old| Self { id: old.id, is_reachable: old.email.is_some() });
     );
     let test = stored("a").activate::<cleaned::V>().unwrap();
-    assert!(
-        !test
-            .read(|db| db.get::<cleaned::Item>(1))
-            .unwrap()
-            .is_reachable
-    );
+    assert!(!test.row::<cleaned::Item>(1).is_reachable);
 }

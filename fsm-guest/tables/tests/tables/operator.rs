@@ -6,7 +6,8 @@ use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::testing::context;
 use serde_json::{Value, json};
 
-use crate::{inquire, operate, tamper};
+use crate::shorthands::*;
+use crate::{inquire, tamper};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,7 +35,7 @@ impl Club {
 }
 
 fn put(test: &mut Test<Club>, rows: Value) -> Result<()> {
-    operate(test, json!({"put": {"table": "users", "rows": rows}}))
+    test.operate(json!({"put": {"table": "users", "rows": rows}}))
 }
 
 fn club() -> Test<Club> {
@@ -123,7 +124,7 @@ fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
     put(&mut test, edit(1, "cy", Some(&tag))).unwrap();
     put(&mut test, edit(3, "di", None)).unwrap();
     let delete = json!({"delete": {"table": "users", "key": "1501", "tag": tag}});
-    assert_eq!(operate(&mut test, delete).unwrap_err().code, 10);
+    assert_eq!(test.operate(delete).unwrap_err().code, 10);
     assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy", "di", "new"]);
 }
 
@@ -135,7 +136,9 @@ fn a_client_cannot_send_them() {
         .apply(context(1), command)
         .response
         .unwrap_err();
-    assert!(refused.message.starts_with("there is no command `delete`"));
+    refused
+        .message
+        .assert_starts_with("there is no command `delete`");
 }
 
 #[test]
@@ -144,13 +147,13 @@ fn a_row_that_cannot_be_read_is_found_replaced_and_deleted() {
         for replaces in [false, true] {
             let mut test = club();
             tamper(&mut test, b"\x15\x01\x15\x01", Some(damaged));
-            assert!(faults(&mut test)[0].starts_with("the row [1] of users cannot be read"));
+            faults(&mut test)[0].assert_starts_with("the row [1] of users cannot be read");
             let trap = test.run(|tx| tx.require::<User>(1).map(drop)).unwrap_err();
-            assert!(trap.message.contains("the row [1] of users"), "{trap:?}");
+            trap.message.assert_contains("the row [1] of users");
             let delete = json!({"delete": {"table": "users", "key": "1501"}});
             match replaces {
                 true => put(&mut test, json!([{"id": 1, "name": "cy"}])).unwrap(),
-                false => operate(&mut test, delete.clone()).unwrap(),
+                false => test.operate(delete.clone()).unwrap(),
             }
             assert_eq!(test.has_jobs(), damaged == "no JSON");
             test.advance(SECOND);
@@ -159,7 +162,7 @@ fn a_row_that_cannot_be_read_is_found_replaced_and_deleted() {
                 ["bob", "cy"][..1 + usize::from(replaces)]
             );
             assert_eq!(
-                operate(&mut test, delete).err().map(|it| it.code),
+                test.operate(delete).err().map(|it| it.code),
                 (!replaces).then_some(NOT_FOUND)
             );
         }
@@ -181,11 +184,8 @@ fn a_wrong_index_is_found_and_rebuilt() {
         faults(&mut test),
         expected.map(|it| format!("the index users.name {it}"))
     );
-    operate(
-        &mut test,
-        json!({"rebuild": {"table": "users", "index": "name"}}),
-    )
-    .unwrap();
+    test.operate(json!({"rebuild": {"table": "users", "index": "name"}}))
+        .unwrap();
     let twin = User {
         id: 3,
         name: "ann".into(),
@@ -210,26 +210,20 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
             .query(&context(1), r#""names""#)
             .map_err(|it| it.code)
     };
-    operate(
-        &mut test,
-        json!({"counter": {"table": "users", "last": 50, "lowers": false}}),
-    )
-    .unwrap();
+    test.operate(json!({"counter": {"table": "users", "last": 50, "lowers": false}}))
+        .unwrap();
     for (replace, seen) in [
         (false, Ok(br#"["ann","bob","cy"]"#.to_vec())),
         (true, Err(BUILDING)),
     ] {
-        operate(&mut test, begin_import(&["users"], replace)).unwrap();
+        test.operate(begin_import(&["users"], replace)).unwrap();
         put(&mut test, json!([{"id": 3, "name": "cy", "until": 0}])).unwrap();
         test.advance(SECOND);
         assert_eq!(names(&mut test), seen);
     }
     put(&mut test, json!([{"id": 4, "name": "ann"}])).unwrap();
-    operate(
-        &mut test,
-        json!({"counter": {"table": "users", "last": 9, "lowers": false, "import": 2}}),
-    )
-    .unwrap();
+    test.operate(json!({"counter": {"table": "users", "last": 9, "lowers": false, "import": 2}}))
+        .unwrap();
     for (command, reason) in [
         (
             begin_import(&["users"], false),
@@ -242,13 +236,13 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
         (json!({"end_import": {"import": 1}}), "a later import"),
     ] {
         assert!(
-            operate(&mut test, command)
+            test.operate(command)
                 .unwrap_err()
                 .message
                 .starts_with(reason)
         );
     }
-    operate(&mut test, json!({"end_import": {"import": 2}})).unwrap();
+    test.operate(json!({"end_import": {"import": 2}})).unwrap();
     test.advance(SECOND);
     assert_eq!(names(&mut test), Ok(br#"["ann"]"#.to_vec()));
     assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));
@@ -262,19 +256,17 @@ pub(crate) fn begin_import(tables: &[&str], replace: bool) -> Value {
 fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
     let mut test = club();
     let batch = json!({"put": {"table": "users", "import": 1, "rows": []}});
-    operate(&mut test, begin_import(&["users"], false)).unwrap();
+    test.operate(begin_import(&["users"], false)).unwrap();
     for (tables, replace) in [(&[][..], false), (&[], true), (&["users"], false)] {
-        let failure = operate(&mut test, begin_import(tables, replace)).unwrap_err();
-        assert!(
-            failure
-                .message
-                .starts_with("another import writes to users")
-        );
+        let failure = test.operate(begin_import(tables, replace)).unwrap_err();
+        failure
+            .message
+            .assert_starts_with("another import writes to users");
     }
-    operate(&mut test, batch.clone()).unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
-    let failure = operate(&mut test, batch).unwrap_err();
-    assert!(failure.message.starts_with("this import was ended"));
+    test.operate(batch.clone()).unwrap();
+    test.operate(json!({"resume": {}})).unwrap();
+    let failure = test.operate(batch).unwrap_err();
+    failure.message.assert_starts_with("this import was ended");
 }
 
 #[test]
@@ -320,7 +312,7 @@ fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
         (r#""text":{"a":1,"a":2},"any":{"a":1,"a":2}"#, Some("a")),
     ] {
         let command = format!(r#"{{"put":{{"table":"notes","rows":[{{"id":1,{fields}}}]}}}}"#);
-        let written = operate(&mut test, command);
+        let written = test.operate(command);
         let expected = repeated.map(|it| format!("the field `{it}` occurs twice"));
         assert_eq!(written.err().map(|it| it.message), expected);
     }
@@ -330,14 +322,11 @@ fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
 fn a_counter_is_lowered_only_on_purpose() {
     let mut test = club();
     let counter = |last, lowers| json!({"counter": {"last": last, "lowers": lowers}});
-    operate(&mut test, counter(50, false)).unwrap();
-    operate(&mut test, counter(50, false)).unwrap();
-    let message = operate(&mut test, counter(9, false)).unwrap_err().message;
-    assert!(
-        message.starts_with("the counter is at 50 already"),
-        "{message}"
-    );
-    operate(&mut test, counter(9, true)).unwrap();
+    test.operate(counter(50, false)).unwrap();
+    test.operate(counter(50, false)).unwrap();
+    let message = test.operate(counter(9, false)).unwrap_err().message;
+    message.assert_starts_with("the counter is at 50 already");
+    test.operate(counter(9, true)).unwrap();
     assert_eq!(test.run(|tx| Ok(tx.next_id())), Ok(10));
 }
 
@@ -345,14 +334,9 @@ fn a_counter_is_lowered_only_on_purpose() {
 fn only_the_same_rows_repeat_an_import() {
     let mut test = club();
     let begin = |source, replace| json!({"begin_import": {"tables": ["users"], "replace": replace, "source": source}});
-    operate(&mut test, begin("first", false)).unwrap();
-    let message = operate(&mut test, begin("second", false))
-        .unwrap_err()
-        .message;
-    assert!(
-        message.starts_with("another import writes to users"),
-        "{message}"
-    );
-    operate(&mut test, begin("first", false)).unwrap();
-    operate(&mut test, begin("second", true)).unwrap();
+    test.operate(begin("first", false)).unwrap();
+    let message = test.operate(begin("second", false)).unwrap_err().message;
+    message.assert_starts_with("another import writes to users");
+    test.operate(begin("first", false)).unwrap();
+    test.operate(begin("second", true)).unwrap();
 }

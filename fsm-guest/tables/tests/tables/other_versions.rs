@@ -4,7 +4,8 @@ use rkv_tables::Test;
 use serde_json::json;
 
 use crate::operator::begin_import;
-use crate::{operate, refusal, version};
+use crate::shorthands::*;
+use crate::{refusal, version};
 
 #[test]
 fn only_an_import_changes_a_field_of_another_version() {
@@ -12,19 +13,16 @@ fn only_an_import_changes_a_field_of_another_version() {
     version!(without { #[key] pub id: u8 });
     let row = |cents| json!({"put": {"table": "items", "rows": [{"id": 1, "cents": [cents]}]}});
     let mut first = Test::<with::V>::new();
-    operate(&mut first, row(5)).unwrap();
+    first.operate(row(5)).unwrap();
     let mut test = first.activate::<without::V>().unwrap();
-    operate(&mut test, format!("{:#}", row(5))).unwrap();
-    let failure = operate(&mut test, row(999)).unwrap_err();
-    assert!(
-        failure.message.contains("knows the field `cents`"),
-        "{failure:?}"
-    );
-    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    test.operate(format!("{:#}", row(5))).unwrap();
+    let failure = test.operate(row(999)).unwrap_err();
+    failure.message.assert_contains("knows the field `cents`");
+    test.operate(begin_import(&["items"], false)).unwrap();
     let mut imported = row(6);
-    operate(&mut test, imported.clone()).unwrap_err();
+    test.operate(imported.clone()).unwrap_err();
     imported["put"]["import"] = 1.into();
-    operate(&mut test, imported).unwrap();
+    test.operate(imported).unwrap();
     let back = test.activate::<with::V>().unwrap();
     assert_eq!(
         back.read(|db| db.get::<with::Item>(1).unwrap().cents),
@@ -52,7 +50,7 @@ fn an_import_checks_the_type_of_a_field_of_another_version() {
     );
     version!(without { #[key] pub id: u8 });
     let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
-    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    test.operate(begin_import(&["items"], false)).unwrap();
     for extra in [
         r#""Nothing""#,
         r#""nothing""#,
@@ -86,7 +84,7 @@ fn an_import_checks_the_type_of_a_field_of_another_version() {
         let command = format!(
             r#"{{"put":{{"table":"items","import":1,"rows":[{{"id":1,"extra":[{extra}]}}]}}}}"#
         );
-        let written = operate(&mut test, command);
+        let written = test.operate(command);
         let is_readable = serde_json::from_str::<with::Extra>(extra).is_ok();
         assert_eq!(written.is_ok(), is_readable, "{extra}: {written:?}");
     }
@@ -102,21 +100,15 @@ fn an_activation_reads_the_values_that_were_imported_without_their_type() {
             .unwrap();
         let rows = json!({"put": {"table": "items", "import": 1, "rows": [{"id": id, "counts": {"256": 1}}]}});
         for command in [begin_import(&["items"], false), rows, json!({"resume": {}})] {
-            operate(&mut test, command).unwrap();
+            test.operate(command).unwrap();
         }
         test
     };
     let reason = refusal::<with::V>(&with_last(2_000));
-    assert!(
-        reason.starts_with("the row [2000] of items cannot be read"),
-        "{reason}"
-    );
+    reason.assert_starts_with("the row [2000] of items cannot be read");
     let test = with_last(10_000).activate::<with::V>().unwrap();
     let warnings = test.schema()["warnings"].to_string();
-    assert!(
-        warnings.contains("items.counts may have values from an import"),
-        "{warnings}"
-    );
+    warnings.assert_contains("items.counts may have values from an import");
 }
 
 #[test]
@@ -126,7 +118,7 @@ fn a_field_of_another_version_is_stored_exactly_or_refused() {
     });
     version!(without { #[key] pub id: u8 });
     let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
-    operate(&mut test, begin_import(&["items"], false)).unwrap();
+    test.operate(begin_import(&["items"], false)).unwrap();
     for (import, field, reason) in [
         ("1", r#""any":[{"a":1,"a":2}]"#, None),
         ("1", r#""any":[1e999]"#, None),
@@ -147,7 +139,7 @@ fn a_field_of_another_version_is_stored_exactly_or_refused() {
         let command = format!(
             r#"{{"put":{{"table":"items","import":{import},"rows":[{{"id":1,{field}}}]}}}}"#
         );
-        match (operate(&mut test, command), reason) {
+        match (test.operate(command), reason) {
             (Ok(_), None) => {}
             (Err(failure), Some(reason)) if failure.message.contains(reason) => {}
             (written, _) => panic!("{field}: {written:?}"),

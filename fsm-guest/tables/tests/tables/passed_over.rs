@@ -12,6 +12,7 @@ use rkv_tables::serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::readable::Email;
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 #[data]
@@ -105,9 +106,9 @@ fn a_later_variant_that_reads_all_members_is_accepted() {
         assert_eq!(error::<Id>(&input), "", "{input}");
     }
     let typo = error::<Id>(&json!({"id": "a", "of": {"name": "a", "nmae": "b"}}));
-    assert!(typo.contains("unknown field `of.nmae`"), "{typo}");
+    typo.assert_contains("unknown field `of.nmae`");
     assert_eq!(error::<Named>(&json!({"name": "a", "a": 1})), "");
-    assert!(error::<Named>(&json!({"name": "a", "a": 256})).contains("`a`"));
+    error::<Named>(&json!({"name": "a", "a": 256})).assert_contains("`a`");
 }
 
 #[test]
@@ -204,11 +205,11 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
     reply(json!({"kind": "Cash", "name": "a"})).unwrap();
     reply(json!({"kind": "Post", "name": "a"})).unwrap();
     let message = reply(json!({"status": "Paid", "amount": 256, "note": "ok"})).unwrap_err();
-    assert!(message.contains("`amount` would be lost"), "{message}");
+    message.assert_contains("`amount` would be lost");
     let message = reply(json!({"id": 256, "at": {"town": "a"}, "error": ""})).unwrap_err();
-    assert!(message.contains("`at` would be lost"), "{message}");
+    message.assert_contains("`at` would be lost");
     let message = reply(json!({"id": 1, "at": {"town": "a", "zip": "1"}, "more": 1})).unwrap_err();
-    assert!(message.contains("`at.zip` would be lost"), "{message}");
+    message.assert_contains("`at.zip` would be lost");
 }
 
 #[test]
@@ -273,10 +274,8 @@ fn an_activation_warns_of_an_enum_that_can_drop_a_field() {
         }
     }
 
-    assert!(
-        error::<Either<Contact, Name>>(&json!({"name": "a", "email": "a@b", "mail": 1}))
-            .contains("`mail`")
-    );
+    error::<Either<Contact, Name>>(&json!({"name": "a", "email": "a@b", "mail": 1}))
+        .assert_contains("`mail`");
     let warnings = Test::<Calls>::new().schema()["warnings"].to_string();
     for expected in [
         "hiding takes an untagged enum that can drop",
@@ -317,12 +316,9 @@ fn a_stored_enum_gets_a_stricter_type_only_if_all_rows_are_tried() {
     with_address!(changed, u8);
     let mut test = Test::<before::V>::new();
     test.activate::<stricter::V>().unwrap();
-    assert!(refusal::<changed::V>(&test).contains("an untagged enum cannot change"));
+    refusal::<changed::V>(&test).assert_contains("an untagged enum cannot change");
     test.run(|tx| (0..10_001).try_for_each(|id| tx.put(&before::Item { id, to: None })))
         .unwrap();
     let reason = refusal::<stricter::V>(&test);
-    assert!(
-        reason.contains("too large to try all rows: convert the rows"),
-        "{reason}"
-    );
+    reason.assert_contains("too large to try all rows: convert the rows");
 }

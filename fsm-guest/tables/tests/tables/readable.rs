@@ -7,6 +7,7 @@ use rkv_tables::failure::{DUPLICATE, MALFORMED};
 use rkv_tables::prelude::*;
 use serde_json::{Value, json};
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 #[data]
@@ -74,7 +75,7 @@ fn a_row_that_could_not_be_read_back_is_refused() {
         let Failure { code, message } = test.run(|tx| tx.put(&row)).unwrap_err();
         assert!(code == MALFORMED && message.contains(reason), "{message}");
     }
-    test.run(|tx| tx.put(&plain())).unwrap();
+    test.store(&plain());
 }
 
 version!(loose { #[key] pub id: u32, #[unique] pub email: String });
@@ -113,9 +114,7 @@ fn a_stricter_type_rebuilds_its_index_or_is_refused() {
         reason,
         "the row [1] of items cannot be read: email: not an address"
     );
-    assert!(
-        refusal::<strict::V>(&with_last_emails(0, &["A@x", "a@x"])).contains("cannot be unique")
-    );
+    refusal::<strict::V>(&with_last_emails(0, &["A@x", "a@x"])).assert_contains("cannot be unique");
 }
 
 version!(text_key { #[key] pub email: String });
@@ -126,12 +125,9 @@ version!(narrow_map { #[key] pub id: u32, pub counts: BTreeMap<u8, u8> });
 #[test]
 fn a_type_with_the_same_schema_must_read_all_rows() {
     let mut test = Test::<text_key::V>::new();
-    test.run(|tx| {
-        tx.put(&text_key::Item {
-            email: "A@x".into(),
-        })
-    })
-    .unwrap();
+    test.store(&text_key::Item {
+        email: "A@x".into(),
+    });
     assert!(refusal::<email_key::V>(&test).ends_with(r#"its key is read as ["a@x"]"#));
     for (rows, reason) in [
         (300, "the row [256] of items cannot be read"),
@@ -153,13 +149,10 @@ version!(unindexed { #[key] pub id: u32, pub email: String });
 #[test]
 fn an_index_is_not_built_over_a_value_that_put_would_refuse() {
     let mut test = Test::<unindexed::V>::new();
-    test.run(|tx| {
-        tx.put(&unindexed::Item {
-            id: 7,
-            email: "x".repeat(5_000),
-        })
-    })
-    .unwrap();
+    test.store(&unindexed::Item {
+        id: 7,
+        email: "x".repeat(5_000),
+    });
     assert!(refusal::<loose::V>(&test).ends_with("more than 4096, in the row [7]"));
 }
 
@@ -175,8 +168,8 @@ fn a_set_may_change_its_order_but_a_map_cannot_become_a_struct() {
         tags: (0..50).collect(),
         ..free::Item::default()
     };
-    test.run(|tx| tx.put(&row)).unwrap();
-    assert!(refusal::<fixed::V>(&test).starts_with("items.meta is stored as"));
+    test.store(&row);
+    refusal::<fixed::V>(&test).assert_starts_with("items.meta is stored as");
 }
 
 macro_rules! nested {
@@ -204,19 +197,14 @@ fn a_stricter_type_is_noticed_in_a_nested_struct() {
             .unwrap();
         test
     };
-    assert!(
-        refusal::<strict_inside::V>(&with_last(2_000))
-            .starts_with("the row [2000] of items cannot be read")
-    );
+    refusal::<strict_inside::V>(&with_last(2_000))
+        .assert_starts_with("the row [2000] of items cannot be read");
     let schema = with_last(10_000)
         .activate::<strict_inside::V>()
         .unwrap()
         .schema()
         .to_string();
-    assert!(
-        schema.contains("items.contacts contains `Contact.email`, which becomes `Email`"),
-        "{schema}"
-    );
+    schema.assert_contains("items.contacts contains `Contact.email`, which becomes `Email`");
     assert!(!schema.contains("x-note"));
 }
 
@@ -234,7 +222,7 @@ fn a_newtype_that_gains_a_check_is_a_stricter_type() {
     };
     test.run(|tx| (0..=2_000).try_for_each(|id| tx.put(&row(id))))
         .unwrap();
-    assert!(refusal::<checked::V>(&test).starts_with("the row [2000] of items cannot be read"));
+    refusal::<checked::V>(&test).assert_starts_with("the row [2000] of items cannot be read");
 }
 
 /// Compiles only if the macro's expansion does not recurse for each field.
@@ -290,7 +278,7 @@ fn a_value_with_the_json_of_another_value_is_refused() {
         place: home(true),
         either: Some(Either::Right(256)),
     };
-    test.run(|tx| tx.put(&good)).unwrap();
+    test.store(&good);
     let mut refuses = |change: fn(&mut Item), lost: &str| {
         let mut row = good.clone();
         change(&mut row);
@@ -330,9 +318,9 @@ version!(double(version = 2, from = single::Item) { #[key] pub id: u32, pub limi
 #[test]
 fn a_conversion_cannot_give_a_value_with_the_json_of_another_value() {
     let mut test = Test::<single::V>::new();
-    test.run(|tx| tx.put(&single::Item::default())).unwrap();
+    test.store(&single::Item::default());
     let reason = refusal::<double::V>(&test);
-    assert!(reason.contains("has the JSON of another value"), "{reason}");
+    reason.assert_contains("has the JSON of another value");
 }
 
 macro_rules! colors {
@@ -362,14 +350,8 @@ fn a_documented_enum_keeps_the_variants_that_may_be_map_keys() {
     test.run(|tx| (0..=10_000).try_for_each(|id| tx.put(&row(id))))
         .unwrap();
     let reason = refusal::<one_color::V>(&test);
-    assert!(
-        reason.starts_with("items.stock no longer has the map key `Green`"),
-        "{reason}"
-    );
-    assert!(
-        reason.contains("items.shelf no longer has the map key `Green`"),
-        "{reason}"
-    );
+    reason.assert_starts_with("items.stock no longer has the map key `Green`");
+    reason.assert_contains("items.shelf no longer has the map key `Green`");
     let schema = test.activate::<three_colors::V>().unwrap().schema();
     assert!(
         schema["warnings"] == json!([]) && !schema.to_string().contains("x-note"),
@@ -392,13 +374,10 @@ fn a_refusal_says_how_the_types_of_collections_differ() {
     version!(set { #[key] pub id: u32, pub tags: BTreeSet<u8> });
     version!(map { #[key] pub id: u32, pub tags: BTreeMap<String, u8> });
     let mut test = Test::<list::V>::new();
-    test.run(|tx| {
-        tx.put(&list::Item {
-            id: 1,
-            tags: vec![1, 1],
-        })
-    })
-    .unwrap();
+    test.store(&list::Item {
+        id: 1,
+        tags: vec![1, 1],
+    });
     for (reason, shape) in [
         (refusal::<set::V>(&test), "`[u8] without duplicates`"),
         (refusal::<map::V>(&test), "`{text keys: u8}`"),
@@ -415,7 +394,7 @@ fn a_refusal_counts_the_reasons_that_do_not_fit() {
         pub k: u8, pub l: u8, pub m: u8, pub n: u8, pub o: u8, pub p: u8, pub q: u8, pub r: u8, pub s: u8, pub t: u8,
     });
     let mut test = Test::<narrow::V>::new();
-    test.run(|tx| tx.put(&narrow::Item { id: 1 })).unwrap();
+    test.store(&narrow::Item { id: 1 });
     let reason = refusal::<wide::V>(&test);
     // One reason for each field, and the advice to convert the rows.
     let unnamed = 21 - reason.matches("is required").count();

@@ -9,28 +9,22 @@ use rkv_tables::Test;
 use rkv_tables::prelude::*;
 use serde_json::json;
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 version!(old { #[key] pub id: u32, #[index] pub note: String });
 version!(new { #[key] #[serde(alias = "id")] pub number: u32, #[index] #[serde(alias = "note")] pub memo: String });
 version!(converted (version = 2, from = Old) { #[key] #[serde(alias = "id")] pub number: u32, pub length: u64 }
     #[data] pub struct Old { #[serde(alias = "id")] number: u32, #[serde(alias = "note")] memo: String }
-    impl From<Old> for Item {
-        fn from(old: Old) -> Self {
-            Self { number: old.number, length: old.memo.len() as u64 }
-        }
-    }
+    conversion!(|old| Self { number: old.number, length: old.memo.len() as u64 });
 );
 
 fn old() -> Test<old::V> {
     let mut test = Test::<old::V>::new();
-    test.run(|tx| {
-        tx.put(&old::Item {
-            id: 1,
-            note: "a".into(),
-        })
-    })
-    .unwrap();
+    test.store(&old::Item {
+        id: 1,
+        note: "a".into(),
+    });
     test
 }
 
@@ -43,13 +37,10 @@ fn a_renamed_field_keeps_its_values_and_its_index_in_both_directions() {
         schema["tables"]["items"]["stored_fields"],
         json!({"memo": "note", "number": "id"})
     );
-    test.run(|tx| {
-        tx.put(&new::Item {
-            number: 2,
-            memo: "a".into(),
-        })
-    })
-    .unwrap();
+    test.store(&new::Item {
+        number: 2,
+        memo: "a".into(),
+    });
     assert_eq!(
         test.read(|db| db.find(new::Item::BY_MEMO, "a").unwrap().count()),
         2
@@ -100,7 +91,7 @@ fn a_renamed_table_must_be_declared() {
             .read(|db| db.range::<old::Item>(..).count()),
         1
     );
-    assert!(refusal::<undeclared::V>(&test).contains("`#[table(articles, alias = items)]`"));
+    refusal::<undeclared::V>(&test).assert_contains("`#[table(articles, alias = items)]`");
     Test::<old::V>::new().activate::<undeclared::V>().unwrap();
 }
 
@@ -140,10 +131,10 @@ mod second_rename {
 #[test]
 fn one_name_never_stands_for_two_tables() {
     let renamed = old().activate::<declared::V>().unwrap();
-    assert!(refusal::<unrelated::V>(&renamed).contains("`#[table(articles, alias = items)]`"));
-    assert!(refusal::<second_rename::V>(&renamed).contains("`#[table(posts, alias = items)]`"));
+    refusal::<unrelated::V>(&renamed).assert_contains("`#[table(articles, alias = items)]`");
+    refusal::<second_rename::V>(&renamed).assert_contains("`#[table(posts, alias = items)]`");
     let both = old().activate::<with_both::V>().unwrap();
-    assert!(refusal::<declared::V>(&both).starts_with("articles cannot be the new name of items"));
+    refusal::<declared::V>(&both).assert_starts_with("articles cannot be the new name of items");
 }
 
 #[test]
@@ -205,18 +196,13 @@ fn a_renamed_variant_needs_its_alias_for_good() {
         Some(on::Outer::Card { last: 1 }),
         Some(on::Inner::Card { last: 2 }),
     );
-    test.run(|tx| {
-        tx.put(&on::Item {
-            outer,
-            inner,
-            ..on::Item::default()
-        })
-    })
-    .unwrap();
-    assert!(
-        refusal::<forgotten::V>(&test).contains(r#"`#[serde(alias = "On")]` declares a rename"#)
-    );
-    assert!(refusal::<twice::V>(&test).contains("gives to another variant"));
+    test.store(&on::Item {
+        outer,
+        inner,
+        ..on::Item::default()
+    });
+    refusal::<forgotten::V>(&test).assert_contains(r#"`#[serde(alias = "On")]` declares a rename"#);
+    refusal::<twice::V>(&test).assert_contains("gives to another variant");
     let test = test.activate::<active::V>().unwrap();
     let row = test.read(|db| {
         db.find(active::Item::BY_STATE, active::State::Active)
@@ -227,15 +213,12 @@ fn a_renamed_variant_needs_its_alias_for_good() {
     let renamed = json!({"type": "string", "enum": ["Active"], "x-aliases": ["On"]});
     assert!(variant.as_array().unwrap().contains(&renamed), "{variant}");
     assert_eq!(row.unwrap().inner, Some(active::Inner::Credit { last: 2 }));
-    assert!(refusal::<forgotten::V>(&test).contains(r#"the stored variant "On""#));
-    assert!(
-        refusal::<reused::V>(&test).starts_with(r#"items.state may have "Active" stored as "On""#)
-    );
+    refusal::<forgotten::V>(&test).assert_contains(r#"the stored variant "On""#);
+    refusal::<reused::V>(&test)
+        .assert_starts_with(r#"items.state may have "Active" stored as "On""#);
     test.activate::<active::V>().unwrap();
-    assert!(
-        refusal::<active_in_key::V>(&Test::<on_in_key::V>::new())
-            .contains("variant names cannot change")
-    );
+    refusal::<active_in_key::V>(&Test::<on_in_key::V>::new())
+        .assert_contains("variant names cannot change");
 }
 
 with_variants!(
@@ -264,7 +247,7 @@ version!(both { #[key] pub id: u32, pub note: String, pub memo: Option<String> }
 #[test]
 fn a_field_cannot_take_the_name_of_a_hidden_one() {
     let hidden = Test::<both::V>::new().activate::<old::V>().unwrap();
-    assert!(refusal::<new::V>(&hidden).starts_with("items.memo cannot be the new name of note"));
+    refusal::<new::V>(&hidden).assert_starts_with("items.memo cannot be the new name of note");
 }
 
 macro_rules! keyed_by {
@@ -293,5 +276,5 @@ fn an_alias_does_not_change_the_keys_of_a_map() {
     let test = Test::<plain_keys::V>::new()
         .activate::<spelled_keys::V>()
         .unwrap();
-    assert!(refusal::<renamed_keys::V>(&test).starts_with("items.counts.A is stored"));
+    refusal::<renamed_keys::V>(&test).assert_starts_with("items.counts.A is stored");
 }

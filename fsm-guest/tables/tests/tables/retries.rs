@@ -4,7 +4,8 @@ use rkv_tables::Test;
 use rkv_tables::prelude::*;
 use serde_json::json;
 
-use crate::{operate, own_value, version};
+use crate::shorthands::*;
+use crate::{own_value, version};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -106,10 +107,7 @@ fn a_write_cancels_a_retry_and_can_set_a_time_that_has_passed() {
     });
     done.unwrap();
     test.advance(SECOND);
-    assert_eq!(
-        test.read(|db| db.get::<failing::Item>(1)).unwrap().runs,
-        "5 "
-    );
+    assert_eq!(test.row::<failing::Item>(1).runs, "5 ");
     assert_eq!(test.host().wake_ms(), None);
 }
 
@@ -117,9 +115,9 @@ fn a_write_cancels_a_retry_and_can_set_a_time_that_has_passed() {
 fn an_operator_retries_at_once() {
     let mut test = armed(1).activate::<late::V>().unwrap();
     test.advance(6 * SECOND);
-    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.operate(json!({"resume": {}})).unwrap();
     test.advance(Duration::ZERO);
-    assert_eq!(test.read(|db| db.get::<late::Item>(0)).unwrap().runs, "10 ");
+    assert_eq!(test.row::<late::Item>(0).runs, "10 ");
 }
 
 #[test]
@@ -173,9 +171,7 @@ fn a_date_does_not_move_by_an_outage() {
         id: 1,
         at: Some(date(2, 1)),
     };
-    test.set_timestamp(date(1, 15))
-        .run(|tx| tx.put(&row))
-        .unwrap();
+    test.set_timestamp(date(1, 15)).store(&row);
     assert_eq!(test.host().wake_ms(), Some(30_000));
     test.set_timestamp(date(1, 25)).advance(8 * day);
     test.set_timestamp(date(4, 1)).advance(day);

@@ -8,6 +8,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::rkv_fsm::stored::testing::TRAPPED;
 use serde_json::json;
 
+use crate::shorthands::*;
 use crate::version;
 
 #[data]
@@ -189,11 +190,9 @@ fn an_error_or_a_panic_undoes_rows_events_and_ids() {
     assert_eq!(test.events(), []);
     assert_eq!(test.run(|tx| Ok([tx.next_id(), tx.next_id()])), Ok([1, 2]));
     let unlisted = test.run(|tx| tx.put(&Unlisted { id: 1 })).unwrap_err();
-    assert!(
-        unlisted
-            .message
-            .contains("Unlisted` to `#[service(tables(..))]`")
-    );
+    unlisted
+        .message
+        .assert_contains("Unlisted` to `#[service(tables(..))]`");
 }
 
 #[test]
@@ -257,12 +256,7 @@ fn counters_can_be_set_and_that_of_a_table_passes_its_rows() {
             .into_iter()
             .try_for_each(|id| tx.insert(&with_id(id)))?;
         let stuck = with_id(tx.next_id());
-        assert!(
-            tx.insert(&stuck)
-                .unwrap_err()
-                .message
-                .contains("`rkv machine counter`")
-        );
+        tx.insert(&stuck).assert_refused("`rkv machine counter`");
         let first = tx.next_id_of::<Item>();
         tx.delete(&with_id(40))?;
         let second = tx.next_id_of::<Item>();

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use crate::map_keys::{Drinks, SPELLINGS, import, importing, orders, usual};
 use crate::readable::Email;
-use crate::{inquire, operate, own_value, refusal, version};
+use crate::shorthands::*;
+use crate::{inquire, own_value, refusal, version};
 
 version!(without { #[key] pub id: u32 });
 
@@ -18,39 +19,27 @@ fn a_map_that_an_old_type_does_not_write_cannot_be_checked() {
     version!(cups { #[key] pub id: u32, pub drinks: Drinks });
     version!(counted (version = 2, from = Old) { #[key] pub id: u32, pub kinds: usize }
         #[data] pub struct Old { id: u32, #[serde(skip_serializing)] drinks: Drinks }
-        impl From<Old> for Item {
-            fn from(Old { id, drinks }: Old) -> Self { Self { id, kinds: drinks.len() } }
-        }
+        conversion!(|Old { id, drinks }| Self { id, kinds: drinks.len() });
     );
     let mut test = Test::<cups::V>::new();
-    test.run(|tx| {
-        tx.put(&cups::Item {
-            id: 1,
-            drinks: usual(),
-        })
-    })
-    .unwrap();
+    test.store(&cups::Item {
+        id: 1,
+        drinks: usual(),
+    });
     let reason = refusal::<counted::V>(&test);
-    assert!(reason.contains("remove its `skip_serializing`"), "{reason}");
+    reason.assert_contains("remove its `skip_serializing`");
 }
 
 #[test]
 fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
     version!(copied (version = 2, from = Old) { #[key] pub id: u32, pub given: BTreeMap<Email, u8>, pub left: BTreeMap<Email, u8> }
         #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, given: BTreeMap<Email, u8> }
-        impl From<Old> for Item {
-            fn from(Old { id, given }: Old) -> Self { Self { id, left: given.clone(), given } }
-        }
+        conversion!(|Old { id, given }| Self { id, left: given.clone(), given });
     );
     let mut test = importing(Test::<copied::V>::new());
     let row = |last| format!(r#"{{"$v":1,"id":1,"given":{{"A@b":1,"C@d":3,"{last}":2}}}}"#);
     import(&mut test, &row("e@f")).unwrap();
-    assert!(
-        import(&mut test, &row("a@b"))
-            .unwrap_err()
-            .message
-            .contains(SPELLINGS)
-    );
+    import(&mut test, &row("a@b")).assert_refused(SPELLINGS);
 }
 
 #[test]
@@ -59,11 +48,7 @@ fn a_row_of_the_previous_version_is_checked_too() {
         ($name:ident, #[$derive:meta]) => {
             version!($name (version = 2, from = Old) { #[key] pub id: u32, pub cups: usize }
                 #[$derive] pub struct Old { id: u32, #[serde(default)] drinks: Drinks, #[serde(default)] more: BTreeMap<String, u8> }
-                impl From<Old> for Item {
-                    fn from(Old { id, drinks, more }: Old) -> Self {
-                        Self { id, cups: drinks.values().chain(more.values()).copied().map(usize::from).sum() }
-                    }
-                }
+                conversion!(|Old { id, drinks, more }| Self { id, cups: drinks.values().chain(more.values()).copied().map(usize::from).sum() });
             );
         };
     }
@@ -110,16 +95,16 @@ fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
     ] {
         import(&mut test, &format!(r#"{{"id":1,{field}}}"#)).unwrap();
         let mut ended = test.activate::<without::V>().unwrap();
-        operate(&mut ended, json!({"resume": {}})).unwrap();
+        ended.operate(json!({"resume": {}})).unwrap();
         let reason = refusal::<with::V>(&ended);
-        assert!(reason.contains(SPELLINGS), "{reason}");
+        reason.assert_contains(SPELLINGS);
     }
     import(
         &mut test,
         r#"{"id":1,"drinks":{"Chai":1,"Water":2},"any":{"b":1,"a":2}}"#,
     )
     .unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
+    test.operate(json!({"resume": {}})).unwrap();
     test.activate::<with::V>().unwrap();
 }
 
@@ -129,15 +114,11 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
     version!(typed { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> });
     version!(converted (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
         #[data] pub struct Old { id: u32, owed: BTreeMap<Email, u8> }
-        impl From<Old> for Item {
-            fn from(Old { id, owed }: Old) -> Self { Self { id, owed } }
-        }
+        conversion!(|Old { id, owed }| Self { id, owed });
     );
     version!(built (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
         #[data] pub struct Old { id: u32, owed: BTreeMap<String, u8> }
-        impl From<Old> for Item {
-            fn from(Old { id, owed }: Old) -> Self { Self { id, owed: owed.into_iter().map(|it| (Email(it.0), it.1)).collect() } }
-        }
+        conversion!(|Old { id, owed }| Self { id, owed: owed.into_iter().map(|it| (Email(it.0), it.1)).collect() });
     );
     let with_last = |last: u32| {
         let mut test = Test::<text::V>::new();
@@ -151,15 +132,12 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
         test
     };
     let reason = refusal::<typed::V>(&with_last(1));
-    assert!(
-        reason.starts_with(&format!(
-            "the row [1] of items cannot be read: owed: {SPELLINGS}"
-        )),
-        "{reason}"
-    );
-    assert!(reason.contains("`A@b` is one of them"), "{reason}");
-    assert!(refusal::<converted::V>(&with_last(1)).contains(SPELLINGS));
-    assert!(refusal::<built::V>(&with_last(1)).contains(SPELLINGS));
+    reason.assert_starts_with(&format!(
+        "the row [1] of items cannot be read: owed: {SPELLINGS}"
+    ));
+    reason.assert_contains("`A@b` is one of them");
+    refusal::<converted::V>(&with_last(1)).assert_contains(SPELLINGS);
+    refusal::<built::V>(&with_last(1)).assert_contains(SPELLINGS);
     let mut test = with_last(10_000).activate::<converted::V>().unwrap();
     test.advance(Duration::from_secs(10));
     assert_eq!(
@@ -168,11 +146,9 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
     );
 
     let mut test = with_last(10_000).activate::<typed::V>().unwrap();
-    assert!(
-        test.schema()["warnings"]
-            .to_string()
-            .contains("rkv machine verify")
-    );
+    test.schema()["warnings"]
+        .to_string()
+        .assert_contains("rkv machine verify");
     let (mut after, mut faults) = (Value::Null, Vec::new());
     for _ in 0..=10 {
         let mut page = inquire(
@@ -192,17 +168,15 @@ fn an_activation_sees_new_keys_behind_a_type_alias() {
     version!(typed { #[key] pub id: u32, pub owed: Owed } type Owed = BTreeMap<Email, u8>;);
     let mut test = importing(Test::<text::V>::new());
     import(&mut test, r#"{"id":1,"owed":{"A@b":1,"a@b":2}}"#).unwrap();
-    operate(&mut test, json!({"resume": {}})).unwrap();
-    assert!(refusal::<typed::V>(&test).contains(SPELLINGS));
+    test.operate(json!({"resume": {}})).unwrap();
+    refusal::<typed::V>(&test).assert_contains(SPELLINGS);
 }
 
 #[test]
 fn a_conversion_may_keep_the_text_of_a_value() {
     version!(text (version = 2, from = Old) { #[key] pub id: u32, pub text: String }
         #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, raw: Box<RawValue> }
-        impl From<Old> for Item {
-            fn from(Old { id, raw }: Old) -> Self { Self { id, text: raw.to_string() } }
-        }
+        conversion!(|Old { id, raw }| Self { id, text: raw.to_string() });
     );
     let mut test = importing(Test::<text::V>::new());
     import(&mut test, r#"{"$v":1,"id":1,"raw":{"a":1,"b":2}}"#).unwrap();
@@ -212,11 +186,7 @@ fn a_conversion_may_keep_the_text_of_a_value() {
 fn a_conversion_may_use_the_order_of_members() {
     version!(first (version = 2, from = Old) { #[key] pub id: u32, pub first: String }
         #[data] pub struct Old { id: u32, steps: Box<RawValue> }
-        impl From<Old> for Item {
-            fn from(Old { id, steps }: Old) -> Self {
-                Self { id, first: steps.get().split('"').nth(1).unwrap().to_owned() }
-            }
-        }
+        conversion!(|Old { id, steps }| Self { id, first: steps.get().split('"').nth(1).unwrap().to_owned() });
     );
     let mut test = importing(Test::<first::V>::new());
     import(&mut test, r#"{"$v":1,"id":1,"steps":{"b":1,"a":2}}"#).unwrap();

@@ -3,6 +3,8 @@
 use rkv_tables::Test;
 use rkv_tables::prelude::*;
 
+use crate::shorthands::*;
+
 #[table(alarms)]
 struct Alarm {
     #[key]
@@ -92,13 +94,10 @@ fn timers_run_at_their_times_and_in_order() {
         (250, "cancel the next"),
         (250, ""),
     ]);
-    test.run(|tx| {
-        tx.put(&Bell {
-            id: 1,
-            at: Some(Steady(50)),
-        })
-    })
-    .unwrap();
+    test.store(&Bell {
+        id: 1,
+        at: Some(Steady(50)),
+    });
     test.advance(ms(49));
     assert_eq!(rung(&mut test), [""; 0]);
     test.advance(ms(251));
@@ -145,13 +144,10 @@ fn a_row_that_panics_is_set_aside_until_the_next_activation() {
 #[test]
 fn a_timer_that_always_panics_stops_and_the_others_go_on() {
     let mut test = with((0..300).map(|_| (10, "panic")));
-    test.run(|tx| {
-        tx.put(&Bell {
-            id: 1,
-            at: Some(Steady(20)),
-        })
-    })
-    .unwrap();
+    test.store(&Bell {
+        id: 1,
+        at: Some(Steady(20)),
+    });
     test.advance(ms(20));
     assert_eq!(rung(&mut test), ["bell at 20"]);
     assert_eq!((left(&test).len(), test.host().wake_ms()), (300, None));

@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::shorthands::*;
 use crate::{own_value, refusal, tamper, version};
 
 #[data]
@@ -112,7 +113,7 @@ fn a_variant_that_is_read_back_with_other_json_is_refused_by_the_write() {
     let value = Some(vec![more_fields::Untagged::Deep { x: 1, y: None }]);
     let written =
         Test::<more_fields::V>::new().run(|tx| tx.put(&more_fields::Item { id: 1, value }));
-    assert!(written.unwrap_err().message.contains("would be read as"));
+    written.assert_refused("would be read as");
 }
 
 version!(text_keys { #[key] pub id: u32, pub value: Option<BTreeMap<Key, u8>> }
@@ -130,10 +131,7 @@ version!(mixed_keys { #[key] pub id: u32, pub value: Scores }
 #[test]
 fn a_map_key_keeps_its_variant() {
     let reason = refusal::<text_keys::V>(&Test::<without::V>::new());
-    assert!(
-        reason.starts_with("items.value has the untagged enum Key"),
-        "{reason}"
-    );
+    reason.assert_starts_with("items.value has the untagged enum Key");
     let mut test = Test::<mixed_keys::V>::new();
     let mut put = |key| {
         test.run(|tx| {
@@ -145,10 +143,7 @@ fn a_map_key_keeps_its_variant() {
     };
     put(mixed_keys::Key::Name("1".into())).unwrap();
     let reason = put(mixed_keys::Key::Id(1)).unwrap_err().message;
-    assert!(
-        reason.contains("a map key that is not a string"),
-        "{reason}"
-    );
+    reason.assert_contains("a map key that is not a string");
 }
 
 version!(converted { #[key] pub id: u32, pub value: Option<Who> }
@@ -172,7 +167,7 @@ fn an_enum_that_is_written_as_another_type_keeps_its_variant() {
     };
     put(converted::Who::Login("ann".into())).unwrap();
     let reason = put(converted::Who::Mail("ann".into())).unwrap_err().message;
-    assert!(reason.contains("`Who::Mail`"), "{reason}");
+    reason.assert_contains("`Who::Mail`");
 }
 
 version!(flattened { #[key] pub id: u32, pub value: Option<Outer> }
@@ -199,7 +194,7 @@ fn an_enum_with_data_is_accepted_if_it_reports_its_variant() {
         "{schema}"
     );
     let reason = refusal::<bounded::V>(&test);
-    assert!(reason.contains("the untagged enum Pair"), "{reason}");
+    reason.assert_contains("the untagged enum Pair");
 }
 
 version!(checked { #[key] pub id: u32, pub value: Option<Vec<Untagged>> }
@@ -210,7 +205,7 @@ version!(checked { #[key] pub id: u32, pub value: Option<Vec<Untagged>> }
 #[test]
 fn an_enum_that_an_earlier_release_has_stored_gets_a_warning_until_it_has_data() {
     let mut test = Test::<checked::V>::new();
-    assert!(refusal::<numbers::V>(&test).contains("the untagged enum"));
+    refusal::<numbers::V>(&test).assert_contains("the untagged enum");
     let mut shapes = own_value(&mut test, "shapes");
     shapes["tables"]["items"]["type_names"] = json!({});
     tamper(&mut test, b"\x14\x02shapes\0", Some(&shapes.to_string()));
@@ -219,9 +214,6 @@ fn an_enum_that_an_earlier_release_has_stored_gets_a_warning_until_it_has_data()
     assert_eq!(fixed.schema()["warnings"], json!([]));
     for test in [warned, fixed.activate::<numbers::V>().unwrap()] {
         let warnings = test.schema()["warnings"].to_string();
-        assert!(
-            warnings.contains("items.value has the untagged enum"),
-            "{warnings}"
-        );
+        warnings.assert_contains("items.value has the untagged enum");
     }
 }

@@ -9,6 +9,7 @@ use rkv_tables::untyped::{
 use rkv_tables::{Service, Test};
 use serde_json::{Value, json};
 
+use crate::shorthands::*;
 use crate::version;
 
 version!(rust { #[key] pub name: String, #[timer(expire)] pub until: Option<Steady> }
@@ -139,13 +140,10 @@ impl Service for Dynamic {
 #[test]
 fn each_front_end_fires_the_timers_of_the_other() {
     let mut test = Test::<rust::V>::new();
-    test.run(|tx| {
-        tx.put(&rust::Item {
-            name: "a".into(),
-            until: Some(Steady(100)),
-        })
-    })
-    .unwrap();
+    test.store(&rust::Item {
+        name: "a".into(),
+        until: Some(Steady(100)),
+    });
     let mut test = test.activate::<Dynamic>().unwrap();
     assert_eq!(test.schema()["changes"], json!([]));
     let now = test.read(|db| db.context().clone());

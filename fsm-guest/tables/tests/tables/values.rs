@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rkv_tables::prelude::*;
 use rkv_tables::{Bytes, Test, Uuid};
 
+use crate::shorthands::*;
 use crate::{refusal, version};
 
 version!(narrow { #[key] pub id: i64 });
@@ -13,7 +14,7 @@ version!(wide (changes) { #[key] pub id: i128, #[index] pub at: Option<Timestamp
 #[test]
 fn the_common_types_can_be_keys() {
     let mut test = Test::<narrow::V>::new();
-    test.run(|tx| tx.put(&narrow::Item { id: -5 })).unwrap();
+    test.store(&narrow::Item { id: -5 });
     let mut test = test.activate::<wide::V>().unwrap();
     let rows = [
         (i128::MAX, "2027-01-01T00:00:00+01:00", 0),
@@ -41,7 +42,7 @@ fn the_common_types_can_be_keys() {
             [i128::MIN]
         );
     });
-    assert!(refusal::<narrow::V>(&test).contains("the key of items"));
+    refusal::<narrow::V>(&test).assert_contains("the key of items");
 }
 
 #[test]

@@ -15,9 +15,7 @@ macro_rules! notes_of_column {
             #[data]
             pub struct Old { id: u8, contact: Option<Contact> }
             $(#[data] $contact)*
-            impl From<Old> for Item {
-                fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.and_then(|$old| $note) } }
-            }
+            conversion!(|old| Self { id: old.id, note: old.contact.and_then(|$old| $note) });
         );
         ["a@b", "a"].map(|$email| note_after!(with_row!(lax, json!({"id": 1, "contact": $column})), strict))
     }};

@@ -73,16 +73,11 @@ fn the_map_of_a_later_variant_does_not_hide_a_wrong_value() {
 
 #[test]
 fn the_map_of_an_untagged_fallback_does_not_hide_a_wrong_value_in_a_tagged_variant() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {
-            check_contacts!($module, $attribute, {"email": "a"}, "email",
-                |old| match old.contact { Contact::Mail { email } => Some(email), Contact::Other { .. } => None },
-                pub struct Old { id: u8, #[serde(flatten)] contact: Contact },
-                #[serde(tag = "kind")] pub enum Contact { Mail { email: Email }, #[serde(untagged)] Other { kind: String, #[serde(flatten)] rest: Rest } }
-            )
-        };
-    }
-    with_each_attribute!(check,);
+    with_each_attribute!(check_contacts, {"email": "a"}, "email",
+        |old| match old.contact { Contact::Mail { email } => Some(email), Contact::Other { .. } => None },
+        pub struct Old { id: u8, #[serde(flatten)] contact: Contact },
+        #[serde(tag = "kind")] pub enum Contact { Mail { email: Email }, #[serde(untagged)] Other { kind: String, #[serde(flatten)] rest: Rest } }
+    );
 }
 
 #[test]
@@ -101,12 +96,10 @@ fn an_item_that_its_variant_reads_does_not_stand_for_an_item_that_a_map_reads() 
                 #[$attribute] #[serde(untagged)]
                 #[allow(dead_code, reason = "the conversion drops the map")]
                 pub enum Entry<T> { Mail { email: T }, Other { #[serde(flatten)] rest: Rest } }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self {
-                        let own = |it| match it { Entry::Mail { email } => json!(email), Entry::Other { .. } => json!(null) };
-                        Self { id: old.id, note: Some(old.list.into_iter().map(own).collect()) }
-                    }
-                }
+                conversion!(|old| {
+                    let own = |it| match it { Entry::Mail { email } => json!(email), Entry::Other { .. } => json!(null) };
+                    Self { id: old.id, note: Some(old.list.into_iter().map(own).collect()) }
+                });
             );
             let rows = ["c@d", "c"].map(|it| json!({"id": 1, "list": [{"email": "a@b"}, {"email": it}]}));
             wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!(["a@b", "c@d"]), "list.1.email")
@@ -126,12 +119,10 @@ fn a_conversion_renames_a_default_value_in_a_variant_before_a_fallback() {
                 pub struct Old { id: u8, #[serde(flatten)] contact: Contact<String> }
                 #[$attribute] #[serde(untagged)]
                 pub enum Contact<T> { Mail { email: T, #[serde(default)] vip: bool }, Other(Rest) }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self {
-                        let note = match old.contact { Contact::Mail { email, vip } => json!([email, vip]), Contact::Other(rest) => json!(rest) };
-                        Self { id: old.id, note: Some(note) }
-                    }
-                }
+                conversion!(|old| {
+                    let note = match old.contact { Contact::Mail { email, vip } => json!([email, vip]), Contact::Other(rest) => json!(rest) };
+                    Self { id: old.id, note: Some(note) }
+                });
             );
             let note = note_after!(with_row!(marked, json!({"id": 1, "email": "a@b", "vip": false})), $module);
             (note != Ok(Some(json!(["a@b", false])))).then(|| format!("{note:?}"))
@@ -149,12 +140,10 @@ fn a_conversion_drops_a_field_only_if_its_variant_is_known_to_read_it() {
                 #[data]
                 pub struct Old { id: u8, kind: String, #[serde(flatten)] contact: $contact }
                 #[data] #[serde(untagged)] $($definition)*
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self {
-                        let (Contact::Call { email, .. } | Contact::Mail { email, .. }) = old.contact;
-                        Self { id: old.id, note: Some(json!(email)) }
-                    }
-                }
+                conversion!(|old| {
+                    let (Contact::Call { email, .. } | Contact::Mail { email, .. }) = old.contact;
+                    Self { id: old.id, note: Some(json!(email)) }
+                });
             );
             $phones.map(|phone| {
                 note_after!(with_row!(contacts, json!({"id": 1, "kind": "k", "email": "e", "phone": phone})), mailed)
@@ -194,22 +183,17 @@ fn a_conversion_drops_a_field_only_if_its_variant_is_known_to_read_it() {
     );
     for note in guessed.into_iter().chain([invalid]) {
         let reason = note.unwrap_err();
-        assert!(reason.contains("`phone` would be lost"), "{reason}");
+        reason.assert_contains("`phone` would be lost");
     }
 }
 
 #[test]
 fn a_fallback_does_not_hide_a_wrong_value_under_an_alias() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {
-            check_contacts!($module, $attribute, {"email": "a"}, "email",
-                |old| match old.contact { Contact::Mail { address } => Some(address), Contact::Other(_) => None },
-                pub struct Old { id: u8, kind: String, phone: Option<String>, #[serde(flatten)] contact: Contact },
-                #[serde(untagged)] pub enum Contact { Mail { #[serde(alias = "email")] address: Email }, Other(Value) }
-            )
-        };
-    }
-    with_each_attribute!(check,);
+    with_each_attribute!(check_contacts, {"email": "a"}, "email",
+        |old| match old.contact { Contact::Mail { address } => Some(address), Contact::Other(_) => None },
+        pub struct Old { id: u8, kind: String, phone: Option<String>, #[serde(flatten)] contact: Contact },
+        #[serde(untagged)] pub enum Contact { Mail { #[serde(alias = "email")] address: Email }, Other(Value) }
+    );
 }
 
 #[test]

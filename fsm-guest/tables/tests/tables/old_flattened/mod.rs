@@ -7,6 +7,7 @@ use rkv_tables::schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::readable::Email;
+use crate::shorthands::*;
 use crate::version;
 
 /// A list that must not be empty.
@@ -33,7 +34,7 @@ macro_rules! with_row {
     ($module:ident, $row:expr) => {{
         let row: $module::Item = serde_json::from_value($row).unwrap();
         let mut test = Test::<$module::V>::new();
-        test.run(|tx| tx.put(&row)).unwrap();
+        test.store(&row);
         test
     }};
 }
@@ -42,7 +43,7 @@ macro_rules! with_row {
 macro_rules! note_after {
     ($test:expr, $module:ident) => {
         match $test.activate::<$module::V>() {
-            Ok(test) => Ok(test.read(|db| db.get::<$module::Item>(1)).unwrap().note),
+            Ok(test) => Ok(test.row::<$module::Item>(1).note),
             Err(refusal) => Err(refusal.message),
         }
     };
@@ -89,9 +90,7 @@ fn a_flattened_option_drops_no_field_that_takes_any_value() {
                 #[$attribute]
                 #[allow(dead_code, reason = "the conversion drops the tags")]
                 pub struct Extra { meta: Value, tags: Tags }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| it.meta) } }
-                }
+                conversion!(|old| Self { id: old.id, note: old.extra.map(|it| it.meta) });
             );
             let rows = || [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
             wrong_outcomes(rows().map(|row| note_after!(with_row!(meta_first, row), $module)), json!("m"), "meta")
@@ -124,9 +123,7 @@ fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
                 #[$attribute]
                 #[allow(dead_code, reason = "the conversion drops the tags")]
                 pub struct Extra { meta: Value, tags: Tags }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.inner.extra.map(|it| it.meta) } }
-                }
+                conversion!(|old| Self { id: old.id, note: old.inner.extra.map(|it| it.meta) });
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "inner": {"meta": "m", "tags": tags}}));
             wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!("m"), "inner.meta")
@@ -143,16 +140,11 @@ fn a_conversion_keeps_the_fields_of_a_failed_option_with_the_map_that_has_read_t
         pub struct Old { id: u8, #[serde(flatten)] rest: Rest, #[serde(flatten)] extra: Option<Extra> }
         #[data]
         pub struct Extra { meta: Value, tags: Tags }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, rest: old.rest } }
-        }
+        conversion!(|old| Self { id: old.id, rest: old.rest });
     );
     let row = json!({"id": 1, "meta": "own", "tags": []});
     let test = with_row!(meta_first, row).activate::<kept::V>().unwrap();
-    assert_eq!(
-        test.read(|db| db.get::<kept::Item>(1)).unwrap().rest["meta"],
-        "own"
-    );
+    assert_eq!(test.row::<kept::Item>(1).rest["meta"], "own");
 }
 
 version!(contacts { #[key] pub id: u8, pub kind: String, pub email: String, pub phone: Option<String> });
@@ -163,9 +155,7 @@ macro_rules! check_contacts {
     ($module:ident, $attribute:meta, $wrong:tt, $lost:literal, |$old:ident| $note:expr, $($types:item),*) => {{
         version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
             $(#[$attribute] #[allow(dead_code, reason = "the conversion drops fields")] $types)*
-            impl From<Old> for Item {
-                fn from($old: Old) -> Self { Self { id: $old.id, note: $note.map(|it| json!([it])) } }
-            }
+            conversion!(|$old| Self { id: $old.id, note: $note.map(|it| json!([it])) });
         );
         let outcomes = [json!({}), json!($wrong)].map(|changes| {
             let mut row = json!({"id": 1, "kind": "Mail", "email": "a@b"});
@@ -183,15 +173,10 @@ mod variants;
 
 #[test]
 fn a_flattened_option_of_a_map_drops_no_entry() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {
-            check_contacts!($module, $attribute, {"email": "a"}, "email",
-                |old| old.all.and_then(|mut it| it.remove("email").flatten()),
-                pub struct Old { id: u8, kind: String, #[serde(flatten)] all: Option<BTreeMap<String, Option<Email>>> }
-            )
-        };
-    }
-    with_each_attribute!(check,);
+    with_each_attribute!(check_contacts, {"email": "a"}, "email",
+        |old| old.all.and_then(|mut it| it.remove("email").flatten()),
+        pub struct Old { id: u8, kind: String, #[serde(flatten)] all: Option<BTreeMap<String, Option<Email>>> }
+    );
 }
 
 #[test]
@@ -204,9 +189,7 @@ fn a_map_in_a_failed_option_drops_no_entry() {
                 #[$attribute]
                 #[allow(dead_code, reason = "the conversion drops the tags")]
                 pub struct Extra { tags: Tags, #[serde(flatten)] rest: Rest }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("meta")) } }
-                }
+                conversion!(|old| Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("meta")) });
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
             wrong_outcomes(rows.map(|row| note_after!(with_row!(meta_first, row), $module)), json!("m"), "meta")
@@ -232,16 +215,14 @@ fn a_map_in_an_option_that_lacks_a_field_drops_no_entry() {
         #[derive(serde::Deserialize, JsonSchema)]
         #[allow(dead_code, reason = "the conversion drops the name")]
         pub struct Extra { name: String, #[serde(flatten)] rest: Rest }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.inner.extra.and_then(|mut it| it.rest.remove("meta")) } }
-        }
+        conversion!(|old| Self { id: old.id, note: old.inner.extra.and_then(|mut it| it.rest.remove("meta")) });
     );
     for invalid in [json!({"meta": "m"}), json!({"name": null, "meta": "m"})] {
         let [valid, invalid] = [json!({"name": "n", "meta": "m"}), invalid]
             .map(|inner| note_after!(with_row!(lax, json!({"id": 1, "inner": inner})), plain));
         assert_eq!(valid, Ok(Some(json!("m"))));
         let reason = invalid.unwrap_err();
-        assert!(reason.contains("`inner.meta` may be lost"), "{reason}");
+        reason.assert_contains("`inner.meta` may be lost");
     }
 }
 
@@ -259,9 +240,7 @@ fn a_conversion_renames_a_field_beside_a_map_in_many_lines_that_are_read_through
         fn through_value<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<lined::Line>, D::Error> {
             serde_json::from_value(serde::Deserialize::deserialize(from)?).map_err(serde::de::Error::custom)
         }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(old.lines.iter().map(|it| json!([it.number, it.rest])).collect()) } }
-        }
+        conversion!(|old| Self { id: old.id, note: Some(old.lines.iter().map(|it| json!([it.number, it.rest])).collect()) });
     );
     let lines = Vec::from_iter((0..=1_000).map(|it| json!({"number": it, format!("key {it}"): 1})));
     let note = note_after!(with_row!(lined, json!({"id": 1, "lines": lines})), renamed);
@@ -284,13 +263,11 @@ fn a_nested_default_does_not_stand_for_a_field_of_the_row() {
         pub struct Part { name: String, #[serde(default)] size: u8 }
         #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
         pub struct Sizes { size: u8, weight: u8 }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.sizes.map(|it| it.size.into()) } }
-        }
+        conversion!(|old| Self { id: old.id, note: old.sizes.map(|it| it.size.into()) });
     );
     let row = json!({"id": 1, "size": 0, "part": {"name": "a"}});
     let reason = note_after!(with_row!(flat, row), boxed).unwrap_err();
-    assert!(reason.contains("`size` would be lost"), "{reason}");
+    reason.assert_contains("`size` would be lost");
 }
 
 /// A `Value` writes the members of `address` in another order.
@@ -305,9 +282,7 @@ fn a_conversion_takes_a_struct_from_a_flattened_map_and_drops_another_entry() {
             version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
                 #[$attribute]
                 pub struct Old { id: u8, #[serde(flatten)] rest: Rest }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: Some(old.rest["address"].clone()) } }
-                }
+                conversion!(|old| Self { id: old.id, note: Some(old.rest["address"].clone()) });
             );
             let address = json!({"street": "s", "city": "c"});
             let note = note_after!(with_row!(addressed, json!({"id": 1, "address": address, "former": address})), $module);
@@ -328,31 +303,24 @@ fn a_map_does_not_hide_the_fields_of_a_second_enum_that_has_failed() {
         pub enum Contact { Fax(String), Email(String) }
         #[data] #[serde(untagged)]
         pub enum Second { Mail { email: String }, Call { phone: u8 } }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let (Contact::Fax(email) | Contact::Email(email)) = old.contact;
-                let fax = old.rest.get("fax").and_then(Value::as_str).unwrap_or_default().to_owned();
-                Self { id: old.id, email, fax, note: old.second.map(|it| json!(it)) }
-            }
-        }
+        conversion!(|old| {
+            let (Contact::Fax(email) | Contact::Email(email)) = old.contact;
+            let fax = old.rest.get("fax").and_then(Value::as_str).unwrap_or_default().to_owned();
+            Self { id: old.id, email, fax, note: old.second.map(|it| json!(it)) }
+        });
     );
     let row = json!({"id": 1, "email": "a@b", "fax": "2", "phone": "1"});
     let reason = note_after!(with_row!(all, row), two).unwrap_err();
-    assert!(reason.contains("`phone` would be lost"), "{reason}");
+    reason.assert_contains("`phone` would be lost");
 }
 
 #[test]
 fn a_map_does_not_hide_a_wrong_value_in_an_optional_field() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {
-            check_contacts!($module, $attribute, {"email": "a"}, "email",
-                |old| old.contact.map(|it| match it { Contact::Fax { fax } => Some(Email(fax)), Contact::Mail { email } => email }),
-                pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
-                #[serde(untagged)] pub enum Contact { Fax { fax: String }, Mail { #[serde(default, skip_serializing_if = "Option::is_none")] email: Option<Email> } }
-            )
-        };
-    }
-    with_each_attribute!(check,);
+    with_each_attribute!(check_contacts, {"email": "a"}, "email",
+        |old| old.contact.map(|it| match it { Contact::Fax { fax } => Some(Email(fax)), Contact::Mail { email } => email }),
+        pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
+        #[serde(untagged)] pub enum Contact { Fax { fax: String }, Mail { #[serde(default, skip_serializing_if = "Option::is_none")] email: Option<Email> } }
+    );
 }
 
 #[test]
@@ -364,14 +332,12 @@ fn a_map_does_not_hide_a_wrong_variant_of_a_second_enum() {
         pub enum First { Kind(String), Email(String) }
         #[data] #[serde(rename_all = "lowercase")]
         pub enum Second { Email(String), Phone(u8) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.first, old.second, old.rest])) } }
-        }
+        conversion!(|old| Self { id: old.id, note: Some(json!([old.first, old.second, old.rest])) });
     );
     version!(all { #[key] pub id: u8, pub email: String, pub kind: String, pub phone: String });
     let row = json!({"id": 1, "email": "a@b", "kind": "k", "phone": "1"});
     let reason = note_after!(with_row!(all, row), two).unwrap_err();
-    assert!(reason.contains("`phone` would be lost"), "{reason}");
+    reason.assert_contains("`phone` would be lost");
 }
 
 #[test]
@@ -383,12 +349,10 @@ fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
                 #[data]
                 pub struct Old { id: u8, #[serde(flatten)] contact: Option<$contact>, #[serde(flatten)] rest: Rest }
                 #[data] #[serde(untagged)] $($definition)*
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.contact])) } }
-                }
+                conversion!(|old| Self { id: old.id, note: Some(json!([old.contact])) });
             );
             let reason = note_after!(with_row!(phoned, json!({"id": 1, "phone": "1"})), passed).unwrap_err();
-            assert!(reason.contains("`phone` would be lost"), "{reason}");
+            reason.assert_contains("`phone` would be lost");
         }};
     }
     check!(

@@ -12,19 +12,14 @@ fn a_conversion_renames_a_value_in_a_flattened_enum_and_drops_an_optional_one() 
         #[derive(serde::Deserialize, JsonSchema)]
         #[serde(rename_all = "lowercase")]
         pub enum Content { Raw(Value), Text(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let text = match old.content { Content::Raw(it) => it.as_str().unwrap().to_owned(), Content::Text(it) => it };
-                Self { id: old.id, text }
-            }
-        }
+        conversion!(|old| {
+            let text = match old.content { Content::Raw(it) => it.as_str().unwrap().to_owned(), Content::Text(it) => it };
+            Self { id: old.id, text }
+        });
     );
     let row = json!({"id": 1, "raw": "a", "note": "b"});
     let test = with_row!(raw, row).activate::<renamed::V>().unwrap();
-    assert_eq!(
-        test.read(|db| db.get::<renamed::Item>(1)).unwrap().text,
-        "a"
-    );
+    assert_eq!(test.row::<renamed::Item>(1).text, "a");
 }
 
 #[test]
@@ -90,20 +85,16 @@ fn one_variant_does_not_stand_for_another_with_the_same_fields() {
         #[derive(Debug, serde::Deserialize, JsonSchema)]
         #[allow(dead_code, reason = "the conversion uses `Debug`")]
         pub struct Contact { email: Email }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(format!("{:?}", old.list).into()) } }
-        }
+        conversion!(|old| Self { id: old.id, note: Some(format!("{:?}", old.list).into()) });
     );
     let [valid, invalid] = ["a@b", "a"].map(|email| {
         let list = json!([{"kind": "Text", "email": "x"}, {"kind": "Mail", "email": email}]);
         note_after!(with_row!(lax, json!({"id": 1, "list": list})), counted)
     });
-    assert!(valid.unwrap().unwrap().to_string().contains("a@b"));
-    assert!(
-        invalid
-            .unwrap_err()
-            .contains("`list.1.email` would be lost")
-    );
+    valid.unwrap().unwrap().to_string().assert_contains("a@b");
+    invalid
+        .unwrap_err()
+        .assert_contains("`list.1.email` would be lost");
 }
 
 #[test]
@@ -113,13 +104,11 @@ fn a_second_variant_does_not_hide_a_variant_with_a_wrong_value() {
         pub struct Old { id: u8, #[serde(flatten)] rest: Texts, #[serde(flatten)] contact: Option<Contact> }
         #[data] #[serde(rename_all = "lowercase")]
         pub enum Contact { Email(Email), Phone(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| json!(it)) } }
-        }
+        conversion!(|old| Self { id: old.id, note: old.contact.map(|it| json!(it)) });
     );
     let row = json!({"id": 1, "kind": "Mail", "email": "a", "phone": "1"});
     let reason = note_after!(with_row!(contacts, row), reached).unwrap_err();
-    assert!(reason.contains("`email` would be lost"), "{reason}");
+    reason.assert_contains("`email` would be lost");
 }
 
 #[test]
@@ -131,12 +120,10 @@ fn a_conversion_keeps_one_variant_and_the_map_that_has_read_a_second() {
                 pub struct Old { id: u8, $($fields)* }
                 #[$attribute] #[serde(rename_all = "lowercase")]
                 pub enum Contact { Email(String), Phone(String) }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self {
-                        let own = old.contact.map(|(Contact::Email(it) | Contact::Phone(it))| it);
-                        Self { id: old.id, note: Some(json!([own, old.rest.get("phone")])) }
-                    }
-                }
+                conversion!(|old| {
+                    let own = old.contact.map(|(Contact::Email(it) | Contact::Phone(it))| it);
+                    Self { id: old.id, note: Some(json!([own, old.rest.get("phone")])) }
+                });
             );
             [json!("1"), json!(null)].into_iter().find_map(|phone| {
                 let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": phone});
@@ -164,12 +151,10 @@ fn the_map_of_another_variant_does_not_keep_a_column_from_being_dropped() {
                 pub struct Old { id: u8, #[serde(flatten)] content: Option<Content> }
                 #[$attribute] #[serde(tag = "mode")]
                 pub enum Content { Open { #[serde(flatten)] rest: Rest }, Plain { text: String } }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self {
-                        let note = old.content.map(|it| match it { Content::Open { rest } => json!(rest), Content::Plain { text } => json!(text) });
-                        Self { id: old.id, note }
-                    }
-                }
+                conversion!(|old| {
+                    let note = old.content.map(|it| match it { Content::Open { rest } => json!(rest), Content::Plain { text } => json!(text) });
+                    Self { id: old.id, note }
+                });
             );
             let rows = ["Plain", "open"].map(|mode| json!({"id": 1, "legacy": "l", "mode": mode, "text": "t"}));
             wrong_outcomes(rows.map(|row| note_after!(with_row!(wide, row), $module)), json!("t"), "legacy")
@@ -190,9 +175,7 @@ fn a_null_variant_does_not_hide_a_later_variant_in_the_map() {
                 pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts }
                 #[$attribute] #[serde(rename_all = "lowercase")]
                 pub enum Contact { Fax(Option<String>), Email(String), Tel(String) }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.contact.map(|it| match it { Contact::Fax(it) => json!(it), Contact::Email(it) | Contact::Tel(it) => json!(it) }) } }
-                }
+                conversion!(|old| Self { id: old.id, note: old.contact.map(|it| match it { Contact::Fax(it) => json!(it), Contact::Email(it) | Contact::Tel(it) => json!(it) }) });
             );
             let note = note_after!(with_row!(nullable, json!({"id": 1, "tel": "1"})), $module);
             // A `#[data]` type already refuses to read the first variant.
@@ -210,12 +193,10 @@ fn a_conversion_keeps_a_second_variant_that_is_stored_under_an_alias() {
         pub struct Old { id: u8, #[serde(flatten)] contact: Contact, #[serde(flatten)] rest: Rest }
         #[data] #[serde(rename_all = "lowercase")]
         pub enum Contact { Email(String), #[serde(alias = "tel")] Phone(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let (Contact::Email(own) | Contact::Phone(own)) = old.contact;
-                Self { id: old.id, note: Some(json!([own, old.rest.get("tel")])) }
-            }
-        }
+        conversion!(|old| {
+            let (Contact::Email(own) | Contact::Phone(own)) = old.contact;
+            Self { id: old.id, note: Some(json!([own, old.rest.get("tel")])) }
+        });
     );
     let row = json!({"id": 1, "email": "a@b", "tel": "1"});
     assert_eq!(
@@ -235,12 +216,10 @@ fn a_null_variant_does_not_hide_a_later_variant_in_a_row_that_fits_no_schema() {
         pub enum Contact { Email(String), Tel(String) }
         #[data] #[serde(tag = "fax")]
         pub enum Fax { Known, Unknown }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!(it)) } }
-        }
+        conversion!(|old| Self { id: old.id, note: old.extra.map(|it| json!(it)) });
     );
     let reason = note_after!(with_row!(nullable, json!({"id": 1, "tel": "1"})), unfit).unwrap_err();
-    assert!(reason.contains("`tel` would be lost"), "{reason}");
+    reason.assert_contains("`tel` would be lost");
 }
 
 #[test]
@@ -260,13 +239,11 @@ fn an_item_with_a_valid_variant_does_not_stand_for_an_item_with_an_empty_one() {
         pub struct Entry { #[serde(flatten)] content: Option<Content>, #[serde(flatten)] rest: BTreeMap<String, String> }
         #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
         pub enum Content { Tags(Tags), Tel(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(old.list.iter().map(|it| json!(it.content)).collect()) } }
-        }
+        conversion!(|old| Self { id: old.id, note: Some(old.list.iter().map(|it| json!(it.content)).collect()) });
     );
     let list = json!([{"Tags": [7], "Tel": "1"}, {"Tags": [], "Tel": "2"}]);
     let reason = note_after!(with_row!(lax, json!({"id": 1, "list": list})), strict).unwrap_err();
-    assert!(reason.contains("`list.1.Tel` would be lost"), "{reason}");
+    reason.assert_contains("`list.1.Tel` would be lost");
 }
 
 #[test]
@@ -279,9 +256,7 @@ fn a_map_in_an_option_that_lacks_a_variant_drops_no_entry() {
         pub struct Extra { #[serde(flatten)] state: State, #[serde(flatten)] rest: Rest }
         #[derive(serde::Deserialize, JsonSchema)] #[serde(tag = "email")]
         pub enum State { Known }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("tel")) } }
-        }
+        conversion!(|old| Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("tel")) });
     );
     let [valid, invalid] = [json!("Known"), json!(null)].map(|tag| {
         note_after!(
@@ -291,7 +266,7 @@ fn a_map_in_an_option_that_lacks_a_variant_drops_no_entry() {
     });
     assert_eq!(valid, Ok(Some(json!("1"))));
     let reason = invalid.unwrap_err();
-    assert!(reason.contains("`tel` may be lost"), "{reason}");
+    reason.assert_contains("`tel` may be lost");
 }
 
 #[test]
@@ -302,9 +277,7 @@ fn a_row_that_fits_no_variant_keeps_the_entries_of_a_map_in_the_option() {
                 #[$attribute]
                 pub struct Old { id: u8, #[serde(flatten)] extra: Option<Extra> }
                 $(#[$attribute] #[derive(Debug)] #[allow(dead_code, reason = "the conversion uses `Debug`")] $types)*
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!(format!("{it:?}"))) } }
-                }
+                conversion!(|old| Self { id: old.id, note: old.extra.map(|it| json!(format!("{it:?}"))) });
             );
             let note = note_after!(with_row!(nullable, json!({"id": 1, "tel": "1"})), $module);
             (!matches!(&note, Err(reason) if reason.contains("would be lost"))).then(|| format!("{note:?}"))
@@ -349,16 +322,11 @@ fn a_row_that_fits_no_variant_keeps_the_entries_of_a_map_in_the_option() {
 
 #[test]
 fn a_map_does_not_hide_the_fields_of_an_unknown_variant() {
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {
-            check_contacts!($module, $attribute, {"kind": "mail"}, "email",
-                |old| old.contact.map(|Contact::Mail { email }| email),
-                pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
-                #[serde(tag = "kind")] pub enum Contact { Mail { email: String } }
-            )
-        };
-    }
-    with_each_attribute!(check,);
+    with_each_attribute!(check_contacts, {"kind": "mail"}, "email",
+        |old| old.contact.map(|Contact::Mail { email }| email),
+        pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Texts },
+        #[serde(tag = "kind")] pub enum Contact { Mail { email: String } }
+    );
 }
 
 #[test]
@@ -369,12 +337,10 @@ fn a_field_with_the_name_of_a_variant_is_no_variant() {
         pub struct Old { id: u8, kind: String, #[serde(flatten)] contact: Contact, #[serde(flatten)] rest: Rest }
         #[data] #[serde(rename_all = "lowercase")]
         pub enum Contact { Email(String), Kind(String) }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self {
-                let (Contact::Email(own) | Contact::Kind(own)) = old.contact;
-                Self { id: old.id, note: Some(json!([own, old.kind])) }
-            }
-        }
+        conversion!(|old| {
+            let (Contact::Email(own) | Contact::Kind(own)) = old.contact;
+            Self { id: old.id, note: Some(json!([own, old.kind])) }
+        });
     );
     let row = json!({"id": 1, "kind": "Mail", "email": "a@b"});
     assert_eq!(
@@ -398,12 +364,10 @@ fn a_later_variant_that_makes_an_option_fail_does_not_hide_the_first() {
                 pub enum Second { Tel(String), Email(String) }
                 #[derive(serde::Serialize, serde::Deserialize, JsonSchema)] #[serde(untagged)] #[allow(dead_code, reason = "as above")]
                 pub enum Untagged { Call { tel: String }, Mail { email: String } }
-                impl From<Old> for Item {
-                    fn from(old: Old) -> Self { Self { id: old.id, note: old.extra.map(|it| json!([it.contact])) } }
-                }
+                conversion!(|old| Self { id: old.id, note: old.extra.map(|it| json!([it.contact])) });
             );
             let reason = note_after!(with_row!(nullable, json!({"id": 1, "email": "a@b"})), failed).unwrap_err();
-            assert!(reason.contains("`email` would be lost"), "{reason}");
+            reason.assert_contains("`email` would be lost");
         }};
     }
     check!(BTreeMap<String, String>);
@@ -418,9 +382,7 @@ fn a_null_outside_of_an_enum_lets_a_conversion_drop_another_variant_with_the_map
         pub struct Old { id: u8, phone: Option<String>, #[serde(flatten)] contact: Contact, #[serde(flatten)] rest: Rest }
         #[data] #[serde(tag = "kind")]
         pub enum Contact { Nobody, Mail { email: String } }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!(old.contact)) } }
-        }
+        conversion!(|old| Self { id: old.id, note: Some(json!(old.contact)) });
     );
     let row = json!({"id": 1, "kind": "Nobody", "email": "a@b"});
     assert_eq!(
@@ -436,11 +398,9 @@ fn a_variant_that_fits_through_an_outer_field_does_not_hide_another() {
         pub struct Old { id: u8, email: String, #[serde(flatten)] contact: Option<Contact>, #[serde(flatten)] rest: Rest }
         #[data] #[serde(untagged)]
         pub enum Contact { Mail { #[serde(alias = "email")] address: String }, Call { phone: u8 } }
-        impl From<Old> for Item {
-            fn from(old: Old) -> Self { Self { id: old.id, note: Some(json!([old.email, old.contact])) } }
-        }
+        conversion!(|old| Self { id: old.id, note: Some(json!([old.email, old.contact])) });
     );
     let row = json!({"id": 1, "kind": "Mail", "email": "a@b", "phone": "1"});
     let reason = note_after!(with_row!(contacts, row), shared).unwrap_err();
-    assert!(reason.contains("`phone` would be lost"), "{reason}");
+    reason.assert_contains("`phone` would be lost");
 }

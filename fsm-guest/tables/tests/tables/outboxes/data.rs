@@ -53,12 +53,7 @@ fn data_that_would_come_back_changed_is_not_sent() {
 
     let (mut test, currency) = (Test::<Telling>::new(), String::new());
     let refused = test.run(|tx| tx.send(Telling::PAY, &Defaulted { currency }));
-    assert!(
-        refused
-            .unwrap_err()
-            .message
-            .contains("currency would be read as \"EUR\"")
-    );
+    refused.assert_refused("currency would be read as \"EUR\"");
 }
 
 /// A later version could give the field any default, and no activation would notice.
@@ -66,12 +61,7 @@ fn data_that_would_come_back_changed_is_not_sent() {
 fn a_field_without_a_default_cannot_be_omitted() {
     let (mut test, currency) = (Test::<TellsSkipped>::new(), String::new());
     let refused = test.run(|tx| tx.send_in_order(TellsSkipped::PAY, 1, &Skipped { currency }));
-    assert!(
-        refused
-            .unwrap_err()
-            .message
-            .contains("missing field `currency`")
-    );
+    refused.assert_refused("missing field `currency`");
     test.run(|tx| tx.send(TellsSkipped::PAY, &Skipped { currency: euro() }))
         .unwrap();
     let asking = test.activate::<AsksSkipped>().unwrap();
@@ -82,12 +72,10 @@ fn a_field_without_a_default_cannot_be_omitted() {
 fn imported_data_is_checked_at_any_depth() {
     let mut test = Test::<AsksNested>::new();
     let mut error = |data: Value| import_error(&mut test, &data).to_string();
-    assert!(error(json!({"price": {"amount": 5}})).contains("unknown field `price.amount`"));
-    assert!(
-        error(json!({"price": {"amount": 5, "cents": 5}, "note": null, "removed": 1}))
-            .contains("`price.amount`")
-    );
-    assert!(error(json!({"price": {"cents": "5"}})).contains("price.cents: invalid type"));
+    error(json!({"price": {"amount": 5}})).assert_contains("unknown field `price.amount`");
+    error(json!({"price": {"amount": 5, "cents": 5}, "note": null, "removed": 1}))
+        .assert_contains("`price.amount`");
+    error(json!({"price": {"cents": "5"}})).assert_contains("price.cents: invalid type");
     assert_eq!(
         error(json!({"price": {"cents": 5}, "note": null, "removed": 1})),
         "null"
@@ -102,7 +90,7 @@ fn imported_data_is_checked_at_any_depth() {
 fn a_version_that_adds_replies_checks_imported_data() {
     let mut test = Test::<TellsNested>::new();
     import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
-    assert!(refusal::<AsksNested>(&test).contains("unknown field `price.amount`"));
+    refusal::<AsksNested>(&test).assert_contains("unknown field `price.amount`");
 }
 
 #[test]
@@ -148,15 +136,13 @@ fn a_field_cannot_move_into_another_field() {
     let (mut test, lines) = (Test::<First>::new(), vec![Line { id: 1 }]);
     test.run(|tx| tx.send(First::PAY, &Before { cents: 5, lines }))
         .unwrap();
-    assert!(refusal::<Merging>(&test).contains("does not fit its type"));
-    assert!(refusal::<Moving>(&test).contains("and lacks `cents` in `lines`"));
+    refusal::<Merging>(&test).assert_contains("does not fit its type");
+    refusal::<Moving>(&test).assert_contains("and lacks `cents` in `lines`");
     let removing = test.activate::<Removing>().unwrap();
-    assert!(
-        removing.schema()["warnings"]
-            .to_string()
-            .contains("no longer gets `cents`")
-    );
-    assert!(refusal::<Moving>(&removing).contains("and lacks `cents` in `lines`"));
+    removing.schema()["warnings"]
+        .to_string()
+        .assert_contains("no longer gets `cents`");
+    refusal::<Moving>(&removing).assert_contains("and lacks `cents` in `lines`");
 }
 
 #[test]
@@ -182,10 +168,7 @@ fn a_refusal_names_the_field_that_a_variant_has_lost_to_another_variant() {
     test.run(|tx| tx.send(First::PAY, &Before::Card { number: 1 }))
         .unwrap();
     let reason = refusal::<Second>(&test);
-    assert!(
-        reason.contains(".number is stored, and the new type lacks it"),
-        "{reason}"
-    );
+    reason.assert_contains(".number is stored, and the new type lacks it");
 }
 
 #[test]
@@ -231,7 +214,7 @@ fn an_omitted_field_cannot_move_into_another_field() {
     first
         .run(|tx| tx.send(First::PAY, &Before { price, currency }))
         .unwrap();
-    assert!(refusal::<Last>(&first).contains(REASON));
+    refusal::<Last>(&first).assert_contains(REASON);
 
     let mut second = first.activate::<Second>().unwrap();
     let (price, currency) = (
@@ -244,7 +227,7 @@ fn an_omitted_field_cannot_move_into_another_field() {
     second
         .run(|tx| tx.send(Second::PAY, &Both { price, currency }))
         .unwrap();
-    assert!(refusal::<Last>(&second).contains(REASON));
+    refusal::<Last>(&second).assert_contains(REASON);
     second.acknowledge("pay", &"paid").unwrap();
     second.activate::<Last>().unwrap();
 }

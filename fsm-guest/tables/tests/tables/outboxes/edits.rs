@@ -106,7 +106,7 @@ fn edit(test: &mut Test<impl rkv_tables::Service>, number: u32, data: Value) -> 
         .filter_map(|it| serde_json::from_slice::<Value>(&it.1).ok());
     let mut row = rows.find(|it| it["number"] == number).unwrap();
     row["data"] = data;
-    operate(test, json!({"put": {"table": "pay", "rows": [row]}}))
+    test.operate(json!({"put": {"table": "pay", "rows": [row]}}))
 }
 
 /// A later version could drop the alias or give it to another field, and the function for replies would get a default.
@@ -146,10 +146,9 @@ fn data_that_needs_the_alias_of_a_field_is_refused() {
     test.run(|tx| tx.send(Asking::PAY, &Payment::default()))
         .unwrap();
     let refused = edit(&mut test, 1, json!({"price": {"amount": 5}})).unwrap_err();
-    assert!(
-        refused.message.contains("`price.amount` has a former"),
-        "{refused:?}"
-    );
+    refused
+        .message
+        .assert_contains("`price.amount` has a former");
     edit(&mut test, 1, json!({"price": {"cents": 5}})).unwrap();
     assert_eq!(test.messages("pay"), [json!({"price": {"cents": 5}})]);
 }
@@ -202,10 +201,9 @@ fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
 
     let mut test = Test::<Listing>::new();
     let error = import_error(&mut test, &json!({"methods": ["Cash", "Card", "Coins"]}));
-    assert!(
-        error.to_string().contains("`methods.2` has a former name"),
-        "{error}"
-    );
+    error
+        .to_string()
+        .assert_contains("`methods.2` has a former name");
 
     #[data]
     struct Sums {
@@ -221,17 +219,15 @@ fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
         import_error(&mut test, &json!({"sums": sums, "kind": kind})).to_string()
     };
     assert_eq!(error(json!({"Cash": 5}), "Card"), "null");
-    assert!(
-        error(json!({"Cash": 5, "Coins": 7}), "Card").contains("`sums.Coins` has a former name")
-    );
-    assert!(error(json!({}), "Cheque").contains("has a former name"));
+    error(json!({"Cash": 5, "Coins": 7}), "Card").assert_contains("`sums.Coins` has a former name");
+    error(json!({}), "Cheque").assert_contains("has a former name");
 }
 
 #[test]
 fn a_version_that_adds_replies_refuses_a_message_that_needs_an_alias() {
     let mut test = Test::<Telling>::new();
     import(&mut test, &json!({"price": {"amount": 5}})).unwrap();
-    assert!(refusal::<Asking>(&test).contains("`price.amount` has a former"));
+    refusal::<Asking>(&test).assert_contains("`price.amount` has a former");
 }
 
 #[test]
@@ -241,9 +237,9 @@ fn an_edited_message_counts_until_an_activation_can_read_it() {
     edit(&mut telling, 1_000, json!({"cents": 5})).unwrap();
     telling.activate::<AsksShort>().unwrap();
     edit(&mut telling, 1_001, json!({"amount": 5})).unwrap();
-    assert!(refusal::<AsksShort>(&telling).contains("may be from an import or an edit"));
+    refusal::<AsksShort>(&telling).assert_contains("may be from an import or an edit");
     telling.acknowledge("pay", &()).unwrap();
-    assert!(refusal::<AsksShort>(&telling).contains("number 1001 has `amount`"));
+    refusal::<AsksShort>(&telling).assert_contains("number 1001 has `amount`");
 
     let mut asking = Test::<AsksShort>::new();
     send_many(&mut asking);
@@ -254,7 +250,7 @@ fn an_edited_message_counts_until_an_activation_can_read_it() {
     telling.activate::<AsksShort>().unwrap();
     edit(&mut asking, 1_001, json!({"cents": 5, "remark": "soon"})).unwrap();
     asking.activate::<AsksShort>().unwrap();
-    assert!(refusal::<AsksLong>(&asking).contains("may have another field"));
+    refusal::<AsksLong>(&asking).assert_contains("may have another field");
 }
 
 #[test]
@@ -277,10 +273,7 @@ fn messages_are_read_after_an_earlier_release_has_erased_their_type() {
     let mut test = Test::<AsksShort>::new();
     send_many(&mut test);
     forget(&mut test);
-    assert!(refusal::<Asking>(&test).contains("number 1 has `cents`"));
+    refusal::<Asking>(&test).assert_contains("number 1 has `cents`");
     let warnings = test.activate::<AsksShort>().unwrap().schema()["warnings"].to_string();
-    assert!(
-        warnings.contains("messages after number 1000"),
-        "{warnings}"
-    );
+    warnings.assert_contains("messages after number 1000");
 }

@@ -35,10 +35,10 @@ fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
     let mut test = Test::<First>::new();
     test.run(|tx| tx.send(First::PAY, &Before { price: None }))
         .unwrap();
-    assert!(refusal::<Second>(&test).contains("would lose `cents`"));
+    refusal::<Second>(&test).assert_contains("would lose `cents`");
     let error = |data: Value| import_error(&mut Test::<Second>::new(), &data).to_string();
-    assert!(error(json!({"cents": 5})).contains("missing field `currency`"));
-    assert!(error(json!({"cents": -5, "currency": "EUR"})).contains("invalid value"));
+    error(json!({"cents": 5})).assert_contains("missing field `currency`");
+    error(json!({"cents": -5, "currency": "EUR"})).assert_contains("invalid value");
     assert_eq!(error(json!({"cents": 5, "currency": "EUR"})), "null");
 }
 
@@ -101,7 +101,7 @@ fn a_flattened_option_can_be_added_and_skip_a_field_but_not_become_stricter() {
         .run(|tx| tx.send(Second::PAY, &With { id: 2, tags }))
         .unwrap();
     second.activate::<Last>().unwrap();
-    assert!(refusal::<Stricter>(&second).contains("`Tags.owner: u8` must keep"));
+    refusal::<Stricter>(&second).assert_contains("`Tags.owner: u8` must keep");
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_reply_with_a_wrong_value_in_a_flattened_option_is_refused() {
         test.run(|tx| tx.send(Asking::PAY, &1)).unwrap();
         let receipt = &take(&mut test, "pay")[0]["receipt"];
         let messages = json!({"messages": [{"receipt": receipt, "reply": reply}]});
-        let answer = format!("{:?}", call(&mut test, "pay_ack", messages));
+        let answer = format!("{:?}", test.call("pay_ack", messages));
         assert!(answer.contains(expected), "{answer}");
     }
 }
@@ -149,8 +149,8 @@ fn a_reply_with_an_incomplete_option_is_not_read_as_another_variant() {
     test.run(|tx| tx.send(Asking::PAY, &1)).unwrap();
     let receipt = &take(&mut test, "pay")[0]["receipt"];
     let messages = json!({"messages": [{"receipt": receipt, "reply": {"id": 1, "name": "a"}}]});
-    let answer = format!("{:?}", call(&mut test, "pay_ack", messages));
-    assert!(answer.contains("`name` would be lost"), "{answer}");
+    let answer = format!("{:?}", test.call("pay_ack", messages));
+    answer.assert_contains("`name` would be lost");
 }
 
 #[test]

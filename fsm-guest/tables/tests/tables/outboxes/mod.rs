@@ -27,7 +27,7 @@ use rkv_tables::failure::{MALFORMED, NOT_FOUND, TOO_LONG};
 use rkv_tables::prelude::*;
 use serde_json::{Value, json};
 
-use crate::operate;
+use crate::shorthands::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -47,26 +47,15 @@ impl Shop {
     }
 }
 
-fn call(test: &mut Test<impl rkv_tables::Service>, name: &str, arguments: Value) -> Result<Value> {
-    test.run(|_| Ok(())).unwrap();
-    let (now, message) = (
-        test.read(|db| db.context().clone()),
-        json!({ name: arguments }).to_string(),
-    );
-    let response = match name.ends_with("_backlog") || name.ends_with("_dead") {
-        true => test.host().query(&now, message),
-        false => test.host().apply(now, message).response,
-    };
-    Ok(serde_json::from_slice(&response?).unwrap())
-}
-
 fn send(test: &mut Test<Shop>, key: &str, number: u32) {
     test.run(|tx| tx.send_in_order(Shop::MAIL, key, &number))
         .unwrap();
 }
 
 fn take(test: &mut Test<impl rkv_tables::Service>, outbox: &str) -> Vec<Value> {
-    let taken = call(test, &format!("{outbox}_take"), json!({"lease_ms": 5_000})).unwrap();
+    let taken = test
+        .call(&format!("{outbox}_take"), json!({"lease_ms": 5_000}))
+        .unwrap();
     taken["messages"].as_array().unwrap().clone()
 }
 
@@ -78,8 +67,7 @@ fn data(messages: &[Value]) -> Vec<u64> {
 }
 
 fn ack(test: &mut Test<Shop>, message: &Value) {
-    call(
-        test,
+    test.call(
         "mail_ack",
         json!({"messages": [{"receipt": message["receipt"]}]}),
     )
@@ -87,8 +75,7 @@ fn ack(test: &mut Test<Shop>, message: &Value) {
 }
 
 fn fail(test: &mut Test<Shop>, message: &Value) {
-    call(
-        test,
+    test.call(
         "mail_fail",
         json!({"messages": [{"receipt": message["receipt"], "error": "down"}]}),
     )
@@ -96,7 +83,7 @@ fn fail(test: &mut Test<Shop>, message: &Value) {
 }
 
 fn backlog(test: &mut Test<Shop>) -> (u64, u64) {
-    let status = call(test, "mail_backlog", json!({})).unwrap();
+    let status = test.call("mail_backlog", json!({})).unwrap();
     (
         status["messages"].as_u64().unwrap(),
         status["dead"].as_u64().unwrap(),
@@ -153,21 +140,17 @@ fn a_lease_ends_and_only_the_newest_one_can_give_the_message_back() {
     );
     fail(&mut test, &first);
     assert_eq!(
-        call(&mut test, "mail_backlog", json!({})).unwrap()["ready_in_ms"],
+        test.call("mail_backlog", json!({})).unwrap()["ready_in_ms"],
         5_000
     );
     fail(&mut test, &second);
     assert_eq!(
-        call(&mut test, "mail_backlog", json!({})).unwrap()["ready_in_ms"],
+        test.call("mail_backlog", json!({})).unwrap()["ready_in_ms"],
         2_000
     );
     ack(&mut test, &first);
     assert_eq!(backlog(&mut test), (0, 0));
-    let wrong = call(
-        &mut test,
-        "mail_ack",
-        json!({"messages": [{"receipt": "1"}]}),
-    );
+    let wrong = test.call("mail_ack", json!({"messages": [{"receipt": "1"}]}));
     assert_eq!(wrong.unwrap_err().code, MALFORMED);
 }
 
@@ -183,21 +166,18 @@ fn a_dead_letter_holds_back_its_key_until_it_is_retried_or_discarded() {
         test.advance(1_000 * SECOND);
         assert!(take(&mut test, "mail").is_empty());
         assert_eq!(
-            call(&mut test, "mail_dead", json!({})).unwrap()["items"][0]["error"],
+            test.call("mail_dead", json!({})).unwrap()["items"][0]["error"],
             "the lease has ended"
         );
         assert_eq!(
-            call(&mut test, &format!("mail_{verb}"), json!({"numbers": [3]}))
+            test.call(&format!("mail_{verb}"), json!({"numbers": [3]}))
                 .unwrap_err()
                 .code,
             NOT_FOUND
         );
-        let handled = call(
-            &mut test,
-            &format!("mail_{verb}"),
-            json!({"numbers": [number]}),
-        )
-        .unwrap();
+        let handled = test
+            .call(&format!("mail_{verb}"), json!({"numbers": [number]}))
+            .unwrap();
         assert_eq!(
             (handled, data(&take(&mut test, "mail"))),
             (json!({"handled": 1, "dead": 0}), vec![next])
@@ -211,19 +191,16 @@ fn a_reply_runs_once_and_a_refused_one_leaves_the_message() {
     test.run(|tx| tx.send(Shop::CHARGE, &7)).unwrap();
     let receipt = take(&mut test, "charge")[0]["receipt"].clone();
     let mut reply = |reply| {
-        call(
-            &mut test,
+        test.call(
             "charge_ack",
             json!({"messages": [{"receipt": receipt, "reply": reply}]}),
         )
         .unwrap()
     };
-    assert!(
-        reply(json!(5))["refused"][0]["error"]
-            .as_str()
-            .unwrap()
-            .contains("the reply: ")
-    );
+    reply(json!(5))["refused"][0]["error"]
+        .as_str()
+        .unwrap()
+        .assert_contains("the reply: ");
     assert_eq!(
         [reply(json!("paid")), reply(json!("again"))],
         [json!({"refused": []}), json!({"refused": []})]
@@ -252,11 +229,8 @@ fn a_feed_has_every_write_also_of_an_operator() {
     };
     test.run(|tx| tx.put(&order).and(tx.delete(&order)))
         .unwrap();
-    operate(
-        &mut test,
-        json!({"put": {"table": "orders", "rows": [{"id": 2, "note": "b"}]}}),
-    )
-    .unwrap();
+    test.operate(json!({"put": {"table": "orders", "rows": [{"id": 2, "note": "b"}]}}))
+        .unwrap();
     let change = |id, row| json!({"table": "orders", "key": [id], "row": row});
     let all = [
         change(1, json!({"id": 1, "note": "a"})),
@@ -268,16 +242,8 @@ fn a_feed_has_every_write_also_of_an_operator() {
         Vec::from_iter(take(&mut test, "feed").iter().map(|it| it["key"].clone())),
         ["orders/1", "orders/2"]
     );
-    let begun = operate(
-        &mut test,
-        json!({"begin_import": {"tables": ["orders"], "replace": true}}),
-    );
-    assert!(
-        begun
-            .unwrap_err()
-            .message
-            .contains("no messages to the outbox feed")
-    );
+    let begun = test.operate(json!({"begin_import": {"tables": ["orders"], "replace": true}}));
+    begun.assert_refused("no messages to the outbox feed");
 }
 
 #[test]
@@ -287,7 +253,7 @@ fn no_call_of_a_consumer_needs_room_in_the_quota() {
     test.host().set_quota(0);
     let mut used = test.read(|db| db.usage().used_bytes);
     let mut run = |test: &mut Test<Shop>, name: &str, arguments: Value| {
-        let result = call(test, name, arguments).unwrap();
+        let result = test.call(name, arguments).unwrap();
         let before = std::mem::replace(&mut used, test.read(|db| db.usage().used_bytes));
         assert!(used <= before, "{name} needs {} bytes", used - before);
         result["messages"].as_array().cloned().unwrap_or_default()
@@ -326,17 +292,14 @@ fn a_reply_that_exceeds_the_quota_fails_alone() {
     test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
     let receipt = take(&mut test, "charge")[0]["receipt"].clone();
     test.host().set_quota(0);
-    let acknowledged = call(
-        &mut test,
+    let acknowledged = test.call(
         "charge_ack",
         json!({"messages": [{"receipt": receipt, "reply": "x".repeat(1_000)}]}),
     );
-    assert!(
-        acknowledged.unwrap()["refused"][0]["error"]
-            .as_str()
-            .unwrap()
-            .contains("quota")
-    );
+    acknowledged.unwrap()["refused"][0]["error"]
+        .as_str()
+        .unwrap()
+        .assert_contains("quota");
     assert_eq!(
         (test.messages("charge").len(), test.messages("feed").len()),
         (1, 0)
@@ -368,7 +331,7 @@ fn random_consumers_get_every_message_in_the_order_of_its_key() {
                     ack(&mut test, &message);
                     waiting.remove(&data(&[message])[0]);
                 }
-                5 => drop(call(&mut test, "mail_retry", json!({})).unwrap()),
+                5 => drop(test.call("mail_retry", json!({})).unwrap()),
                 _ => {
                     for message in take(&mut test, "mail") {
                         let first = waiting

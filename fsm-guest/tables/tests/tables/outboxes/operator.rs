@@ -12,18 +12,10 @@ fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message(
         .into_iter()
         .for_each(|(key, it)| send(&mut test, key, it));
     let id = take(&mut test, "mail")[0]["id"].clone();
-    operate(
-        &mut test,
-        json!({"delete": {"table": "mail", "key": "1502"}}),
-    )
-    .unwrap();
+    test.operate(json!({"delete": {"table": "mail", "key": "1502"}}))
+        .unwrap();
     let row = |number| json!({"number": number, "id": id, "key": "a", "data": 0, "sent": "2020-01-01", "attempts": 0, "ready": 1_u64 << 50});
-    let mut put = |number| {
-        operate(
-            &mut test,
-            json!({"put": {"table": "mail", "rows": [row(number)]}}),
-        )
-    };
+    let mut put = |number| test.operate(json!({"put": {"table": "mail", "rows": [row(number)]}}));
     assert_eq!(
         [put(2).unwrap_err().code, put(3).unwrap_err().code],
         [NOT_FOUND; 2]
@@ -36,11 +28,9 @@ fn an_operator_can_neither_stall_a_key_nor_break_its_order_nor_repeat_a_message(
         assert_eq!(data(&taken), [expected]);
         ack(&mut test, &taken[0]);
     }
-    assert!(
-        own_value(&mut test, "outboxes")
-            .to_string()
-            .contains(r#""messages":0,"oldest_ms":null"#)
-    );
+    own_value(&mut test, "outboxes")
+        .to_string()
+        .assert_contains(r#""messages":0,"oldest_ms":null"#);
 }
 
 pub(super) fn begin(
@@ -48,20 +38,14 @@ pub(super) fn begin(
     tables: &[&str],
     replace: bool,
 ) -> Result<()> {
-    operate(
-        test,
-        json!({"begin_import": {"tables": tables, "replace": replace}}),
-    )
+    test.operate(json!({"begin_import": {"tables": tables, "replace": replace}}))
 }
 
 /// Replaces the messages of the outbox `pay` by one with this data. It must be the first import.
 pub(super) fn import(test: &mut Test<impl rkv_tables::Service>, data: &Value) -> Result<()> {
     begin(test, &["pay"], true)?;
-    operate(
-        test,
-        json!({"put": {"table": "pay", "import": 1, "rows": [row_with(data)]}}),
-    )?;
-    operate(test, json!({"end_import": {"import": 1}}))
+    test.operate(json!({"put": {"table": "pay", "import": 1, "rows": [row_with(data)]}}))?;
+    test.operate(json!({"end_import": {"import": 1}}))
 }
 
 /// Why [`import`] would be refused, or null.
@@ -123,40 +107,27 @@ fn a_replacement_neither_repeats_nor_loses_the_messages_of_a_table_that_it_leave
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let refused = begin(&mut test, &["charge", "orders", "feed"], true);
-    assert!(refused.unwrap_err().message.contains("written to mail"));
+    refused.assert_refused("written to mail");
 
     let mut test = Test::<Both>::new();
     let mut interrupted = test.activate::<Both>().unwrap();
-    test.run(|tx| {
-        tx.put(&Order {
-            id: 1,
-            note: String::new(),
-        })
-    })
-    .unwrap();
-    let message = call(&mut test, "feed_take", json!({})).unwrap()["messages"][0].take();
+    test.store(&Order {
+        id: 1,
+        note: String::new(),
+    });
+    let message = test.call("feed_take", json!({})).unwrap()["messages"][0].take();
     begin(&mut interrupted, &["orders", "feed"], true).unwrap();
-    operate(
-        &mut interrupted,
-        json!({"put": {"table": "feed", "import": 1, "rows": [row_of(1, &message)]}}),
-    )
-    .unwrap();
+    interrupted
+        .operate(json!({"put": {"table": "feed", "import": 1, "rows": [row_of(1, &message)]}}))
+        .unwrap();
     begin(&mut interrupted, &["orders", "feed"], true).unwrap();
 
     let mut test = Test::<Both>::new();
-    test.run(|tx| tx.put(&Note { id: 1 })).unwrap();
-    operate(
-        &mut test,
-        json!({"delete": {"table": "notes", "key": "1501"}}),
-    )
-    .unwrap();
+    test.store(&Note { id: 1 });
+    test.operate(json!({"delete": {"table": "notes", "key": "1501"}}))
+        .unwrap();
     let refused = begin(&mut test, &["orders", "feed"], true);
-    assert!(
-        refused
-            .unwrap_err()
-            .message
-            .contains("lose changes of notes")
-    );
+    refused.assert_refused("lose changes of notes");
 }
 
 #[test]
@@ -165,21 +136,17 @@ fn a_merge_holds_consumers_back_and_keeps_their_leases() {
     send(&mut test, "a", 1);
     let message = take(&mut test, "mail").remove(0);
     begin(&mut test, &["mail"], false).unwrap();
-    let held = call(
-        &mut test,
+    let held = test.call(
         "mail_ack",
         json!({"messages": [{"receipt": message["receipt"]}]}),
     );
     assert_eq!(held.unwrap_err().code, BUILDING);
     let mut row = row_of(1, &message);
     row["dead"] = json!("2020-01-02");
-    operate(
-        &mut test,
-        json!({"put": {"table": "mail", "import": 1, "rows": [row]}}),
-    )
-    .unwrap();
-    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
-    let status = call(&mut test, "mail_backlog", json!({})).unwrap();
+    test.operate(json!({"put": {"table": "mail", "import": 1, "rows": [row]}}))
+        .unwrap();
+    test.operate(json!({"end_import": {"import": 1}})).unwrap();
+    let status = test.call("mail_backlog", json!({})).unwrap();
     assert_eq!([&status["dead"], &status["ready_in_ms"]], [0, 5_000]);
 }
 
@@ -192,12 +159,9 @@ fn a_late_acknowledgement_does_not_overtake_a_restored_message() {
     let second = take(&mut test, "mail").remove(0);
     begin(&mut test, &["mail"], true).unwrap();
     let rows = [row_of(1, &first), row_of(2, &second)];
-    operate(
-        &mut test,
-        json!({"put": {"table": "mail", "import": 1, "rows": rows}}),
-    )
-    .unwrap();
-    operate(&mut test, json!({"end_import": {"import": 1}})).unwrap();
+    test.operate(json!({"put": {"table": "mail", "import": 1, "rows": rows}}))
+        .unwrap();
+    test.operate(json!({"end_import": {"import": 1}})).unwrap();
     ack(&mut test, &second);
     assert_eq!(test.messages("mail"), [1, 2]);
 }
@@ -206,15 +170,9 @@ fn a_late_acknowledgement_does_not_overtake_a_restored_message() {
 fn no_message_is_deleted_while_the_order_is_rebuilt() {
     let mut test = Test::<Shop>::new();
     (1..=2).for_each(|it| send(&mut test, "a", it));
-    operate(
-        &mut test,
-        json!({"rebuild": {"table": "mail", "index": "order"}}),
-    )
-    .unwrap();
-    let deleted = operate(
-        &mut test,
-        json!({"delete": {"table": "mail", "key": "1501"}}),
-    );
+    test.operate(json!({"rebuild": {"table": "mail", "index": "order"}}))
+        .unwrap();
+    let deleted = test.operate(json!({"delete": {"table": "mail", "key": "1501"}}));
     assert_eq!(deleted.unwrap_err().code, BUILDING);
 }
 
@@ -223,17 +181,16 @@ fn the_check_of_an_import_counts_the_messages_of_a_feed() {
     let mut test = Test::<Shop>::new();
     let batch = |note: String| json!({"table": "orders", "rows": [{"id": 1, "note": note}]});
     let checked = inquire(&mut test, json!({"check": batch("x".repeat(1 << 20))}));
-    assert!(
-        checked["error"]
-            .as_str()
-            .unwrap()
-            .contains("a message for feed")
-    );
+    checked["error"]
+        .as_str()
+        .unwrap()
+        .assert_contains("a message for feed");
     // The first message also adds the counters.
-    operate(&mut test, json!({"put": batch(String::new())})).unwrap();
+    test.operate(json!({"put": batch(String::new())})).unwrap();
     let before = test.read(|db| db.usage().used_bytes);
     let checked = inquire(&mut test, json!({"check": batch("x".repeat(100))}));
-    operate(&mut test, json!({"put": batch("x".repeat(100))})).unwrap();
+    test.operate(json!({"put": batch("x".repeat(100))}))
+        .unwrap();
     let grown = test.read(|db| db.usage().used_bytes) - before;
     assert!(
         (grown..2 * grown).contains(&checked["growth"].as_u64().unwrap()),
@@ -257,15 +214,13 @@ fn data_from_before_a_rename_does_not_reach_a_function_for_replies() {
 
     let mut telling = Test::<Telling>::new();
     import(&mut telling, &json!({"amount": 7})).unwrap();
-    assert!(refusal::<Paying>(&telling).contains("number 1 has `amount`"));
+    refusal::<Paying>(&telling).assert_contains("number 1 has `amount`");
 
     let mut test = Test::<Paying>::new();
     let mut error = |data: Value| import_error(&mut test, &data);
-    assert!(
-        error(json!({"amount": 7}))
-            .as_str()
-            .unwrap()
-            .contains("lacks `cents`")
-    );
+    error(json!({"amount": 7}))
+        .as_str()
+        .unwrap()
+        .assert_contains("lacks `cents`");
     assert!(error(json!({})).is_null() && error(json!({"cents": 7, "removed": 1})).is_null());
 }

@@ -57,24 +57,24 @@ fn old_data() -> Value {
 fn the_last_step_waits_for_the_messages_from_before_the_first_step() {
     let mut second = with_an_old_message().activate::<Second>().unwrap();
     second.run(Second::send).unwrap();
-    assert!(refusal::<Last>(&second).contains("number 1 has `amount`, and lacks `cents`"));
+    refusal::<Last>(&second).assert_contains("number 1 has `amount`, and lacks `cents`");
     second.acknowledge("pay", &"paid").unwrap();
     let mut last = second.activate::<Last>().unwrap();
 
     let error = import_error(&mut last, &old_data()).to_string();
-    assert!(error.contains("has `amount`, and lacks `cents`"), "{error}");
+    error.assert_contains("has `amount`, and lacks `cents`");
 }
 
 #[test]
 fn the_last_step_waits_for_imported_messages() {
     let mut second = Test::<Second>::new();
     import(&mut second, &old_data()).unwrap();
-    assert!(refusal::<Last>(&second).contains("number 1 has `amount`"));
+    refusal::<Last>(&second).assert_contains("number 1 has `amount`");
 
     // Without replies, the rename is only warned about.
     let mut telling = second.activate::<Telling>().unwrap();
     assert_eq!(import_error(&mut telling, &old_data()), Value::Null);
-    assert!(refusal::<Last>(&telling).contains("number 1 has `amount`"));
+    refusal::<Last>(&telling).assert_contains("number 1 has `amount`");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn the_types_decide_for_messages_that_are_too_many_to_read() {
     second.activate::<Last>().unwrap();
     let mut first = second.activate::<First>().unwrap();
     first.run(First::send).unwrap();
-    assert!(refusal::<Last>(&first).contains("may have another field instead of `cents`"));
+    refusal::<Last>(&first).assert_contains("may have another field instead of `cents`");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn only_versions_that_have_sent_a_message_count() {
     let mut second = with_an_old_message().activate::<Second>().unwrap();
     second.activate::<Other>().unwrap();
     second.run(Second::send).unwrap();
-    assert!(refusal::<Other>(&second).contains("number 2 has `cents`, and lacks `note`"));
+    refusal::<Other>(&second).assert_contains("number 2 has `cents`, and lacks `note`");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn data_that_is_no_plain_object_is_compared_as_a_whole() {
     open.run(|tx| tx.send(Open::PAY, &Flat { id: 1, rest }))
         .unwrap();
     let warnings = open.activate::<Closed>().unwrap().schema()["warnings"].to_string();
-    assert!(warnings.contains("pay.id is required"), "{warnings}");
+    warnings.assert_contains("pay.id is required");
 }
 
 #[test]
@@ -155,5 +155,5 @@ fn an_empty_type_can_get_a_field_and_an_optional_type_is_another_type() {
     let mut optional = Test::<Optional>::new();
     let data = Some(New::default());
     optional.run(|tx| tx.send(Optional::PAY, &data)).unwrap();
-    assert!(refusal::<Last>(&optional).contains("becomes a plain object"));
+    refusal::<Last>(&optional).assert_contains("becomes a plain object");
 }

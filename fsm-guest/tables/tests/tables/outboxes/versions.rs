@@ -20,14 +20,12 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let retyped = test.activate::<Retyped>().unwrap();
-    assert!(
-        retyped.schema()["warnings"]
-            .to_string()
-            .contains("the messages that wait in mail keep their old data")
-    );
-    assert!(refusal::<Asking>(&retyped).contains("the messages that wait in mail"));
+    retyped.schema()["warnings"]
+        .to_string()
+        .assert_contains("the messages that wait in mail keep their old data");
+    refusal::<Asking>(&retyped).assert_contains("the messages that wait in mail");
     test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
-    assert!(refusal::<Retyped>(&test).contains("the messages that wait in charge"));
+    refusal::<Retyped>(&test).assert_contains("the messages that wait in charge");
 }
 
 #[test]
@@ -50,9 +48,8 @@ fn a_change_of_the_data_no_longer_counts_when_the_older_messages_are_delivered()
     retyped
         .run(|tx| tx.send(Retyped::MAIL, &"new".to_owned()))
         .unwrap();
-    assert!(
-        refusal::<Asking>(&retyped.activate::<Retyped>().unwrap()).contains("keep their old data")
-    );
+    refusal::<Asking>(&retyped.activate::<Retyped>().unwrap())
+        .assert_contains("keep their old data");
     retyped.acknowledge("mail", &()).unwrap();
     assert_eq!(
         retyped.activate::<Asking>().unwrap().messages("mail"),
@@ -89,11 +86,9 @@ fn a_version_without_a_required_field_can_return_while_messages_wait() {
     test.run(|tx| tx.send(Asking::MAIL, &Short { to: 1 }))
         .unwrap();
     let telling = test.activate::<Telling>().unwrap();
-    assert!(
-        telling.schema()["warnings"]
-            .to_string()
-            .contains("mail.subject is required")
-    );
+    telling.schema()["warnings"]
+        .to_string()
+        .assert_contains("mail.subject is required");
     telling.activate::<Asking>().unwrap();
 }
 
@@ -111,12 +106,9 @@ fn a_consumer_that_was_not_asked_for_a_reply_gives_none() {
     send(&mut test, "a", 1);
     let receipt = take(&mut test, "mail").remove(0)["receipt"].take();
     let mut asking = test.activate::<Asking>().unwrap();
-    let late = call(
-        &mut asking,
-        "mail_ack",
-        json!({"messages": [{"receipt": receipt}]}),
-    )
-    .unwrap();
+    let late = asking
+        .call("mail_ack", json!({"messages": [{"receipt": receipt}]}))
+        .unwrap();
     assert_eq!(
         (
             &late["refused"][0]["receipt"],
@@ -167,13 +159,10 @@ fn the_changes_of_a_row_stay_in_order_when_its_table_is_renamed() {
     impl Renamed {}
 
     let mut test = Test::<Shop>::new();
-    test.run(|tx| {
-        tx.put(&Order {
-            id: 1,
-            note: String::new(),
-        })
-    })
-    .unwrap();
+    test.store(&Order {
+        id: 1,
+        note: String::new(),
+    });
     let mut renamed = test.activate::<Renamed>().unwrap();
     renamed
         .run(|tx| {
@@ -214,8 +203,8 @@ fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
     renamed.run(|tx| tx.send(Renamed::POST, &2)).unwrap();
     renamed.acknowledge("post", &()).unwrap();
     assert_eq!(renamed.messages("post"), [2]);
-    assert!(refusal::<Forgetful>(&test).contains("the option `alias` of the outbox post"));
-    assert!(refusal::<Clashing>(&test).contains("adds the function mail_take"));
+    refusal::<Forgetful>(&test).assert_contains("the option `alias` of the outbox post");
+    refusal::<Clashing>(&test).assert_contains("adds the function mail_take");
 }
 
 #[test]
@@ -264,7 +253,7 @@ fn the_default_of_a_skipped_field_is_part_of_a_waiting_message() {
     test.run(|tx| tx.send(Before::PAY, &Skipped { currency }))
         .unwrap();
     assert!(!warnings!(test, Skipped).contains("keep their old data"));
-    assert!(warnings!(test, Defaulted).contains("pay.currency would read as"));
-    assert!(warnings!(test, Renamed).contains("`currency` may have become `unit`"));
-    assert!(warnings!(test, Required).contains("may have been omitted"));
+    warnings!(test, Defaulted).assert_contains("pay.currency would read as");
+    warnings!(test, Renamed).assert_contains("`currency` may have become `unit`");
+    warnings!(test, Required).assert_contains("may have been omitted");
 }
