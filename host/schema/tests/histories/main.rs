@@ -3,7 +3,9 @@
 //! Every value reads back equal, each timer runs once or is listed, and the plan announces every loss. `Test` compares the
 //! indexes with the rows. The versions are written in Rust, in TypeScript, or in either.
 
+mod pairs;
 mod service;
+mod types;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,9 +14,11 @@ use fastrand::Rng;
 use rkv_map::{Map, View};
 use rkv_schema::{Outlook, TIMERS_KEY};
 use rkv_tables::rkv_fsm::stored::Span;
-use rkv_tables::{Service, Test};
+use rkv_tables::untyped::TableInfo;
+use rkv_tables::{Db, Service, Test};
 use rkv_types::clock::Time;
-use service::{Fields, Name, Random, Table, Type, Version, decode, encode};
+use service::{Field, Fields, Name, Presence, Random, Table, Version, decode, encode, expected};
+use types::TYPES;
 
 const TABLES: [Name; 2] = ["a", "b"];
 const FIELDS: [Name; 4] = ["p", "q", "r", "s"];
@@ -49,14 +53,26 @@ fn rows(count: usize) -> String {
 }
 
 fn is_overdue(row: &Fields, now_ms: u64) -> bool {
-    row.get("at")
-        .is_some_and(|at| at.parse::<u64>().unwrap() <= now_ms)
+    let at = row.get("at").and_then(|it| it.parse::<u64>().ok());
+    at.is_some_and(|at| at <= now_ms)
+}
+
+/// All rows, as the active version reads them.
+fn read_all(test: &Test<Random>, info: &'static TableInfo, table: &Table) -> Vec<(u32, Fields)> {
+    let read = |json: &[u8]| decode(&info.rows.read(json).unwrap().json, &table.fields);
+    let all = |db: &Db<'_>| {
+        db.scan(info, None, &[])
+            .unwrap()
+            .map(|it| read(&it.json))
+            .collect()
+    };
+    test.read(all)
 }
 
 impl World {
     fn new(seed: u64, languages: Languages) -> Self {
         let active = Version::default();
-        active.select();
+        Random::select(active.definition());
         let (random, test, previous) = (Rng::with_seed(seed), Test::new(), active.clone());
         Self {
             languages,
@@ -80,40 +96,38 @@ impl World {
     /// The active version with one change to the table `name`.
     fn changed(&mut self, name: Name) -> Version {
         let (random, mut next) = (&mut self.random, self.active.clone());
-        let (field, new_type) = (
-            random.choice(FIELDS).unwrap(),
-            random.choice(Type::OF_FIELDS).unwrap(),
-        );
+        let field = random.choice(FIELDS).unwrap();
+        let presence = match random.u8(..7) {
+            0..4 => Presence::Optional,
+            4..6 => Presence::Default,
+            _ => Presence::Required,
+        };
+        let new = Field::new(random.choice(TYPES).unwrap(), presence);
         next.dropped.retain(|it| *it != name);
         let Some(table) = next.tables.get_mut(name) else {
-            let fields = [("at", Type::Steady), (field, new_type)].into();
-            next.tables.insert(
-                name,
-                Table {
-                    version: 1,
-                    fields,
-                    ..Table::default()
-                },
-            );
+            let fields = [("at", Field::optional("Steady")), (field, new)];
+            next.tables.insert(name, Table::new(fields));
             return next;
         };
-        match random.u8(..20) {
-            0..6 => drop(table.fields.insert(field, new_type)),
+        match random.u8(..26) {
+            0..6 => drop(table.fields.insert(field, new)),
             6..8 => drop(table.fields.remove(field)),
             8..12 if table.indexed.remove(field) => {}
             8..12 => drop(table.indexed.insert(field)),
             12..15 => table.has_timer ^= true,
             15..18 => {
-                table.version += 1;
-                table
-                    .fields
-                    .retain(|name, _| *name == "at" || random.u8(..4) > 0);
-                table.former = table
-                    .fields
-                    .iter()
-                    .map(|(name, it)| (*name, (*it, *name == field)))
-                    .collect();
-                table.fields.entry(field).and_modify(|it| *it = Type::Text);
+                let is_read = |name: &Name, _: &mut Field| *name == "at" || random.u8(..4) > 0;
+                table.fields.retain(is_read);
+                table.convert(field);
+            }
+            choice @ 20.. => {
+                let others = table.fields.iter_mut().filter(|it| *it.0 != "at");
+                match (random.choice(Vec::from_iter(others)), choice) {
+                    (Some((_, it)), 20..22) => it.is_renamed ^= true,
+                    (Some((_, it)), 22..25) => it.of = it.of.wider().unwrap_or(it.of),
+                    (Some((_, it)), _) => it.presence = presence,
+                    (None, _) => {}
+                }
             }
             choice => {
                 next.tables.remove(name);
@@ -129,9 +143,9 @@ impl World {
         next.is_typescript = *choice.choice(self.languages).unwrap();
         let (before, had_jobs, now_ms) =
             (opened(&mut self.test), self.test.has_jobs(), self.now_ms());
-        next.select();
+        Random::select(next.definition());
         let Ok(test) = self.test.activate() else {
-            self.active.select();
+            Random::select(self.active.definition());
             return self.see("refusal");
         };
         self.test = test;
@@ -177,7 +191,7 @@ impl World {
                 for field in FIELDS.iter().filter(|it| !table.former.contains_key(*it)) {
                     let count = stored
                         .values()
-                        .filter(|row| row.contains_key(field))
+                        .filter(|row| row.get(field).is_some_and(|it| it != "null"))
                         .count();
                     hazards.extend((count > 0).then(|| {
                         (
@@ -186,9 +200,26 @@ impl World {
                         )
                     }));
                 }
-                stored
-                    .values_mut()
-                    .for_each(|row| *row = table.converted(row));
+                for row in stored.values_mut() {
+                    *row = table.converted(expected(&table.former, row));
+                }
+            } else if let Some(before) = self.active.tables.get(name) {
+                for (field, new) in &table.fields {
+                    let Some(old) = before.fields.get(field) else {
+                        continue;
+                    };
+                    if stored.values().any(|row| !row.contains_key(field)) {
+                        assert_eq!(old.if_missing(), new.if_missing(), "{name}.{field}");
+                    }
+                    let changes = [
+                        ("new type", old.of.name != new.of.name),
+                        ("new name", old.is_renamed != new.is_renamed),
+                        ("new presence", old.presence != new.presence),
+                    ];
+                    for (what, is_seen) in changes {
+                        *self.seen.entry(what).or_default() += u32::from(is_seen);
+                    }
+                }
             }
             let is_new =
                 table.has_timer && !self.active.tables.get(name).is_some_and(|it| it.has_timer);
@@ -206,20 +237,21 @@ impl World {
         for (info, (name, table)) in Random::definition().tables.iter().zip(&self.active.tables) {
             let stored = &mut self.model.get_mut(name).unwrap().1;
             for &id in ids {
-                let mut value = |(name, it): (&Name, &Type)| {
+                let value = |(&name, it): (&Name, &Field)| {
                     let is_set = random.u8(..if is_sparse { 200 } else { 2 }) == 0;
-                    is_set.then(|| (*name, it.random(random, now_ms)))
+                    (is_set || it.presence == Presence::Required).then(|| match name {
+                        "at" => (name, (now_ms + random.u64(..3_000)).to_string()),
+                        _ => (name, random.choice(it.of.samples()).unwrap().to_owned()),
+                    })
                 };
-                let new: Fields = table.fields.iter().filter_map(&mut value).collect();
+                let new: Fields = table.fields.iter().filter_map(value).collect();
                 let is_deleted = !is_sparse && random.u8(..5) == 0;
-                writes.push((
-                    info,
-                    info.rows.read_strictly(&encode(id, &new)).unwrap(),
-                    is_deleted,
-                ));
-                let row = stored.entry(id).or_default();
-                row.retain(|name, _| !table.fields.contains_key(name));
-                row.extend(new);
+                let row = info.rows.read_strictly(&encode(id, &new, &table.fields));
+                writes.push((info, row.unwrap(), is_deleted));
+                stored
+                    .entry(id)
+                    .or_default()
+                    .extend(expected(&table.fields, &new));
                 if is_deleted {
                     stored.remove(&id);
                 }
@@ -247,6 +279,8 @@ impl World {
                 Some(due_ms.to_string()),
                 "the timer of {table} {id} runs once"
             );
+            // Clearing the time writes the row, with the defaults of this version.
+            row.extend(expected(&self.active.tables[&*table].fields, row));
             self.see("timer");
         }
     }
@@ -254,25 +288,13 @@ impl World {
     fn compare(&mut self) {
         let (now_ms, mut pending) = (self.now_ms(), 0);
         for (info, (name, table)) in Random::definition().tables.iter().zip(&self.active.tables) {
-            let visible = |(id, row): (&u32, &Fields)| {
-                let mut row = row.clone();
-                row.retain(|name, _| table.fields.contains_key(name));
-                (*id, row)
-            };
-            let read = |db: &rkv_tables::Db<'_>| -> Vec<_> {
-                db.scan(info, None, &[])
-                    .unwrap()
-                    .map(|it| decode(&it.json, table.fields.keys()))
-                    .collect()
-            };
             let stored = &self.model[name].1;
-            assert!(
-                self.test
-                    .read(read)
-                    .into_iter()
-                    .eq(stored.iter().map(visible)),
-                "{name}: {table:?}"
-            );
+            let visible = stored
+                .iter()
+                .map(|(id, row)| (*id, expected(&table.fields, row)));
+            let mut read = read_all(&self.test, info, table).into_iter();
+            visible.for_each(|it| assert_eq!(read.next(), Some(it), "{name}: {table:?}"));
+            assert_eq!(read.next(), None, "{name}: {table:?}");
             pending += stored
                 .values()
                 .filter(|row| table.has_timer && is_overdue(row, now_ms))
@@ -349,6 +371,9 @@ fn small_tables(languages: Languages) {
         "lost table",
         "lost field",
         "overdue timer",
+        "new type",
+        "new name",
+        "new presence",
     ] {
         assert!(seen.get(what) >= Some(&5), "{what}: {seen:?}");
     }
@@ -357,26 +382,15 @@ fn small_tables(languages: Languages) {
 fn large_table(languages: Languages) {
     const ROWS: u32 = 10_020;
     let mut world = World::new(1, languages);
-    let fields = [("at", Type::Steady), ("p", Type::Byte), ("q", Type::Wide)].into();
+    let fields = [("at", "Steady"), ("p", "U8"), ("q", "WiderI128")];
     let mut version = Version::default();
-    version.tables.insert(
-        "a",
-        Table {
-            version: 1,
-            fields,
-            ..Table::default()
-        },
-    );
+    let table = Table::new(fields.map(|(name, it)| (name, Field::optional(it))));
+    version.tables.insert("a", table);
     world.activate(version.clone());
     world.write(&(0..ROWS).collect::<Vec<_>>(), true);
     let table = version.tables.get_mut("a").unwrap();
-    (table.version, table.has_timer, table.indexed) = (2, true, ["p"].into());
-    table.former = table
-        .fields
-        .iter()
-        .map(|(name, it)| (*name, (*it, *name == "p")))
-        .collect();
-    table.fields.insert("p", Type::Text);
+    (table.has_timer, table.indexed) = (true, ["p"].into());
+    table.convert("p");
     world.activate(version);
     (0..12).for_each(|_| world.step(&["a"], ROWS - 12));
     assert!(

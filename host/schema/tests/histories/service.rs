@@ -3,177 +3,206 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use fastrand::Rng;
 use rkv_tables::schemars::{Schema, SchemaGenerator, json_schema};
 use rkv_tables::untyped::{
     Definition, FieldInfo, IndexInfo, Language, Layout, Row, RowType, TableInfo,
 };
-use rkv_tables::{Bytes, Result, Service, Steady, Timestamp, Tx, refuse};
-use rkv_tuple::Kind;
+use rkv_tables::{Result, Service, Steady, Tx, refuse};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::types::Type;
+
 pub(crate) type Name = &'static str;
 
-/// The JSON of each field. A field that is missing is null.
+/// The JSON of each field, by its stored name.
 pub(crate) type Fields = BTreeMap<Name, String>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Type {
-    Byte,
-    Long,
-    Wide,
-    Text,
-    Time,
-    Binary,
-    List,
-    Steady,
+pub(crate) enum Presence {
+    Optional,
+    Default,
+    Required,
 }
 
-impl Type {
-    pub(crate) const OF_FIELDS: [Self; 7] = [
-        Self::Byte,
-        Self::Long,
-        Self::Wide,
-        Self::Text,
-        Self::Time,
-        Self::Binary,
-        Self::List,
-    ];
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Field {
+    pub(crate) of: &'static Type,
+    pub(crate) presence: Presence,
+    /// Whether the field has a new name, and its stored name as an alias.
+    pub(crate) is_renamed: bool,
+}
 
-    fn schema(self, generator: &mut SchemaGenerator) -> Schema {
-        match self {
-            Self::Byte => generator.subschema_for::<Option<u8>>(),
-            Self::Long => generator.subschema_for::<Option<i64>>(),
-            Self::Wide => generator.subschema_for::<Option<i128>>(),
-            Self::Text => generator.subschema_for::<Option<String>>(),
-            Self::Time => generator.subschema_for::<Option<Timestamp>>(),
-            Self::Binary => generator.subschema_for::<Option<Bytes>>(),
-            Self::List => generator.subschema_for::<Option<Vec<bool>>>(),
-            Self::Steady => generator.subschema_for::<Option<Steady>>(),
+impl Field {
+    pub(crate) fn new(of: &'static Type, presence: Presence) -> Self {
+        let is_renamed = false;
+        Self {
+            of,
+            presence,
+            is_renamed,
         }
     }
 
-    pub(crate) fn kind(self) -> Option<Kind> {
-        match self {
-            Self::Byte | Self::Long | Self::Wide | Self::Steady => Some(Kind::Integer),
-            Self::Text => Some(Kind::Text),
-            Self::Time => Some(Kind::Timestamp),
-            Self::Binary => Some(Kind::Bytes),
-            Self::List => None,
+    pub(crate) fn optional(name: &str) -> Self {
+        Self::new(Type::named(name), Presence::Optional)
+    }
+
+    fn name(self, stored: Name) -> String {
+        format!("{stored}{}", if self.is_renamed { "2" } else { "" })
+    }
+
+    /// The value in a row that lacks the field.
+    pub(crate) fn if_missing(self) -> Option<&'static str> {
+        match self.presence {
+            Presence::Optional => Some("null"),
+            Presence::Default => Some(self.of.samples()[0]),
+            Presence::Required => None,
         }
     }
 
-    pub(crate) fn random(self, random: &mut Rng, now_ms: u64) -> String {
-        match self {
-            Self::Byte => random.u8(..).to_string(),
-            Self::Long => random.i64(..).to_string(),
-            Self::Wide => random.i128(..).to_string(),
-            Self::Text => json!(random.choice(["", "a", "a\0", "é\"\n"])).to_string(),
-            Self::Time => json!(Timestamp::from_unix_ms(random.i64(0..1 << 42))).to_string(),
-            Self::Binary => json!(Bytes(vec![0, random.u8(..)])).to_string(),
-            Self::List => json!([random.bool()]).to_string(),
-            Self::Steady => (now_ms + random.u64(..3_000)).to_string(),
+    fn schema(self, stored: Name, generator: &mut SchemaGenerator) -> Schema {
+        let mut schema =
+            self.of.schemas[usize::from(self.presence == Presence::Optional)](generator);
+        if self.presence == Presence::Default {
+            schema.insert("default".to_owned(), self.of.samples()[0].parse().unwrap());
         }
+        if self.is_renamed {
+            schema.insert("x-aliases".to_owned(), json!([stored]));
+        }
+        schema
     }
+}
+
+pub(crate) type Declared = BTreeMap<Name, Field>;
+
+/// The values that a version with these fields must read from a stored row.
+pub(crate) fn expected(fields: &Declared, row: &Fields) -> Fields {
+    let read = |(name, field): (&Name, &Field)| {
+        let value = row.get(name).map(|it| field.of.expected(it));
+        let value = value
+            .or(field.if_missing())
+            .expect("no row lacks a required field");
+        (*name, value.to_owned())
+    };
+    fields.iter().map(read).collect()
 }
 
 /// A table with the key `id`, and the time `at`, which may have a timer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Table {
     pub(crate) version: u32,
-    pub(crate) fields: BTreeMap<Name, Type>,
+    pub(crate) fields: Declared,
     pub(crate) indexed: BTreeSet<Name>,
     pub(crate) has_timer: bool,
-    /// The fields that the conversion reads, and whether it turns each into text.
-    pub(crate) former: BTreeMap<Name, (Type, bool)>,
+    /// The fields that the conversion reads, and the one that it turns into text.
+    pub(crate) former: Declared,
+    pub(crate) to_text: Option<Name>,
 }
 
 impl Table {
+    pub(crate) fn new(fields: impl Into<Declared>) -> Self {
+        Self {
+            version: 1,
+            fields: fields.into(),
+            ..Self::default()
+        }
+    }
+
     fn indexes(&self) -> impl Iterator<Item = Name> {
         let indexed = self.indexed.iter().copied();
         let indexed =
-            indexed.filter(|it| self.fields.get(it).is_some_and(|it| it.kind().is_some()));
+            indexed.filter(|it| self.fields.get(it).is_some_and(|it| it.of.kind.is_some()));
         indexed.chain(self.has_timer.then_some("at"))
     }
 
-    pub(crate) fn converted(&self, old: &Fields) -> Fields {
-        let convert = |(name, (_, to_text)): (&Name, &(Type, bool))| {
-            let value = old.get(name)?;
-            Some((
-                *name,
-                if *to_text {
-                    json!(value).to_string()
-                } else {
-                    value.clone()
-                },
-            ))
-        };
-        self.former.iter().filter_map(convert).collect()
+    /// Begins the next version, whose conversion reads all present fields. Turns `field` into text if it is a scalar.
+    pub(crate) fn convert(&mut self, field: Name) {
+        self.version += 1;
+        self.former = self.fields.clone();
+        self.former
+            .values_mut()
+            .for_each(|it| it.is_renamed = false);
+        let scalar = self.fields.get_mut(field).filter(|it| it.of.kind.is_some());
+        self.to_text = scalar.map(|it| {
+            (it.of, it.presence) = (Type::named("Text"), Presence::Optional);
+            field
+        });
+    }
+
+    pub(crate) fn converted(&self, mut old: Fields) -> Fields {
+        let value = self.to_text.and_then(|it| old.get_mut(it));
+        if let Some(value) = value.filter(|it| *it != "null") {
+            *value = json!(value).to_string();
+        }
+        old
     }
 }
 
-pub(crate) fn encode(id: u32, fields: &Fields) -> String {
-    let members = fields
-        .iter()
-        .map(|(name, json)| format!(",\"{name}\":{json}"));
-    format!("{{\"id\":{id}{}}}", members.collect::<String>())
+/// Writes the fields under the names that `declared` gives them.
+pub(crate) fn encode(id: u32, fields: &Fields, declared: &Declared) -> String {
+    let member =
+        |(name, json): (&Name, &String)| format!(",\"{}\":{json}", declared[name].name(name));
+    let members: String = fields.iter().map(member).collect();
+    format!("{{\"id\":{id}{members}}}")
 }
 
-/// The key, and those of the fields `names` that are not null.
-pub(crate) fn decode<'a>(json: &[u8], names: impl Iterator<Item = &'a Name>) -> (u32, Fields) {
+/// The key, and those of the declared fields that the row has under either name.
+pub(crate) fn decode(json: &[u8], declared: &Declared) -> (u32, Fields) {
     let all: BTreeMap<&str, &RawValue> = serde_json::from_slice(json).unwrap();
-    let fields = names.filter_map(|name| Some((*name, all.get(name)?.get().to_owned())));
-    (
-        all["id"].get().parse().unwrap(),
-        fields.filter(|it| it.1 != "null").collect(),
-    )
+    let fields = declared.iter().filter_map(|(name, field)| {
+        let value = all.get(name).or(all.get(&*field.name(name)))?;
+        Some((*name, value.get().to_owned()))
+    });
+    (all["id"].get().parse().unwrap(), fields.collect())
+}
+
+/// Reads each field with its Rust type.
+fn read(json: &[u8], declared: &Declared) -> Result<(u32, Fields), String> {
+    let (id, mut fields) = decode(json, declared);
+    for (name, field) in declared {
+        let given = fields.get(name).map(String::as_str).or(field.if_missing());
+        let value = match given.ok_or("a field is missing")? {
+            "null" if field.presence == Presence::Optional => "null".to_owned(),
+            value => (field.of.rewrite)(value)?,
+        };
+        fields.insert(name, value);
+    }
+    Ok((id, fields))
 }
 
 struct Rows(Name, Table);
 
-fn object(fields: impl Iterator<Item = (Name, Type)>, generator: &mut SchemaGenerator) -> Schema {
-    let mut properties: Value = fields
-        .map(|(name, it)| (name, it.schema(generator)))
-        .collect();
-    properties["id"] = generator.subschema_for::<u32>().into();
-    json_schema!({ "type": "object", "properties": properties, "required": ["id"] })
+fn object(fields: &Declared, generator: &mut SchemaGenerator) -> Schema {
+    let mut properties = json!({ "id": generator.subschema_for::<u32>() });
+    let mut required = vec!["id".to_owned()];
+    for (name, field) in fields {
+        properties[field.name(name)] = field.schema(name, generator).into();
+        required.extend(field.if_missing().is_none().then(|| field.name(name)));
+    }
+    json_schema!({ "type": "object", "properties": properties, "required": required })
 }
 
 impl RowType for Rows {
     fn describe(&self, generator: &mut SchemaGenerator) -> Schema {
-        object(
-            self.1.fields.iter().map(|(name, it)| (*name, *it)),
-            generator,
-        )
+        object(&self.1.fields, generator)
     }
 
     fn describe_former(&self, generator: &mut SchemaGenerator) -> Option<Schema> {
-        (self.1.version > 1).then(|| {
-            object(
-                self.1.former.iter().map(|(name, it)| (*name, it.0)),
-                generator,
-            )
-        })
+        (self.1.version > 1).then(|| object(&self.1.former, generator))
     }
 
     fn read(&self, json: &[u8]) -> Result<Row, String> {
-        let (id, mut fields) = decode(json, self.1.fields.keys());
+        let (id, fields) = read(json, &self.1.fields)?;
         let packed = |name: Name| {
-            let (mut tuple, kind) = (Vec::new(), self.1.fields[name].kind()?);
-            kind.parse_json(fields.get(name)?)
-                .expect("the type reads the value")
-                .pack(&mut tuple);
+            let (mut tuple, kind) = (Vec::new(), self.1.fields[name].of.kind?);
+            let value = kind.parse_json(fields.get(name).filter(|it| *it != "null")?);
+            value.expect("the type reads the value").pack(&mut tuple);
             Some(tuple)
         };
-        let values = self.1.indexes().map(packed).collect();
-        for name in self.1.fields.keys() {
-            fields.entry(name).or_insert_with(|| "null".to_owned());
-        }
         Ok(Row {
-            json: encode(id, &fields).into(),
+            json: encode(id, &fields, &self.1.fields).into(),
             key: rkv_tuple::numbered(id),
-            values,
+            values: self.1.indexes().map(packed).collect(),
         })
     }
 
@@ -182,18 +211,18 @@ impl RowType for Rows {
     }
 
     fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        let (id, old) = decode(json, self.1.former.keys());
-        Ok(encode(id, &self.1.converted(&old)).into())
+        let (id, old) = read(json, &self.1.former)?;
+        Ok(encode(id, &self.1.converted(old), &self.1.former).into())
     }
 
-    /// A third of the timers fail for two seconds.
     fn check_former(&self, _: &str) -> Result<(), String> {
         Ok(())
     }
 
+    /// A third of the timers fail for two seconds.
     fn fire(&self, tx: &mut Tx<'_>, _: usize, json: &[u8]) -> Result<()> {
         let Steady(due_ms) = tx.due().unwrap();
-        tx.emit_json(self.0, &(decode(json, [].iter()).0, due_ms));
+        tx.emit_json(self.0, &(decode(json, &Declared::new()).0, due_ms));
         match due_ms % 3 == 0 && tx.now().0 < due_ms + 2_000 {
             true => refuse(10, "not yet"),
             false => Ok(()),
@@ -223,62 +252,52 @@ thread_local!(static IN_TYPESCRIPT: Factory = {
 });
 
 impl Version {
-    /// Makes this the version that [`Random`] stands for on this thread.
-    pub(crate) fn select(&self) {
+    pub(crate) fn definition(&self) -> &'static Definition {
         match self.is_typescript {
-            true => ACTIVE.set(Some(IN_TYPESCRIPT.with(|make| make(&self.described())))),
-            false => self.select_rust(),
+            true => IN_TYPESCRIPT.with(|make| make(&self.described())),
+            false => self.in_rust(),
         }
     }
 
     /// The input of `service.ts`.
     fn described(&self) -> String {
-        let table = |(name, it): (&Name, &Table)| {
-            let fields: Value = it
-                .fields
-                .iter()
-                .map(|(name, it)| (*name, format!("{it:?}")))
-                .collect();
-            let former: Value = it
-                .former
-                .iter()
-                .map(|(name, it)| (*name, json!([format!("{:?}", it.0), it.1])))
-                .collect();
-            let indexed: Vec<Name> = it.indexes().filter(|it| *it != "at").collect();
-            (
-                *name,
-                json!({"version": it.version, "fields": fields, "indexed": indexed, "hasTimer": it.has_timer, "former": former}),
-            )
+        let field = |(stored, it): (&Name, &Field)| {
+            json!({"stored": stored, "name": it.name(stored), "type": it.of.name,
+                "isOptional": it.presence == Presence::Optional, "ifMissing": it.if_missing()})
         };
-        json!({"tables": self.tables.iter().map(table).collect::<Value>(), "drop": self.dropped})
-            .to_string()
+        let table = |(name, it): (&Name, &Table)| {
+            let [fields, former] =
+                [&it.fields, &it.former].map(|it| Value::from_iter(it.iter().map(field)));
+            let indexed = it.indexes().filter(|it| *it != "at");
+            let indexed: Vec<String> = indexed.map(|name| it.fields[name].name(name)).collect();
+            json!({"name": name, "version": it.version, "fields": fields, "indexed": indexed,
+                "hasTimer": it.has_timer, "former": former, "toText": it.to_text})
+        };
+        let tables = Value::from_iter(self.tables.iter().map(table));
+        json!({"tables": tables, "drop": self.dropped}).to_string()
     }
 
-    fn select_rust(&self) {
+    fn in_rust(&self) -> &'static Definition {
         let info = |(&name, table): (&Name, &Table)| {
-            let field = |name: Name| FieldInfo {
-                name,
-                stored: name,
-                type_name: "",
+            let key = Field::new(Type::named("WiderU32"), Presence::Required);
+            let field = |(&stored, it): (&Name, &Field)| FieldInfo {
+                name: it.name(stored).leak(),
+                stored,
+                type_name: it.of.in_rust,
             };
-            let index = |name| IndexInfo {
-                name,
-                stored: name,
-                fields: leak([name]),
+            let declared = |stored: Name| -> Name { table.fields[stored].name(stored).leak() };
+            let index = |stored| IndexInfo {
+                name: declared(stored),
+                stored,
+                fields: leak([declared(stored)]),
                 unique: false,
-                timer: name == "at",
+                timer: stored == "at",
             };
             let layout = leak(Layout {
                 name,
                 stored: name,
                 version: table.version,
-                fields: table
-                    .fields
-                    .keys()
-                    .copied()
-                    .chain(["id"])
-                    .map(field)
-                    .collect::<Vec<_>>()
+                fields: Vec::from_iter(table.fields.iter().chain([(&"id", &key)]).map(field))
                     .leak(),
                 key: &["id"],
                 indexes: table.indexes().map(index).collect::<Vec<_>>().leak(),
@@ -289,7 +308,7 @@ impl Version {
                 rows: leak(Rows(name, table.clone())),
             }
         };
-        ACTIVE.set(Some(leak(Definition {
+        leak(Definition {
             name: "random",
             version: "1",
             language: Language::Rust,
@@ -299,11 +318,18 @@ impl Version {
             commands: &[],
             queries: &[],
             events: &[],
-        })));
+        })
     }
 }
 
 pub(crate) struct Random;
+
+impl Random {
+    /// Makes this the version that the service stands for on this thread.
+    pub(crate) fn select(definition: &'static Definition) {
+        ACTIVE.set(Some(definition));
+    }
+}
 
 impl Service for Random {
     fn definition() -> &'static Definition {

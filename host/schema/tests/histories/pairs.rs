@@ -1,0 +1,60 @@
+//! Changes a field from each type of the closed list to each other one. Either that is refused, or all values read back equal.
+
+use rkv_tables::Test;
+
+use crate::read_all;
+use crate::service::{Field, Fields, Presence, Random, Table, Version, encode, expected};
+use crate::types::{TYPES, Type};
+
+#[test]
+fn rows_that_rust_has_written() {
+    change_types(false);
+}
+
+#[test]
+fn rows_that_typescript_has_written() {
+    change_types(true);
+}
+
+fn change_types(is_from_typescript: bool) {
+    let version = |of: &'static Type, is_typescript| {
+        let table = Table::new([("p", Field::new(of, Presence::Required))]);
+        let mut version = Version {
+            is_typescript,
+            ..Version::default()
+        };
+        version.tables.insert("a", table.clone());
+        (of, table, version.definition())
+    };
+    let in_both = |of| [version(of, false), version(of, true)];
+    let readers: Vec<_> = TYPES.iter().flat_map(in_both).collect();
+    for (old, table, writer) in TYPES.iter().map(|it| version(it, is_from_typescript)) {
+        Random::select(writer);
+        let (mut test, info) = (Test::<Random>::new(), &writer.tables[0]);
+        let samples = old.samples().into_iter();
+        let rows: Vec<Fields> = samples.map(|it| [("p", it.to_owned())].into()).collect();
+        for (id, row) in (0..).zip(&rows) {
+            let row = info.rows.read_strictly(&encode(id, row, &table.fields));
+            test.run(|tx| tx.store(info, &row.unwrap(), true)).unwrap();
+        }
+        for (new, table, reader) in &readers {
+            let change = || format!("{old:?} to {new:?} in {:?}", reader.language);
+            Random::select(reader);
+            match test.activate() {
+                Ok(test) => {
+                    let rows = rows.iter().map(|it| expected(&table.fields, it));
+                    let read = read_all(&test, &reader.tables[0], table);
+                    assert_eq!(read, Vec::from_iter((0..).zip(rows)), "{}", change());
+                }
+                Err(refusal) => {
+                    let mut readable = old.wider().into_iter().chain([old]);
+                    assert!(
+                        readable.all(|it| it.name != new.name),
+                        "{}: {refusal:?}",
+                        change()
+                    );
+                }
+            }
+        }
+    }
+}
