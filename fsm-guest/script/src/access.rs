@@ -57,12 +57,7 @@ impl Table {
     fn at(number: usize) -> Result<Self, Thrown> {
         let info = declare::table(number)?;
         with_db(|_| Ok(()))?;
-        if !Script::selected()
-            .definition
-            .tables
-            .iter()
-            .any(|it| std::ptr::eq(it.layout, info.layout))
-        {
+        if !Script::selected().lists(info) {
             return mistake(format!(
                 "add {} to the `tables` of the service",
                 info.layout.name

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use rkv_tables::failure::MALFORMED;
 use rkv_tables::schemars::SchemaGenerator;
-use rkv_tables::untyped::{Call, Command, Definition, Describe, Query};
+use rkv_tables::untyped::{Call, Command, Definition, Describe, Query, TableInfo};
 use rkv_tables::{Db, Result, Tx, refuse};
 use serde_json::Value;
 
@@ -44,6 +44,13 @@ pub(crate) struct Service {
     )]
     pub(crate) functions: Vec<&'static Function>,
     pub(crate) events: Vec<(&'static str, &'static Type)>,
+}
+
+impl Service {
+    pub(crate) fn lists(&self, table: &TableInfo) -> bool {
+        let mut tables = self.definition.tables.iter();
+        tables.any(|it| std::ptr::eq(it.layout, table.layout))
+    }
 }
 
 /// A command or query.

@@ -16,26 +16,14 @@ use crate::{Program, declare, start};
 
 const NATIVES: &[(&str, Native)] = &[
     ("start", begin),
-    ("run", |mut arguments| with_running(&mut arguments, run)),
-    ("read", |mut arguments| with_running(&mut arguments, read)),
-    ("advance", |mut arguments| {
-        with_running(&mut arguments, advance)
-    }),
-    ("setTimestamp", |mut arguments| {
-        with_running(&mut arguments, set_timestamp)
-    }),
-    ("events", |mut arguments| {
-        with_running(&mut arguments, events)
-    }),
-    ("messages", |mut arguments| {
-        with_running(&mut arguments, messages)
-    }),
-    ("acknowledge", |mut arguments| {
-        with_running(&mut arguments, acknowledge)
-    }),
-    ("activate", |mut arguments| {
-        with_running(&mut arguments, activate)
-    }),
+    ("run", |it| with_running(it, run)),
+    ("read", |it| with_running(it, read)),
+    ("advance", |it| with_running(it, advance)),
+    ("setTimestamp", |it| with_running(it, set_timestamp)),
+    ("events", |it| with_running(it, events)),
+    ("messages", |it| with_running(it, messages)),
+    ("acknowledge", |it| with_running(it, acknowledge)),
+    ("activate", |it| with_running(it, activate)),
 ];
 
 struct Running {
@@ -81,7 +69,7 @@ fn begin(mut arguments: Arguments) -> Result<Data, Thrown> {
 
 /// Takes the service out of the list, because its functions run JavaScript, which could call this function again.
 fn with_running(
-    arguments: &mut Arguments,
+    mut arguments: Arguments,
     work: fn(&mut Running, &mut Arguments) -> Result<Data, Thrown>,
 ) -> Result<Data, Thrown> {
     let at: usize = arguments.number()?;
@@ -91,7 +79,7 @@ fn with_running(
         );
     };
     Script::select(running.service);
-    let result = work(&mut running, arguments);
+    let result = work(&mut running, &mut arguments);
     RUNNING.with_borrow_mut(|all| all[at] = Some(running));
     result
 }
@@ -163,13 +151,7 @@ fn outbox_of(
 ) -> Result<(&'static str, Option<&'static Type>), Thrown> {
     let outbox = declare::outbox(arguments.number()?)?;
     let name = outbox.table.layout.name;
-    match running
-        .service
-        .definition
-        .tables
-        .iter()
-        .any(|it| std::ptr::eq(it.layout, outbox.table.layout))
-    {
+    match running.service.lists(&outbox.table) {
         true => Ok((name, outbox.data)),
         false => mistake(format!("add {name} to the `outboxes` of the service")),
     }

@@ -14,10 +14,11 @@ use rkv_client::switch::Options;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::component::Component;
 use crate::daemon::daemon;
+use crate::held::signals::is_ignored;
 use crate::keys::read;
 use crate::machine::{dry_run, streams, switch};
 use crate::output::{Output, shown};
@@ -38,7 +39,12 @@ pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome
     let mut node = None;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hangup = hangup()?;
+    // `nohup` starts a program with SIGHUP ignored.
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let is_heeded = !is_ignored(&status, rustix::process::Signal::HUP);
+    let mut hangup = is_heeded
+        .then(|| signal(SignalKind::hangup()))
+        .transpose()?;
     let result = tokio::select! {
         result = develop(output, source, folder.path(), &mut node) => result,
         _ = terminate.recv() => Ok(()),
@@ -50,18 +56,6 @@ pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome
         let _ = node.kill().await;
     }
     result.map(|()| Outcome::Done)
-}
-
-/// Listens for SIGHUP. Returns `None` if the signal is ignored, as under `nohup`.
-fn hangup() -> anyhow::Result<Option<Signal>> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    // SIGHUP is the lowest bit.
-    match ignored.is_some_and(|mask| mask & 1 == 1) {
-        true => Ok(None),
-        false => Ok(Some(signal(SignalKind::hangup())?)),
-    }
 }
 
 async fn develop(

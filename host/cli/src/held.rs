@@ -5,7 +5,7 @@
 
 pub(crate) mod guard;
 mod link;
-mod signals;
+pub(crate) mod signals;
 mod tree;
 
 use std::io::{self, Write};

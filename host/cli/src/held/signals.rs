@@ -24,9 +24,7 @@ pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 impl Signals {
     pub(super) fn listen() -> io::Result<Self> {
         let status = fs::read_to_string("/proc/self/status")?;
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-        let is_heeded = |signal: &Signal| mask.unwrap_or(0) & (1 << (signal.as_raw() - 1)) == 0;
+        let is_heeded = |signal: &Signal| !is_ignored(&status, *signal);
         let signals = UNLESS_IGNORED.into_iter().filter(is_heeded).chain(ALWAYS);
         let listen = |it: Signal| Ok((it, unix::signal(SignalKind::from_raw(it.as_raw()))?));
         signals.map(listen).collect::<io::Result<_>>().map(Self)
@@ -41,4 +39,11 @@ impl Signals {
         })
         .await
     }
+}
+
+/// Whether a process ignores a signal. `status` is the content of its `/proc/PID/status`.
+pub(crate) fn is_ignored(status: &str, signal: Signal) -> bool {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
 }

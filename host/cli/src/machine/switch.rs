@@ -101,7 +101,7 @@ impl Target {
             .start(how.start())
             .confirm(is_confirmed);
         let done = noting_delay(self.client.activate_with(module, options)).await;
-        report(self.output, &done.map_err(|error| self.explain(error))?)?;
+        self.report(done)?;
         if how.start() == Start::Empty {
             // There is no rollback state if the old module could not write its state.
             let now = self.client.overview().await;
@@ -140,10 +140,7 @@ impl Target {
         ask_on_terminal(&question, yes)?;
         self.client.finish_upgrade().await?;
         let done = self.client.activate_with(&module, limits.options()).await;
-        Ok(report(
-            self.output,
-            &done.map_err(|error| self.explain(error))?,
-        )?)
+        self.report(done)
     }
 
     pub(crate) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
@@ -157,20 +154,17 @@ impl Target {
         };
         let options = Options::default().force(how.force).confirm(is_confirmed);
         let done = noting_delay(client.roll_back_with(&self.seen, how.previous, options)).await;
-        Ok(report(
-            self.output,
-            &done.map_err(|error| self.explain(error))?,
-        )?)
+        self.report(done)
     }
 
-    fn explain(&self, error: Error) -> anyhow::Error {
-        match error {
+    fn report(&self, done: Result<Activated, Error>) -> anyhow::Result<()> {
+        match done {
             // Running the command again could undo or repeat the change, so the user has to look first.
-            Error::Unknown { .. } => anyhow::Error::from(error).context(format!(
+            Err(error @ Error::Unknown { .. }) => Err(anyhow::Error::from(error).context(format!(
                 "`rkv machine ls` tells which module {} has",
                 self.name
-            )),
-            error => error.into(),
+            ))),
+            done => Ok(report(self.output, &done?)?),
         }
     }
 }

@@ -153,6 +153,13 @@ mod tests {
         serde_json::from_value(schema).unwrap()
     }
 
+    #[track_caller]
+    fn assert_renamed(schema: &Schema, new_name: &str) {
+        let header = Header::parse(EXPORT, &[]).unwrap();
+        let renamed = header.renamed_fields(schema, "copy", "copy");
+        assert_eq!(renamed, [("memo", new_name)]);
+    }
+
     #[test]
     fn tables_and_fields_follow_their_stored_names() {
         let header = Header::parse(EXPORT, &[]).unwrap();
@@ -179,22 +186,14 @@ mod tests {
         columns.push(title);
         let renamed = &mut schema.tables.get_mut("copy").unwrap().stored_fields;
         renamed.insert("title".to_owned(), "note".to_owned());
-        let header = Header::parse(EXPORT, &[]).unwrap();
-        assert_eq!(
-            header.renamed_fields(&schema, "copy", "copy"),
-            [("memo", "title")]
-        );
+        assert_renamed(&schema, "title");
     }
 
     #[test]
     fn a_field_that_is_hidden_now_keeps_its_stored_name() {
         let mut schema = service("copy", "items2", "memo");
         schema.hidden_fields = [("copy".to_owned(), vec!["note".to_owned()])].into();
-        let header = Header::parse(EXPORT, &[]).unwrap();
-        assert_eq!(
-            header.renamed_fields(&schema, "copy", "copy"),
-            [("memo", "note")]
-        );
+        assert_renamed(&schema, "note");
     }
 
     #[test]
@@ -209,11 +208,7 @@ mod tests {
     fn a_conversion_gets_the_stored_names() {
         let mut schema = service("copy", "items2", "memo");
         schema.tables.get_mut("copy").unwrap().version = 2;
-        let header = Header::parse(EXPORT, &[]).unwrap();
-        assert_eq!(
-            header.renamed_fields(&schema, "copy", "copy"),
-            [("memo", "note")]
-        );
+        assert_renamed(&schema, "note");
     }
 
     #[test]

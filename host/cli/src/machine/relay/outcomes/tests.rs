@@ -59,13 +59,16 @@ fn problem((status, code): (StatusCode, &str)) -> Response {
         .into_response()
 }
 
-/// Each letter is the receipt of a message with a reply.
-fn delivered(receipts: &str) -> Vec<Pending<Delivered>> {
+/// Sends outcomes for the first time. Each letter is the receipt of a message with a reply.
+async fn sent(outbox: Outbox<'_>, receipts: &str, failed: Vec<Pending<Failed>>) -> Outcomes {
     let of_receipt = |receipt: char| {
         let (receipt, reply) = (receipt.to_string(), Some(RawValue::NULL.to_owned()));
         Pending::new(Delivered { receipt, reply })
     };
-    receipts.chars().map(of_receipt).collect()
+    let mut outcomes = Outcomes::default();
+    let delivered = receipts.chars().map(of_receipt).collect();
+    outcomes.send(outbox, delivered, failed).await.unwrap();
+    outcomes
 }
 
 #[tokio::test]
@@ -73,11 +76,7 @@ async fn an_acknowledgement_without_room_is_repeated_and_does_not_hold_back_the_
     let refusal =
         |all: &[String]| (all.len() <= 2).then_some((StatusCode::INSUFFICIENT_STORAGE, "full"));
     with_node(refusal, async |outbox, commands| {
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("ab"), Vec::new())
-            .await
-            .unwrap();
+        let mut outcomes = sent(outbox, "ab", Vec::new()).await;
         assert_eq!(
             *commands.lock().unwrap(),
             ["mail_ack ab", "mail_ack a", "mail_ack b"]
@@ -111,11 +110,7 @@ async fn slow_replies_fail_and_do_not_hold_back_the_others() {
             .then(|| timeout_then_trap(all))
     };
     with_node(refusal, async |outbox, commands| {
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("xya"), Vec::new())
-            .await
-            .unwrap();
+        let outcomes = sent(outbox, "xya", Vec::new()).await;
         let mut commands = commands.lock().unwrap();
         commands.dedup();
         assert!(commands.iter().any(|it| it == "mail_ack "), "{commands:?}");
@@ -134,11 +129,7 @@ async fn slow_replies_fail_and_do_not_hold_back_the_others() {
 async fn outcomes_wait_for_a_service_that_answers_nothing_and_are_then_sent_alone() {
     let refusal = |all: &[String]| (all.len() <= 4).then(|| timeout_then_trap(all));
     with_node(refusal, async |outbox, commands| {
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("ab"), Vec::new())
-            .await
-            .unwrap();
+        let mut outcomes = sent(outbox, "ab", Vec::new()).await;
         assert!(outcomes.postponed() == 2 && outcomes.is_stalled());
         outcomes.repeat(outbox).await.unwrap();
         assert_eq!(
@@ -170,11 +161,7 @@ async fn a_reply_that_blocks_the_service_does_not_use_up_the_time_of_the_others(
         is_blocked.then(|| timeout_then_trap(all))
     };
     with_node(refusal, async |outbox, commands| {
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("xa"), Vec::new())
-            .await
-            .unwrap();
+        let mut outcomes = sent(outbox, "xa", Vec::new()).await;
         assert_eq!(after_a_minute(&mut outcomes), "xa");
         outcomes.repeat(outbox).await.unwrap();
         assert_eq!(after_a_minute(&mut outcomes), "a");
@@ -192,11 +179,7 @@ async fn outcomes_do_not_wait_after_a_lasting_refusal() {
         _ => Some((StatusCode::FORBIDDEN, "forbidden")),
     };
     with_node(refusal, async |outbox, _| {
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("a"), Vec::new())
-            .await
-            .unwrap();
+        let mut outcomes = sent(outbox, "a", Vec::new()).await;
         assert_eq!(after_a_minute(&mut outcomes), "a");
         let error = outcomes.repeat(outbox).await.unwrap_err();
         assert_eq!(error.code(), Some("forbidden"));
@@ -217,11 +200,7 @@ async fn outcomes_without_room_expire_but_not_during_an_outage() {
             error: String::new(),
             after_ms: None,
         });
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("a"), vec![failed])
-            .await
-            .unwrap();
+        let mut outcomes = sent(outbox, "a", vec![failed]).await;
         // `ack` gets no answer, and `fail` still has no room.
         outcomes.repeat(outbox).await.unwrap();
         assert_eq!(after_a_minute(&mut outcomes), "a");
@@ -243,11 +222,7 @@ async fn a_reply_that_is_too_large_fails_and_does_not_hold_back_the_others() {
             .then_some((StatusCode::PAYLOAD_TOO_LARGE, "too_large"))
     };
     with_node(refusal, async |outbox, commands| {
-        let mut outcomes = Outcomes::default();
-        outcomes
-            .send(outbox, delivered("xa"), Vec::new())
-            .await
-            .unwrap();
+        sent(outbox, "xa", Vec::new()).await;
         assert_eq!(
             *commands.lock().unwrap(),
             ["mail_ack xa", "mail_ack x", "mail_ack a", "mail_fail x"]
