@@ -5,9 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use redb::backends::InMemoryBackend;
-use redb::{
-    Builder, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction,
-};
+use redb::{Builder, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction};
 
 use super::data_dir::LOST_VOTES;
 use super::files::{Files, OsFiles, sync_parent};
@@ -83,42 +81,24 @@ impl Database {
         let database = Self {
             redb: Arc::new(redb),
         };
-        let transaction = database.begin_write()?;
-        {
-            let mut meta = open_meta(&transaction)?;
-            let version = match meta
+        database.change_meta("commit the schema", |meta| {
+            let stored = meta
                 .get(SCHEMA)
-                .map_err(StorageError::database("read the schema"))?
-            {
-                None => None,
-                Some(value) => Some(value.value().try_into().map(u32::from_le_bytes).map_err(
-                    |_| StorageError::damaged("the stored schema version", "it is not 4 bytes"),
-                )?),
-            };
-            match version {
-                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_7) => {}
+                .map_err(StorageError::database("read the schema"))?;
+            let damaged =
+                |_| StorageError::damaged("the stored schema version", "it is not 4 bytes");
+            let version = stored.map(|it| it.value().try_into().map(u32::from_le_bytes));
+            let what = "the database node.redb".to_owned();
+            match version.transpose().map_err(damaged)? {
+                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_7) => Ok(()),
                 Some(found) if found > SCHEMA_VERSION => {
-                    return Err(StorageError::NewerFormat {
-                        what: "the database node.redb".into(),
-                        found,
-                        known: SCHEMA_OF_FORMAT_7,
-                    });
+                    let known = SCHEMA_OF_FORMAT_7;
+                    Err(StorageError::NewerFormat { what, found, known })
                 }
-                Some(found) => {
-                    return Err(StorageError::BeforeFirstRelease {
-                        what: "the database node.redb".into(),
-                        found,
-                    });
-                }
-                None => {
-                    meta.insert(SCHEMA, SCHEMA_VERSION.to_le_bytes().as_slice())
-                        .map_err(StorageError::database("write the schema"))?;
-                }
+                Some(found) => Err(StorageError::BeforeFirstRelease { what, found }),
+                None => put_schema(meta, SCHEMA_VERSION),
             }
-        }
-        transaction
-            .commit()
-            .map_err(StorageError::database("commit the schema"))?;
+        })?;
         Ok(database)
     }
 
@@ -129,20 +109,15 @@ impl Database {
         let Some(schema) = compat::schema_for(log_version) else {
             return Ok(());
         };
-        let transaction = self.begin_write()?;
-        {
-            let (mut meta, failed) = (open_meta(&transaction)?, "write the schema");
-            let found = meta.get(SCHEMA).map_err(StorageError::database(failed))?;
+        self.change_meta("commit the schema", |meta| {
+            let found = meta
+                .get(SCHEMA)
+                .map_err(StorageError::database("write the schema"))?;
             // Never lower the schema: the replay after a start passes through older log versions
             // again.
             let found = found.and_then(|it| it.value().try_into().ok().map(u32::from_le_bytes));
-            let schema = schema.max(found.unwrap_or_default()).to_le_bytes();
-            meta.insert(SCHEMA, schema.as_slice())
-                .map_err(StorageError::database(failed))?;
-        }
-        transaction
-            .commit()
-            .map_err(StorageError::database("commit the schema"))
+            put_schema(meta, schema.max(found.unwrap_or_default()))
+        })
     }
 
     /// The identity of the node. `None` if the database is new.
@@ -193,17 +168,10 @@ impl Database {
         identity: &Identity,
         authorities: Option<&Authorities>,
     ) -> Result<(), StorageError> {
-        let transaction = self.begin_write()?;
-        {
-            let mut meta = open_meta(&transaction)?;
-            put_meta(&mut meta, IDENTITY, identity)?;
-            if let Some(authorities) = authorities {
-                put_meta(&mut meta, AUTHORITIES, authorities)?;
-            }
-        }
-        transaction
-            .commit()
-            .map_err(StorageError::database("commit the identity"))
+        self.change_meta("commit the identity", |meta| {
+            put_meta(meta, IDENTITY, identity)?;
+            authorities.map_or(Ok(()), |it| put_meta(meta, AUTHORITIES, it))
+        })
     }
 
     /// Gives the cluster a new id, which the other members of the old cluster refuse. Durable on
@@ -249,15 +217,8 @@ impl Database {
 
     /// The id of the log file that belongs to this database. `None` until [`Self::adopt_log`] was called.
     pub fn log_file_id(&self) -> Result<Option<FileId>, StorageError> {
-        let transaction = self.begin_read()?;
-        let meta = transaction
-            .open_table(META)
-            .map_err(StorageError::database("open the meta table"))?;
-        let value = ReadableTable::get(&meta, LOG)
-            .map_err(StorageError::database("read the meta table"))?;
-        let id = value.map(|value| FileId::try_from(value.value()));
-        id.transpose()
-            .map_err(|_| StorageError::damaged("the stored id of the log", "it is not 16 bytes"))
+        let damaged = |_| StorageError::damaged("the stored id of the log", "it is not 16 bytes");
+        self.read_bytes(LOG, |bytes| FileId::try_from(bytes).map_err(damaged))
     }
 
     /// Stores the id of the log file, unless one is stored already. Durable on return.
@@ -265,13 +226,7 @@ impl Database {
         if self.log_file_id()?.is_some() {
             return Ok(());
         }
-        let transaction = self.begin_write()?;
-        open_meta(&transaction)?
-            .insert(LOG, id.as_slice())
-            .map_err(StorageError::database("write the meta table"))?;
-        transaction
-            .commit()
-            .map_err(StorageError::database("commit the meta table"))
+        self.change_meta("commit the meta table", |meta| put_bytes(meta, LOG, &id))
     }
 
     /// The certificate authorities of the cluster, as this node last knew them.
@@ -304,19 +259,10 @@ impl Database {
         if let Some(user) = user {
             return self.write_meta(NEW_PASSWORD, user);
         }
-        let transaction = self.begin_write()?;
-        open_meta(&transaction)?
-            .remove(NEW_PASSWORD)
-            .map_err(StorageError::database("write the meta table"))?;
-        transaction
-            .commit()
-            .map_err(StorageError::database("commit the meta table"))
-    }
-
-    pub(super) fn begin_read(&self) -> Result<ReadTransaction, StorageError> {
-        self.redb
-            .begin_read()
-            .map_err(StorageError::database("begin to read"))
+        self.change_meta("commit the meta table", |meta| {
+            let removed = meta.remove(NEW_PASSWORD).map(drop);
+            removed.map_err(StorageError::database("write the meta table"))
+        })
     }
 
     pub(super) fn begin_write(&self) -> Result<WriteTransaction, StorageError> {
@@ -325,24 +271,38 @@ impl Database {
             .map_err(StorageError::database("begin to write"))
     }
 
-    pub(super) fn read_meta<T: Wire>(&self, key: &'static str) -> Result<Option<T>, StorageError> {
-        let transaction = self.begin_read()?;
+    fn read_meta<T: Wire>(&self, key: &'static str) -> Result<Option<T>, StorageError> {
+        self.read_bytes(key, |bytes| decode_value(key, bytes))
+    }
+
+    fn read_bytes<T>(
+        &self,
+        key: &'static str,
+        decode: impl FnOnce(&[u8]) -> Result<T, StorageError>,
+    ) -> Result<Option<T>, StorageError> {
+        let transaction = self.redb.begin_read();
+        let transaction = transaction.map_err(StorageError::database("begin to read"))?;
         let meta = transaction
             .open_table(META)
             .map_err(StorageError::database("open the meta table"))?;
         let value = ReadableTable::get(&meta, key)
             .map_err(StorageError::database("read the meta table"))?;
-        value
-            .map(|value| decode_value(key, value.value()))
-            .transpose()
+        value.map(|value| decode(value.value())).transpose()
     }
 
     fn write_meta(&self, key: &'static str, value: &impl Wire) -> Result<(), StorageError> {
+        self.change_meta("commit the identity", |meta| put_meta(meta, key, value))
+    }
+
+    /// Makes `change` in one durable transaction. `verb` names its commit in an error.
+    fn change_meta(
+        &self,
+        verb: &'static str,
+        change: impl FnOnce(&mut MetaTable<'_>) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let transaction = self.begin_write()?;
-        put_meta(&mut open_meta(&transaction)?, key, value)?;
-        transaction
-            .commit()
-            .map_err(StorageError::database("commit the identity"))
+        change(&mut open_meta(&transaction)?)?;
+        transaction.commit().map_err(StorageError::database(verb))
     }
 }
 
@@ -354,22 +314,26 @@ impl fmt::Debug for Database {
 }
 
 /// The meta table, open for writing.
-pub(super) type MetaTable<'a> = redb::Table<'a, &'static str, &'static [u8]>;
+type MetaTable<'a> = redb::Table<'a, &'static str, &'static [u8]>;
 
-pub(super) fn open_meta(transaction: &WriteTransaction) -> Result<MetaTable<'_>, StorageError> {
+fn open_meta(transaction: &WriteTransaction) -> Result<MetaTable<'_>, StorageError> {
     transaction
         .open_table(META)
         .map_err(StorageError::database("open the meta table"))
 }
 
-pub(super) fn put_meta(
-    meta: &mut MetaTable<'_>,
-    key: &'static str,
-    value: &impl Wire,
-) -> Result<(), StorageError> {
-    meta.insert(key, encode_value(value).as_slice())
-        .map_err(StorageError::database("write the meta table"))?;
-    Ok(())
+fn put_meta(meta: &mut MetaTable<'_>, key: &str, value: &impl Wire) -> Result<(), StorageError> {
+    put_bytes(meta, key, &encode_value(value))
+}
+
+fn put_schema(meta: &mut MetaTable<'_>, version: u32) -> Result<(), StorageError> {
+    let inserted = meta.insert(SCHEMA, &version.to_le_bytes()[..]).map(drop);
+    inserted.map_err(StorageError::database("write the schema"))
+}
+
+fn put_bytes(meta: &mut MetaTable<'_>, key: &str, bytes: &[u8]) -> Result<(), StorageError> {
+    let inserted = meta.insert(key, bytes).map(drop);
+    inserted.map_err(StorageError::database("write the meta table"))
 }
 
 pub(super) fn builder() -> Builder {

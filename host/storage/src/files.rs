@@ -75,6 +75,11 @@ impl Files for OsFiles {
     }
 }
 
+/// Opens a file for appending. Creates it if it does not exist.
+pub(super) fn create(files: &dyn Files, path: &Path) -> Result<File, StorageError> {
+    files.append(path).map_err(StorageError::io("create", path))
+}
+
 /// Renames a finished file from `temp` to `dest`, durably. No reader ever sees a partial file under
 /// its final name. `file` is `temp`, open; both paths are in the same directory.
 pub(super) fn publish(

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use sha2::{Digest, Sha256};
 
-use super::files::{Files, publish, remove, sync_dir};
+use super::files::{Files, create, publish, remove, sync_dir};
 use super::own_files::Place;
 use super::{DataDir, StorageError};
 use rkv_types::ModuleId;
@@ -61,16 +61,12 @@ impl ModuleStore {
         }
         let write = self.writes.fetch_add(1, Ordering::Relaxed);
         let temp = self.folder.join(format!("{id}.{write}.{TEMP_EXTENSION}"));
-        let stored = self
-            .files
-            .append(&temp)
-            .map_err(StorageError::io("create", &temp))
-            .and_then(|file| {
-                self.files
-                    .write(&file, bytes)
-                    .map_err(StorageError::io("write", &temp))?;
-                publish(&*self.files, &file, &temp, &dest)
-            });
+        let stored = create(&*self.files, &temp).and_then(|file| {
+            self.files
+                .write(&file, bytes)
+                .map_err(StorageError::io("write", &temp))?;
+            publish(&*self.files, &file, &temp, &dest)
+        });
         if stored.is_err() {
             // A file that cannot be deleted now is deleted at the next start.
             let _ = remove(&*self.files, &temp);

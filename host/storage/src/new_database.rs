@@ -3,7 +3,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::database::builder;
-use super::files::{Files, publish, remove};
+use super::files::{Files, create, publish, remove};
 use super::{Database, StorageError};
 
 /// A new database under a temporary name. redb creates a file in several steps, and cannot open one
@@ -20,9 +20,7 @@ impl NewDatabase {
     pub(super) fn create(files: &dyn Files, path: &Path) -> Result<(Self, Database), StorageError> {
         let temp = path.with_extension("tmp");
         remove(files, &temp)?;
-        let file = files
-            .append(&temp)
-            .map_err(StorageError::io("create", &temp))?;
+        let file = create(files, &temp)?;
         let redb = builder()
             .create(&temp)
             .map_err(|error| StorageError::io("create", &temp)(io::Error::other(error)))?;

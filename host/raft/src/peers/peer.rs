@@ -188,6 +188,18 @@ impl Peer {
         }
     }
 
+    async fn ask_for_vote(
+        &self,
+        request: ControlRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let answer = self.call(request, option.hard_ttl(), RPCTypes::Vote);
+        match answer.await? {
+            ControlResponse::Vote(answer) => Ok(answer),
+            _ => Err(wrong_answer()),
+        }
+    }
+
     async fn call(
         &self,
         request: ControlRequest,
@@ -301,13 +313,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             is_transfer: rpc.leadership_transfer_from.is_some(),
             request: rpc,
         };
-        match self
-            .call(request, option.hard_ttl(), RPCTypes::Vote)
-            .await?
-        {
-            ControlResponse::Vote(answer) => Ok(answer),
-            _ => Err(wrong_answer()),
-        }
+        self.ask_for_vote(request, option).await
     }
 
     async fn pre_vote(
@@ -315,17 +321,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self
-            .call(
-                ControlRequest::PreVote(rpc),
-                option.hard_ttl(),
-                RPCTypes::Vote,
-            )
-            .await?
-        {
-            ControlResponse::Vote(answer) => Ok(answer),
-            _ => Err(wrong_answer()),
-        }
+        self.ask_for_vote(ControlRequest::PreVote(rpc), option)
+            .await
     }
 
     async fn full_snapshot(

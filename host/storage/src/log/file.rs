@@ -2,7 +2,7 @@ use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
 
 use crate::data_dir::LOST_VOTES;
-use crate::files::{Files, publish, remove, sync_parent};
+use crate::files::{Files, create, publish, remove, sync_parent};
 use crate::{DataDir, Database, StorageError, random_bytes};
 use rkv_wal::{Frame, Storage, Wal, new_file};
 
@@ -82,9 +82,7 @@ pub(crate) fn create_log(
 ) -> Result<(), StorageError> {
     let temp = path.with_extension("tmp");
     remove(files, &temp)?;
-    let file = files
-        .append(&temp)
-        .map_err(StorageError::io("create", &temp))?;
+    let file = create(files, &temp)?;
     files
         .write(&file, &new_file(random_bytes()?, EXTENT_BYTES))
         .map_err(StorageError::io("write", &temp))?;

@@ -63,6 +63,19 @@ fn open_with(backend: &TestBackend, limits: LogLimits) -> LogStore {
     LogStore::open(LogFile::with_storage(backend.clone()), limits).unwrap()
 }
 
+fn reopen(log: LogStore, backend: &TestBackend) -> LogStore {
+    log.close().unwrap();
+    drop(log);
+    open(backend)
+}
+
+/// Appends each entry in a commit of its own.
+async fn append_singly(log: &mut LogStore, range: std::ops::Range<u64>) {
+    for index in range {
+        log.blocking_append([entry(1, index)]).await.unwrap();
+    }
+}
+
 /// Starts an append. The returned future completes when it is durable.
 async fn start(
     log: &mut LogStore,
@@ -96,10 +109,7 @@ async fn the_log_is_the_same_after_a_restart() {
     log.save_committed(Some(id(2, 7))).await.unwrap();
     log.purge(id(1, 3)).await.unwrap();
     let before = ids(&mut log).await;
-    log.close().unwrap();
-    drop(log);
-
-    let mut log = open(&backend);
+    let mut log = reopen(log, &backend);
     assert_eq!(ids(&mut log).await, before);
     assert_eq!(before, [id(1, 4), id(1, 5), id(1, 6), id(2, 7), id(2, 8)]);
     assert_eq!(
@@ -262,11 +272,7 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
         ..LogLimits::DEFAULT
     };
     let mut log = open_with(&disk(), limits);
-    for index in 0..20 {
-        log.blocking_append(entries(1, index..index + 1))
-            .await
-            .unwrap();
-    }
+    append_singly(&mut log, 0..20).await;
     // The writer drops entries from memory after it has reported the append, so wait for one more
     // commit.
     log.save_vote(&vote(1)).await.unwrap();
@@ -383,10 +389,7 @@ async fn a_damaged_entry_is_an_error() {
     };
     let backend = disk();
     let mut log = open_with(&backend, limits);
-    for index in 0..3 {
-        let entries = entries(1, index..index + 1);
-        log.blocking_append(entries).await.unwrap();
-    }
+    append_singly(&mut log, 0..3).await;
     log.save_vote(&vote(1)).await.unwrap();
     let at = backend.find(&[b'x'; PAYLOAD]);
     backend.write(at[1] as u64, b"y").unwrap();
@@ -405,10 +408,7 @@ async fn damage_is_not_taken_for_the_end_of_the_log() {
     for damaged in 0..5 {
         let backend = disk();
         let mut log = open(&backend);
-        for index in 0..6 {
-            let entries = entries(1, index..index + 1);
-            log.blocking_append(entries).await.unwrap();
-        }
+        append_singly(&mut log, 0..6).await;
         log.close().unwrap();
         drop(log);
         let at = backend.find(&[b'x'; PAYLOAD]);
@@ -426,10 +426,7 @@ async fn an_extent_with_a_damaged_header_is_an_error() {
     for damaged in 0..4 {
         let backend = disk();
         let mut log = open(&backend);
-        for index in 0..700 {
-            let entries = entries(1, index..index + 1);
-            log.blocking_append(entries).await.unwrap();
-        }
+        append_singly(&mut log, 0..700).await;
         log.close().unwrap();
         drop(log);
         assert!(backend.size().unwrap() > 4096 + 3 * (16 << 10));

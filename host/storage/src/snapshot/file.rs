@@ -15,6 +15,7 @@ use super::format::{
 };
 use super::store::SNAPSHOT_EXTENSION;
 use crate::StorageError;
+use rkv_types::StateDigest;
 use rkv_wire::{LogId, SnapshotMeta};
 
 /// The buffer for hashing a file, in bytes.
@@ -34,10 +35,8 @@ pub struct SnapshotId {
 impl fmt::Display for SnapshotId {
     /// Used in file names, which sort by index.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}-", stem(self.last_log_id), self.size)?;
-        self.checksum
-            .iter()
-            .try_for_each(|byte| write!(f, "{byte:02x}"))
+        let checksum = StateDigest(self.checksum);
+        write!(f, "{}-{}-{checksum}", stem(self.last_log_id), self.size)
     }
 }
 

@@ -15,9 +15,7 @@ async fn a_purge_stops_at_the_floor() {
 
     log.set_purge_floor(PurgeFloor::Upto(id(1, 4))).unwrap();
     assert_eq!(ids(&mut log).await[0], id(1, 5));
-    log.close().unwrap();
-    drop(log);
-    let mut log = open(&backend);
+    let mut log = reopen(log, &backend);
     assert_eq!(
         purged_and_last(&mut log).await,
         (Some(id(1, 4)), Some(id(1, 9)))
@@ -44,10 +42,7 @@ async fn a_purge_beyond_the_end_empties_the_log_despite_the_floor() {
     log.blocking_append(entries(1, 0..3000)).await.unwrap();
     log.purge(id(2, 5000)).await.unwrap();
     log.blocking_append(entries(2, 5001..5003)).await.unwrap();
-    log.close().unwrap();
-    drop(log);
-
-    let mut log = open(&backend);
+    let mut log = reopen(log, &backend);
     assert_eq!(
         purged_and_last(&mut log).await,
         (Some(id(2, 5000)), Some(id(2, 5002)))
@@ -63,17 +58,12 @@ async fn the_space_of_purged_entries_is_reused() {
     let mut log = open(&backend);
     let mut lengths = Vec::new();
     for round in 0..40 {
-        for index in 30 * round..30 * (round + 1) {
-            let entries = entries(1, index..index + 1);
-            log.blocking_append(entries).await.unwrap();
-        }
+        append_singly(&mut log, 30 * round..30 * (round + 1)).await;
         log.purge(id(1, 30 * (round + 1) - 10)).await.unwrap();
         lengths.push(backend.size().unwrap());
     }
     assert_eq!(lengths[10], lengths[39], "{lengths:?}");
-    log.close().unwrap();
-    drop(log);
-    let mut log = open(&backend);
+    let mut log = reopen(log, &backend);
     assert_eq!(ids(&mut log).await.len(), 9);
 }
 
