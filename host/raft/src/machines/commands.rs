@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 
+use super::admission::{Class, Room, Verdict, Wait, decide};
 use super::steady_clock::{self, SteadyClock};
 use super::trap_throttle::TrapThrottle;
 use crate::base::{ClientCommand, ProposeError};
-use crate::node::{InFlight, RaftNode, Shortage};
+use crate::node::{InFlight, RaftNode};
 use crate::peers::{ForwardPool, Forwarder, Target};
 use rkv_machine::{MachineHandle, View};
-use rkv_types::clock::{self, Time};
-use rkv_types::{TrapKind, failpoint};
+use rkv_types::{TrapKind, clock, failpoint};
 use rkv_wire::{Command, Proposal, Reply};
 
 /// With the failpoint `quorum-not-awaited`, a command is acknowledged after this long without a commit.
@@ -23,12 +23,8 @@ const UNSAFE_TIMEOUT: Duration = Duration::from_millis(5);
 /// The pause before a command that found no leader is tried again.
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 
-/// During a disk shortage, a larger command is refused without testing whether it shrinks the
-/// state.
-const MAX_TRIAL_BYTES: usize = 4 << 10;
-
-/// A command that cannot grow the state is never refused for lack of room up to this size, so that deletes always work.
-const MAX_UNTHROTTLED_BYTES: usize = 1 << 10;
+/// Keep this until the command is applied.
+type Admitted<'a> = (Option<RwLockReadGuard<'a, ()>>, Option<InFlight<'a>>);
 
 /// Proposes commands for one state machine.
 #[derive(Debug, Clone)]
@@ -144,14 +140,13 @@ impl Commands {
         let (proposal, admitted) = match &command.change {
             Some(change) => (Proposal::Auth(change.clone()), None),
             None => {
-                let in_flight = self.wait_for_disks(command).await?;
-                let admitted = self.admit(command.timeout()).await?;
-                let entry = self.entry(command)?;
+                let (class, bytes) = (Class::of(command), command.bytes.len());
+                let check = |view: &View| expect_usable(view, command);
+                let admitted = self.admit(class, bytes, command.timeout(), check).await?;
+                let entry = self.entry(command, class);
                 disk_limit = entry.disk_room.filter(|_| entry.limits_growth);
-                (
-                    self.handle.addressed(Proposal::Command(entry)),
-                    Some((admitted, in_flight)),
-                )
+                let proposal = self.handle.addressed(Proposal::Command(entry));
+                (proposal, Some(admitted))
             }
         };
         let is_unsafe = failpoint::is_armed("quorum-not-awaited");
@@ -186,28 +181,47 @@ impl Commands {
         }
     }
 
-    /// Waits until the disks have room for a command. Half of the command's time is left for applying it.
-    async fn wait_for_disks(
+    /// Carries out the verdicts of [`decide`]. The disks may take half of `timeout`, and each wait a quarter. A failure of
+    /// `check` takes precedence over a refusal.
+    async fn admit(
         &self,
-        command: &ClientCommand,
-    ) -> Result<Option<InFlight<'_>>, ProposeError> {
-        let (node, bytes, started) = (&self.node, command.bytes.len(), Instant::now());
-        let timeout = || {
-            let left = (command.timeout() / 2).saturating_sub(started.elapsed());
-            left.min(command.timeout() / 4)
-        };
-        if command.is_renewal {
-            return Ok(node.wait_for_flush_room_first(timeout()).await);
+        class: Class,
+        bytes: usize,
+        timeout: Duration,
+        check: impl Fn(&View) -> Result<(), ProposeError>,
+    ) -> Result<Admitted<'_>, ProposeError> {
+        let (node, started) = (&self.node, Instant::now());
+        let (mut room, mut gate, mut in_flight) = (None, None, None);
+        loop {
+            let waits = match decide(class, room.as_ref()) {
+                Verdict::Admit => return Ok((gate, in_flight)),
+                Verdict::Refuse(error) => return Err(error),
+                Verdict::Wait(waits) => waits,
+            };
+            for wait in waits {
+                let left = (timeout / 2).saturating_sub(started.elapsed());
+                let left = left.min(timeout / 4);
+                match *wait {
+                    Wait::MeasuredDisks => node.wait_for_measured_disks(left).await,
+                    Wait::StateRoom => node.wait_for_state_room(bytes, left).await?,
+                    Wait::LogRoom => node.wait_for_log_room(bytes, left).await?,
+                    Wait::FlushRoom(how) => in_flight = node.wait_for_flush_room(left, how).await?,
+                }
+            }
+            if gate.is_none() {
+                gate = Some(self.pass_gate(timeout).await?);
+            }
+            let view = self.handle.view();
+            check(&view)?;
+            room = Some(Room {
+                has_alarm: self.handle.name().is_main() && !node.cluster().alarms.is_empty(),
+                is_stored: view.is_stored(),
+                used: view.room().0,
+                limit: view.soft_limit(),
+                shortage: node.disks.shortage(),
+                limits_growth: node.knows_disk_shortages(),
+            });
         }
-        node.wait_for_measured_disks(timeout()).await;
-        if !command.is_small {
-            node.wait_for_state_room(bytes, timeout()).await?;
-        }
-        let may_refuse = !command.is_small || bytes > MAX_UNTHROTTLED_BYTES;
-        if may_refuse {
-            node.wait_for_log_room(bytes, timeout()).await?;
-        }
-        node.wait_for_flush_room(timeout(), may_refuse).await
     }
 
     /// Fails in the two cases that the entry's `auth_revision` does not cover: the sending node did
@@ -232,8 +246,8 @@ impl Commands {
         }
     }
 
-    /// Waits until the state machine accepts commands. Keep the guard until the command is applied.
-    async fn admit(&self, timeout: Duration) -> Result<RwLockReadGuard<'_, ()>, ProposeError> {
+    /// Waits until the state machine accepts commands.
+    async fn pass_gate(&self, timeout: Duration) -> Result<RwLockReadGuard<'_, ()>, ProposeError> {
         if let Some(admitted) = self
             .gate
             .try_read()
@@ -262,100 +276,42 @@ impl Commands {
         used.saturating_add(bytes) < quota
     }
 
-    /// The value for [`Command::disk_room`].
-    fn disk_room(&self, view: &View) -> Option<u64> {
-        let is_honoured = view.is_stored() && self.node.knows_disk_shortages();
-        is_honoured.then(|| self.node.room_for_copies())?
-    }
-
-    /// Builds the log entry for a command. Fails if the command cannot succeed.
-    fn entry(&self, command: &ClientCommand) -> Result<Command, ProposeError> {
+    /// Builds the log entry for a command.
+    fn entry(&self, command: &ClientCommand, class: Class) -> Command {
         let view = self.handle.view();
-        if let Some(quarantine) = view.quarantine() {
-            return Err(ProposeError::Quarantined(quarantine.reason.clone()));
-        }
-        if let Some(protocol) = &command.protocol
-            && view.speaks(protocol) == Some(false)
-        {
-            return Err(ProposeError::OtherProtocol(protocol.clone()));
-        }
-        if !command.is_small {
-            self.expect_room(&view, command)?;
-        }
-        let disk_room = self.disk_room(&view);
-        let time = self.time(view.steady_ms);
+        let is_honoured = view.is_stored() && self.node.knows_disk_shortages();
+        let disk_room = is_honoured.then(|| self.node.room_for_copies()).flatten();
         let is_id_stored = command.is_id_from_client;
-        Ok(Command {
-            wall_ms: time.wall_ms,
+        Command {
+            wall_ms: clock::now_ms(),
             bytes: command.bytes.clone(),
             request_id: command.request_id.clone().filter(|_| is_id_stored),
-            steady_ms: time.steady_ms,
+            steady_ms: self.steady_ms(view.steady_ms),
             idempotency_key: command.idempotency_key.clone(),
             caller: command.caller.clone(),
             auth_revision: command.auth_revision,
             disk_room,
-            limits_growth: disk_room.is_some() && !command.is_small,
-        })
-    }
-
-    /// Refuses a command that may grow the state if the machine or the disks are too full.
-    fn expect_room(&self, view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
-        if self.handle.name().is_main() && !self.node.cluster().alarms.is_empty() {
-            return Err(ProposeError::NoRoom(
-                "a client has raised the alarm NOSPACE: end it with `etcdctl alarm disarm`"
-                    .to_owned(),
-            ));
+            limits_growth: disk_room.is_some() && class.can_grow(),
         }
-        let (used, limit) = (view.room().0, view.soft_limit());
-        let reason = match (view.is_stored(), view.is_full()) {
-            (false, true) => return Err(ProposeError::Full { used, limit }),
-            // Even deletes grow the store's history at first. A command for another module may
-            // shrink the state, but only applying the command shows that.
-            (true, true) if command.protocol.is_some() => Some(format!(
-                "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
-                 the quota by activating the module again with a higher quota_mb (`rkv machine activate main ID --quota-mb N`)"
-            )),
-            (is_stored, _) => {
-                let is_tried = |shortage: &Shortage| {
-                    let may_shrink =
-                        command.protocol.is_none() && command.bytes.len() <= MAX_TRIAL_BYTES;
-                    // Only a stored machine can undo a trial that grows its state.
-                    let can_try = !is_stored || self.node.knows_disk_shortages();
-                    may_shrink && shortage.allows_trials && can_try
-                };
-                let shortage = self.node.disks.shortage().filter(|it| !is_tried(it));
-                shortage.map(|Shortage { reason, .. }| match command.protocol {
-                    Some(_) => reason,
-                    None => format!(
-                        "{reason}. Root can still send a command that deletes data, with `rkv machine call --deletes`"
-                    ),
-                })
-            }
-        };
-        reason.map(ProposeError::NoRoom).map_or(Ok(()), Err)
     }
 
     /// Proposes an empty command.
     pub(super) async fn tick(&self) -> Result<(), ProposeError> {
-        let timeout = self.node.request_timeout;
-        self.node.wait_for_measured_disks(timeout / 4).await;
-        let _in_flight = self.node.wait_for_flush_room(timeout / 4, false).await?;
-        let _admitted = self.admit(timeout).await?;
-        let time = self.time(self.handle.view().steady_ms);
-        let tick = Proposal::Command(Command {
-            wall_ms: time.wall_ms,
-            steady_ms: time.steady_ms,
-            disk_room: self.disk_room(&self.handle.view()),
-            ..Command::default()
-        });
+        let (class, timeout) = (Class::Essential, self.node.request_timeout);
+        let _admitted = self.admit(class, 0, timeout, |_| Ok(())).await?;
+        let tick = Proposal::Command(self.entry(&ClientCommand::default(), class));
         response(self.node.propose(self.handle.addressed(tick)).await?).map(drop)
     }
+}
 
-    fn time(&self, applied_ms: u64) -> Time {
-        Time {
-            wall_ms: clock::now_ms(),
-            steady_ms: self.steady_ms(applied_ms),
+/// Fails if the machine cannot carry out the command.
+fn expect_usable(view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
+    match (view.quarantine(), &command.protocol) {
+        (Some(quarantine), _) => Err(ProposeError::Quarantined(quarantine.reason.clone())),
+        (_, Some(protocol)) if view.speaks(protocol) == Some(false) => {
+            Err(ProposeError::OtherProtocol(protocol.clone()))
         }
+        _ => Ok(()),
     }
 }
 

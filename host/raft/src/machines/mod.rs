@@ -3,6 +3,7 @@
 mod activation;
 mod activation_limits;
 mod activation_voters;
+mod admission;
 mod commands;
 mod compat;
 mod digest_checker;

@@ -30,6 +30,16 @@ pub(super) struct FlushRoom {
     in_flight: AtomicU64,
 }
 
+/// How a command queues for room in a flush, and what happens if its time ends there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Queueing {
+    /// It does not queue behind other commands, and proceeds.
+    Ahead,
+    OrProceed,
+    /// It is refused if it has queued behind others. If a whole queue proceeded, its flush would fill the disk.
+    OrRefuse,
+}
+
 /// Counts a command as proposed and not yet applied, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlight<'a>(&'a AtomicU64);
@@ -43,49 +53,34 @@ impl Drop for InFlight<'_> {
 impl RaftNode {
     /// Waits until the next flush has room for another command, but no longer than `timeout`: deletes
     /// must work even if flushes do not. Keep the result until the command is applied.
-    ///
-    /// With `may_refuse`, fails if the time ends for a command that has queued behind others. If a whole queue proceeded, its
-    /// flush would fill the disk.
     pub(crate) async fn wait_for_flush_room(
         self: &Arc<Self>,
         timeout: Duration,
-        may_refuse: bool,
+        queueing: Queueing,
     ) -> Result<Option<InFlight<'_>>, ProposeError> {
         let room = &self.disks.flush_room;
         if room.bytes.lock().is_none() {
             return Ok(None);
         }
-        let first = room.turn.try_lock().ok();
-        let has_queued = first.is_none();
+        let first = (queueing != Queueing::Ahead).then(|| room.turn.try_lock().ok());
+        let has_queued = matches!(first, Some(None));
         let wait = async {
-            let turn = match first {
-                Some(turn) => turn,
-                None => room.turn.lock().await,
+            let turn = match has_queued {
+                true => Some(room.turn.lock().await),
+                false => first.flatten(),
             };
-            self.flush_room_is_made().await;
+            while !self.make_flush_room().await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
             turn
         };
         // Boxed, so that this large future does not enlarge the future of every write.
         let turn = Box::pin(tokio::time::timeout(timeout, wait)).await;
-        if turn.is_err() && has_queued && may_refuse {
+        if turn.is_err() && has_queued && queueing == Queueing::OrRefuse {
             return Err(ProposeError::NoRoom(NOT_FLUSHED.to_owned()));
         }
         room.in_flight.fetch_add(1, Ordering::Relaxed);
         Ok(Some(InFlight(&room.in_flight)))
-    }
-
-    /// As [`Self::wait_for_flush_room`], but does not queue behind other commands and never fails. For the renewal of leases.
-    pub(crate) async fn wait_for_flush_room_first(
-        self: &Arc<Self>,
-        timeout: Duration,
-    ) -> Option<InFlight<'_>> {
-        let room = &self.disks.flush_room;
-        if room.bytes.lock().is_none() {
-            return None;
-        }
-        let _ = Box::pin(tokio::time::timeout(timeout, self.flush_room_is_made())).await;
-        room.in_flight.fetch_add(1, Ordering::Relaxed);
-        Some(InFlight(&room.in_flight))
     }
 
     /// Each voter's share of the pages that a flush may copy, in bytes. `None` if there is room for any flush. A follower knows only
@@ -93,12 +88,6 @@ impl RaftNode {
     pub fn flush_room_of_each_node(&self) -> Option<u64> {
         let bytes = (*self.disks.flush_room.bytes.lock())?;
         Some(bytes / self.view().voters().len().max(1) as u64)
-    }
-
-    async fn flush_room_is_made(self: &Arc<Self>) {
-        while !self.make_flush_room().await {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
     }
 
     /// Whether another command may be proposed. Adds flush points if the applied commands have used up the room.

@@ -48,7 +48,7 @@ pub(crate) use checkpoints::SnapshotTurn;
 pub(crate) use disk::{Disk, EARLIER_DISK_SHARE};
 use disk_space::Disks;
 pub(crate) use disk_space::Shortage;
-pub(crate) use flush_room::InFlight;
+pub(crate) use flush_room::{InFlight, Queueing};
 use foreign_cluster::ForeignCalls;
 use proposer::Proposer;
 pub use read_index::ReadError;

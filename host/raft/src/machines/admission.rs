@@ -1,0 +1,193 @@
+//! Decides whether a leader proposes a command, lets it wait for room on the disks, or refuses it.
+
+use crate::base::{ClientCommand, ProposeError};
+use crate::node::{Queueing, Shortage};
+
+/// During a disk shortage, a larger command is refused without testing whether it shrinks the state.
+const MAX_TRIAL_BYTES: usize = 4 << 10;
+
+/// A command that cannot grow the state is never refused for lack of room up to this size, so that deletes always work.
+const MAX_ESSENTIAL_BYTES: usize = 1 << 10;
+
+/// What a command can do to the disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Class {
+    /// Renews leases, which would expire in a queue.
+    Renewal,
+    /// Is short and cannot grow the state, like a delete or a tick.
+    Essential,
+    /// Cannot grow the state, but can fill the log.
+    Bulky,
+    /// Grows the store.
+    Growing,
+    /// Only applying it shows whether it grows or shrinks the state of its module.
+    Opaque { is_short: bool },
+}
+
+impl Class {
+    pub(super) fn of(command: &ClientCommand) -> Self {
+        let bytes = command.bytes.len();
+        match command.is_small {
+            true if command.is_renewal => Self::Renewal,
+            true if bytes <= MAX_ESSENTIAL_BYTES => Self::Essential,
+            true => Self::Bulky,
+            false if command.protocol.is_some() => Self::Growing,
+            false => Self::Opaque {
+                is_short: bytes <= MAX_TRIAL_BYTES,
+            },
+        }
+    }
+
+    pub(super) fn can_grow(self) -> bool {
+        matches!(self, Self::Growing | Self::Opaque { .. })
+    }
+}
+
+/// What a command waits for. The waits for room refuse it if they take too long.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    MeasuredDisks,
+    StateRoom,
+    LogRoom,
+    FlushRoom(Queueing),
+}
+
+/// The machine and the disks, after a command has waited.
+pub(super) struct Room {
+    /// Whether a client has raised the alarm NOSPACE for this machine.
+    pub(super) has_alarm: bool,
+    pub(super) is_stored: bool,
+    /// The bytes in use, and the use above which the machine is full.
+    pub(super) used: u64,
+    pub(super) limit: u64,
+    pub(super) shortage: Option<Shortage>,
+    /// Whether every member undoes a command that grows a stored machine beyond the room in its entry.
+    pub(super) limits_growth: bool,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Verdict {
+    Admit,
+    /// Wait for these in order, and ask again.
+    Wait(&'static [Wait]),
+    Refuse(ProposeError),
+}
+
+/// `room` is `None` until the command has waited, because a shortage can begin or end meanwhile.
+pub(super) fn decide(class: Class, room: Option<&Room>) -> Verdict {
+    use Queueing::{Ahead, OrProceed, OrRefuse};
+    use Wait::{FlushRoom, LogRoom, MeasuredDisks, StateRoom};
+
+    let Some(room) = room else {
+        return Verdict::Wait(match class {
+            Class::Renewal => &[FlushRoom(Ahead)],
+            Class::Essential => &[MeasuredDisks, FlushRoom(OrProceed)],
+            Class::Bulky => &[MeasuredDisks, LogRoom, FlushRoom(OrRefuse)],
+            Class::Growing | Class::Opaque { .. } => {
+                &[MeasuredDisks, StateRoom, LogRoom, FlushRoom(OrRefuse)]
+            }
+        });
+    };
+    let (used, limit) = (room.used, room.limit);
+    let can_try = !room.is_stored || room.limits_growth;
+    let reason = match (class, &room.shortage) {
+        _ if !class.can_grow() => return Verdict::Admit,
+        _ if room.has_alarm => {
+            "a client has raised the alarm NOSPACE: end it with `etcdctl alarm disarm`".to_owned()
+        }
+        _ if used > limit && !room.is_stored => {
+            return Verdict::Refuse(ProposeError::Full { used, limit });
+        }
+        // Even deletes grow the store's history at first. Other stored machines enforce their quota as they apply a command.
+        (Class::Growing, _) if used > limit => format!(
+            "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
+             the quota by activating the module again with a higher quota_mb (`rkv machine activate main ID --quota-mb N`)"
+        ),
+        (_, None) => return Verdict::Admit,
+        (Class::Growing, Some(shortage)) => shortage.reason.clone(),
+        (Class::Opaque { is_short: true }, Some(it)) if it.allows_trials && can_try => {
+            return Verdict::Admit;
+        }
+        (_, Some(Shortage { reason, .. })) => format!(
+            "{reason}. Root can still send a command that deletes data, with `rkv machine call --deletes`"
+        ),
+    };
+    Verdict::Refuse(ProposeError::NoRoom(reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A command with so many bytes, and a room. Each word sets one of their properties.
+    fn case(bytes: usize, words: &str) -> (Class, Room) {
+        let has = |word| words.split(' ').any(|it| it == word);
+        let command = ClientCommand {
+            bytes: vec![0; bytes].into(),
+            protocol: has("kv").then(String::new),
+            is_small: has("small"),
+            is_renewal: has("renewal"),
+            ..ClientCommand::default()
+        };
+        let room = Room {
+            has_alarm: has("alarm"),
+            is_stored: !has("memory"),
+            used: 9 + u64::from(has("full")),
+            limit: 9,
+            shortage: has("short").then(|| Shortage {
+                reason: "no disk".to_owned(),
+                allows_trials: !has("no-trials"),
+            }),
+            limits_growth: !has("old-log"),
+        };
+        (Class::of(&command), room)
+    }
+
+    #[test]
+    fn a_command_waits_for_what_it_can_fill() {
+        use Queueing::*;
+        use Wait::*;
+        const ALL: &[Wait] = &[MeasuredDisks, StateRoom, LogRoom, FlushRoom(OrRefuse)];
+        let table: [(_, _, &[Wait]); 5] = [
+            (9_000, "kv small renewal", &[FlushRoom(Ahead)]),
+            (1_024, "small", &[MeasuredDisks, FlushRoom(OrProceed)]),
+            (
+                1_025,
+                "small",
+                &[MeasuredDisks, LogRoom, FlushRoom(OrRefuse)],
+            ),
+            (1, "kv", ALL),
+            (1, "", ALL),
+        ];
+        for (bytes, words, waits) in table {
+            let (class, _) = case(bytes, words);
+            assert_eq!(decide(class, None), Verdict::Wait(waits), "{words}");
+        }
+    }
+
+    #[test]
+    fn only_a_command_that_can_grow_the_state_is_refused_after_its_waits() {
+        for (bytes, words, expected) in [
+            (1, "kv", "Admit"),
+            (1, "kv small renewal alarm full short", "Admit"),
+            (1, "small memory alarm full short no-trials", "Admit"),
+            (9_000, "kv small alarm full short", "Admit"),
+            (1, "kv alarm full short", "NOSPACE"),
+            (1, "memory alarm full", "NOSPACE"),
+            (1, "memory full short", "Full { used: 10, limit: 9 }"),
+            (1, "kv memory full", "Full { used: 10, limit: 9 }"),
+            (1, "kv full short", "90 % of its quota"),
+            (1, "full", "Admit"),
+            (1, "kv short", "NoRoom(\"no disk\")"),
+            (4_096, "full short", "Admit"),
+            (4_097, "short", "no disk. Root can"),
+            (1, "short no-trials", "no disk. Root can"),
+            (1, "short old-log", "no disk. Root can"),
+            (1, "memory short old-log", "Admit"),
+        ] {
+            let (class, room) = case(bytes, words);
+            let verdict = format!("{:?}", decide(class, Some(&room)));
+            assert!(verdict.contains(expected), "{words}: {verdict}");
+        }
+    }
+}
