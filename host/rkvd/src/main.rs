@@ -54,32 +54,31 @@ fn main() -> ExitCode {
             (check(&options, &log), NOT_DONE)
         }
         Invocation::Tool(Tool::Restore(options)) => {
-            let result = for_owner(&options.data_dir, |out| recovery::restore(&options, out));
-            (recovered(result), NOT_DONE)
+            recovered(for_owner(&options.data_dir, |out| {
+                recovery::restore(&options, out)
+            }))
         }
         Invocation::Tool(Tool::Recover(options)) => {
-            let result = for_owner(&options.data_dir, |out| recovery::recover(&options, out));
-            (recovered(result), NOT_DONE)
+            recovered(for_owner(&options.data_dir, |out| {
+                recovery::recover(&options, out)
+            }))
         }
-        Invocation::Tool(Tool::Skip(options)) => {
-            let result = for_owner(&options.data_dir, |out| recovery::skip(&options, out));
-            (recovered(result), NOT_DONE)
-        }
+        Invocation::Tool(Tool::Skip(options)) => recovered(for_owner(&options.data_dir, |out| {
+            recovery::skip(&options, out)
+        })),
         Invocation::Tool(Tool::ResetRoot(options)) => {
-            let result = for_owner(&options.data_dir, |out| recovery::reset_root(&options, out));
-            (recovered(result), NOT_DONE)
+            recovered(for_owner(&options.data_dir, |out| {
+                recovery::reset_root(&options, out)
+            }))
         }
         Invocation::Tool(Tool::Dump(options)) => {
-            let result = recovery::dump(&options, &mut io::stdout());
-            (recovered(result), NOT_DONE)
+            recovered(recovery::dump(&options, &mut io::stdout()))
         }
         Invocation::Tool(Tool::Export(options)) => {
-            let result = recovery::export(&options, &mut io::stdout());
-            (recovered(result), NOT_DONE)
+            recovered(recovery::export(&options, &mut io::stdout()))
         }
         Invocation::Tool(Tool::Verify(options)) => {
-            let result = recovery::verify(&options, &mut io::stdout());
-            (recovered(result), NOT_DONE)
+            recovered(recovery::verify(&options, &mut io::stdout()))
         }
     };
     result.unwrap_or_else(|error| failed(&*error, failure))
@@ -101,12 +100,13 @@ fn failed(error: &dyn std::error::Error, code: u8) -> ExitCode {
     ExitCode::from(code)
 }
 
-fn recovered(result: Result<Outcome, RecoveryError>) -> anyhow::Result<ExitCode> {
-    Ok(match result? {
+fn recovered(result: Result<Outcome, RecoveryError>) -> (anyhow::Result<ExitCode>, u8) {
+    let code = result.map(|outcome| match outcome {
         Outcome::Good => ExitCode::SUCCESS,
         Outcome::Damaged => ExitCode::FAILURE,
         Outcome::Open => ExitCode::from(NOT_DONE),
-    })
+    });
+    (code.map_err(Into::into), NOT_DONE)
 }
 
 fn check(options: &check::Options, log: &str) -> anyhow::Result<ExitCode> {

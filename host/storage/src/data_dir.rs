@@ -5,18 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::StorageError;
-use super::files::{Files, OsFiles, remove};
+use super::files::{Files, OsFiles};
 use super::own_files::Place;
+use super::{Markers, StorageError};
 
 /// Why a node whose log is missing must not start, and what to do.
 pub(super) const LOST_VOTES: &str = "the node has forgotten its votes: remove this node from the \
     cluster and start it anew, with a new --id and an empty --data-dir";
 
 pub(super) const LOCK: &str = "LOCK";
-
-/// Marks a restore. A temporary database cannot do that, because the first start of a node also has one.
-pub(super) const RESTORING: &str = "RESTORING";
 
 /// The file name of a crash record.
 pub(super) const CRASHES: &str = "crashes";
@@ -29,7 +26,7 @@ pub(super) const CRASHES: &str = "crashes";
 ///   node.redb          identity, trapped commands (schema.rs)
 ///   log.wal            log entries, vote, committed and purged index (rkv-wal)
 ///   crashes            log entries at which the process died (crash_record.rs)
-///   RESTORING          empty; no node starts until the restore has created node.redb
+///   RESTORING, ...     keep a node from starting (markers.rs)
 ///   *.tmp              a file that is being created
 ///   snapshots/         the newest snapshots (snapshot/store.rs)
 ///   modules/           modules, named by their sha256 (module_store.rs)
@@ -58,8 +55,8 @@ impl DataDir {
         let dir = Self::lock(files, path)?;
         dir.create_folders()?;
         dir.check_complete()?;
-        if dir.restore_mark().exists() {
-            remove(&*dir.files, &dir.restore_mark())?;
+        if dir.markers().is_restoring() {
+            dir.markers().end_restore()?;
         }
         Ok(dir)
     }
@@ -108,13 +105,13 @@ impl DataDir {
         let database = self.database();
         let new = || {
             let new = !self.log().exists()
-                && !self.restore_mark().exists()
+                && !self.markers().is_restoring()
                 && Place::Snapshots.list(&self.snapshots())?.is_empty()
                 && Place::Modules.list(&self.modules())?.is_empty();
             Ok::<_, StorageError>(new)
         };
         if !database.exists() && !new()? {
-            if self.restore_mark().exists() || self.unfinished_database().exists() {
+            if self.markers().is_restoring() || self.unfinished_database().exists() {
                 let dir = self.path.clone();
                 return Err(StorageError::Unfinished { dir });
             }
@@ -139,8 +136,9 @@ impl DataDir {
         self.database().with_extension("tmp")
     }
 
-    fn restore_mark(&self) -> PathBuf {
-        self.path.join(RESTORING)
+    /// The files that keep a node from starting.
+    pub fn markers(&self) -> Markers {
+        Markers::new(Arc::clone(&self.files), &self.path)
     }
 
     /// The log.

@@ -42,6 +42,19 @@ pub enum StorageError {
         /// The directory.
         dir: PathBuf,
     },
+    /// A marker file exists, and its content is unknown.
+    #[error(
+        "cannot read {}, which may forbid this node to start: {source}. If the user of rkvd lacks access to it, grant that. \
+         Otherwise remove this node from its cluster, and start it with a new --id, an empty --data-dir and --join. If no \
+         other member is left, run `rkvd recover` on this node, and then delete that file",
+        path.display()
+    )]
+    UnreadableMarker {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
     /// The data directory belongs to another node.
     #[error(
         "this data directory belongs to node {found}, not to node {wanted}: \

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::data_dir::LOST_VOTES;
 use super::log::{decode_entry, from_wal_id, from_wal_vote};
+use super::markers::Recorded;
 use super::own_files::Place;
 use super::{DataDir, Database, Identity, LogFile, LogLimits, LogStore, StorageError, TrapLedger};
 use rkv_wire::{Entry, LogId, Vote};
@@ -58,6 +59,11 @@ impl Inspection {
     /// The directory.
     pub fn path(&self) -> &Path {
         self.dir.path()
+    }
+
+    /// What the node has recorded in marker files.
+    pub fn recorded(&self) -> Result<Recorded, StorageError> {
+        self.dir.markers().read()
     }
 
     /// The directory, still locked, for changes.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DataDir         the directory and its lock
+//! Markers         the files that keep a node from starting
 //! Database        redb: the node's identity and trapped commands
 //! log/            LogStore: the Raft log, with a write-ahead log beneath (rkv-wal)
 //! snapshot/       SnapshotStore: snapshots of the state machine, and transfers from peers
@@ -29,6 +30,7 @@ mod log;
 mod machine_folders;
 #[cfg(test)]
 mod map_crash_tests;
+mod markers;
 mod module_store;
 mod new_database;
 mod own_files;
@@ -49,6 +51,7 @@ pub use identity::{Identity, Origin, random_bytes};
 pub use inspection::{Inspection, LogSummary};
 pub use log::{LogFile, LogLimits, LogStore, Pages, PurgeFloor, WriterStats};
 pub use machine_folders::MachineFolders;
+pub use markers::{Markers, Recorded, SetBack};
 pub use module_store::{ModuleStore, module_id};
 pub use own_files::foreign_files;
 pub use restoration::Restoration;

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::StorageError;
+use super::markers::{RESTORING, SECOND_CLUSTER, SET_BACK};
 
 /// A folder of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,9 +31,9 @@ impl Place {
                 "log.wal",
                 "log.tmp",
                 "crashes",
-                "RESTORING",
-                "SECOND_CLUSTER",
-                "SET_BACK",
+                RESTORING,
+                SECOND_CLUSTER,
+                SET_BACK,
             ],
             Self::Snapshots => &[
                 "%-%.snap",

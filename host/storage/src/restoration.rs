@@ -4,13 +4,14 @@
 //! from the directory, and another restore may delete its files.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::data_dir::{LOCK, RESTORING, create_private};
+use super::data_dir::{LOCK, create_private};
 use super::files::{Files, OsFiles, remove, sync_dir};
 use super::log::{create_log, to_wal_id, to_wal_vote};
+use super::markers::{Markers, RESTORING};
 use super::new_database::NewDatabase;
 use super::own_files::Place;
 use super::{DataDir, Identity, Origin, SnapshotFile, SnapshotStore, StorageError, random_bytes};
@@ -41,15 +42,16 @@ impl Restoration {
     ) -> Result<T, E> {
         leftovers(path)?;
         let new_folders: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
-        let was_marked = path.join(RESTORING).exists();
+        let markers = Markers::new(Arc::new(OsFiles), path);
+        let was_marked = markers.is_restoring();
         create_private(&OsFiles, path)?;
-        let own = mark(&OsFiles, path)?;
+        let own = markers.begin_restore()?;
         // Tells a second restore that the mark is in use. Without locks, that restore may remove the mark too early.
         let _ = own.try_lock_shared();
         let result = restore();
         let is_shared = || matches!(own.try_lock(), Err(TryLockError::WouldBlock));
         if result.is_err() && !was_marked && !path.join("node.tmp").exists() && !is_shared() {
-            remove(&OsFiles, &path.join(RESTORING))?;
+            markers.end_restore()?;
             // Fails only for a folder that somebody else has begun to use.
             let _ = new_folders.into_iter().try_for_each(fs::remove_dir);
         }
@@ -74,7 +76,7 @@ impl Restoration {
         let dir = DataDir::lock(Arc::clone(&files), path)?;
         // Checked again now that the directory is locked.
         let found = leftovers(path)?;
-        mark(&*files, path)?;
+        dir.markers().begin_restore()?;
         for path in found {
             remove(&*files, &path)?;
         }
@@ -128,14 +130,6 @@ impl Restoration {
         failpoint::crash_at("restore-before-name");
         self.database.publish(files)
     }
-}
-
-fn mark(files: &dyn Files, dir: &Path) -> Result<File, StorageError> {
-    let mark = dir.join(RESTORING);
-    let file = files
-        .append(&mark)
-        .map_err(StorageError::io("create", &mark))?;
-    sync_dir(files, dir).map(|()| file)
 }
 
 /// The files that an interrupted restore into `path` has left.
@@ -315,7 +309,7 @@ mod tests {
         refuse();
         assert_eq!(fs::read_dir(temp.path()).unwrap().count(), 0);
         fs::create_dir_all(&path).unwrap();
-        mark(&OsFiles, &path).unwrap();
+        fs::write(path.join(RESTORING), "").unwrap();
         refuse();
         let error = DataDir::open(&path).unwrap_err();
         assert!(matches!(error, StorageError::Unfinished { .. }), "{error}");

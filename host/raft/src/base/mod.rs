@@ -8,7 +8,6 @@ mod member_change;
 mod membership_error;
 mod node_status;
 mod propose_error;
-mod set_back;
 
 pub(crate) use batch::receive_batch;
 pub use client_command::ClientCommand;
@@ -20,5 +19,4 @@ pub use membership_error::MembershipError;
 pub(crate) use node_status::Receiving;
 pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
 pub use propose_error::ProposeError;
-pub use set_back::SetBack;
-pub(crate) use set_back::set_back_reason;
+pub use rkv_storage::SetBack;

@@ -105,10 +105,6 @@ impl RaftNode {
         !is_contradicted
     }
 
-    pub(crate) fn is_set_back(&self) -> bool {
-        self.set_back() == Some(SetBack::Node)
-    }
-
     /// Tells the other members what this node has found, so that their logs and status show it.
     pub async fn announce_set_back(&self) {
         self.report_to_members().await;

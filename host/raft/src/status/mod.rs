@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving, set_back_reason};
+use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving, SetBack};
 use crate::members::promotion;
 use crate::node::{Disk, RaftNode};
 use rkv_machine::{MachineHandle, MachineStatus};
@@ -355,8 +355,8 @@ impl Status {
         if let Some(reason) = self.node.removal() {
             return Err(reason);
         }
-        if self.node.is_set_back() {
-            return Err(set_back_reason(self.node.local.id));
+        if self.node.set_back() == Some(SetBack::Node) {
+            return Err(SetBack::Node.reason(self.node.local.id));
         }
         if view.voters().contains(&self.node.local.id) {
             return self.node.expect_no_rival();

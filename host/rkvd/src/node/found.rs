@@ -1,12 +1,13 @@
 //! Creates a cluster: its membership, then its first module.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{InitializeError, RaftError};
 
-use super::assemble::StartError;
+use super::error::StartError;
 use super::secure::{Founder, SecureError};
 use rkv_raft::{ActivateRequest, Consensus, ModuleCallError, ReadError, StartWith};
 use rkv_types::config::Config;
@@ -19,8 +20,22 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Additional pause after an error, which may persist.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
+/// Founds the cluster, as far as an earlier run has not. The first module is activated in the background.
+pub(super) async fn found(
+    config: &Config,
+    consensus: &Arc<Consensus>,
+    root_password: Option<String>,
+) -> Result<(), StartError> {
+    let module = first_module(config, consensus).await?;
+    initialize(consensus).await?;
+    let founder = Founder::of(config, consensus, root_password);
+    let activate = activate_first(Arc::clone(consensus), module, founder);
+    consensus.node.tasks.spawn("first-module", activate);
+    Ok(())
+}
+
 /// Makes this node the only member of a new cluster, unless its log has members.
-pub(super) async fn initialize(consensus: &Consensus) -> Result<(), StartError> {
+async fn initialize(consensus: &Consensus) -> Result<(), StartError> {
     let local = &consensus.node.local;
     let members = BTreeMap::from([(local.id, local.info())]);
     match consensus.node.raft.initialize(members).await {
@@ -35,10 +50,7 @@ pub(super) async fn initialize(consensus: &Consensus) -> Result<(), StartError> 
 }
 
 /// The first module of a new cluster: the file given with `--fsm`, or the bundled key-value store.
-pub(super) async fn first_module(
-    config: &Config,
-    consensus: &Consensus,
-) -> Result<Bytes, StartError> {
+async fn first_module(config: &Config, consensus: &Consensus) -> Result<Bytes, StartError> {
     let Some(path) = &config.fsm else {
         return Ok(Bytes::from_static(rkv_bundled::KV));
     };
@@ -68,11 +80,7 @@ enum FoundError {
 
 /// Uploads and activates the first module, unless the cluster has one. No other node can join before
 /// that, so this node stays the leader.
-pub(super) async fn activate_first(
-    consensus: &Consensus,
-    module: Bytes,
-    mut founder: Option<Founder>,
-) {
+async fn activate_first(consensus: Arc<Consensus>, module: Bytes, mut founder: Option<Founder>) {
     if failpoint::is_armed("no-first-module") {
         return;
     }
@@ -81,11 +89,11 @@ pub(super) async fn activate_first(
         if !consensus.node.view().is_leader() {
             continue;
         }
-        match try_activate(consensus, &module, founder.as_mut()).await {
+        match try_activate(&consensus, &module, founder.as_mut()).await {
             Ok(false) => return,
             Ok(true) => {
                 if let Some(founder) = &founder {
-                    founder.explain(consensus).await;
+                    founder.explain(&consensus).await;
                 }
                 return;
             }

@@ -3,12 +3,11 @@
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::assemble::StartError;
-use crate::etcd_folder::{self, Unreadable};
+use super::error::StartError;
 use rkv_net::node_tls::NodeTls;
 use rkv_raft::{Entrance, Newcomer, Search};
 use rkv_server::Sockets;
-use rkv_storage::{DataDir, Database, Identity, Origin, random_bytes};
+use rkv_storage::{Database, Identity, Origin, random_bytes};
 use rkv_types::config::{Config, InitialCluster};
 use rkv_types::{InstanceId, NodeId};
 
@@ -44,23 +43,6 @@ pub(super) fn by_id(
         dir: config.data_dir.display().to_string(),
         source,
     })
-}
-
-/// Fails if the directory has data of etcd that is newer than any of this node: the import was forgotten, or etcd ran again
-/// after a trial. Kubernetes would delete all that it does not find in its store. An empty node may
-/// start if it cannot found a cluster.
-pub(super) fn expect_no_etcd_data(dir: &DataDir, may_found: bool) -> Result<(), StartError> {
-    let Some(folder) = etcd_folder::find(dir.path()) else {
-        return Ok(());
-    };
-    let own = dir.log().metadata().and_then(|it| it.modified()).ok();
-    let path = dir.path().display().to_string();
-    match (etcd_folder::last_write(&folder), own) {
-        (_, None) if may_found => Err(StartError::DataOfEtcd(path)),
-        (Err(Unreadable { path, source }), _) => Err(StartError::UnreadableEtcd { path, source }),
-        (Ok(Some(of_etcd)), Some(own)) if of_etcd > own => Err(StartError::OlderThanEtcd(path)),
-        _ => Ok(()),
-    }
 }
 
 /// Waits until an empty node with a name can found or join a cluster.

@@ -1,18 +1,22 @@
 //! Asks the members of the cluster to add this node.
 
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use prost::Message;
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::decision::Joining;
+use super::error::{Failed, JoinError};
 use rkv_auth::{JoinAnswer, MEMBER, ROOT};
 use rkv_client::{Client, Error};
 use rkv_net::authority::{Purpose, issue, with_fingerprint};
 use rkv_net::tls::without_marks;
 use rkv_raft::{Consensus, Local};
-use rkv_storage::StorageError;
-use rkv_types::config::{Config, ConfigError, Invitation, TlsClients, TlsFiles};
-use rkv_types::{ClusterId, NodeInfo};
+use rkv_types::ClusterId;
+use rkv_types::config::{Config, Invitation, TlsClients, TlsFiles};
 
 /// The first and the longest pause between two attempts.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -20,52 +24,6 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 /// Must exceed the time for which the leader waits for this node to catch up before answering.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Why this node cannot join a cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    /// The cluster does not accept this node.
-    #[error("cannot join the cluster: {0}")]
-    Refused(#[from] Error),
-    /// The cluster has users, and this node has no valid token.
-    #[error(
-        "the cluster has users: give this node a token with --join-token-file. `rkv token add USER NAME` makes one, and \
-         USER needs the right `members`"
-    )]
-    NoToken,
-    /// The cluster has removed this node, which has a name.
-    #[error("{0}")]
-    Removed(String),
-    /// The invitation file does not contain a valid invitation.
-    #[error("--join-token-file: {0}")]
-    Invitation(#[from] ConfigError),
-    /// The node at the invitation's address belongs to another cluster.
-    #[error(
-        "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint. A rotation of the CA also ends invitations"
-    )]
-    OtherCluster(String),
-    /// The answer to the invitation cannot be read.
-    #[error(
-        "a member has answered the invitation in a way that this rkvd does not understand: {0}"
-    )]
-    Answer(String),
-    /// The data directory cannot be used.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// This node cannot make a certificate for itself.
-    #[error("cannot make a certificate: {0}")]
-    Issue(#[from] rcgen::Error),
-    /// A file with credentials or certificates cannot be read.
-    #[error("cannot read {flag} {}: {source}", .path.display())]
-    File {
-        /// The flag with the file.
-        flag: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-}
 
 /// What a joining node and the cluster need to authenticate each other.
 #[derive(Debug)]
@@ -158,50 +116,57 @@ fn read(flag: &'static str, path: &Path) -> Result<String, JoinError> {
     })
 }
 
-/// The membership of this node when it starts, according to its log.
-pub(super) enum Standing {
-    /// The node is not a member.
-    NotMember,
-    /// The node is a voter, and the membership has its current addresses.
-    Voter,
-    /// The node is a member that was not promoted to a voter yet, or whose addresses have changed.
-    /// Contains the other members.
-    Pending(Vec<NodeInfo>),
-}
-
-/// Whether this node is a voter and the cluster knows its current addresses.
-pub(super) fn standing(consensus: &Consensus) -> Standing {
-    let view = consensus.node.view();
-    let membership = view.membership();
-    let mut voters = membership.voter_ids();
-    let local = &consensus.node.local;
-    match membership.get_node(&local.id) {
-        Some(node) if node.instance != local.instance => Standing::NotMember,
-        Some(node) if node.describes(&local.info()) && voters.any(|id| id == local.id) => {
-            Standing::Voter
+/// Asks to become a voter at this node's addresses. A refusal in the background is sent to `fail`.
+pub(super) async fn join(
+    config: &Config,
+    consensus: &Arc<Consensus>,
+    joining: Joining,
+    credentials: Credentials,
+    has_tls: bool,
+    fail: UnboundedSender<Failed>,
+) -> Result<(), JoinError> {
+    let (node, asking) = (&consensus.node, Arc::clone(consensus));
+    match joining {
+        // The task `set-back` reports such a finding.
+        Joining::NewByName => tokio::select! {
+            announced = consensus.members.announce() => announced.map_err(JoinError::Removed)?,
+            _ = node.wait_set_back() => {}
+        },
+        Joining::NewById => tokio::select! {
+            joined = ask(consensus, &config.join, &credentials) => joined?,
+            _ = node.wait_set_back() => {}
+        },
+        Joining::AgainByName => node.tasks.spawn("announce", async move {
+            if let Err(reason) = asking.members.announce().await {
+                let _ = fail.send(Failed::Refused(JoinError::Removed(reason)));
+            }
+        }),
+        Joining::AgainById(others) => {
+            // Assume that the other members use TLS if this node requires it.
+            let requires_tls = has_tls && config.tls.clients != TlsClients::Optional;
+            let scheme = if requires_tls { "https://" } else { "" };
+            let (mut targets, is_alone) = (config.join.clone(), others.is_empty());
+            // This node itself can be the leader, or the only member.
+            let members = others.iter().chain([&node.local.http_addr]);
+            targets.extend(members.map(|addr| format!("{scheme}{addr}")));
+            node.tasks.spawn("rejoin", async move {
+                match ask(&asking, &targets, &credentials).await {
+                    Ok(()) => {}
+                    Err(JoinError::NoToken) if is_alone && announce_alone(&asking).await => {}
+                    // The node is still a member, and keeps working at its old address or as a learner.
+                    Err(error @ JoinError::NoToken) => {
+                        tracing::error!(%error, "the others do not know the new address of this node");
+                    }
+                    Err(error) => drop(fail.send(Failed::Refused(error))),
+                }
+            });
         }
-        Some(_) => {
-            // Without the old address of this node, which another cluster may use now.
-            let others = membership.nodes().filter(|(id, _)| **id != local.id);
-            let others = others.filter(|(_, node)| !node.is_unstarted());
-            Standing::Pending(others.map(|(_, node)| node.clone()).collect())
-        }
-        None => Standing::NotMember,
     }
-}
-
-/// The name that the membership has for this node, if the node was started with another one.
-pub(super) fn other_name(consensus: &Consensus) -> Option<String> {
-    let (local, view) = (&consensus.node.local, consensus.node.view());
-    let known = &*view.membership().get_node(&local.id)?.name;
-    (![known, local.name()].contains(&"") && known != local.name()).then(|| known.to_owned())
+    Ok(())
 }
 
 /// Asks the members at these HTTP addresses until one adds this node.
-///
-/// # Errors
-/// If the cluster refuses the node.
-pub(super) async fn join(
+async fn ask(
     consensus: &Consensus,
     members: &[String],
     credentials: &Credentials,
@@ -240,7 +205,7 @@ pub(super) async fn join(
 
 /// Records the addresses of a cluster's only member, which needs no token to ask itself. After a restore, the membership
 /// has the default addresses. Returns whether that has succeeded.
-pub(super) async fn announce_alone(consensus: &Consensus) -> bool {
+async fn announce_alone(consensus: &Consensus) -> bool {
     let local = &consensus.node.local;
     let announce = async {
         // The node may not have elected itself yet.

@@ -1,24 +1,34 @@
-//! Starts and stops a node: assembles its parts, creates or joins a cluster, and shuts down in
-//! order.
+//! Starts and stops a node. [`Node::start`] takes these steps:
+//!
+//! ```text
+//! inspect       collects facts from the flags and the data directory, and later from the log
+//! decision      refuses the start, or plans it
+//! open          opens the files, and starts the state machines and Raft
+//! serve         answers peers and clients, and starts the background tasks
+//! found, join   make the node a voter
+//! ```
 
-mod assemble;
 mod client_files;
+mod decision;
 mod descriptors;
+mod error;
 mod found;
 mod identity;
+mod inspect;
 mod join;
 mod lost_files;
+mod open;
 mod running;
 mod runtime;
-pub(crate) mod second_cluster;
 mod secrets;
 mod secure;
-pub(crate) mod set_back;
+mod serve;
+mod stay_out;
 mod upkeep;
 mod warnings;
 
-pub use assemble::StartError;
-pub use join::JoinError;
-pub use running::{Failed, Node};
+pub use error::{Failed, JoinError, StartError};
+pub(crate) use open::stores;
+pub use running::Node;
 pub use runtime::runtime;
 pub use secrets::Secrets;

@@ -1,20 +1,14 @@
 //! Computes the state of a node that does not run.
 
-use std::sync::Arc;
-
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
 
 use super::error::RecoveryError;
-use crate::memory;
-use rkv_machine::{Backup, Machines, Pace, Purpose, Registry, Stores};
-use rkv_map::{Flushing, Maps, OsFolder};
-use rkv_storage::{
-    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore, SnapshotStore,
-    StorageError,
-};
-use rkv_types::config::MAX_MODULE_BYTES;
+use crate::node::stores;
+use rkv_machine::{Backup, Machines, Pace, Purpose};
+use rkv_map::Flushing;
+use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore, SnapshotStore, StorageError};
 use rkv_types::failpoint;
 use rkv_types::{ClusterId, LogIndex};
 use rkv_wasm::Engine;
@@ -40,20 +34,9 @@ impl Replica {
             LogFile::open(dir, &database)?.salvaging(),
             LogLimits::DEFAULT,
         )?;
-        let snapshots = SnapshotStore::open(dir)?;
         let engine = Engine::new(Some(dir.cache()))?;
-        let modules = ModuleStore::open(dir)?;
-        let registry = Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_modules());
-        let last = log.clone().get_log_state().await?.last_log_id;
-        let last = last.map(|id| id.index);
-        let stores = Stores {
-            registry,
-            snapshots: snapshots.clone(),
-            maps: Maps::new(Arc::new(OsFolder(dir.maps())), Flushing::OnlyNew),
-            log: log.clone(),
-            database: database.clone(),
-            folders: MachineFolders::new(dir, last),
-        };
+        let stores = stores(dir, engine, &database, &log, Flushing::OnlyNew)?;
+        let snapshots = stores.snapshots.clone();
         let replica = Self {
             machines: Machines::open(stores, Pace::ByHand)?,
             snapshots,

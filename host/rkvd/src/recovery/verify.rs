@@ -12,12 +12,11 @@ use super::error::RecoveryError;
 use super::plan::compare_files;
 use super::report::{Fault, Findings};
 use super::{Outcome, from_etcd};
-use crate::node::{second_cluster, set_back};
 use crate::progress::Progress;
 use rkv_etcd_file::EtcdFile;
 use rkv_machine::{Backup, BackupError, MachineError, MapName, Mismatch, meta_of_map};
 use rkv_map::MapId;
-use rkv_storage::{Identity, Inspection, LogSummary, SnapshotFile, foreign_files};
+use rkv_storage::{Identity, Inspection, LogSummary, Recorded, SnapshotFile, foreign_files};
 use rkv_types::ModuleId;
 
 /// Size of the buffer for reading a module.
@@ -156,9 +155,13 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
         };
         findings.add(name, Err(fault), &remedy)?;
     }
-    if let Some(reason) = recorded_refusal(dir, identity.as_ref()) {
-        let text = "its node has recorded that it must not start again".to_owned();
-        findings.add("directory", Err(Fault::Damaged(text)), &reason)?;
+    match inspection.recorded().map(|it| refusal(it, identity)) {
+        Ok(None) => {}
+        Ok(Some(reason)) => {
+            let text = "its node has recorded that it must not start again".to_owned();
+            findings.add("directory", Err(Fault::Damaged(text)), &reason)?;
+        }
+        Err(error) => findings.add("directory", Err(Fault::Unread(error.to_string())), "")?,
     }
     for path in foreign_files(dir)?.iter().take(MAX_FOREIGN) {
         let path = path.strip_prefix(dir).unwrap_or(path).display();
@@ -170,12 +173,10 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
 }
 
 /// Why an earlier process has marked the directory as unusable, if it has.
-fn recorded_refusal(dir: &Path, identity: Option<&Identity>) -> Option<String> {
-    second_cluster::found_in(dir).or_else(|| {
-        let identity = identity?;
-        let found = set_back::found_in(dir, identity.cluster?)?;
-        Some(found.reason(identity.node_id))
-    })
+fn refusal(recorded: Recorded, identity: Option<Identity>) -> Option<String> {
+    let set_back =
+        identity.and_then(|it| Some(recorded.set_back_in(it.cluster)?.reason(it.node_id)));
+    recorded.second_cluster.or(set_back)
 }
 
 fn describe_identity(identity: Option<&Identity>, traps: usize) -> String {

@@ -1,0 +1,185 @@
+//! Why a node does not start, or cannot go on.
+
+use std::io;
+use std::path::PathBuf;
+
+use rkv_machine::Mismatch;
+use rkv_net::tls::TlsError;
+use rkv_storage::StorageError;
+use rkv_types::config::ConfigError;
+
+/// Why a node did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// An address is in use, or does not belong to this machine.
+    #[error("cannot listen on {flag} {addr}: {source}: free that address, or choose another")]
+    Bind {
+        /// The flag with the address.
+        flag: &'static str,
+        /// The address.
+        addr: String,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The data directory belongs to another node.
+    #[error("cannot use the data directory {dir}: {source}")]
+    Identity {
+        /// The directory.
+        dir: String,
+        /// The cause.
+        source: StorageError,
+    },
+    /// The WebAssembly engine cannot be set up.
+    #[error("cannot set up the WebAssembly engine: {0}")]
+    Engine(String),
+    /// The file given with `--fsm` cannot be read or is not a valid module.
+    #[error("cannot use --fsm {path}: {reason}")]
+    Module {
+        /// The file.
+        path: String,
+        /// The cause.
+        reason: String,
+    },
+    /// The files of the data directory do not belong together.
+    #[error("cannot use the data directory {dir}: {source}: {remedy}", remedy = .source.remedy())]
+    Files {
+        /// The directory.
+        dir: String,
+        /// The cause.
+        source: Mismatch,
+    },
+    /// Raft cannot start with the data on disk.
+    #[error("cannot start raft: {0}")]
+    Raft(String),
+    /// The audit log cannot be written.
+    #[error("cannot write --audit-log {}: {source}", .path.display())]
+    Audit {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The certificate for clients cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// This data directory has founded a second cluster, although its node belongs to another.
+    #[error("{0}")]
+    SecondCluster(String),
+    /// The data directory has the data of etcd, and none of rkv.
+    #[error(
+        "{0} has the data of etcd, which this node would not serve. On one node, import it with `rkvd restore SNAPSHOT \
+         --data-dir {0}`. On the other nodes, list all nodes in --initial-cluster, and then move the folder `member` out \
+         of that directory"
+    )]
+    DataOfEtcd(String),
+    /// etcd has used the data directory after this node.
+    #[error(
+        "a file of etcd in {0}/member is newer than the log of rkv, so the data of this node may be outdated. If no \
+         client has written to etcd since the move, move the folder `member` out of that directory. Otherwise, move all other \
+         files out of the data directory of every node, and import a new snapshot"
+    )]
+    OlderThanEtcd(String),
+    /// The data directory has data of etcd whose age is unknown.
+    #[error(
+        "cannot tell whether the data of etcd is newer than that of this node: {}: {reason}; give the user of rkvd access to that \
+         path, or mount its volume if it is a link. If you no longer need etcd, move the folder `member` away",
+        path.display()
+    )]
+    UnreadableEtcd {
+        /// The file or folder of etcd.
+        path: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+    /// A running member has this node's name.
+    #[error(transparent)]
+    NameInUse(rkv_raft::ChangeError),
+    /// The data directory belongs to a node with another name.
+    #[error(
+        "the data directory belongs to the member {0}: start the node with that --name, or with its own or an empty --data-dir"
+    )]
+    OtherName(String),
+    /// The data directory was set back to an earlier copy.
+    #[error("{0}")]
+    SetBack(String),
+    /// The cluster refused this node.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+}
+
+/// Why this node cannot join a cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// The cluster does not accept this node.
+    #[error("cannot join the cluster: {0}")]
+    Refused(#[from] rkv_client::Error),
+    /// The cluster has users, and this node has no valid token.
+    #[error(
+        "the cluster has users: give this node a token with --join-token-file. `rkv token add USER NAME` makes one, and \
+         USER needs the right `members`"
+    )]
+    NoToken,
+    /// The cluster has removed this node, which has a name.
+    #[error("{0}")]
+    Removed(String),
+    /// The invitation file does not contain a valid invitation.
+    #[error("--join-token-file: {0}")]
+    Invitation(#[from] ConfigError),
+    /// The node at the invitation's address belongs to another cluster.
+    #[error(
+        "{0} is not a member of the cluster that the invitation is for: its certificate has another fingerprint. A rotation of the CA also ends invitations"
+    )]
+    OtherCluster(String),
+    /// The answer to the invitation cannot be read.
+    #[error(
+        "a member has answered the invitation in a way that this rkvd does not understand: {0}"
+    )]
+    Answer(String),
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// This node cannot make a certificate for itself.
+    #[error("cannot make a certificate: {0}")]
+    Issue(#[from] rcgen::Error),
+    /// A file with credentials or certificates cannot be read.
+    #[error("cannot read {flag} {}: {source}", .path.display())]
+    File {
+        /// The flag with the file.
+        flag: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+}
+
+/// Why a running node cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub enum Failed {
+    /// The cluster refuses the node. Only possible for a member that restarted with other addresses
+    /// or before it became a voter, because such a member has to join again.
+    #[error(transparent)]
+    Refused(JoinError),
+    /// The node has lost its data, and has founded a second cluster although it belongs to another.
+    #[error("{0}")]
+    SecondCluster(String),
+    /// The node's data directory, or those of a majority, were set back to an earlier copy.
+    #[error("{0}")]
+    SetBack(String),
+    /// A disk or consensus error. A new process starts from the data on disk.
+    #[error("this node cannot go on, and may after a restart: {0}{advice}", advice = full_disk_advice(.0))]
+    Stopped(String),
+}
+
+/// openraft passes on only the text of a storage error.
+fn full_disk_advice(reason: &str) -> &'static str {
+    match reason.contains("No space left on device") {
+        true => {
+            ". Its disk is full: enlarge the disk, or replace the node. Do not delete files in its data directory"
+        }
+        false => "",
+    }
+}
