@@ -4,6 +4,14 @@ use reqwest::Method;
 use rkv_tests::{Client, Cluster, SteadyCluster};
 use serde_json::{Map, Value, json};
 
+rkv_tests::on_one_cluster!(
+    a_batch_of_a_hundred_keys_is_written,
+    a_batch_of_more_than_a_hundred_is_refused_with_the_limit,
+    a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing,
+    one_bad_key_refuses_the_whole_batch,
+    a_batch_overwrites_and_adds_keys,
+);
+
 /// The documented limit.
 const MAX_ENTRIES: usize = 100;
 
@@ -22,9 +30,7 @@ async fn listed(node: &Client, prefix: &str) -> usize {
         .count()
 }
 
-#[tokio::test]
-async fn a_batch_of_a_hundred_keys_is_written() {
-    let steady = SteadyCluster::start().await;
+async fn a_batch_of_a_hundred_keys_is_written(steady: &SteadyCluster) {
     for (node, prefix) in steady.roles().into_iter().zip(["hundred-l", "hundred-f"]) {
         let body = entries(prefix, MAX_ENTRIES);
         node.follow(Method::POST, "/keys", body).await.expect(200);
@@ -49,9 +55,7 @@ async fn a_batch_is_one_entry_of_the_log() {
     assert_eq!(node.stats().await.last_log_index, Some(before + 1));
 }
 
-#[tokio::test]
-async fn a_batch_of_more_than_a_hundred_is_refused_with_the_limit() {
-    let steady = SteadyCluster::start().await;
+async fn a_batch_of_more_than_a_hundred_is_refused_with_the_limit(steady: &SteadyCluster) {
     for node in steady.roles() {
         let body = entries("too-many", MAX_ENTRIES + 1);
         let problem = node.follow(Method::POST, "/keys", body).await.problem(413);
@@ -60,9 +64,9 @@ async fn a_batch_of_more_than_a_hundred_is_refused_with_the_limit() {
     }
 }
 
-#[tokio::test]
-async fn a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing() {
-    let steady = SteadyCluster::start().await;
+async fn a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing(
+    steady: &SteadyCluster,
+) {
     let bad = [
         "",
         "not json",
@@ -83,9 +87,7 @@ async fn a_body_that_is_not_an_object_of_strings_is_refused_and_writes_nothing()
     }
 }
 
-#[tokio::test]
-async fn one_bad_key_refuses_the_whole_batch() {
-    let steady = SteadyCluster::start().await;
+async fn one_bad_key_refuses_the_whole_batch(steady: &SteadyCluster) {
     let long = "k".repeat(4097);
     let batches = [
         (json!({"atomic-a": "x", "": "y", "atomic-b": "z"}), 400),
@@ -105,9 +107,7 @@ async fn one_bad_key_refuses_the_whole_batch() {
     }
 }
 
-#[tokio::test]
-async fn a_batch_overwrites_and_adds_keys() {
-    let steady = SteadyCluster::start().await;
+async fn a_batch_overwrites_and_adds_keys(steady: &SteadyCluster) {
     let node = steady.leader();
     node.put("mixed-old", "old").await;
     let batch = json!({"mixed-old": "new", "mixed/é": "also"}).to_string();

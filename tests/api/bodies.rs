@@ -8,10 +8,16 @@ use rkv_tests::{SteadyCluster, key_path};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+rkv_tests::on_one_cluster!(
+    a_body_that_is_not_the_whole_value_is_refused,
+    a_byte_order_mark_before_json_is_skipped,
+    a_key_may_have_slashes_in_the_path,
+    the_wait_of_a_preference_may_be_quoted,
+    answers_are_not_kept_by_caches_and_proxies,
+);
+
 /// `curl -C 10 -T file` sends the rest of a file, which would replace the whole value.
-#[tokio::test]
-async fn a_body_that_is_not_the_whole_value_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn a_body_that_is_not_the_whole_value_is_refused(steady: &SteadyCluster) {
     let leader = steady.leader();
     leader.put("bodies-part", "0123456789").await;
     let path = "/keys/bodies-part";
@@ -33,9 +39,7 @@ async fn a_body_that_is_not_the_whole_value_is_refused() {
     assert_eq!(value.expect("unchanged"), "0123456789");
 }
 
-#[tokio::test]
-async fn a_byte_order_mark_before_json_is_skipped() {
-    let steady = SteadyCluster::start().await;
+async fn a_byte_order_mark_before_json_is_skipped(steady: &SteadyCluster) {
     let leader = steady.leader();
     let marked = |text: &str| format!("\u{feff}{text}");
     let pairs = marked(r#"{"bodies-mark":"1"}"#);
@@ -47,9 +51,7 @@ async fn a_byte_order_mark_before_json_is_skipped() {
 }
 
 /// Proxies decode `%2F`, or refuse it.
-#[tokio::test]
-async fn a_key_may_have_slashes_in_the_path() {
-    let steady = SteadyCluster::start().await;
+async fn a_key_may_have_slashes_in_the_path(steady: &SteadyCluster) {
     let [leader, follower] = steady.roles();
     for key in ["bodies/a/b", "bodies/a/", "/bodies", "bodies//a"] {
         let path = format!("/keys/{key}");
@@ -63,9 +65,7 @@ async fn a_key_may_have_slashes_in_the_path() {
     }
 }
 
-#[tokio::test]
-async fn the_wait_of_a_preference_may_be_quoted() {
-    let steady = SteadyCluster::start().await;
+async fn the_wait_of_a_preference_may_be_quoted(steady: &SteadyCluster) {
     let leader = steady.leader();
     for (key, prefer) in [("quoted", "wait=\"60\""), ("capital", "Wait=60")] {
         let key = format!("bodies-wait-{key}");
@@ -85,9 +85,7 @@ async fn the_wait_of_a_preference_may_be_quoted() {
 }
 
 /// Without `Cache-Control`, a cache could store a response and serve the old value to the next reader.
-#[tokio::test]
-async fn answers_are_not_kept_by_caches_and_proxies() {
-    let steady = SteadyCluster::start().await;
+async fn answers_are_not_kept_by_caches_and_proxies(steady: &SteadyCluster) {
     let leader = steady.leader();
     leader.put("bodies-cache", "1").await;
     let answer = leader.get("/keys/bodies-cache").await;

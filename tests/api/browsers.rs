@@ -5,6 +5,14 @@ use rkv_tests::{Answer, Client, Cluster, SteadyCluster};
 
 use crate::routes;
 
+rkv_tests::on_one_cluster!(
+    every_route_refuses_pages_of_other_sites,
+    a_stale_read_is_refused_like_other_requests,
+    a_page_of_another_origin_writes_nothing,
+    a_link_on_another_site_can_read_and_not_write,
+    clients_other_than_browsers_can_use_any_host_name,
+);
+
 /// Headers of a request that a page of another site makes.
 const CROSS_SITE: &[(&str, &str)] = &[
     ("sec-fetch-site", "cross-site"),
@@ -24,9 +32,7 @@ fn assert_refused(answer: &Answer, method: &Method, code: &str) {
     assert_eq!(problem.outcome.as_deref(), outcome, "{answer}");
 }
 
-#[tokio::test]
-async fn every_route_refuses_pages_of_other_sites() {
-    let steady = SteadyCluster::start().await;
+async fn every_route_refuses_pages_of_other_sites(steady: &SteadyCluster) {
     let elsewhere = [
         (Method::GET, "/".to_owned()),
         (Method::POST, "/console".to_owned()),
@@ -44,9 +50,7 @@ async fn every_route_refuses_pages_of_other_sites() {
     }
 }
 
-#[tokio::test]
-async fn a_stale_read_is_refused_like_other_requests() {
-    let steady = SteadyCluster::start().await;
+async fn a_stale_read_is_refused_like_other_requests(steady: &SteadyCluster) {
     steady.leader().put("browser-stale", "secret").await;
     let path = "/keys/browser-stale?consistency=stale";
     for node in steady.roles() {
@@ -57,9 +61,7 @@ async fn a_stale_read_is_refused_like_other_requests() {
 
 /// Browsers without `Sec-Fetch-Site` still send `Origin` with a `POST`. The large body tests that
 /// the answer arrives before the body was read.
-#[tokio::test]
-async fn a_page_of_another_origin_writes_nothing() {
-    let steady = SteadyCluster::start().await;
+async fn a_page_of_another_origin_writes_nothing(steady: &SteadyCluster) {
     let leader = steady.leader();
     for origin in ["null", "http://localhost:3000", "https://evil.example"] {
         let headers = [("origin", origin)];
@@ -98,9 +100,7 @@ async fn a_page_of_the_node_itself_can_write() {
     assert_refused(&other, &Method::POST, "unknown_host");
 }
 
-#[tokio::test]
-async fn a_link_on_another_site_can_read_and_not_write() {
-    let steady = SteadyCluster::start().await;
+async fn a_link_on_another_site_can_read_and_not_write(steady: &SteadyCluster) {
     let link = [
         ("sec-fetch-site", "cross-site"),
         ("sec-fetch-mode", "navigate"),
@@ -118,9 +118,7 @@ async fn a_link_on_another_site_can_read_and_not_write() {
 }
 
 /// Load balancers, SDKs and scripts use names that the nodes do not know.
-#[tokio::test]
-async fn clients_other_than_browsers_can_use_any_host_name() {
-    let steady = SteadyCluster::start().await;
+async fn clients_other_than_browsers_can_use_any_host_name(steady: &SteadyCluster) {
     let headers = [("host", "rkv.example.org"), ("user-agent", "curl/8.5.0")];
     let path = "/keys/browser-none?val=x";
     let answer = steady

@@ -3,9 +3,13 @@
 use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Connection, SteadyCluster};
 
-#[tokio::test]
-async fn a_too_large_content_length_is_refused_before_the_body_is_sent() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    a_too_large_content_length_is_refused_before_the_body_is_sent,
+    data_that_is_not_http_does_not_affect_other_clients,
+    a_connection_serves_several_requests,
+);
+
+async fn a_too_large_content_length_is_refused_before_the_body_is_sent(steady: &SteadyCluster) {
     for id in steady.role_ids() {
         let address = steady.cluster().node(id).spec().http_addr;
         let mut connection = Connection::open(address).await;
@@ -25,9 +29,7 @@ async fn a_too_large_content_length_is_refused_before_the_body_is_sent() {
     assert_eq!(steady.leader().value("announced").await, None);
 }
 
-#[tokio::test]
-async fn data_that_is_not_http_does_not_affect_other_clients() {
-    let steady = SteadyCluster::start().await;
+async fn data_that_is_not_http_does_not_affect_other_clients(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
     let spec = steady.cluster().node(leader).spec();
     for address in [spec.http_addr, spec.raft_addr] {
@@ -52,9 +54,7 @@ async fn data_that_is_not_http_does_not_affect_other_clients() {
     );
 }
 
-#[tokio::test]
-async fn a_connection_serves_several_requests() {
-    let steady = SteadyCluster::start().await;
+async fn a_connection_serves_several_requests(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
     let address = steady.cluster().node(leader).spec().http_addr;
     let mut connection = Connection::open(address).await;

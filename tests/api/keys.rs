@@ -3,9 +3,24 @@
 use reqwest::Method;
 use rkv_tests::{Connection, SteadyCluster, key_path};
 
-#[tokio::test]
-async fn a_value_comes_from_the_query_or_from_the_body() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    a_value_comes_from_the_query_or_from_the_body,
+    a_value_in_both_query_and_body_is_refused,
+    a_write_without_a_value_is_refused,
+    a_value_can_be_empty,
+    a_value_can_have_any_bytes,
+    a_later_write_replaces_an_earlier_one,
+    a_missing_key_is_a_404,
+    head_returns_the_status_and_headers_of_get,
+    deleting_a_missing_key_succeeds,
+    key_and_keys_are_the_same_route,
+    a_key_can_be_any_text_if_percent_encoded,
+    dots_are_ordinary_keys,
+    a_key_that_is_not_utf8_is_refused,
+    keys_are_listed_in_order_and_without_values,
+);
+
+async fn a_value_comes_from_the_query_or_from_the_body(steady: &SteadyCluster) {
     for (node, name) in steady.roles().into_iter().zip(["leader", "follower"]) {
         let path = key_path(&format!("value-from-{name}"));
         node.follow(Method::POST, &format!("{path}?val=in%20the%20query"), "")
@@ -19,9 +34,7 @@ async fn a_value_comes_from_the_query_or_from_the_body() {
     }
 }
 
-#[tokio::test]
-async fn a_value_in_both_query_and_body_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn a_value_in_both_query_and_body_is_refused(steady: &SteadyCluster) {
     for node in steady.roles() {
         node.follow(Method::POST, "/keys/two-values?val=a", "b")
             .await
@@ -30,9 +43,7 @@ async fn a_value_in_both_query_and_body_is_refused() {
     }
 }
 
-#[tokio::test]
-async fn a_write_without_a_value_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn a_write_without_a_value_is_refused(steady: &SteadyCluster) {
     for node in steady.roles() {
         node.follow(Method::POST, "/keys/no-value", "")
             .await
@@ -41,9 +52,7 @@ async fn a_write_without_a_value_is_refused() {
     }
 }
 
-#[tokio::test]
-async fn a_value_can_be_empty() {
-    let steady = SteadyCluster::start().await;
+async fn a_value_can_be_empty(steady: &SteadyCluster) {
     for node in steady.roles() {
         node.follow(Method::POST, "/keys/empty-value?val=", "")
             .await
@@ -59,9 +68,7 @@ async fn a_value_can_be_empty() {
     }
 }
 
-#[tokio::test]
-async fn a_value_can_have_any_bytes() {
-    let steady = SteadyCluster::start().await;
+async fn a_value_can_have_any_bytes(steady: &SteadyCluster) {
     let value: Vec<u8> = (0..=255).cycle().take(10_000).collect();
     steady.leader().put("any-bytes", value.clone()).await;
     for node in steady.roles() {
@@ -69,9 +76,7 @@ async fn a_value_can_have_any_bytes() {
     }
 }
 
-#[tokio::test]
-async fn a_later_write_replaces_an_earlier_one() {
-    let steady = SteadyCluster::start().await;
+async fn a_later_write_replaces_an_earlier_one(steady: &SteadyCluster) {
     for value in ["first", "second"] {
         steady.leader().put("replaced", value).await;
         for node in steady.roles() {
@@ -80,18 +85,14 @@ async fn a_later_write_replaces_an_earlier_one() {
     }
 }
 
-#[tokio::test]
-async fn a_missing_key_is_a_404() {
-    let steady = SteadyCluster::start().await;
+async fn a_missing_key_is_a_404(steady: &SteadyCluster) {
     for node in steady.roles() {
         let problem = node.get("/keys/was-never-written").await.problem(404);
         assert!(!problem.retryable, "{problem:?}");
     }
 }
 
-#[tokio::test]
-async fn head_returns_the_status_and_headers_of_get() {
-    let steady = SteadyCluster::start().await;
+async fn head_returns_the_status_and_headers_of_get(steady: &SteadyCluster) {
     let key = "headed/é";
     steady.leader().put(key, "twelve bytes").await;
     let present = key_path(key);
@@ -124,9 +125,7 @@ async fn head_returns_the_status_and_headers_of_get() {
     }
 }
 
-#[tokio::test]
-async fn deleting_a_missing_key_succeeds() {
-    let steady = SteadyCluster::start().await;
+async fn deleting_a_missing_key_succeeds(steady: &SteadyCluster) {
     for node in steady.roles() {
         node.put("removed", "x").await;
         for _ in 0..2 {
@@ -138,9 +137,7 @@ async fn deleting_a_missing_key_succeeds() {
     }
 }
 
-#[tokio::test]
-async fn key_and_keys_are_the_same_route() {
-    let steady = SteadyCluster::start().await;
+async fn key_and_keys_are_the_same_route(steady: &SteadyCluster) {
     for node in steady.roles() {
         node.follow(Method::POST, "/key/both-spellings?val=x", "")
             .await
@@ -155,9 +152,7 @@ async fn key_and_keys_are_the_same_route() {
     }
 }
 
-#[tokio::test]
-async fn a_key_can_be_any_text_if_percent_encoded() {
-    let steady = SteadyCluster::start().await;
+async fn a_key_can_be_any_text_if_percent_encoded(steady: &SteadyCluster) {
     let keys = [
         "with/slash",
         "with space",
@@ -181,9 +176,7 @@ async fn a_key_can_be_any_text_if_percent_encoded() {
     }
 }
 
-#[tokio::test]
-async fn dots_are_ordinary_keys() {
-    let steady = SteadyCluster::start().await;
+async fn dots_are_ordinary_keys(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
     let address = steady.cluster().node(leader).spec().http_addr;
     // Client libraries normalise these paths, so send them raw.
@@ -197,9 +190,7 @@ async fn dots_are_ordinary_keys() {
     }
 }
 
-#[tokio::test]
-async fn a_key_that_is_not_utf8_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn a_key_that_is_not_utf8_is_refused(steady: &SteadyCluster) {
     let [leader, follower] = steady
         .role_ids()
         .map(|id| steady.cluster().node(id).spec().http_addr);
@@ -213,9 +204,7 @@ async fn a_key_that_is_not_utf8_is_refused() {
         .problem(400);
 }
 
-#[tokio::test]
-async fn keys_are_listed_in_order_and_without_values() {
-    let steady = SteadyCluster::start().await;
+async fn keys_are_listed_in_order_and_without_values(steady: &SteadyCluster) {
     let written = ["listed-b", "listed-a", "listed-é", "listed-B", "listed-a/1"];
     for key in written {
         steady.leader().put(key, "a-value-that-is-not-listed").await;

@@ -59,6 +59,7 @@ async fn until_emptied(client: &Client) {
 /// The events for these keys exceed what one call may return. That must not pause the clock, or no lease would expire
 /// again.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_large_lease_expires_and_so_do_later_ones() {
     let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
@@ -85,6 +86,7 @@ async fn a_large_lease_expires_and_so_do_later_ones() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
     let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);
@@ -106,6 +108,7 @@ async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
     let mut cluster = start_for_long_keys(3).await;
     let follower = cluster.follower().await;
@@ -129,6 +132,7 @@ async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn what_exceeds_the_memory_of_the_module_is_deleted_in_smaller_parts() {
     let cluster = start_for_long_keys(1).await;
     let client = cluster.client(1);

@@ -4,13 +4,18 @@ use reqwest::Method;
 use rkv_tests::{Cluster, SteadyCluster, key_path};
 use serde_json::json;
 
+rkv_tests::on_one_cluster!(
+    a_key_can_have_at_most_4_kib,
+    the_limit_of_a_key_counts_bytes_and_not_characters,
+    a_value_can_have_at_most_1_5_mib,
+    a_body_can_have_at_most_8_mib,
+);
+
 const MAX_KEY_BYTES: usize = 4 << 10;
 const MAX_VALUE_BYTES: usize = 3 << 19;
 const MAX_BODY_BYTES: usize = 8 << 20;
 
-#[tokio::test]
-async fn a_key_can_have_at_most_4_kib() {
-    let steady = SteadyCluster::start().await;
+async fn a_key_can_have_at_most_4_kib(steady: &SteadyCluster) {
     for node in steady.roles() {
         let longest = "k".repeat(MAX_KEY_BYTES);
         node.put(&longest, "x").await;
@@ -23,9 +28,7 @@ async fn a_key_can_have_at_most_4_kib() {
     }
 }
 
-#[tokio::test]
-async fn the_limit_of_a_key_counts_bytes_and_not_characters() {
-    let steady = SteadyCluster::start().await;
+async fn the_limit_of_a_key_counts_bytes_and_not_characters(steady: &SteadyCluster) {
     let fits = "é".repeat(MAX_KEY_BYTES / 2);
     steady.leader().put(&fits, "x").await;
     steady.leader().remove(&fits).await;
@@ -33,9 +36,7 @@ async fn the_limit_of_a_key_counts_bytes_and_not_characters() {
     steady.leader().post(&path, "x").await.problem(413);
 }
 
-#[tokio::test]
-async fn a_value_can_have_at_most_1_5_mib() {
-    let steady = SteadyCluster::start().await;
+async fn a_value_can_have_at_most_1_5_mib(steady: &SteadyCluster) {
     for node in steady.roles() {
         let largest = vec![7; MAX_VALUE_BYTES];
         node.put("value-limit", largest.clone()).await;
@@ -52,9 +53,7 @@ async fn a_value_can_have_at_most_1_5_mib() {
     }
 }
 
-#[tokio::test]
-async fn a_body_can_have_at_most_8_mib() {
-    let steady = SteadyCluster::start().await;
+async fn a_body_can_have_at_most_8_mib(steady: &SteadyCluster) {
     let value = "v".repeat(1 << 20);
     let seven: serde_json::Map<_, _> = (0..7)
         .map(|n| (format!("body-limit-{n}"), json!(value)))

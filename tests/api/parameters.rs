@@ -6,9 +6,15 @@ use rkv_tests::SteadyCluster;
 
 use crate::routes;
 
-#[tokio::test]
-async fn every_route_refuses_unknown_parameters() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    every_route_refuses_unknown_parameters,
+    an_unsupported_condition_is_refused,
+    a_watch_refuses_parameters_of_a_single_read,
+    the_error_for_a_misspelt_parameter_lists_the_valid_ones,
+    an_error_of_the_module_contains_its_code,
+);
+
+async fn every_route_refuses_unknown_parameters(steady: &SteadyCluster) {
     for node in steady.roles() {
         for (method, path) in routes::all() {
             let path = format!("{path}?nonsense=1");
@@ -19,9 +25,7 @@ async fn every_route_refuses_unknown_parameters() {
     }
 }
 
-#[tokio::test]
-async fn an_unsupported_condition_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn an_unsupported_condition_is_refused(steady: &SteadyCluster) {
     let leader = steady.leader();
     for parameter in ["cas=0", "ttl=1", "consistency=stale", "Val=y"] {
         let path = format!("/keys/parameters?val=x&{parameter}");
@@ -43,9 +47,7 @@ async fn an_unsupported_condition_is_refused() {
     assert_eq!(leader.value("parameters").await, None);
 }
 
-#[tokio::test]
-async fn a_watch_refuses_parameters_of_a_single_read() {
-    let steady = SteadyCluster::start().await;
+async fn a_watch_refuses_parameters_of_a_single_read(steady: &SteadyCluster) {
     for path in [
         "/keys/parameters?watch=true&wait=",
         "/keys/parameters?watch=true&consistency=stale",
@@ -57,18 +59,14 @@ async fn a_watch_refuses_parameters_of_a_single_read() {
 }
 
 /// If a misspelt `expect` were ignored, the module would be activated without the check.
-#[tokio::test]
-async fn the_error_for_a_misspelt_parameter_lists_the_valid_ones() {
-    let steady = SteadyCluster::start().await;
+async fn the_error_for_a_misspelt_parameter_lists_the_valid_ones(steady: &SteadyCluster) {
     let path = format!("/fsm/activate?module={0}&expct={0}", "0".repeat(64));
     let problem = steady.leader().post(&path, "").await.problem(400);
     assert!(problem.detail.contains("`expct`"), "{problem:?}");
     assert!(problem.detail.contains("expect"), "{problem:?}");
 }
 
-#[tokio::test]
-async fn an_error_of_the_module_contains_its_code() {
-    let steady = SteadyCluster::start().await;
+async fn an_error_of_the_module_contains_its_code(steady: &SteadyCluster) {
     for path in ["/fsm/apply", "/fsm/query"] {
         let problem = steady.leader().post(path, "no command").await.problem(422);
         let failure = problem.failure.clone().expect("the module's reason");

@@ -3,9 +3,13 @@
 use reqwest::Method;
 use rkv_tests::SteadyCluster;
 
-#[tokio::test]
-async fn an_unknown_route_is_a_404_with_a_body() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    an_unknown_route_is_a_404_with_a_body,
+    a_wrong_method_is_a_405_with_the_allowed_ones,
+    an_error_names_the_wrong_parameter,
+);
+
+async fn an_unknown_route_is_a_404_with_a_body(steady: &SteadyCluster) {
     for node in steady.roles() {
         for target in ["/nothing/here", "/keys/a/b", "/Keys/a"] {
             node.get(target).await.problem(404);
@@ -13,9 +17,7 @@ async fn an_unknown_route_is_a_404_with_a_body() {
     }
 }
 
-#[tokio::test]
-async fn a_wrong_method_is_a_405_with_the_allowed_ones() {
-    let steady = SteadyCluster::start().await;
+async fn a_wrong_method_is_a_405_with_the_allowed_ones(steady: &SteadyCluster) {
     let cases = [
         (Method::PUT, "/key/a", &["GET", "POST", "DELETE"][..]),
         (Method::PATCH, "/key/a", &["GET", "POST", "DELETE"][..]),
@@ -40,9 +42,7 @@ async fn a_wrong_method_is_a_405_with_the_allowed_ones() {
     }
 }
 
-#[tokio::test]
-async fn an_error_names_the_wrong_parameter() {
-    let steady = SteadyCluster::start().await;
+async fn an_error_names_the_wrong_parameter(steady: &SteadyCluster) {
     for node in steady.roles() {
         let problem = node.get("/stats?scope=universe").await.problem(400);
         assert!(problem.detail.contains("scope"), "{problem:?}");

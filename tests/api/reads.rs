@@ -4,9 +4,15 @@ use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{SteadyCluster, key_path};
 
-#[tokio::test]
-async fn every_node_returns_a_value_once_it_was_acknowledged() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    every_node_returns_a_value_once_it_was_acknowledged,
+    every_node_lists_a_key_once_it_was_acknowledged,
+    a_stale_read_eventually_returns_a_write,
+    stale_and_linearizable_reads_have_the_same_answer,
+    an_unknown_consistency_is_refused,
+);
+
+async fn every_node_returns_a_value_once_it_was_acknowledged(steady: &SteadyCluster) {
     for round in 0..50 {
         let value = round.to_string();
         steady.leader().put("read-your-writes", value.clone()).await;
@@ -17,9 +23,7 @@ async fn every_node_returns_a_value_once_it_was_acknowledged() {
     }
 }
 
-#[tokio::test]
-async fn every_node_lists_a_key_once_it_was_acknowledged() {
-    let steady = SteadyCluster::start().await;
+async fn every_node_lists_a_key_once_it_was_acknowledged(steady: &SteadyCluster) {
     for round in 0..20 {
         let key = format!("list-your-writes-{round}");
         steady.leader().put(&key, "x").await;
@@ -32,9 +36,7 @@ async fn every_node_lists_a_key_once_it_was_acknowledged() {
     }
 }
 
-#[tokio::test]
-async fn a_stale_read_eventually_returns_a_write() {
-    let steady = SteadyCluster::start().await;
+async fn a_stale_read_eventually_returns_a_write(steady: &SteadyCluster) {
     steady.leader().put("stale-read", "x").await;
     for node in steady.roles() {
         until("the node has applied the write", TIMEOUT, async || {
@@ -46,9 +48,7 @@ async fn a_stale_read_eventually_returns_a_write() {
     }
 }
 
-#[tokio::test]
-async fn stale_and_linearizable_reads_have_the_same_answer() {
-    let steady = SteadyCluster::start().await;
+async fn stale_and_linearizable_reads_have_the_same_answer(steady: &SteadyCluster) {
     let leader = steady.leader();
     leader.put("same-answer", "twelve bytes").await;
     // Repeat the read, because a node uses another code path once it has measured the module as fast.
@@ -88,9 +88,7 @@ async fn stale_and_linearizable_reads_have_the_same_answer() {
     }
 }
 
-#[tokio::test]
-async fn an_unknown_consistency_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn an_unknown_consistency_is_refused(steady: &SteadyCluster) {
     steady.leader().put("consistency", "x").await;
     for node in steady.roles() {
         for target in ["/keys/consistency", "/keys"] {

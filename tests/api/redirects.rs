@@ -4,9 +4,15 @@ use reqwest::Method;
 use rkv_tests::SteadyCluster;
 use serde_json::Value;
 
-#[tokio::test]
-async fn a_follower_redirects_writes_to_the_leader() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    a_follower_redirects_writes_to_the_leader,
+    administration_has_the_same_answer_on_every_node,
+    a_follower_takes_a_module,
+    a_write_with_a_body_succeeds_after_the_redirect,
+    reads_are_not_redirected,
+);
+
+async fn a_follower_redirects_writes_to_the_leader(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
     let leader = steady.cluster().node(leader).spec().http_addr;
     let writes = [
@@ -38,9 +44,7 @@ async fn a_follower_redirects_writes_to_the_leader() {
 }
 
 /// These are forwarded instead of redirected, because clients drop their credentials on a redirect.
-#[tokio::test]
-async fn administration_has_the_same_answer_on_every_node() {
-    let steady = SteadyCluster::start().await;
+async fn administration_has_the_same_answer_on_every_node(steady: &SteadyCluster) {
     let unknown = "0".repeat(64);
     let calls = [
         (Method::DELETE, "/nodes/9?addr=127.0.0.1:1".to_owned()),
@@ -69,9 +73,7 @@ async fn administration_has_the_same_answer_on_every_node() {
 }
 
 /// The follower streams the body to the leader.
-#[tokio::test]
-async fn a_follower_takes_a_module() {
-    let steady = SteadyCluster::start().await;
+async fn a_follower_takes_a_module(steady: &SteadyCluster) {
     let follower = steady.follower();
     let fsm: Value = follower.get("/fsm").await.json();
     let module = fsm["active"]["module"].as_str().expect("an id").to_owned();
@@ -84,9 +86,7 @@ async fn a_follower_takes_a_module() {
     follower.post("/fsm/modules", "nonsense").await.problem(422);
 }
 
-#[tokio::test]
-async fn a_write_with_a_body_succeeds_after_the_redirect() {
-    let steady = SteadyCluster::start().await;
+async fn a_write_with_a_body_succeeds_after_the_redirect(steady: &SteadyCluster) {
     let value = "x".repeat(100_000);
     let answer = steady
         .follower()
@@ -99,9 +99,7 @@ async fn a_write_with_a_body_succeeds_after_the_redirect() {
     );
 }
 
-#[tokio::test]
-async fn reads_are_not_redirected() {
-    let steady = SteadyCluster::start().await;
+async fn reads_are_not_redirected(steady: &SteadyCluster) {
     steady.leader().put("read-anywhere", "x").await;
     for target in [
         "/keys/read-anywhere",

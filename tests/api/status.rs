@@ -3,17 +3,22 @@
 use rkv_tests::SteadyCluster;
 use rkv_tests::wait::{TIMEOUT, check, until};
 
-#[tokio::test]
-async fn the_body_of_health_is_health() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    the_body_of_health_is_health,
+    state_returns_the_role_as_plain_text,
+    servers_lists_every_node_with_both_addresses,
+    stats_are_those_of_the_queried_node,
+    the_applied_index_includes_acknowledged_writes,
+    cluster_stats_contain_every_node,
+);
+
+async fn the_body_of_health_is_health(steady: &SteadyCluster) {
     for node in steady.roles() {
         assert_eq!(node.get("/health").await.expect(200).text(), "health");
     }
 }
 
-#[tokio::test]
-async fn state_returns_the_role_as_plain_text() {
-    let steady = SteadyCluster::start().await;
+async fn state_returns_the_role_as_plain_text(steady: &SteadyCluster) {
     for (node, role) in steady.roles().into_iter().zip(["Leader", "Follower"]) {
         let answer = node.get("/state").await.expect(200);
         assert_eq!(answer.text(), role);
@@ -24,9 +29,7 @@ async fn state_returns_the_role_as_plain_text() {
     }
 }
 
-#[tokio::test]
-async fn servers_lists_every_node_with_both_addresses() {
-    let steady = SteadyCluster::start().await;
+async fn servers_lists_every_node_with_both_addresses(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
     for node in steady.roles() {
         let mut servers = node.servers().await;
@@ -44,9 +47,7 @@ async fn servers_lists_every_node_with_both_addresses() {
     }
 }
 
-#[tokio::test]
-async fn stats_are_those_of_the_queried_node() {
-    let steady = SteadyCluster::start().await;
+async fn stats_are_those_of_the_queried_node(steady: &SteadyCluster) {
     steady.leader().put("stats", "x").await;
     let [leader, _] = steady.role_ids();
     for ((node, id), state) in steady
@@ -69,9 +70,7 @@ async fn stats_are_those_of_the_queried_node() {
     }
 }
 
-#[tokio::test]
-async fn the_applied_index_includes_acknowledged_writes() {
-    let steady = SteadyCluster::start().await;
+async fn the_applied_index_includes_acknowledged_writes(steady: &SteadyCluster) {
     let before = steady.leader().stats().await.applied_index;
     steady.leader().put("applied", "x").await;
     for node in steady.roles() {
@@ -85,9 +84,7 @@ async fn the_applied_index_includes_acknowledged_writes() {
     }
 }
 
-#[tokio::test]
-async fn cluster_stats_contain_every_node() {
-    let steady = SteadyCluster::start().await;
+async fn cluster_stats_contain_every_node(steady: &SteadyCluster) {
     for node in steady.roles() {
         let mut nodes = node.cluster_stats().await.nodes;
         nodes.sort_by_key(|node| node.id);

@@ -4,6 +4,14 @@ use reqwest::Method;
 use rkv_tests::{Answer, Client, SteadyCluster};
 use serde_json::{Value, json};
 
+rkv_tests::on_one_cluster!(
+    a_write_with_a_precondition_takes_effect_only_if_that_holds,
+    an_invalid_precondition_is_refused,
+    numbers_are_added_up,
+    a_transaction_does_one_branch_as_a_whole,
+    a_range_with_values_is_of_one_revision,
+);
+
 async fn put(client: &Client, key: &str, headers: &[(&str, &str)], value: &str) -> Answer {
     let path = format!("/keys/{key}");
     let value = value.to_owned();
@@ -18,9 +26,7 @@ async fn txn(client: &Client, txn: Value) -> Value {
         .json()
 }
 
-#[tokio::test]
-async fn a_write_with_a_precondition_takes_effect_only_if_that_holds() {
-    let steady = SteadyCluster::start().await;
+async fn a_write_with_a_precondition_takes_effect_only_if_that_holds(steady: &SteadyCluster) {
     for (number, client) in steady.roles().into_iter().enumerate() {
         let key = format!("store-cas-{number}");
         let created = put(&client, &key, &[("if-none-match", "*")], "1").await;
@@ -55,9 +61,7 @@ async fn a_write_with_a_precondition_takes_effect_only_if_that_holds() {
     }
 }
 
-#[tokio::test]
-async fn an_invalid_precondition_is_refused() {
-    let steady = SteadyCluster::start().await;
+async fn an_invalid_precondition_is_refused(steady: &SteadyCluster) {
     let client = steady.leader();
     for headers in [
         [("if-match", "812")],
@@ -72,9 +76,7 @@ async fn an_invalid_precondition_is_refused() {
     assert_eq!(client.value("store-invalid").await, None);
 }
 
-#[tokio::test]
-async fn numbers_are_added_up() {
-    let steady = SteadyCluster::start().await;
+async fn numbers_are_added_up(steady: &SteadyCluster) {
     let add = async |client: &Client, key: &str, number: &str| {
         let path = format!("/keys/{key}?add={number}");
         client.send(Method::PATCH, &path, "").await
@@ -93,9 +95,7 @@ async fn numbers_are_added_up() {
     assert_eq!(leader.value("store-sum").await.expect("a sum"), "-2");
 }
 
-#[tokio::test]
-async fn a_transaction_does_one_branch_as_a_whole() {
-    let steady = SteadyCluster::start().await;
+async fn a_transaction_does_one_branch_as_a_whole(steady: &SteadyCluster) {
     let follower = steady.follower();
     let transfer = json!({
         "if": [{ "key": "store-from", "value": "10" }, { "key": "store-to", "exists": false }],
@@ -128,9 +128,7 @@ async fn a_transaction_does_one_branch_as_a_whole() {
     assert_eq!(follower.value("store-twice").await, None);
 }
 
-#[tokio::test]
-async fn a_range_with_values_is_of_one_revision() {
-    let steady = SteadyCluster::start().await;
+async fn a_range_with_values_is_of_one_revision(steady: &SteadyCluster) {
     let client = steady.leader();
     for number in 0..5 {
         client

@@ -346,6 +346,7 @@ async fn a_watch_ends_with_the_right_to_read() {
 
 /// The allocator must return the 19 MiB of a hash to the system, also on an idle node.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn logins_leave_no_memory_behind() {
     let cluster = secured().await;
     let (node, process) = (cluster.client(1), cluster.node(1));

@@ -40,9 +40,19 @@ fn shows(page: &str, output: &str) -> bool {
     })
 }
 
-/// The tour continues from the README, so both run in one shell.
 #[tokio::test]
-async fn each_line_of_the_readme_and_the_tour_works_in_a_new_shell() {
+async fn each_line_of_the_readme_works_in_a_new_shell() {
+    follow_readme_and("", 9).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a minute to compile"]
+async fn the_tour_continues_from_the_readme() {
+    follow_readme_and(include_str!("../../docs/start/tour.md"), 16).await;
+}
+
+/// Runs the commands of the README and of `next_page` in one shell. There must be at least `least` of them.
+async fn follow_readme_and(next_page: &str, least: usize) {
     // Node 1 leads, as after `hack/startup.sh`.
     let steady = SteadyCluster::start().await;
     let nodes = addresses(steady.cluster());
@@ -55,9 +65,9 @@ async fn each_line_of_the_readme_and_the_tour_works_in_a_new_shell() {
     symlink(guests, place("fsm-guest")).expect("a link");
 
     let mut commands = transcript(include_str!("../../README.md"));
-    commands.extend(transcript(include_str!("../../docs/start/tour.md")));
+    commands.extend(transcript(next_page));
     commands.retain(|(command, _)| !command.starts_with("./hack/"));
-    assert!(commands.len() > 15, "{commands:?}");
+    assert!(commands.len() >= least, "{commands:?}");
     let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
     let script = lines.join(&format!("\necho '{NEXT}'\n"));
     let script = places().fold(script, |text, (port, node)| text.replace(port, &node));

@@ -28,6 +28,7 @@ async fn machines(nodes: &[SocketAddr]) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_state_machine_comes_and_goes_beside_the_keys() {
     let cluster = Cluster::start(3).await;
     let nodes = addresses(&cluster);
@@ -73,6 +74,7 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_module_is_shipped_to_one_state_machine() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);

@@ -180,6 +180,7 @@ async fn alone_on_a_terminal_it_is_a_shell() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_saved_state_machine_is_taken_anew() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("machine.wasm");

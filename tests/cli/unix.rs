@@ -96,6 +96,7 @@ fn ctrl_c_at_a_password_leaves_the_terminal_as_it_was() {
 
 /// Regression: the node of `dev` kept running, and its folder was never removed.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn the_node_of_an_author_ends_with_the_terminal() {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("module"), guest("rkv-example-ledger")).expect("writes");

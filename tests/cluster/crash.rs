@@ -26,6 +26,7 @@ async fn each_node_killed_in_turn_loses_no_acknowledged_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_leader_killed_again_and_again_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let workload = Workload::start(&cluster, "leaders", WRITERS);
@@ -84,6 +85,7 @@ async fn a_single_node_killed_under_load_loses_no_acknowledged_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn crashes_while_snapshots_are_written_lose_no_acknowledged_write() {
     let flags = ["--snapshot-entries", "50", "--keep-entries", "10"];
     let mut cluster = Cluster::start_electing(3, &flags).await;

@@ -40,6 +40,7 @@ async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_wiped_first_node_replaces_its_former_self() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
@@ -63,6 +64,7 @@ async fn a_crash_after_the_cluster_has_given_an_id_leaves_no_member_behind() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn after_a_lost_majority_nothing_happens_until_the_operator_recovers() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
@@ -216,6 +218,7 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left() {
     let mut nodes = NamedNodes::start(2).await;
     nodes.client(1).put("kept", "value").await;
@@ -282,6 +285,7 @@ async fn an_old_majority_warns_of_a_member_that_was_restored() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn scaling_down_removes_the_members_and_their_old_data_does_not_return() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;

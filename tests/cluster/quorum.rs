@@ -116,6 +116,7 @@ async fn a_single_remaining_follower_refuses_requests_that_need_a_quorum() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_single_remaining_leader_refuses_requests_that_need_a_quorum() {
     let mut cluster = cluster_with_a_key().await;
     let survivor = cluster.leader().await;

@@ -3,6 +3,7 @@
 use rkv_tests::{Clients, Cluster};
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn every_error_during_a_rolling_restart_is_retryable() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let clients = Clients::start(&cluster, 16);

@@ -80,6 +80,7 @@ async fn interrupted(cluster: &mut Cluster, client: &Client, name: &str, killed:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs much time"]
 async fn three_nodes_under_load_replace_their_authorities() {
     let mut cluster = secure(3).await;
     let old_root = root(&cluster);

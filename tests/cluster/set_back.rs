@@ -186,11 +186,13 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_node_does_not_install_the_snapshot_of_a_majority_that_was_set_back() {
     snapshot_of_another_history_is_refused("30").await;
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_term_change_that_is_purged_at_once_is_still_known() {
     snapshot_of_another_history_is_refused("1").await;
 }

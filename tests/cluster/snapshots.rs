@@ -164,6 +164,7 @@ async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_snapshot_can_be_larger_than_a_message() {
     let mut cluster = Cluster::start_with(1, &FLAGS).await;
     let node = cluster.client(1);

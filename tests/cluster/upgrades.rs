@@ -29,6 +29,7 @@ fn this_build(spec: &mut NodeSpec) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_rolling_upgrade_and_downgrade_cause_no_outage() {
     let mut cluster = Cluster::start_electing(3, &FLAGS).await;
     let clients = Clients::start(&cluster, 16);
@@ -46,6 +47,7 @@ async fn a_rolling_upgrade_and_downgrade_cause_no_outage() {
 /// The engine's version was once part of its fingerprint, so all nodes lost their state after an
 /// update of wasmtime.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn nodes_keep_their_state_with_a_new_engine_version() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -74,6 +76,7 @@ async fn wait_for_log_version(cluster: &mut Cluster, version: u32) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let old = cluster.follower().await;

@@ -60,6 +60,7 @@ async fn expect_change(watch: &mut Streaming<WatchResponse>, value: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_connection_carries_thousands_of_waiting_calls() {
     let cluster = Cluster::start(1).await;
     let channel = connect(cluster.node(1).spec().http_addr).await;

@@ -125,6 +125,7 @@ async fn a_thousand_watches_on_one_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn ten_thousand_watches_on_ten_connections() {
     watch_all(10, 10_000).await;
 }
@@ -258,6 +259,7 @@ async fn a_watch_that_cannot_get_a_revision_is_told_to_read_again_and_others_go_
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_range_that_is_too_large_for_one_revision_is_deleted() {
     let cluster = Cluster::start(1).await;
     let (node, address) = (cluster.client(1), addresses(&cluster)[0]);

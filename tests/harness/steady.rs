@@ -56,3 +56,19 @@ impl SteadyCluster {
         &self.cluster
     }
 }
+
+/// Defines the test `cases`, which calls these functions in order with one [`SteadyCluster`]. Starting a cluster takes
+/// longer than most cases. Each case must use keys of its own, and leave the members as they are.
+#[macro_export]
+macro_rules! on_one_cluster {
+    ($($case:ident),+ $(,)?) => {
+        #[tokio::test]
+        async fn cases() {
+            let steady = $crate::SteadyCluster::start().await;
+            $(
+                eprintln!("case {}", stringify!($case));
+                $case(&steady).await;
+            )+
+        }
+    };
+}

@@ -93,6 +93,7 @@ async fn only_one_dry_run_runs_at_a_time() {
 
 /// The copy of the state was once not freed if the client disconnected.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_dry_run_frees_its_memory_if_the_client_disconnects() {
     const ROUNDS: u8 = 30;
     const MEBIBYTES: usize = 4;

@@ -22,6 +22,7 @@ fn idle_connections(open_files: usize) -> usize {
 const IDLE_BYTES: u64 = 24 << 10;
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn ten_thousand_idle_connections_do_not_block_other_clients() {
     let open_files = raise_open_files();
     let count = idle_connections(open_files);

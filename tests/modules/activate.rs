@@ -50,6 +50,7 @@ async fn a_new_version_takes_over_the_state_and_a_rollback_keeps_later_writes() 
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_dry_run_reports_the_result_of_an_activation_and_changes_nothing() {
     let mut cluster = Cluster::empty(&[]);
     cluster.found_in_memory();
@@ -87,6 +88,7 @@ async fn a_dry_run_reports_the_result_of_an_activation_and_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn ten_activations_under_load_lose_no_write() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

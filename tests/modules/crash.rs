@@ -97,6 +97,7 @@ async fn kill_during((failpoint, skipped): (&str, u32), victim_leads: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_follower_killed_at_any_step_runs_the_same_module_afterwards() {
     for step in STEPS {
         kill_during(step, false).await;
@@ -104,6 +105,7 @@ async fn a_follower_killed_at_any_step_runs_the_same_module_afterwards() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_leader_killed_at_any_step_runs_the_same_module_afterwards() {
     for step in STEPS {
         kill_during(step, true).await;

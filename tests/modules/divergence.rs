@@ -56,6 +56,7 @@ async fn a_follower_with_a_wrong_state_is_repaired() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_leader_with_a_wrong_state_steps_down_and_is_repaired() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let diverged = cluster.follower().await;
@@ -77,6 +78,7 @@ async fn a_leader_with_a_wrong_state_steps_down_and_is_repaired() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let module = upload(&mut cluster, quota()).await.module;
@@ -115,6 +117,7 @@ async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
 
 /// Without checkpoints no repair happens, so the activation alone must restore its state.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
     let flags = [
         "--checkpoint-interval-ms",
@@ -152,6 +155,7 @@ async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
 /// These nodes replay earlier activations whose results they cannot compute. `state=reset` once did
 /// not help them.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_cluster_with_an_incompatible_engine_can_reset_its_state() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let module = upload(&mut cluster, quota()).await.module;
@@ -185,6 +189,7 @@ async fn a_cluster_with_an_incompatible_engine_can_reset_its_state() {
 /// If the results of a module depend on the node, they differ again after each repair. That once
 /// sent 4,147 snapshots to one node within 40 s. Here one node applies all commands wrongly.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn repairs_stop_if_the_results_keep_differing() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let diverged = cluster.follower().await;

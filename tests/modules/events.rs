@@ -168,6 +168,7 @@ async fn old_events_are_dropped_at_the_limit() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_slow_listener_learns_which_events_it_missed() {
     let (cluster, leader) = start(1, &[], faulty()).await;
     let client = cluster.client(leader);

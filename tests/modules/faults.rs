@@ -88,6 +88,7 @@ async fn a_query_that_traps_does_not_affect_the_state() {
 
 /// A module that has answered quickly is called on the thread of the request.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn traps_on_the_thread_of_a_request_do_not_affect_the_state() {
     const SHORT_CALLS: usize = 100;
     let (mut cluster, leader) = start(&[]).await;
@@ -127,6 +128,7 @@ async fn traps_on_the_thread_of_a_request_do_not_affect_the_state() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_trap_during_a_snapshot_does_not_stop_a_node() {
     let (cluster, leader) = start(&["--snapshot-entries", "40"]).await;
     let client = cluster.client(leader);

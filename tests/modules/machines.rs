@@ -121,6 +121,7 @@ async fn machines_have_their_own_states_modules_and_events() {
 
 /// From the log, from snapshots, and on a node that joins.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn machines_survive_restarts_and_reach_new_nodes() {
     let flags = ["--snapshot-entries", "30", "--keep-entries", "5"];
     let (mut cluster, client) = start(&["one", "two"], &flags).await;
@@ -157,6 +158,7 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
 
 /// It was ready as soon as the entries were in the machine's queue.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
@@ -252,6 +254,7 @@ async fn a_removed_machine_leaves_nothing() {
 
 /// Each of them has a part in the snapshots and backups that are being written at that time.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn machines_come_and_go_during_snapshots() {
     let flags = ["--snapshot-entries", "5", "--keep-entries", "1"];
     let (mut cluster, client) = start(&["stays"], &flags).await;

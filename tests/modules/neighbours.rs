@@ -68,6 +68,7 @@ async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
 
 /// Each trap replaced the instance from which the state was being read.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
@@ -97,6 +98,7 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
 
 /// Its snapshot does not fit beside its state.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

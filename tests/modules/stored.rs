@@ -228,6 +228,7 @@ async fn a_module_without_transfer_does_not_take_over_a_state_in_memory() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn an_older_cluster_changes_over_and_back_with_its_history_leases_and_watches() {
     let mut cluster = Cluster::empty(&FREQUENT);
     cluster.found_by_old_rules();

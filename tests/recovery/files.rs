@@ -116,6 +116,7 @@ async fn a_single_node_is_recovered_without_its_damaged_last_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn each_file_of_another_cluster_is_refused() {
     let mut clusters = Vec::new();
     for _ in 0..2 {
@@ -272,6 +273,7 @@ fn flip_a_bit(path: &Path, rng: &mut Rng) {
 
 /// `RKV_FLIPS` sets the number of flips. The crates of maps and of the log have many more, without processes.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn verify_agrees_with_a_start_and_a_restore_about_flipped_bits() {
     let flips = std::env::var("RKV_FLIPS").map_or(12, |it| it.parse().expect("a number"));
     let mut cluster = with_named_map().await;

@@ -66,6 +66,7 @@ async fn expect_all(cluster: &Cluster, archive: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn data_and_backups_of_every_format_open() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("recovery/formats");
     let archives = fs::read_dir(folder).expect("a folder");

@@ -112,6 +112,7 @@ async fn a_ready_node_has_loaded_its_machines() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn rights_hold_from_the_first_request_after_a_restart() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
@@ -127,6 +128,7 @@ async fn rights_hold_from_the_first_request_after_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
     // On a busy host, the activation of the full machine can take more than the default 5 s.
     let mut cluster = Cluster::empty(&[OFTEN, &["--request-timeout-ms", "20000"]].concat());

@@ -62,6 +62,7 @@ pub(crate) fn damage(path: &Path, text: &[u8]) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn snapshots_stay_small_and_the_tools_read_the_map() {
     let mut cluster = Cluster::start_with(1, &FLAGS).await;
     for number in 0..8 {
@@ -106,6 +107,7 @@ async fn snapshots_stay_small_and_the_tools_read_the_map() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     cluster.client(1).put("needle", "a value to damage").await;
@@ -138,6 +140,7 @@ async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() {
     let mut cluster = Cluster::start_with(2, &FLAGS).await;
     fill(&cluster.client(1), "before", 1_000).await;
@@ -269,6 +272,7 @@ async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
     // With the usual interval of checkpoints, whose task uses the machine until after both snapshots.
     let mut cluster = Cluster::start_with(3, &FLAGS[..4]).await;

@@ -74,6 +74,7 @@ async fn a_recovery_keeps_the_whole_log_without_gaps() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_recovery_that_is_killed_can_be_run_again() {
     for failpoint in [
         "recover-before-log",

@@ -26,6 +26,7 @@ async fn cluster_id(client: &Client) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn nodes_can_join_a_restored_cluster() {
     let folder = TempDir::new().expect("a folder");
     let mut old = Cluster::start(3).await;

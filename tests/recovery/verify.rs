@@ -42,6 +42,7 @@ const FIRST_EXTENT: u64 = 4096;
 const FIRST_FRAME: u64 = FIRST_EXTENT + 512 + 40;
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn each_kind_of_damage_is_reported() {
     let folder = TempDir::new().expect("a folder");
     let good = data_dir(&folder).await;

@@ -53,6 +53,7 @@ async fn compete(client: &rkv_client::Client, number: u64, sales: &Sales, open: 
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn no_seat_is_sold_twice_and_no_sale_is_lost() {
     let (mut cluster, _) = start(3, &[]).await;
     let nodes: Vec<String> = addresses(&cluster)

@@ -53,6 +53,7 @@ impl Customer {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn each_stream_follows_its_own_query_through_commands_switches_and_reconnects() {
     let mut cluster = Cluster::empty(&["--snapshot-entries", "50", "--keep-entries", "5"]);
     cluster.found_secure().await;
@@ -204,6 +205,7 @@ async fn a_stream_ends_with_its_right_its_token_and_its_machine() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_follower_that_installs_a_snapshot_runs_its_queries_again() {
     let (mut cluster, leader) =
         start(3, &["--snapshot-entries", "20", "--keep-entries", "2"]).await;

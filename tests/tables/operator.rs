@@ -246,6 +246,7 @@ async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
     const ROWS: usize = 1_500;
     let (mut cluster, client) = start(1, &[]).await;

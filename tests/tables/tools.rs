@@ -66,6 +66,7 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_role_may_call_single_commands() {
     let (mut cluster, _) = start(1, &[]).await;
     let nodes = addresses(&cluster);

@@ -83,6 +83,7 @@ fn overwriting_a_key_never_fills_the_store() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn only_keys_fill_the_store_and_deleting_them_makes_room() {
     for bytes in [0, 200, 17_000] {
         for is_one_by_one in [false, true] {

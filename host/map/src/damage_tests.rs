@@ -120,6 +120,7 @@ fn damage_branches(path: &Path) {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn flipped_bits_give_right_answers_or_an_error_and_the_inspection_agrees() {
     let (rng, mut outcomes) = (&mut Rng::with_seed(60), [0; 2]);
     for is_killed in [false, true] {

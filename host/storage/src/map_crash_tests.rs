@@ -128,6 +128,7 @@ fn a_flush_is_whole_or_absent_after_a_fault_at_any_write() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_file_shrinks_under_writes_and_survives_a_fault_at_any_write_of_that() {
     let size = |run: &Run| run.map.file().unwrap().usage().file_bytes;
     let shrink = |fault, operations| {

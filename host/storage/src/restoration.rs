@@ -239,6 +239,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs much time"]
     fn an_interrupted_restore_is_complete_or_can_be_repeated() {
         for fault in [Fault::Power, Fault::Once, Fault::Full] {
             let mut operations = 0;

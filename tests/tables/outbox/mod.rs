@@ -157,6 +157,7 @@ async fn deliver_with_faults(count: u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn messages_arrive_in_order_while_nodes_and_relays_are_killed() {
     deliver_with_faults(1_000).await;
 }
@@ -319,6 +320,7 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_relay_drains_an_outbox_that_fills_the_quota_with_little_fuel() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

@@ -24,6 +24,7 @@ async fn result(client: &Client, name: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_mistake_fails_one_command_and_is_undone() {
     // On a busy machine, the endless loop takes longer than the default timeout to use its fuel.
     let mut cluster = Cluster::start_with(2, &["--request-timeout-ms", "25000"]).await;

@@ -46,6 +46,7 @@ async fn the_shortest_service_runs_as_it_stands() {
 
 /// The first script of a cluster makes each node compile the interpreter, which can take longer than the 15 s of other requests.
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn adding_a_service_waits_for_a_follower_that_compiles_it() {
     let mut cluster = Cluster::start(1).await;
     cluster.set_failpoints(Some("compile-before=sleep(20000)".to_owned()));

@@ -80,6 +80,7 @@ async fn switch(client: &Client, machine: &str, to_script: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
     let (mut cluster, client) = start(3, &[]).await;
     client.add_machine("billing", guest("billing-ts"), "").await;

@@ -82,6 +82,7 @@ fn a_wrong_name_in_the_old_type_is_refused_and_unread_fields_are_announced() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
     assert_eq!(
         refusal::<merging::V>(&table(0)),
@@ -123,6 +124,7 @@ fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_field_that_a_second_module_no_longer_converts_is_announced() {
     version!(second (version = 2, from = Old) { #[key] pub id: u32, #[index] pub amount: u32, #[unique] pub code: Option<u32> }
         #[data] pub struct Old { id: u32, amount: u32, code: Option<u32> }

@@ -214,6 +214,7 @@ fn no_accepted_change_of_a_small_table_misreads_a_value() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn nor_does_one_during_jobs() {
     let counts: Vec<_> = (0..2).map(|seed| history(seed, LARGE, 18)).collect();
     assert!(counts.iter().all(|it| it[1] >= 3), "{counts:?}");

@@ -179,6 +179,7 @@ pub(crate) fn orders() -> Vec<(String, bool)> {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
     version!(places { #[key] pub id: u32, pub places: Vec<Place> }
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind", content = "cups")]

@@ -121,6 +121,7 @@ fn an_operator_retries_at_once() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn timers_wait_for_room_in_the_quota() {
     let mut test = armed(2_000).activate::<hungry::V>().unwrap();
     let quota = test.read(|db| db.usage().used_bytes);

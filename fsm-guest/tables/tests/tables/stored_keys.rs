@@ -43,6 +43,7 @@ fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_row_of_the_previous_version_is_checked_too() {
     macro_rules! summed {
         ($name:ident, #[$derive:meta]) => {
@@ -109,6 +110,7 @@ fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_new_type_of_keys_cannot_merge_stored_keys() {
     version!(text { #[key] pub id: u32, pub owed: BTreeMap<String, u8> });
     version!(typed { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> });

@@ -45,7 +45,7 @@ use world::{FIRST_WITH_DISKS, FIRST_WITH_MAPS, World, simulate};
 /// The error is one line about what went wrong.
 type Checked<T = ()> = Result<T, String>;
 
-/// The seeds of a normal test run: with memory machines only, with both kinds of machine, and with faulty disks too.
+/// The seeds of `hack/test.sh --all`: with memory machines only, with both kinds of machine, and with faulty disks too.
 const GATE: Range<u64> = 0..16;
 const GATE_WITH_MAPS: Range<u64> = FIRST_WITH_MAPS..FIRST_WITH_MAPS + 8;
 const GATE_WITH_DISKS: Range<u64> = FIRST_WITH_DISKS..FIRST_WITH_DISKS + 6;
@@ -84,7 +84,7 @@ fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
 
 /// Runs all `seeds`, and then `spare` seeds until every kind of event has occurred.
 fn reach(seeds: Range<u64>, mut spare: Range<u64>, kinds: &[&str]) {
-    // In two halves, since this is the longest test of the gate.
+    // In two halves, since this is one of the longest tests.
     let middle = seeds.start.midpoint(seeds.end);
     let later = std::thread::spawn(move || run(middle..seeds.end));
     let mut seen = run(seeds.start..middle);
@@ -101,16 +101,19 @@ fn reach(seeds: Range<u64>, mut spare: Range<u64>, kinds: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn the_first_seeds_reach_every_kind_of_step_and_reply() {
     reach(GATE, Range::default(), KINDS);
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn the_seeds_with_maps_reach_every_change_and_fate_of_a_map() {
     reach(GATE_WITH_MAPS, Range::default(), KINDS_WITH_MAPS);
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn the_seeds_with_faulty_disks_reach_every_fault() {
     reach(GATE_WITH_DISKS, FOR_RARE_FAULTS, KINDS_WITH_DISKS);
 }
@@ -118,6 +121,7 @@ fn the_seeds_with_faulty_disks_reach_every_fault() {
 /// A node installs the leader's snapshot, and `from=snapshot` follows while the node still has an older snapshot of its
 /// own.
 #[test]
+#[ignore = "needs much time"]
 fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
     run(331..332);
 }
@@ -154,6 +158,7 @@ fn a_node_starts_from_a_mixed_copy_whose_files_fit_together() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_seed_repeats_its_history() {
     let modules = Modules::new();
     for seed in [GATE.end, GATE_WITH_MAPS.end] {
@@ -165,7 +170,7 @@ fn a_seed_repeats_its_history() {
     }
 }
 
-/// Runs the seeds that the environment selects, or else one seed after `GATE_WITH_MAPS`.
+/// Runs the seeds that the environment selects, or else one further seed of each kind.
 #[test]
 fn chosen_seeds() {
     let first = number("RKV_SEED");
@@ -177,7 +182,9 @@ fn chosen_seeds() {
             run(seeds.inspect(|seed| println!("seed {seed}")));
         }
         (Some(seed), None) => println!("{}", passing(seed, &Modules::new()).lines().join("\n")),
-        (None, None) => drop(passing(GATE_WITH_MAPS.end + 1, &Modules::new())),
+        (None, None) => drop(run(
+            [GATE.end, GATE_WITH_MAPS.end + 1, GATE_WITH_DISKS.end].into_iter()
+        )),
     }
 }
 
@@ -188,7 +195,7 @@ fn a_state_of_600_000_rows_is_restored_and_activated() {
     walked.unwrap_or_else(|report| panic!("{report}"));
 }
 
-/// Reintroduces fixed bugs through failpoints, to show that the seeds of a normal test run would find them again.
+/// Reintroduces fixed bugs through failpoints, to show that the fixed seeds would find them again.
 #[cfg(feature = "failpoints")]
 mod deliberate_bugs {
     use std::process::Command;
@@ -236,6 +243,7 @@ mod deliberate_bugs {
     }
 
     #[test]
+    #[ignore = "needs much time"]
     fn refused_commands_replayed() {
         is_found("refused_commands_replayed", "refused-commands-replayed", 0);
     }
@@ -250,11 +258,13 @@ mod deliberate_bugs {
     }
 
     #[test]
+    #[ignore = "needs much time"]
     fn snapshots_not_held() {
         is_found("snapshots_not_held", "snapshots-not-held", 0);
     }
 
     #[test]
+    #[ignore = "needs much time"]
     fn replay_begins_before_machine() {
         is_found(
             "replay_begins_before_machine",
@@ -264,11 +274,13 @@ mod deliberate_bugs {
     }
 
     #[test]
+    #[ignore = "needs much time"]
     fn flush_overtakes_log() {
         is_found("flush_overtakes_log", "flush-overtakes-log", 1_007);
     }
 
     #[test]
+    #[ignore = "needs much time"]
     fn flushed_steps_applied_again() {
         is_found(
             "flushed_steps_applied_again",

@@ -37,6 +37,7 @@ fn holds_in_every_way(subject: &Subject) {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn nothing_is_found_in_the_bundled_store_and_the_examples() {
     for subject in histories::examples() {
         holds_in_every_way(&subject);
@@ -132,6 +133,7 @@ fn check_faulty(commands: &[&str], verify: impl FnOnce(&Baseline<'_>) + Send) {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn a_command_that_needs_more_memory_than_there_is_fails_alone() {
     check_faulty(&["add", "eat", "add"], |baseline| {
         let kinds = [
@@ -144,6 +146,7 @@ fn a_command_that_needs_more_memory_than_there_is_fails_alone() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn memory_that_a_restart_gives_back_fails_no_command() {
     let mut commands = vec!["keep 50"; 6];
     commands.extend(["add"; 20]);

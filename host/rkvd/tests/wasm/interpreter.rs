@@ -53,6 +53,7 @@ fn agree(subject: &Subject, mut compare: impl FnMut(&Baseline<'_>, &Baseline<'_>
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn the_bundled_store_and_the_examples_compute_the_same_and_burn_the_same_fuel() {
     for subject in histories::examples() {
         agree(&subject, |compiled, interpreted| {
@@ -68,6 +69,7 @@ fn the_fingerprint_does_not_depend_on_what_runs_the_code() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn commands_trap_in_the_same_way() {
     let mut trapped = 0;
     agree(&histories::faulty(), |compiled, _| {

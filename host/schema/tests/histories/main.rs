@@ -329,11 +329,13 @@ impl World {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn small_tables_in_rust() {
     small_tables(&[false]);
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn small_tables_in_typescript() {
     small_tables(&[true]);
 }
@@ -344,11 +346,13 @@ fn small_tables_in_both_languages() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn jobs_that_outlast_activations_in_rust() {
     large_table(&[false]);
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn jobs_that_outlast_activations_in_both_languages() {
     large_table(&[false, true]);
 }

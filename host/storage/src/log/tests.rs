@@ -440,3 +440,13 @@ async fn an_extent_with_a_damaged_header_is_an_error() {
         );
     }
 }
+
+#[tokio::test]
+async fn openraft_applies_memberships_as_they_are() {
+    let members = std::collections::BTreeMap::from([(1, rkv_types::NodeInfo::default())]);
+    let change = Entry::new_membership(id(1, 0), members.into());
+    let mut log = open(&disk());
+    log.blocking_append([change.clone()]).await.unwrap();
+    let streamed: Vec<Entry> = log.entries_stream(0..1).await.try_collect().await.unwrap();
+    assert_eq!(streamed, [change]);
+}

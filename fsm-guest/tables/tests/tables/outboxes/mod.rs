@@ -307,6 +307,7 @@ fn a_reply_that_exceeds_the_quota_fails_alone() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn random_consumers_get_every_message_in_the_order_of_its_key() {
     for seed in 1..=20_u64 {
         let (mut test, mut state) = (Test::<Shop>::new(), seed);

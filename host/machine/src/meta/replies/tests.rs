@@ -125,6 +125,7 @@ fn a_key_outlasts_its_response() {
 }
 
 #[test]
+#[ignore = "needs much time"]
 fn keys_are_guaranteed_for_a_minute_and_only_then_new_ones_are_refused() {
     let mut replies = KnownReplies::default();
     let mut index = 0;

@@ -321,7 +321,10 @@ impl Log {
         writeln!(self.lines, "{digest:.16} #{index} {name} {what}: {reply}").map_err(text)
     }
 
-    fn apply(&mut self, payload: EntryPayload<Content, Membership<NodeId, NodeInfo>>) -> Checked<Reply> {
+    fn apply(
+        &mut self,
+        payload: EntryPayload<Content, Membership<NodeId, NodeInfo>>,
+    ) -> Checked<Reply> {
         let log_id = LogId::new_term_index(1, self.next);
         self.next += 1;
         let (entries, (sender, replies)) = ([Entry { log_id, payload }], channel());

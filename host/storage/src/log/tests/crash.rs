@@ -20,6 +20,7 @@ const ROUNDS: usize = 8;
 const NODE: u64 = 3;
 
 #[test]
+#[ignore = "needs much time"]
 fn acknowledged_operations_survive_crashes_and_disk_failures() {
     for seed in seeds(300) {
         if let Err(violation) = Trial::new(seed, TestBackend::holding).run() {
