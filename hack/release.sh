@@ -71,7 +71,7 @@ trap 'rm -rf "$work"' EXIT
 split_programs
 mkdir -p "$out"
 hack/release/licences.py | tee "$out/THIRD-PARTY-LICENCES.txt" >"$work/$name/THIRD-PARTY-LICENCES.txt"
-git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,BENCHMARKS}.md docs wit fsm-guest/examples hack/{systemd,prometheus,grafana} |
+git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,INTERNALS,BENCHMARKS}.md docs wit fsm-guest/examples hack/{systemd,prometheus,grafana} |
     tar --extract --no-same-permissions --directory "$work/$name"
 archive "$work" "$name.tar.gz"
 archive "$work/debug" "$name-debug.tar.gz"
