@@ -2,6 +2,8 @@
 //!
 //! Both do the same and have the same snapshots, so all that is checked here is checked with both.
 
+#[path = "../common/mod.rs"]
+mod common;
 mod histories;
 mod model;
 mod snapshots;

@@ -1,11 +1,11 @@
 //! A counter component, loaded, and what tests do with an instance of it.
 
-use rkv_guest_tools::{Language, counter, link_compiled};
+use rkv_guest_tools::{Language, counter};
+use rkv_types::Description;
 use rkv_types::clock::Time;
-use rkv_types::{Description, Limits};
-use rkv_wasm::{
-    ApplyEntry, Context, Engine, Instance, MAX_MODULE_BYTES, Module, Outcome, with_guest_stack,
-};
+use rkv_wasm::{ApplyEntry, Context, Instance, Module, Outcome};
+
+pub(crate) use crate::common::{on_guest_stack, snapshot, start};
 
 pub(crate) const NOW: Context = Context {
     index: 7,
@@ -29,19 +29,7 @@ pub(crate) fn for_each_counter(test: impl Fn(&Module) + Sync) {
 
 /// The component, compiled.
 pub(crate) fn load(language: Language) -> Module {
-    let cache = tempfile::tempdir().expect("a folder");
-    link_compiled(cache.path());
-    let engine = Engine::new(Some(cache.path().to_owned())).expect("an engine");
-    let module = engine.load(&counter(language), MAX_MODULE_BYTES);
-    module.expect("a state machine")
-}
-
-pub(crate) fn on_guest_stack<R: Send>(test: impl FnOnce() -> R + Send) -> R {
-    with_guest_stack(test).expect("a thread, and no panic on it")
-}
-
-pub(crate) fn start(module: &Module) -> Instance {
-    module.instantiate(&Limits::DEFAULT).expect("an instance")
+    crate::common::load(&counter(language))
 }
 
 pub(crate) fn apply<C: AsRef<[u8]>>(instance: &mut Instance, commands: &[C]) -> Vec<Outcome> {
@@ -61,21 +49,6 @@ pub(crate) fn ask(instance: &mut Instance, query: &str) -> Result<String, u32> {
     answer
         .map(|bytes| String::from_utf8(bytes).expect("text"))
         .map_err(|failure| failure.code)
-}
-
-pub(crate) fn snapshot(instance: &mut Instance, chunk_bytes: u32) -> Vec<u8> {
-    let snapshot = instance.open_snapshot().expect("opens");
-    let mut bytes = Vec::new();
-    loop {
-        let chunk = instance.read_snapshot(&snapshot, chunk_bytes);
-        let chunk = chunk.expect("reads");
-        if chunk.is_empty() {
-            break;
-        }
-        bytes.extend(chunk);
-    }
-    instance.close_snapshot(snapshot).expect("closes");
-    bytes
 }
 
 /// Restores in pieces of `chunk_bytes`. An error is the code of the refusal.

@@ -3,9 +3,9 @@
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::PutRequest;
 use rkv_kv_api::{Answer, Command, Message, PROTOCOL, PutAll, Query, Refusal};
-use rkv_types::Limits;
 use rkv_wasm::{ApplyEntry, Context, Instance, Module, Outcome};
 
+use crate::common::{snapshot, start};
 use crate::kit::{NOW, load, on_guest_stack};
 
 /// The code of all guests in Rust for a snapshot that is damaged.
@@ -15,10 +15,6 @@ const BAD_SNAPSHOT: u32 = 4;
 fn with_kv(test: impl FnOnce(&Module, &mut Instance) + Send) {
     let module = load(&rkv_guest_tools::guest("rkv-kv"));
     on_guest_stack(|| test(&module, &mut start(&module)));
-}
-
-fn start(module: &Module) -> Instance {
-    module.instantiate(&Limits::DEFAULT).expect("an instance")
 }
 
 fn set(key: &str, value: &[u8]) -> Vec<u8> {
@@ -77,22 +73,6 @@ fn entries(commands: &[Vec<u8>]) -> Vec<ApplyEntry<'_>> {
         .enumerate()
         .map(entry)
         .collect()
-}
-
-fn snapshot(instance: &mut Instance, chunk_bytes: u32) -> Vec<u8> {
-    let snapshot = instance.open_snapshot().expect("opens");
-    let mut bytes = Vec::new();
-    loop {
-        let chunk = instance
-            .read_snapshot(&snapshot, chunk_bytes)
-            .expect("reads");
-        if chunk.is_empty() {
-            break;
-        }
-        bytes.extend(chunk);
-    }
-    instance.close_snapshot(snapshot).expect("closes");
-    bytes
 }
 
 fn get(instance: &mut Instance, key: &str) -> Option<Vec<u8>> {

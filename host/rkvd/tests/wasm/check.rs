@@ -16,17 +16,18 @@ pub(crate) const LIMITS: Limits = Limits {
     table_elements: 100,
 };
 
+fn count_answers(baseline: &Baseline<'_>, kind: AnswerKind) -> usize {
+    let answers = baseline.answers.iter();
+    answers.filter(|answer| answer.kind == kind).count()
+}
+
 fn holds_in_every_way(subject: &Subject) {
     let module = load(&subject.wasm);
     let entries = subject.history(module.description(), 1);
     on_guest_stack(|| {
         let baseline = Baseline::run(&module, &LIMITS, &entries).expect("runs");
         for kind in [AnswerKind::Accepted, AnswerKind::Refused] {
-            let count = baseline
-                .answers
-                .iter()
-                .filter(|answer| answer.kind == kind)
-                .count();
+            let count = count_answers(&baseline, kind);
             assert!(count > 20, "{}: {count} {kind:?}", subject.name);
         }
         for scenario in Scenario::ALL {
@@ -55,17 +56,35 @@ pub(crate) fn commands(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|_| vec![rng.u8(..)]).collect()
 }
 
-/// Compares in all ways what is left of a history of 300 commands.
-fn check(bodies: &[(&str, &str)], verify: impl FnOnce(&Baseline<'_>) + Send) {
-    let module = load(&counter(bodies));
-    let entries = history(commands(300), &mut Rng::with_seed(1));
+pub(crate) fn text(commands: &[&str]) -> Vec<Vec<u8>> {
+    commands
+        .iter()
+        .map(|command| command.as_bytes().to_vec())
+        .collect()
+}
+
+/// Verifies the baseline of a history of `commands`, and compares it in all ways.
+fn check_history(
+    wasm: &[u8],
+    limits: &Limits,
+    commands: Vec<Vec<u8>>,
+    seed: u64,
+    verify: impl FnOnce(&Baseline<'_>) + Send,
+) {
+    let module = load(wasm);
+    let entries = history(commands, &mut Rng::with_seed(1));
     on_guest_stack(|| {
-        let baseline = Baseline::run(&module, &LIMITS, &entries).expect("runs");
+        let baseline = Baseline::run(&module, limits, &entries).expect("runs");
         verify(&baseline);
         for scenario in Scenario::ALL {
-            assert_eq!(baseline.compare(scenario, 7), Ok(()), "{scenario}");
+            assert_eq!(baseline.compare(scenario, seed), Ok(()), "{scenario}");
         }
     });
+}
+
+/// Compares in all ways what is left of a history of 300 commands.
+fn check(bodies: &[(&str, &str)], verify: impl FnOnce(&Baseline<'_>) + Send) {
+    check_history(&counter(bodies), &LIMITS, commands(300), 7, verify);
 }
 
 #[test]
@@ -91,12 +110,7 @@ fn a_command_that_traps_only_in_company_is_applied_alone() {
 fn the_history_ends_when_too_many_commands_trap() {
     check(&[("refuse", "unreachable")], |baseline| {
         assert_eq!(baseline.cut, Some(Cut::Traps));
-        let trapped = |kind| kind == AnswerKind::Trapped(TrapKind::Unreachable);
-        let count = baseline
-            .answers
-            .iter()
-            .filter(|answer| trapped(answer.kind))
-            .count();
+        let count = count_answers(baseline, AnswerKind::Trapped(TrapKind::Unreachable));
         assert_eq!(count, 32);
         let (entry, kind) = baseline.first_trap().expect("a trap");
         assert_eq!(entry.command[0] & 1, 1);
@@ -115,21 +129,12 @@ fn the_history_ends_when_commands_burn_too_much() {
 }
 
 fn check_faulty(commands: &[&str], verify: impl FnOnce(&Baseline<'_>) + Send) {
-    let module = load(&guests::faulty());
-    let commands = commands.iter().map(|command| command.as_bytes().to_vec());
-    let entries = history(commands.collect(), &mut Rng::with_seed(1));
     // Each byte of memory costs fuel, each time that it is filled.
     let limits = Limits {
         fuel_per_entry: 2_000_000_000,
         ..LIMITS
     };
-    on_guest_stack(|| {
-        let baseline = Baseline::run(&module, &limits, &entries).expect("runs");
-        verify(&baseline);
-        for scenario in Scenario::ALL {
-            assert_eq!(baseline.compare(scenario, 1), Ok(()), "{scenario}");
-        }
-    });
+    check_history(&guests::faulty(), &limits, text(commands), 1, verify);
 }
 
 #[test]

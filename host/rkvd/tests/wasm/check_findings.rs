@@ -5,7 +5,7 @@ use rkv_types::{Limits, TrapKind};
 use rkv_wasm::Fault;
 use rkvd::check::{Baseline, Finding, Scenario, history};
 
-use crate::check::{LIMITS, commands};
+use crate::check::{LIMITS, commands, text};
 use crate::guests;
 use crate::kit::{counter, load, on_guest_stack};
 
@@ -243,13 +243,6 @@ fn a_check_gives_up_what_takes_too_long() {
     let entries = history(commands(3), &mut Rng::with_seed(1));
     let finding = on_guest_stack(|| Baseline::run(&module, &limits, &entries).unwrap_err());
     assert_eq!(finding, Finding::TooSlow { limit: 200_000 });
-}
-
-fn text(commands: &[&str]) -> Vec<Vec<u8>> {
-    commands
-        .iter()
-        .map(|command| command.as_bytes().to_vec())
-        .collect()
 }
 
 #[test]

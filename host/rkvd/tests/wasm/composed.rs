@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use rkv_wasm::{ApplyEntry, Engine, MAX_MODULE_BYTES, with_guest_stack};
+use rkv_wasm::{Engine, MAX_MODULE_BYTES, with_guest_stack};
 use wasm_compose::composer::ComponentComposer;
 use wasm_compose::config::{Config, Dependency};
 
 use crate::guests;
-use crate::kit::{LIMITS, NOW};
+use crate::kit::{LIMITS, entries};
 
 /// Takes the place of the host's log. The text that it gets is copied from one memory to another.
 const LOGGER: &str = r#"
@@ -47,12 +47,7 @@ fn a_component_of_several_components_runs() {
     let module = module.expect("the module is accepted");
     let applied = with_guest_stack(|| {
         let mut instance = module.instantiate(&LIMITS)?;
-        let entry = ApplyEntry {
-            caller: None,
-            context: NOW,
-            command: b"add",
-        };
-        instance.apply(&[entry])
+        instance.apply(&entries(&[b"add"]))
     });
     let outcomes = applied.expect("a thread").expect("applies");
     assert!(outcomes[0].response.is_ok(), "{outcomes:?}");

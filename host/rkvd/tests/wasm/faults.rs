@@ -1,9 +1,9 @@
 //! Every way in which a guest can fail, and whose fault it is held to be.
 
-use rkv_types::{Limits, TrapKind};
+use rkv_types::TrapKind;
 use rkv_wasm::Fault;
 
-use crate::kit::{LIMITS, NOW, entries, fault_of_apply, trap, with_instance};
+use crate::kit::{LIMITS, MUCH_FUEL, NOW, entries, fault_of_apply, trap, with_instance};
 
 #[test]
 fn a_panic_is_the_modules_fault() {
@@ -86,11 +86,7 @@ fn endless_recursion_ends_at_the_guests_own_stack() {
 #[test]
 fn recursion_without_a_shadow_stack_is_a_trap() {
     let body = "(drop (call $recurse (i32.const 0)))";
-    let limits = Limits {
-        fuel_per_entry: 1 << 40,
-        ..LIMITS
-    };
-    let fault = with_instance(&[("apply", body)], &limits, |instance| {
+    let fault = with_instance(&[("apply", body)], &MUCH_FUEL, |instance| {
         instance.apply(&entries(&[b""])).expect_err("apply fails")
     });
     assert_eq!(fault, trap(TrapKind::MemoryOutOfBounds));
@@ -260,11 +256,7 @@ fn a_guest_that_copes_with_refused_memory_is_reported_all_the_same() {
 #[test]
 fn a_guest_that_leaks_handles_is_not_the_commands_fault() {
     let body = "(loop $l (drop (call $snapshot_new (i32.const 1))) (br $l))";
-    let limits = Limits {
-        fuel_per_entry: 1 << 40,
-        ..LIMITS
-    };
-    with_instance(&[("apply", body)], &limits, |instance| {
+    with_instance(&[("apply", body)], &MUCH_FUEL, |instance| {
         assert_eq!(instance.apply(&entries(&[b""])), Err(Fault::Memory));
     });
 }

@@ -3,7 +3,7 @@
 use rkv_types::{Description, Failure, Limits};
 use rkv_wasm::{Event, Fault, Outcome};
 
-use crate::kit::{LIMITS, NOW, entries, guest, load, on_guest_stack, with_instance};
+use crate::kit::{LIMITS, MUCH_FUEL, NOW, entries, guest, load, on_guest_stack, with_instance};
 
 #[test]
 fn an_instance_can_move_to_another_thread() {
@@ -132,11 +132,7 @@ fn logging_never_fails() {
           (call $log (i32.const 5) (i32.const 0) (i32.const 100000))
           (local.set $area (i32.sub (local.get $area) (i32.const 1)))
           (br_if $again (local.get $area)))";
-    let limits = Limits {
-        fuel_per_entry: 1 << 40,
-        ..LIMITS
-    };
-    with_instance(&[("apply", body)], &limits, |instance| {
+    with_instance(&[("apply", body)], &MUCH_FUEL, |instance| {
         assert!(instance.apply(&entries(&[b""])).is_ok());
     });
 }
@@ -233,13 +229,9 @@ fn the_memory_of_a_dropped_instance_is_free_at_once() {
     // Touches 96 MiB.
     let body = "(drop (memory.grow (i32.const 1536)))
         (memory.fill (i32.const 1048576) (i32.const 1) (i32.const 100000000))";
-    let limits = Limits {
-        fuel_per_entry: 1 << 40,
-        ..LIMITS
-    };
     let module = load(&guest(&[("apply", body)]));
     on_guest_stack(|| {
-        let mut instance = module.instantiate(&limits).expect("an instance");
+        let mut instance = module.instantiate(&MUCH_FUEL).expect("an instance");
         instance.apply(&entries(&[b""])).expect("applies");
         let full = resident_bytes();
         drop(instance);

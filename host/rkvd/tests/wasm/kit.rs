@@ -2,11 +2,11 @@
 
 use rkv_types::clock::Time;
 use rkv_types::{Limits, TrapKind};
-use rkv_wasm::{
-    ApplyEntry, Context, Engine, Fault, Instance, MAX_MODULE_BYTES, Module, with_guest_stack,
-};
+use rkv_wasm::{ApplyEntry, Context, Fault, Instance};
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
+
+pub(crate) use crate::common::{load, on_guest_stack};
 
 /// Limits under which endless loops end soon.
 pub(crate) const LIMITS: Limits = Limits {
@@ -14,6 +14,12 @@ pub(crate) const LIMITS: Limits = Limits {
     memory_bytes: 128 << 20,
     table_elements: 100,
     fuel_per_entry: 1_000_000,
+};
+
+/// For a guest that has to meet another limit first, or none.
+pub(crate) const MUCH_FUEL: Limits = Limits {
+    fuel_per_entry: 1 << 40,
+    ..LIMITS
 };
 
 pub(crate) const NOW: Context = Context {
@@ -67,15 +73,6 @@ fn component(wit: &str, mut text: String, bodies: &[(&str, &str)]) -> Vec<u8> {
         .expect("the guest becomes a component")
 }
 
-/// Compiles a module, unless that was done before the tests: the bundled store takes a debug build some seconds.
-pub(crate) fn load(wasm: &[u8]) -> Module {
-    let cache = tempfile::tempdir().expect("a folder");
-    rkv_guest_tools::link_compiled(cache.path());
-    let engine = Engine::new(Some(cache.path().to_owned())).expect("an engine");
-    let module = engine.load(wasm, MAX_MODULE_BYTES);
-    module.expect("the module is good")
-}
-
 /// Runs `test` on an instance of the guest with these bodies, on a thread with enough stack.
 pub(crate) fn with_instance<R: Send>(
     bodies: &[(&str, &str)],
@@ -84,10 +81,6 @@ pub(crate) fn with_instance<R: Send>(
 ) -> R {
     let module = load(&guest(bodies));
     on_guest_stack(|| test(&mut module.instantiate(limits).expect("an instance")))
-}
-
-pub(crate) fn on_guest_stack<R: Send>(test: impl FnOnce() -> R + Send) -> R {
-    with_guest_stack(test).expect("a thread, and no panic on it")
 }
 
 pub(crate) fn entries<'a>(commands: &[&'a [u8]]) -> Vec<ApplyEntry<'a>> {

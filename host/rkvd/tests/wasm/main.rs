@@ -5,6 +5,8 @@ mod bundled;
 mod cache;
 mod check;
 mod check_findings;
+#[path = "../common/mod.rs"]
+mod common;
 mod composed;
 mod faults;
 mod faulty;

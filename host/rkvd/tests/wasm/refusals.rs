@@ -1,15 +1,17 @@
 //! Modules that are refused, and what their authors are told.
 
 use rkv_types::TrapKind;
-use rkv_wasm::{Engine, Fault, MAX_MODULE_BYTES, ModuleError};
+use rkv_wasm::{Engine, Fault, MAX_MODULE_BYTES, Module, ModuleError};
 
 use crate::kit::{WIT, guest, guest_of};
 
-fn refusal(wasm: &[u8]) -> ModuleError {
+fn try_load(wasm: &[u8]) -> Result<Module, ModuleError> {
     let engine = Engine::new(None).expect("an engine");
-    engine
-        .load(wasm, MAX_MODULE_BYTES)
-        .expect_err("the module is refused")
+    engine.load(wasm, MAX_MODULE_BYTES)
+}
+
+fn refusal(wasm: &[u8]) -> ModuleError {
+    try_load(wasm).expect_err("the module is refused")
 }
 
 fn assemble(text: &str) -> Vec<u8> {
@@ -171,10 +173,7 @@ fn exports_of_another_type_are_refused() {
 
 #[test]
 fn a_point_release_of_the_interface_is_accepted_and_another_release_refused() {
-    let engine = Engine::new(None).expect("an engine");
-    engine
-        .load(&guest_of(WIT, "0.2.9", &[]), MAX_MODULE_BYTES)
-        .expect("a good module");
+    try_load(&guest_of(WIT, "0.2.9", &[])).expect("a good module");
     let error = refusal(&guest_of(WIT, "0.3.0", &[]));
     assert!(matches!(error, ModuleError::WrongTypes(_)), "{error}");
     assert!(error.to_string().contains("rkv:fsm@0.2.0"), "{error}");
@@ -244,8 +243,7 @@ fn a_description_that_nobody_can_use_is_refused() {
 #[test]
 fn a_good_module_says_what_it_is() {
     let wasm = guest(&[]);
-    let engine = Engine::new(None).expect("an engine");
-    let module = engine.load(&wasm, MAX_MODULE_BYTES).expect("a good module");
+    let module = try_load(&wasm).expect("a good module");
     assert_eq!(module.size(), wasm.len());
     assert_eq!(module.description().name, "probe");
 }
