@@ -242,17 +242,8 @@ fn both_stores_agree_and_the_map_keeps_no_garbage() {
 
         client.now_ms += 10_000;
         // So that the compaction below has something to do.
-        let limits = HistoryLimits {
-            changes: u64::MAX,
-            bytes: u64::MAX,
-        };
-        client.run(command::Kind::LimitHistory(limits)).unwrap();
-        let all = DeleteRangeRequest {
-            key: vec![0],
-            range_end: vec![0],
-            prev_kv: false,
-        };
-        client.run(command::Kind::DeleteRange(all)).unwrap();
+        client.limit_history(u64::MAX, u64::MAX);
+        client.delete_range("\0", "\0");
         let revision = client.put("last", "");
         client.compact(revision).unwrap();
         client.tick();

@@ -4,10 +4,10 @@ mod common;
 
 use std::collections::BTreeMap;
 
-use common::{Client, delete, put};
+use common::{Client, always, delete, put};
 use rkv_fsm::testing::Random;
 use rkv_kv_api::Refusal;
-use rkv_kv_api::etcd::{KeyValue, RangeRequest, TxnRequest};
+use rkv_kv_api::etcd::{KeyValue, RangeRequest};
 
 type State = BTreeMap<Vec<u8>, KeyValue>;
 
@@ -48,10 +48,7 @@ fn step(client: &mut Client, random: &mut Random) {
         }
         10 => {
             let (from, to) = (key(random), key(random));
-            let request = TxnRequest {
-                success: vec![delete(&from, &to), put(&key(random), &value)],
-                ..TxnRequest::default()
-            };
+            let request = always(vec![delete(&from, &to), put(&key(random), &value)]);
             let _ = client.txn(request);
         }
         _ => {

@@ -2,13 +2,13 @@
 
 mod common;
 
-use common::Client;
+use common::{Client, always};
 use rkv_fsm::stored::StoredMachine;
 use rkv_fsm::testing::context;
 use rkv_kv::StoredStore;
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{
-    DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, TxnRequest,
+    DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest,
 };
 use rkv_kv_api::{Command, DeletePart, EndLease, Message, PutAll, Refusal, answer, query, reply};
 
@@ -57,10 +57,7 @@ fn a_large_range_is_refused_as_a_whole_and_deleted_in_parts_that_spare_newer_key
     let mut client = Client::default();
     fill(&mut client, 0);
     assert_eq!(client.run(delete_all(false)), Err(Refusal::TooManyDeletes));
-    let halves = TxnRequest {
-        success: vec![common::delete("k", "k1"), common::delete("k1", "l")],
-        ..TxnRequest::default()
-    };
+    let halves = always(vec![common::delete("k", "k1"), common::delete("k1", "l")]);
     assert_eq!(client.txn(halves), Err(Refusal::TooManyDeletes));
     assert_eq!(keys(&client), KEYS);
 

@@ -25,6 +25,16 @@ impl Node {
         Self { host, index: 1 }
     }
 
+    /// A node whose quota was lowered after this many large puts of one key.
+    fn full_of_history(puts: usize) -> Self {
+        let mut node = Self::new(1_000 * QUOTA);
+        for _ in 0..puts {
+            node.run(Command::put("key", vec![b'v'; 100_000]));
+        }
+        node.host.set_quota(QUOTA);
+        node
+    }
+
     fn run(&mut self, command: impl Into<Command>) -> i64 {
         self.index += 1;
         let command = command.into().encode_to_vec();
@@ -145,11 +155,7 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
 
 #[test]
 fn a_map_that_is_full_of_history_gets_room_from_its_activation() {
-    let mut node = Node::new(1_000 * QUOTA);
-    for _ in 0..400 {
-        node.run(Command::put("key", vec![b'v'; 100_000]));
-    }
-    node.host.set_quota(QUOTA);
+    let mut node = Node::full_of_history(400);
     let now = testing::context(node.index);
     node.host = node.host.activate::<StoredStore>(&now).unwrap();
     node.settle();
@@ -159,11 +165,7 @@ fn a_map_that_is_full_of_history_gets_room_from_its_activation() {
 #[test]
 fn a_wake_that_has_trapped_makes_room_in_smaller_steps() {
     let deleted_after = |traps| {
-        let mut node = Node::new(1_000 * QUOTA);
-        for _ in 0..200 {
-            node.run(Command::put("key", vec![b'v'; 100_000]));
-        }
-        node.host.set_quota(QUOTA);
+        let mut node = Node::full_of_history(200);
         let (before, now) = (node.used(), testing::context(node.index + 1));
         let wake = |map: &mut _, events: &mut _| {
             StoredStore::wake(map, &now, traps, events);

@@ -2,12 +2,12 @@
 
 mod common;
 
-use common::{Client, delete, get, key_value, put, txn};
+use common::{Client, always, delete, get, key_value, put, txn};
 use rkv_kv_api::etcd::{
     Compare, CompareResult, CompareTarget, EventType, Operand, Operation, RangeRequest, SortOrder,
     SortTarget, TxnRequest,
 };
-use rkv_kv_api::{Add, HistoryLimits, Refusal, command, prefix_end};
+use rkv_kv_api::{Add, Refusal, command, prefix_end};
 
 fn compare(key: &str, result: CompareResult, target: CompareTarget, operand: Operand) -> Compare {
     Compare {
@@ -108,13 +108,8 @@ fn a_transaction_sees_its_own_writes_and_compares_the_state_before_it() {
         success: vec![get("a")],
         failure: vec![],
     });
-    let response = store
-        .txn(TxnRequest {
-            compare: vec![],
-            success: vec![put("a", "2"), nested, delete("b", "c")],
-            failure: vec![],
-        })
-        .unwrap();
+    let request = always(vec![put("a", "2"), nested, delete("b", "c")]);
+    let response = store.txn(request).unwrap();
     let Some(rkv_kv_api::etcd::Outcome::Txn(nested)) = &response.responses[1].response else {
         panic!("{response:?}");
     };
@@ -136,10 +131,7 @@ fn a_transaction_that_is_refused_changes_nothing() {
         lease: 7,
         ..Default::default()
     };
-    let operations = |last| TxnRequest {
-        success: vec![put("a", "2"), last],
-        ..TxnRequest::default()
-    };
+    let operations = |last| always(vec![put("a", "2"), last]);
     let request = common::operation(Operation::Put(unknown_lease.clone()));
     assert_eq!(store.txn(operations(request)), Err(Refusal::LeaseNotFound));
     unknown_lease.lease = 0;
@@ -157,11 +149,8 @@ fn a_transaction_that_is_refused_changes_nothing() {
 fn a_transaction_writes_a_key_once() {
     let mut store = Client::default();
     let mut run = |success| {
-        let request = TxnRequest {
-            success,
-            ..TxnRequest::default()
-        };
-        store.txn(request).map(|response| response.succeeded)
+        let response = store.txn(always(success));
+        response.map(|response| response.succeeded)
     };
     let either = |first, second| {
         txn(TxnRequest {
@@ -197,15 +186,9 @@ fn a_transaction_has_at_most_128_operations_and_nested_ones_count() {
     let mut store = Client::default();
     let request = |operations: usize, inner: usize| {
         let mut success = vec![get("a"); operations];
-        let nested = TxnRequest {
-            success: vec![get("a"); inner],
-            ..TxnRequest::default()
-        };
+        let nested = always(vec![get("a"); inner]);
         success.push(txn(nested));
-        TxnRequest {
-            success,
-            ..TxnRequest::default()
-        }
+        always(success)
     };
     assert!(store.txn(request(99, 28)).is_ok());
     assert_eq!(store.txn(request(99, 29)), Err(Refusal::TooManyOps));
@@ -287,10 +270,7 @@ fn older_revisions_are_readable_until_they_are_compacted() {
 fn changes_come_by_revision_with_what_was_before() {
     let mut store = Client::default();
     store.put("a", "1");
-    let request = TxnRequest {
-        success: vec![put("b", "1"), delete("a", "")],
-        ..TxnRequest::default()
-    };
+    let request = always(vec![put("b", "1"), delete("a", "")]);
     store.txn(request).unwrap();
     let changes = store.changes(3).unwrap();
     assert_eq!(changes.next_revision, 4);
@@ -353,11 +333,7 @@ fn numbers_can_be_added_to() {
 #[test]
 fn the_history_is_limited() {
     let mut store = Client::default();
-    let limits = HistoryLimits {
-        changes: 3,
-        bytes: 1_000,
-    };
-    store.run(command::Kind::LimitHistory(limits)).unwrap();
+    store.limit_history(3, 1_000);
     for number in 0..10 {
         store.put("a", &number.to_string());
     }

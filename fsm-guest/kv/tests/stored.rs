@@ -7,8 +7,8 @@ use rkv_fsm::stored::testing::Host;
 use rkv_fsm::stored::{Map, Span, StoredMachine};
 use rkv_fsm::{Context, Description, Events, Failure, failure, testing};
 use rkv_kv::StoredStore;
-use rkv_kv_api::etcd::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
-use rkv_kv_api::{HistoryLimits, PutAll, command};
+use rkv_kv_api::etcd::{LeaseRevokeRequest, PutRequest, RangeRequest};
+use rkv_kv_api::{PutAll, command};
 
 const MANY: u64 = 10_000;
 
@@ -30,12 +30,7 @@ fn fill(client: &mut Client, value_bytes: usize, lease: i64) {
 }
 
 fn delete_all(client: &mut Client) {
-    let all = DeleteRangeRequest {
-        key: "k".into(),
-        range_end: "l".into(),
-        prev_kv: false,
-    };
-    client.run(command::Kind::DeleteRange(all)).unwrap();
+    client.delete_range("k", "l");
 }
 
 fn pairs(client: &Client) -> u64 {
@@ -49,11 +44,7 @@ fn a_put_and_a_get_take_few_calls() {
     assert_eq!(calls(&mut client, put), 6);
     assert_eq!(calls(&mut client, |client| drop(client.get("a"))), 2);
 
-    let limits = HistoryLimits {
-        changes: 1,
-        bytes: 1_000,
-    };
-    client.run(command::Kind::LimitHistory(limits)).unwrap();
+    client.limit_history(1, 1_000);
     let in_full_history = calls(&mut client, |client| (0..640).for_each(|_| put(client)));
     assert_eq!(in_full_history, 640 * 8 + 10);
     assert_eq!(pairs(&client), 3);

@@ -11,8 +11,8 @@ use rkv_kv_api::etcd::{
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use rkv_kv_api::{
-    Answer, Changes, ChangesAnswer, Command, KeepAlive, Query, Refusal, Reply, answer, command,
-    query, reply,
+    Answer, Changes, ChangesAnswer, Command, HistoryLimits, KeepAlive, Query, Refusal, Reply,
+    answer, command, query, reply,
 };
 
 #[derive(Default)]
@@ -54,6 +54,14 @@ pub(crate) fn delete(key: &str, range_end: &str) -> RequestOp {
 
 pub(crate) fn txn(request: TxnRequest) -> RequestOp {
     operation(Operation::Txn(request))
+}
+
+/// A transaction without comparisons.
+pub(crate) fn always(success: Vec<RequestOp>) -> TxnRequest {
+    TxnRequest {
+        success,
+        ..TxnRequest::default()
+    }
 }
 
 pub(crate) fn key_value(
@@ -150,8 +158,13 @@ impl Client {
     }
 
     pub(crate) fn delete(&mut self, key: &str) -> i64 {
+        self.delete_range(key, "")
+    }
+
+    pub(crate) fn delete_range(&mut self, key: &str, range_end: &str) -> i64 {
         let request = DeleteRangeRequest {
             key: key.into(),
+            range_end: range_end.into(),
             ..DeleteRangeRequest::default()
         };
         let reply = self.run(command::Kind::DeleteRange(request));
@@ -171,6 +184,11 @@ impl Client {
             physical: false,
         };
         self.run(command::Kind::Compact(request)).map(|_| ())
+    }
+
+    pub(crate) fn limit_history(&mut self, changes: u64, bytes: u64) {
+        let limits = command::Kind::LimitHistory(HistoryLimits { changes, bytes });
+        self.run(limits).expect("it is valid");
     }
 
     pub(crate) fn grant(&mut self, id: i64, ttl: i64) -> Result<(), Refusal> {
