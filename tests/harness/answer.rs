@@ -39,6 +39,23 @@ impl Answer {
         self
     }
 
+    /// Whether the answer has this status. For [`crate::wait::until`].
+    ///
+    /// # Errors
+    ///
+    /// The answer as text.
+    pub fn has_status(&self, status: u16) -> Result<(), String> {
+        crate::wait::check(self.status == status, || self.to_string())
+    }
+
+    /// The id of the module in the answer to an upload. Panics if there is none.
+    #[track_caller]
+    pub fn module(&self) -> String {
+        let uploaded: serde_json::Value = self.json();
+        let module = uploaded["module"].as_str();
+        module.unwrap_or_else(|| panic!("{self}")).to_owned()
+    }
+
     /// The body as text.
     ///
     /// # Panics

@@ -14,7 +14,6 @@ use crate::credentials::Credentials;
 use crate::event_stream::EventStream;
 use crate::names::Names;
 use crate::transport::{REQUEST_TIMEOUT, Transport, Unreachable, read};
-use crate::wait::check;
 
 /// Connect timeout for hosts with a name. Nothing answers at the old address of a removed
 /// container, and the system's own timeout is many seconds.
@@ -110,9 +109,8 @@ impl Client {
     ///
     /// The node's response, or the reason why there was none.
     pub async fn passes(&self, check_path: &str) -> Result<(), String> {
-        let answer = self.try_send(Method::GET, check_path, "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())
+        let answer = self.try_send(Method::GET, check_path, "").await?;
+        answer.has_status(200)
     }
 
     /// Sends one request without following redirects. `path` begins with a slash and may have a

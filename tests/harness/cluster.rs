@@ -13,6 +13,7 @@ use crate::loopback::Loopback;
 use crate::node::{NodeProcess, NodeSpec};
 use crate::proxy::Links;
 use crate::report;
+use crate::small_disk::SmallDisk;
 use crate::wait::{self, TIMEOUT, check};
 
 /// Environment variable that keeps the files of successful tests, too.
@@ -69,6 +70,14 @@ impl Cluster {
         let mut cluster = Self::electing(flags);
         cluster.grow_to(size).await;
         cluster
+    }
+
+    /// Starts one voter whose data directory is a [`SmallDisk`] of this size.
+    pub async fn start_on_disk(mebibytes: u32, flags: &[&str]) -> (Self, SmallDisk) {
+        let mut cluster = Self::empty(flags);
+        let disk = SmallDisk::mount(&cluster.data_dir(1), mebibytes);
+        cluster.grow_to(1).await;
+        (cluster, disk)
     }
 
     /// A cluster without nodes. It takes some seconds to replace a leader.
@@ -225,6 +234,11 @@ impl Cluster {
         self.nodes.keys().copied().collect()
     }
 
+    /// The ids of all nodes but this one, running or not.
+    pub fn others(&self, id: u64) -> Vec<u64> {
+        self.ids().into_iter().filter(|&it| it != id).collect()
+    }
+
     /// The ids of the nodes whose process runs.
     pub fn running(&mut self) -> Vec<u64> {
         let running = self
@@ -244,8 +258,20 @@ impl Cluster {
         for &id in ids {
             self.node_mut(id).start_kill();
         }
+        self.kill_each(ids);
+    }
+
+    /// Kills these nodes one after the other.
+    pub fn kill_each(&mut self, ids: &[u64]) {
         for &id in ids {
             self.node_mut(id).kill9();
+        }
+    }
+
+    /// Starts these nodes without waiting until they are ready.
+    pub fn start_each(&mut self, ids: &[u64]) {
+        for &id in ids {
+            self.node_mut(id).start();
         }
     }
 

@@ -19,6 +19,7 @@
 //!   [`History::verify`] checks the cluster against them.
 //! - [`Clients`] read and write while nodes are replaced one by one, and measure interruptions.
 //! - [`command_line::said`] runs `rkv` and returns what it prints.
+//! - [`assert_contains!`] checks a text, and prints it if something is missing.
 //! - [`wait::until`] waits for a condition, with a timeout and a message. Tests do not sleep.
 //!
 //! Nothing here shares a type with the server. [`views`] defines the documented JSON, so a field
@@ -53,6 +54,7 @@ mod rolling;
 mod secure;
 mod small_disk;
 mod steady;
+mod text;
 mod transport;
 pub mod views;
 pub mod wait;

@@ -107,10 +107,6 @@ impl NamedNodes {
 
     /// Waits until the current run of a node has logged a text.
     pub async fn logs(&self, position: u64, text: &str) {
-        until(&format!("n{position} logs {text:?}"), TIMEOUT, async || {
-            let log = self.cluster.node(position).log();
-            check(log.contains(text), || log)
-        })
-        .await;
+        self.cluster.node(position).wait_for_log(text).await;
     }
 }

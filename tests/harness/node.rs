@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::binary::rkvd;
 use crate::client::Client;
 use crate::process::{Exit, Process};
+use crate::wait::TIMEOUT;
 
 /// The prefix of the daemon's environment variables.
 const ENV_PREFIX: &str = "RKV_";
@@ -231,6 +232,23 @@ impl NodeProcess {
             .take()
             .unwrap_or_else(|| panic!("node {id} was not started"));
         process.exit(within).await
+    }
+
+    /// Sends SIGTERM and waits until the process exits, at most for [`TIMEOUT`].
+    pub async fn stop(&mut self) -> Exit {
+        self.terminate();
+        self.exit(TIMEOUT).await
+    }
+
+    /// Starts a node that will exit by itself, and waits for that, at most for [`TIMEOUT`].
+    pub async fn run_to_exit(&mut self) -> Exit {
+        self.start();
+        self.exit(TIMEOUT).await
+    }
+
+    /// Waits until the output of the current run contains `text`, at most for [`TIMEOUT`].
+    pub async fn wait_for_log(&self, text: &str) {
+        self.started().wait_for_log(text, TIMEOUT).await;
     }
 
     /// Resident memory of the process, in bytes.

@@ -188,6 +188,21 @@ impl Process {
         }
     }
 
+    /// Sends SIGTERM and waits until the process exits, at most for [`wait::TIMEOUT`].
+    pub async fn stop(&mut self) -> Exit {
+        self.terminate();
+        self.exit(wait::TIMEOUT).await
+    }
+
+    /// Waits until the output contains `text`, and panics if that takes longer than `within`.
+    pub async fn wait_for_log(&self, text: &str, within: Duration) {
+        wait::until(&format!("the log has {text:?}"), within, async || {
+            let log = self.log();
+            wait::check(log.contains(text), || log)
+        })
+        .await;
+    }
+
     /// The output so far.
     pub fn log(&self) -> String {
         let all = fs::read(&self.log).unwrap_or_default();
@@ -295,12 +310,8 @@ mod tests {
             "trap 'echo bye; exit 0' TERM; echo ready; while :; do sleep 0.01; done",
             &log,
         );
-        wait::until("the trap is set", wait::TIMEOUT, async || {
-            wait::check(process.log().contains("ready"), || process.log())
-        })
-        .await;
-        process.terminate();
-        let exit = process.exit(wait::TIMEOUT).await;
+        process.wait_for_log("ready", wait::TIMEOUT).await;
+        let exit = process.stop().await;
         assert_eq!(
             (exit.status.code(), exit.log.as_str()),
             (Some(0), "ready\nbye\n")

@@ -29,6 +29,13 @@ pub struct Unreachable {
     source: Box<dyn Error + Send + Sync>,
 }
 
+/// Lets a probe of [`crate::wait::until`] use `?` on a request.
+impl From<Unreachable> for String {
+    fn from(error: Unreachable) -> Self {
+        error.to_string()
+    }
+}
+
 impl Unreachable {
     fn new(
         request: &str,

@@ -40,6 +40,35 @@ impl Client {
         self.retry(Method::POST, path, body.into()).await
     }
 
+    /// [`Self::post_until_final`] that panics unless the answer is 200.
+    pub async fn post_ok(&self, path: &str, body: impl Into<Bytes>) -> Answer {
+        self.post_until_final(path, body).await.expect(200)
+    }
+
+    /// Sends a command to the main state machine, with [`Self::post_until_final`].
+    pub async fn apply(&self, command: impl Into<Bytes>) -> Answer {
+        self.post_until_final("/fsm/apply", command).await
+    }
+
+    /// Uploads the [guest](crate::guest()) of this package, with [`Self::post_until_final`].
+    pub async fn upload(&self, package: &str) -> Answer {
+        let module = crate::guest(package);
+        self.post_until_final("/fsm/modules", module).await
+    }
+
+    /// Waits until the node [passes](Self::passes) a check, at most for [`TIMEOUT`].
+    pub async fn wait_for(&self, check_path: &str) {
+        let what = format!("{}{check_path} answers 200", self.base);
+        wait::until(&what, TIMEOUT, async || self.passes(check_path).await).await;
+    }
+
+    /// The id of the main state machine's module. Panics if there is none.
+    pub async fn active_module(&self) -> String {
+        let overview: serde_json::Value = self.get("/fsm").await.expect(200).json();
+        let module = overview["active"]["module"].as_str();
+        module.expect("an active module").to_owned()
+    }
+
     async fn write(&self, method: Method, key: &str, body: Bytes) {
         let answer = self.retry(method, &key_path(key), body).await;
         answer.expect(200);
