@@ -1,7 +1,7 @@
 //! `/fsm/events` before any event was emitted.
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, SteadyCluster};
+use rkv_tests::{Cluster, SteadyCluster, assert_contains};
 
 #[tokio::test]
 async fn a_listener_first_gets_the_id_from_which_it_starts() {
@@ -37,11 +37,7 @@ async fn an_invalid_event_id_is_refused_with_the_expected_format() {
         }
         let answer = client.listen("/fsm/events", Some("x")).await;
         let problem = answer.expect_err("refused").problem(400);
-        assert!(
-            problem.detail.contains("INDEX.POSITION"),
-            "{}",
-            problem.detail
-        );
+        assert_contains!(problem.detail, "INDEX.POSITION");
         client.post("/fsm/events", "").await.problem(405);
     }
 }

@@ -7,7 +7,7 @@ use futures::{StreamExt, stream};
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, SmallDisk};
+use rkv_tests::{Client, Cluster};
 use serde_json::{Value, json};
 
 /// More keys of 4,000 bytes than one revision may delete.
@@ -167,9 +167,7 @@ async fn the_history_gives_way_to_puts_and_rkv_compact_frees_the_rest() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn one_delete_and_a_compaction_free_a_short_disk() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), 64);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(64, &[]).await;
     let client = cluster.client(1);
     activate_with(&client, "quota_mb=1000&force=true").await;
     client.delete("/fsm/previous").await;
@@ -185,8 +183,7 @@ async fn one_delete_and_a_compaction_free_a_short_disk() {
     said(&addresses(&cluster), &["compact"], 0).await;
     until_emptied(&client).await;
     until("puts are accepted again", 4 * TIMEOUT, async || {
-        let answer = client.post("/keys/again", "x").await;
-        check(answer.status == 200, || answer.to_string())
+        client.post("/keys/again", "x").await.has_status(200)
     })
     .await;
 }

@@ -4,7 +4,6 @@ use std::fs;
 use std::process::Command;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Loopback, Process, SteadyCluster, require_program};
 use tempfile::TempDir;
 
@@ -38,12 +37,7 @@ async fn nginx_needs_nothing_but_proxy_pass() {
     let mut process = Process::spawn(command, &folder.path().join("log")).expect("starts");
 
     let client = Client::new(address);
-    until("nginx answers", TIMEOUT, async || {
-        let answer = client.try_send(Method::GET, "/state", "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())
-    })
-    .await;
+    client.wait_for("/state").await;
     let mut watch = client
         .listen("/keys?prefix=proxy/&watch=true", None)
         .await
@@ -56,6 +50,5 @@ async fn nginx_needs_nothing_but_proxy_pass() {
     }
     let written = steady.leader().value("proxy/a/b").await;
     assert_eq!(written.expect("the key has slashes"), "1");
-    process.terminate();
-    process.exit(TIMEOUT).await;
+    process.stop().await;
 }

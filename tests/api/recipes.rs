@@ -109,10 +109,7 @@ async fn a_leader_that_was_suspended_stops() {
     command.args(["-c", &script]).env("RKV", node.base());
     let output = tempfile::NamedTempFile::new().expect("a file");
     let mut leader = Process::spawn(command, output.path()).expect("bash runs");
-    until("the process leads", TIMEOUT, async || {
-        check(leader.log().contains("step 1"), || leader.log())
-    })
-    .await;
+    leader.wait_for_log("step 1", TIMEOUT).await;
 
     leader.pause();
     until("its lease has ended", TIMEOUT, async || {

@@ -1,7 +1,7 @@
 //! Errors that a parameter can fix carry a `remedy`, so that clients need not parse `detail`.
 
 use reqwest::Method;
-use rkv_tests::{Answer, Client, Cluster, guest};
+use rkv_tests::{Answer, Client, Cluster};
 use serde_json::{Value, json};
 
 fn body(problem: &Answer) -> Value {
@@ -24,17 +24,7 @@ fn expect_remedy(answer: &Answer, status: u16, actions: &[&str]) -> String {
 
 /// Uploads a guest and returns the module's id.
 async fn upload(client: &Client, package: &str) -> String {
-    let answer = client
-        .post_until_final("/fsm/modules", guest(package))
-        .await;
-    let module: Value = answer.expect(201).json();
-    module["module"].as_str().expect("an id").to_owned()
-}
-
-async fn active_module(client: &Client) -> String {
-    let overview: Value = client.get("/fsm").await.expect(200).json();
-    let module = overview["active"]["module"].as_str();
-    module.expect("an active module").to_owned()
+    client.upload(package).await.expect(201).module()
 }
 
 #[tokio::test]
@@ -58,9 +48,9 @@ async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
     let client = cluster.client(1);
     let dry_run = async |module: &str| -> Value {
         let path = format!("/fsm/modules/{module}/dry-run");
-        client.post_until_final(&path, "").await.expect(200).json()
+        client.post_ok(&path, "").await.json()
     };
-    let accepted = dry_run(&active_module(&client).await).await;
+    let accepted = dry_run(&client.active_module().await).await;
     assert_eq!(accepted["accepted"], true, "{accepted}");
     assert_eq!(accepted.get("remedy"), None);
 
@@ -70,11 +60,11 @@ async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
     assert_eq!(refused["remedy"], remedy);
 
     let reset = format!("/fsm/activate?module={ledger}&state=reset");
-    client.post_until_final(&reset, "").await.expect(200);
+    client.post_ok(&reset, "").await;
     let answer = client.post_until_final("/fsm/rollback", "").await;
     expect_remedy(&answer, 422, &["restore_rollback_state"]);
     let restore = "/fsm/rollback?state=previous";
-    client.post_until_final(restore, "").await.expect(200);
+    client.post_ok(restore, "").await;
 }
 
 #[tokio::test]
@@ -93,7 +83,7 @@ async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
     expect_remedy(&add(&faulty, "&quota_mb=1").await, 409, &["omit_quota"]);
     expect_remedy(&add(&faulty, "&fuel=1").await, 422, &["raise_fuel"]);
     add(&faulty, "").await.expect(201);
-    let store = active_module(&client).await;
+    let store = client.active_module().await;
     expect_remedy(&add(&store, "").await, 409, &["activate"]);
 }
 
@@ -101,7 +91,7 @@ async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
 async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    let store = active_module(&client).await;
+    let store = client.active_module().await;
     let activate = format!("/fsm/activate?module={store}&quota_mb=1");
     client.post(&activate, "").await.expect(200);
     let actions = ["delete_data", "raise_quota"];

@@ -54,8 +54,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
     let client = client(&cluster, &ca);
     let mut writes = 0;
     for id in cluster.ids() {
-        cluster.node_mut(id).terminate();
-        cluster.node_mut(id).exit(TIMEOUT).await;
+        cluster.node_mut(id).stop().await;
         require_tls(&mut cluster, id);
         cluster.node_mut(id).start();
         until(
@@ -95,11 +94,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
         matches!(&refused, Err(Error::Unavailable { reason, .. }) if reason.contains("UnknownIssuer")),
         "{refused:?}"
     );
-    until("the log says why", TIMEOUT, async || {
-        let log = cluster.node(1).log();
-        check(log.contains("a TLS handshake failed"), || log)
-    })
-    .await;
+    cluster.node(1).wait_for_log("a TLS handshake failed").await;
 
     // A new node can join members that require TLS.
     let id = cluster.prepare();

@@ -304,8 +304,7 @@ async fn a_node_joins_with_a_token() {
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
     let id = cluster.prepare();
-    cluster.node_mut(id).start();
-    let refused = cluster.node_mut(id).exit(TIMEOUT).await;
+    let refused = cluster.node_mut(id).run_to_exit().await;
     assert!(refused.log.contains("--join-token-file"), "{}", refused.log);
     let token = root.send(Method::POST, "/tokens?user=root&name=join", "");
     let token: Value = token.await.expect(200).json();

@@ -71,15 +71,9 @@ async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
     });
     let trouble = "warning: machine jobs: full";
     let (status, _) = against(&answers, &["status"], 0).await;
-    assert!(
-        status.contains("`rkv upgrade finish`") && status.contains(trouble),
-        "{status}"
-    );
+    assert_contains!(status, "`rkv upgrade finish`", trouble);
     let (top, _) = against(&answers, &["top", "--times", "1"], 0).await;
-    assert!(
-        top.contains("machine jobs: 15 of 16 MiB") && top.contains(trouble),
-        "{top}"
-    );
+    assert_contains!(top, "machine jobs: 15 of 16 MiB", trouble);
     let (list, _) = against(&answers, &["machine", "ls"], 0).await;
     assert_eq!(list, "jobs\tm\tqueue 1\twarning: full\t15 of 16 MiB\n");
     let (_, told) = against(&answers, &["upgrade", "finish"], 1).await;
@@ -127,10 +121,7 @@ async fn a_dry_run_that_hits_a_limit_is_recognized_by_its_remedy() {
         "m is active\n"
     );
     let (_, told) = against(&rejected("reset_state"), &ship, 1).await;
-    assert!(
-        told.contains("`rkv machine rollback main --previous`"),
-        "{told}"
-    );
+    assert_contains!(told, "`rkv machine rollback main --previous`");
 }
 
 #[tokio::test]

@@ -57,16 +57,10 @@ async fn every_fsm_verb_works_as_before() {
     let (activated, _) = on_jobs(&["activate", &new_id[..6]], 0).await;
     assert_eq!(activated, format!("{} is active\n", new_id.trim()));
     let (_, told) = fsm(&["rollback"], 1).await;
-    assert!(
-        told.contains("--machine jobs rolls that one back"),
-        "{told}"
-    );
+    assert_contains!(told, "--machine jobs rolls that one back");
     assert_eq!(on_jobs(&["rollback", "--previous"], 0).await.0, shipped);
     let (_, told) = on_jobs(&["activate", old_id, "--reset", "--force"], 0).await;
-    assert!(
-        told.contains("`rkv fsm rollback --previous --machine jobs`"),
-        "{told}"
-    );
+    assert_contains!(told, "`rkv fsm rollback --previous --machine jobs`");
 
     for wrong in [&["call"][..], &["rm", old_id], &["ls", "--machine", "jobs"]] {
         fsm(wrong, 2).await;

@@ -86,10 +86,7 @@ async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
         ]
     );
     let (_, told) = jobs("rollback", &[], 1).await;
-    assert!(
-        told.contains("last copy") && told.contains(way_back),
-        "{told}"
-    );
+    assert_contains!(told, "last copy", way_back);
     assert_eq!(jobs("rollback", &["--previous"], 0).await.0, shipped);
     assert_eq!(jobs("query", &["--raw", "get"], 0).await.0, "2");
 

@@ -2,23 +2,17 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::Command;
 
 use rkv_tests::command_line::{addresses, command, run, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
+use rkv_tests::{Cluster, Process, assert_contains, rkvd, run_program};
 use serde_json::Value;
+
+use crate::component;
 
 const ADD: &str = r#"{"add":{"queue":"mail","payload":{"to":"ann@example.com"}}}"#;
 const QUEUES: &str = r#"{"queues":{}}"#;
-
-/// The component of a state machine of this workspace, in a file.
-fn component(folder: &Path, package: &str) -> String {
-    let file = folder.join(format!("{package}.wasm"));
-    fs::write(&file, guest(package)).expect("writes");
-    file.to_str().expect("a path").to_owned()
-}
 
 /// The lines of `rkv machine ls`.
 async fn machines(nodes: &[SocketAddr]) -> Vec<Value> {
@@ -32,7 +26,7 @@ async fn machines(nodes: &[SocketAddr]) -> Vec<Value> {
 async fn a_state_machine_comes_and_goes_beside_the_keys() {
     let cluster = Cluster::start(3).await;
     let nodes = addresses(&cluster);
-    let queue = component(cluster.folder(), "rkv-example-queue");
+    let queue = component(&cluster, "rkv-example-queue");
     said(&nodes, &["put", "kept", "1"], 0).await;
     let added = said(&nodes, &["machine", "add", "jobs", &queue], 0).await;
     let id = added.strip_suffix(" is active\n").expect("an id");
@@ -78,8 +72,8 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
 async fn a_module_is_shipped_to_one_state_machine() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let queue = component(cluster.folder(), "rkv-example-queue");
-    let ledger = component(cluster.folder(), "rkv-example-ledger");
+    let queue = component(&cluster, "rkv-example-queue");
+    let ledger = component(&cluster, "rkv-example-ledger");
     let ship = async |file: &str, options: &[&str]| {
         let arguments = [&["fsm", "ship", "--machine", "jobs", file], options].concat();
         run(&nodes, &arguments, b"").await
@@ -97,10 +91,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
     assert_eq!(other.status.code(), Some(1), "{other:?}");
     let hint = String::from_utf8_lossy(&other.stderr).into_owned();
     let way_back = "rkv fsm rollback --previous --machine jobs";
-    assert!(
-        hint.contains("--reset") && hint.contains(way_back),
-        "{hint}"
-    );
+    assert_contains!(hint, "--reset", way_back);
     let other = warned(&nodes, &["machine", "add", "jobs", &ledger], 1).await;
     assert!(other.contains("/machines/jobs/activate"), "{other}");
 
@@ -125,7 +116,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
 async fn events_and_workers_belong_to_one_state_machine() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let queue = component(cluster.folder(), "rkv-example-queue");
+    let queue = component(&cluster, "rkv-example-queue");
     said(&nodes, &["machine", "add", "jobs", &queue], 0).await;
     let events = command(&nodes, &["fsm", "events", "--machine", "jobs", "try-"]);
     let events = Process::spawn(events, &cluster.folder().join("events")).expect("it starts");
@@ -145,10 +136,7 @@ async fn events_and_workers_belong_to_one_state_machine() {
         .env("RKV_MACHINE", "jobs");
     let worker = Process::spawn(worker, &cluster.folder().join("worker")).expect("it starts");
     said(&nodes, &["fsm", "call", "--machine", "jobs", ADD], 0).await;
-    until("the worker does the job", TIMEOUT, async || {
-        check(worker.log().contains("is Done"), || worker.log())
-    })
-    .await;
+    worker.wait_for_log("is Done", TIMEOUT).await;
 }
 
 #[tokio::test]
@@ -187,7 +175,7 @@ async fn what_a_command_cannot_use_is_refused() {
 async fn a_role_may_call_one_state_machine() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let queue = component(cluster.folder(), "rkv-example-queue");
+    let queue = component(&cluster, "rkv-example-queue");
     for machine in ["jobs", "others"] {
         said(&nodes, &["machine", "add", machine, &queue], 0).await;
     }

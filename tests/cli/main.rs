@@ -25,7 +25,7 @@ use std::{env, fs};
 
 use rkv_tests::command_line::{addresses, command, run, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Process, guest, rkvd, run_program};
+use rkv_tests::{Cluster, Process, assert_contains, guest, rkvd, run_program};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -63,12 +63,10 @@ async fn streams(command: Command, text: &str, cause: impl AsyncFn()) {
 async fn develops(dev: Command) {
     let folder = TempDir::new().expect("a folder");
     let mut process = Process::spawn(dev, &folder.path().join("log")).expect("it starts");
-    until("the node is ready", COMPILE_TIMEOUT, async || {
-        check(process.log().contains("RKV_ENDPOINTS="), || process.log())
-    })
-    .await;
-    process.terminate();
-    let exit = process.exit(TIMEOUT).await;
+    process
+        .wait_for_log("RKV_ENDPOINTS=", COMPILE_TIMEOUT)
+        .await;
+    let exit = process.stop().await;
     assert!(exit.status.success(), "{}", exit.log);
 }
 
@@ -200,10 +198,7 @@ async fn the_loss_of_the_leader_is_not_noticed() {
     said(&nodes, &["put", "a2", "y"], 0).await;
     wait_for("put\ta2\ty").await;
     let status = said(&nodes, &["status"], 0).await;
-    assert!(
-        status.contains("silent") && status.contains("state machine: kv"),
-        "{status}"
-    );
+    assert_contains!(status, "silent", "state machine: kv");
 }
 
 #[tokio::test]

@@ -29,10 +29,7 @@ async fn typed(nodes: &[SocketAddr], arguments: &[&str], answer: &str, code: i32
 
 async fn declined(nodes: &[SocketAddr], arguments: &[&str], question: &str) {
     let text = typed(nodes, arguments, "n", 1).await;
-    assert!(
-        text.contains(question) && text.contains("nothing was changed"),
-        "{text}"
-    );
+    assert_contains!(text, question, "nothing was changed");
 }
 
 #[tokio::test]

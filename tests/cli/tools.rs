@@ -171,10 +171,7 @@ async fn alone_on_a_terminal_it_is_a_shell() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("ended with 0"), "{text}");
     assert!(text.contains("\"value\":\"1 2\""), "{text}");
-    assert!(
-        text.contains("unrecognized subcommand 'nonsense'"),
-        "{text}"
-    );
+    assert_contains!(text, "unrecognized subcommand 'nonsense'");
     // Without a terminal, a missing command is a usage error.
     said(&nodes, &[], 2).await;
 }
@@ -202,11 +199,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     said(&nodes, &["put", "beside", "1"], 0).await;
     fs::write(&file, b"half of a file").expect("writes");
     let expect = async |text: &str| {
-        until("it says what it does", COMPILE_TIMEOUT, async || {
-            let log = developing.log();
-            check(log.contains(text), || log)
-        })
-        .await;
+        developing.wait_for_log(text, COMPILE_TIMEOUT).await;
     };
     expect("rkv: ").await;
     fs::write(&file, guest("rkv-example-lock")).expect("writes");
@@ -214,8 +207,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     expect("is active").await;
     let machines = said(&nodes, &["machine", "ls"], 0).await;
     assert!(machines.contains("\tlock "), "{machines}");
-    developing.terminate();
-    let exit = developing.exit(TIMEOUT).await;
+    let exit = developing.stop().await;
     assert!(exit.status.success(), "{}", exit.log);
     said(&nodes, &["status", "--timeout", "1s"], 1).await;
 }
@@ -238,10 +230,7 @@ async fn a_module_has_a_log() {
     let trapped = run(&nodes, &["fsm", "call", "panic"], b"").await;
     assert_eq!(trapped.status.code(), Some(1), "{trapped:?}");
     let log = said(&nodes, &["fsm", "log"], 0).await;
-    assert!(
-        log.contains("\terror\t") && log.contains("panicked at"),
-        "{log}"
-    );
+    assert_contains!(log, "\terror\t", "panicked at");
     let json = said(&nodes, &["fsm", "log", "-o", "json"], 0).await;
     let last: Value = serde_json::from_str(json.lines().last().expect("a line")).expect("JSON");
     let after = format!("/fsm/log?after={}", last["id"]);
@@ -257,12 +246,8 @@ async fn all_that_a_program_has_started_ends_with_the_lock() {
     let script = "echo begins; sleep 1000; echo goes on";
     let holding = command(&nodes, &["lock", "job", "--", "sh", "-c", script]);
     let mut holding = Process::spawn(holding, &folder.path().join("log")).expect("it starts");
-    until("the program runs", TIMEOUT, async || {
-        check(holding.log().contains("begins"), || holding.log())
-    })
-    .await;
-    holding.terminate();
-    let exit = holding.exit(TIMEOUT).await;
+    holding.wait_for_log("begins", TIMEOUT).await;
+    let exit = holding.stop().await;
     assert_eq!((exit.status.code(), &exit.log[..]), (Some(124), "begins\n"));
     // The lock is free, and no `sleep` has the log file open any more.
     said(&nodes, &["lock", "job", "--", "true"], 0).await;

@@ -51,10 +51,7 @@ async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
     let file = said(&new, &["ls", "-o", "json"], 0).await;
     let (printed, told) = import(&old, &["-o", "json"], &file, 0).await;
     assert_eq!(printed, "{\"keys\":1,\"skipped\":1}\n");
-    assert!(
-        told.contains("skipped") && told.contains("`job` in line 1"),
-        "{told}"
-    );
+    assert_contains!(told, "skipped", "`job` in line 1");
     said(&old, &["get", "job"], 3).await;
 }
 
@@ -79,10 +76,7 @@ async fn nothing_is_written_if_a_line_cannot_be() {
         line("other", "1"),
     ] {
         let (_, told) = import(&nodes, &shop, &(many() + &last), 1).await;
-        assert!(
-            told.contains("nothing was imported") && told.contains("line 251"),
-            "{told}"
-        );
+        assert_contains!(told, "nothing was imported", "line 251");
     }
     assert_eq!(said(&nodes, &["ls", "--user", "root:secret"], 0).await, "");
     assert_eq!(import(&nodes, &shop, &many(), 0).await.0, "250 keys\n");

@@ -104,12 +104,9 @@ async fn the_node_of_an_author_ends_with_the_terminal() {
     let script = "mkdir tmp; echo $$ > pid; TMPDIR=$PWD/tmp exec env --default-signal=HUP rkv fsm dev module";
     let developing = shell(&[], script, folder.path());
     let mut developing = Process::spawn(developing, &folder.path().join("log")).expect("it starts");
-    until("the node is ready", COMPILE_TIMEOUT, async || {
-        check(developing.log().contains("RKV_ENDPOINTS="), || {
-            developing.log()
-        })
-    })
-    .await;
+    developing
+        .wait_for_log("RKV_ENDPOINTS=", COMPILE_TIMEOUT)
+        .await;
     run_program(shell(&[], "kill -HUP $(cat pid)", folder.path())).await;
     let exit = developing.exit(TIMEOUT).await;
     assert!(exit.status.success(), "{}", exit.log);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, require_program, rkvd};
+use rkv_tests::{Cluster, assert_contains, require_program, rkvd};
 use tempfile::TempDir;
 
 use crate::secure::{grow, invited, start};
@@ -106,9 +106,7 @@ impl Clock {
 async fn restart_all(cluster: &mut Cluster, while_off: impl FnOnce()) {
     cluster.kill_together(&[1, 2]);
     while_off();
-    for id in [1, 2] {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&[1, 2]);
 }
 
 #[tokio::test]
@@ -147,10 +145,7 @@ async fn a_cluster_needs_no_attention_for_years() {
         .shell(&cluster, &format!("{copy} get a"))
         .await
         .expect_err("it has expired");
-    assert!(
-        said.contains("has expired") && said.contains("--user"),
-        "{said}"
-    );
+    assert_contains!(said, "has expired", "--user");
     let password = "RKV_PASSWORD=$(cat \"${RKV_CERT%.crt}.password\")";
     let line = format!("{password} {copy} --user root user certify root && {copy} get a");
     clock
@@ -241,10 +236,7 @@ async fn one_clock_that_is_ahead_deletes_no_token() {
     let listed = clock.shell(&cluster, "rkv token ls").await.expect("a list");
     assert!(listed.contains("deploy"), "{listed}");
     let status = clock.shell(&cluster, "rkv status").await.expect("a status");
-    assert!(
-        status.contains("the clock of node 3 is 120 minutes ahead"),
-        "{status}"
-    );
+    assert_contains!(status, "the clock of node 3 is 120 minutes ahead");
 
     // Its token would be valid for that long on the others.
     wrong.set(200 * DAY);

@@ -52,9 +52,7 @@ async fn all_nodes_killed_at_once_lose_no_acknowledged_write() {
         workload.progress(200).await;
         cluster.kill_together(&cluster.ids());
         let started = Instant::now();
-        for id in cluster.ids() {
-            cluster.node_mut(id).start();
-        }
+        cluster.start_each(&cluster.ids());
         // One more than the answers that may have been in flight when the nodes were killed.
         workload.progress(MANY_WRITERS + 1).await;
         let serving = started.elapsed();

@@ -5,7 +5,6 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Client, Cluster};
 
 const FLAGS: [&str; 4] = ["--snapshot-entries", "50", "--keep-entries", "10"];
@@ -64,8 +63,7 @@ async fn recovers_alone(damage: fn(&Path)) {
     let mut cluster = Cluster::start_with(1, &FLAGS).await;
     fill(&cluster.client(1), &cluster.data_dir(1)).await;
     let before = cluster.client(1).keys().await;
-    cluster.node_mut(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
     damage(&snapshots(&cluster.data_dir(1))[0]);
     cluster.restart(1).await;
     assert_eq!(cluster.client(1).keys().await, before);
@@ -109,12 +107,10 @@ async fn a_follower_recovers_from_a_flipped_byte_in_a_snapshot() {
 async fn a_single_node_does_not_start_if_all_snapshots_are_damaged() {
     let mut cluster = Cluster::start_with(1, &FLAGS).await;
     fill(&cluster.client(1), &cluster.data_dir(1)).await;
-    cluster.node_mut(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
     for snapshot in snapshots(&cluster.data_dir(1)) {
         flip_a_byte(&snapshot);
     }
-    cluster.node_mut(1).start();
-    let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(1).run_to_exit().await;
     assert!(exit.refusal().contains("snapshot"), "{}", exit.refusal());
 }

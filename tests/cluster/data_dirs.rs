@@ -21,8 +21,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Starts a node that must not start, and returns the reason that it reports.
 async fn refusal(node: &mut NodeProcess) -> String {
-    node.start();
-    node.exit(TIMEOUT).await.refusal().to_owned()
+    node.run_to_exit().await.refusal().to_owned()
 }
 
 #[tokio::test]
@@ -107,8 +106,7 @@ async fn a_directory_that_is_a_file_is_refused() {
 #[tokio::test]
 async fn a_damaged_log_is_refused_and_not_overwritten() {
     let mut cluster = Cluster::start(1).await;
-    cluster.node_mut(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
     for name in ["log.wal", "node.redb"] {
         let path = cluster.data_dir(1).join(name);
         let good = fs::read(&path).expect("a file");
@@ -135,8 +133,7 @@ async fn a_directory_without_its_log_is_not_treated_as_empty() {
         stats().await.ok_or_else(|| "none".to_owned())
     })
     .await;
-    cluster.node_mut(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
     for name in ["log.wal", "node.redb"] {
         let path = cluster.data_dir(1).join(name);
         let good = fs::read(&path).expect("a file");

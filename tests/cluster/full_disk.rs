@@ -31,7 +31,7 @@ async fn with_a_full_disk(disk: &SmallDisk, mut cluster: Cluster, node: u64) -> 
     cluster.client(1).put("before", "x").await;
     cluster.assert_same_state().await;
     let filler = disk.fill();
-    let others: Vec<_> = cluster.ids().into_iter().filter(|&id| id != node).collect();
+    let others = cluster.others(node);
     let victim = cluster.client(node);
     let mut number = 0;
     until(
@@ -55,9 +55,8 @@ async fn with_a_full_disk(disk: &SmallDisk, mut cluster: Cluster, node: u64) -> 
         let through = cluster.client(others[0]);
         let answer = through
             .try_follow(Method::POST, "/keys/during?val=x", "")
-            .await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())
+            .await?;
+        answer.has_status(200)
     })
     .await;
     let stats = cluster.client(others[0]).stats().await;

@@ -8,8 +8,7 @@ const FLAGS: [&str; 4] = ["--snapshot-entries", "100", "--keep-entries", "5"];
 /// Starts a node with a failpoint, and waits until the node has exited there.
 async fn exit_at(cluster: &mut Cluster, id: u64, failpoint: &str) {
     cluster.node_mut(id).spec_mut().failpoints = Some(format!("{failpoint}=return"));
-    cluster.node_mut(id).start();
-    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(id).run_to_exit().await;
     assert!(exit.status.code().is_none(), "{failpoint}: {}", exit.status);
     cluster.node_mut(id).spec_mut().failpoints = None;
 }
@@ -70,9 +69,7 @@ async fn a_leader_killed_while_sending_a_snapshot_sends_it_after_a_restart() {
         cluster.node_mut(id).kill9();
         cluster.node_mut(id).spec_mut().failpoints = Some("snapshot-send=return".to_owned());
     }
-    for id in cluster.ids() {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&cluster.ids());
     until("the sender has exited", TIMEOUT, async || {
         let running = others.iter().all(|&id| cluster.node_mut(id).is_running());
         check(!running, || "all nodes run".to_owned())

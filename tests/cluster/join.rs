@@ -150,8 +150,7 @@ async fn no_node_can_join_before_the_first_module_is_active() {
     let add = format!("/nodes/{joining}?addr={addr}");
     until("the founder refuses the node", TIMEOUT, async || {
         let client = cluster.client(founder);
-        let answer = client.try_send(Method::POST, &add, "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
+        let answer = client.try_send(Method::POST, &add, "").await?;
         check(answer.text().contains("no_module"), || answer.to_string())
     })
     .await;

@@ -136,7 +136,7 @@ async fn leadership_is_not_transferred_to_a_learner() {
 async fn a_leader_transfers_leadership_before_it_is_removed() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let old = cluster.leader().await;
-    let rest: Vec<_> = cluster.ids().into_iter().filter(|&id| id != old).collect();
+    let rest = cluster.others(old);
     let workload = Workload::start(&cluster, "removed", 4);
     workload.progress(20).await;
     // It hands over first, and passes the request on to the next leader.

@@ -36,11 +36,7 @@ async fn a_node_without_its_reserve_stays_a_learner_until_it_has_room() {
     cluster.node_mut(id).start();
 
     let reason = "node 2 stays a learner for now, because the disk of node 2";
-    until("the node logs the reason", TIMEOUT, async || {
-        let log = cluster.node(id).log();
-        check(log.contains(reason), || log)
-    })
-    .await;
+    cluster.node(id).wait_for_log(reason).await;
     let status = said(&nodes, &["status"], 0).await;
     assert!(status.contains(reason), "{status}");
     assert_eq!(cluster.client(1).stats().await.learners, [id]);

@@ -24,6 +24,11 @@ async fn restore(nodes: &NamedNodes, position: u64, backup: &std::path::Path) {
     run_program(restore).await;
 }
 
+async fn assert_start_fails(nodes: &mut NamedNodes, position: u64, words: &[&str]) {
+    nodes.start_node(position);
+    assert_exit(&nodes.node(position).exit(TIMEOUT).await, 1, words);
+}
+
 #[tokio::test]
 async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
     let mut nodes = NamedNodes::new(3, &[]);
@@ -112,8 +117,7 @@ async fn a_name_is_not_taken_from_a_member_that_still_answers() {
     spec.flags = ["--name", "n2", "--initial-cluster", &list]
         .map(str::to_owned)
         .into();
-    nodes.node(third).start();
-    let exit = nodes.node(third).exit(TIMEOUT).await;
+    let exit = nodes.node(third).run_to_exit().await;
     assert_exit(&exit, 1, &["n2 is node 2, which still answers"]);
 
     // A copy of the configuration of n2 on another host, while n2 restarts.
@@ -142,28 +146,17 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     let second = nodes.prepare();
     let own = nodes.cluster.data_dir(second);
     nodes.node(second).spec_mut().data_dir = nodes.cluster.data_dir(1);
-    nodes.start_node(second);
-    assert_exit(
-        &nodes.node(second).exit(TIMEOUT).await,
-        1,
-        &["belongs to the member n1"],
-    );
+    assert_start_fails(&mut nodes, second, &["belongs to the member n1"]).await;
 
     fs::create_dir_all(own.join("member/snap")).expect("a folder");
     let database = own.join("member/snap/db");
     nodes.node(second).spec_mut().data_dir = own;
-    nodes.start_node(second);
-    assert_exit(
-        &nodes.node(second).exit(TIMEOUT).await,
-        1,
-        &["data of etcd", "rkvd restore"],
-    );
+    assert_start_fails(&mut nodes, second, &["data of etcd", "rkvd restore"]).await;
     // A link to itself cannot be read, not even by root.
     std::os::unix::fs::symlink(&database, &database).expect("a link");
     let named = std::mem::take(&mut nodes.node(second).spec_mut().flags);
-    nodes.node(second).start();
     assert_exit(
-        &nodes.node(second).exit(TIMEOUT).await,
+        &nodes.node(second).run_to_exit().await,
         1,
         &["data of etcd", "rkvd restore"],
     );
@@ -185,12 +178,7 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     // The move was given up, and etcd has run again.
     nodes.node(second).kill9();
     std::os::unix::fs::symlink(&database, &database).expect("a link");
-    nodes.start_node(second);
-    assert_exit(
-        &nodes.node(second).exit(TIMEOUT).await,
-        1,
-        &["cannot tell whether"],
-    );
+    assert_start_fails(&mut nodes, second, &["cannot tell whether"]).await;
     fs::remove_file(&database).expect("it exists");
     let of_etcd = fs::File::create(&database);
     let written = nodes.cluster.data_dir(second).join("log.wal").metadata();
@@ -198,20 +186,14 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     of_etcd
         .and_then(|file| file.set_modified(later))
         .expect("a file");
-    nodes.start_node(second);
-    assert_exit(
-        &nodes.node(second).exit(TIMEOUT).await,
-        1,
-        &["may be outdated"],
-    );
+    assert_start_fails(&mut nodes, second, &["may be outdated"]).await;
     // Only the log of etcd is left.
     fs::hard_link(&database, log.join("0.wal")).expect("a link");
     fs::remove_file(&database).expect("it exists");
     let spec = nodes.node(second).spec_mut();
     (spec.id, spec.flags) = (1, Vec::new());
-    nodes.node(second).start();
     assert_exit(
-        &nodes.node(second).exit(TIMEOUT).await,
+        &nodes.node(second).run_to_exit().await,
         1,
         &["may be outdated"],
     );

@@ -104,11 +104,7 @@ async fn a_node_is_added_only_once_the_cluster_can_reach_it() {
         Traffic::Drop,
     );
     cluster.node_mut(joining).start();
-    until("it was not admitted", TIMEOUT, async || {
-        let log = cluster.node(joining).log();
-        check(log.contains("does not answer"), || log)
-    })
-    .await;
+    cluster.node(joining).wait_for_log("does not answer").await;
     links.heal();
     cluster.ready().await;
 }

@@ -81,9 +81,7 @@ async fn cluster_with_a_key() -> Cluster {
 }
 
 async fn check_recovery(cluster: &mut Cluster, dead: &[u64]) {
-    for &id in dead {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(dead);
     cluster.ready().await;
     let leader = cluster.leader().await;
     cluster.client(leader).put("recovered", "x").await;
@@ -103,14 +101,8 @@ async fn check_recovery(cluster: &mut Cluster, dead: &[u64]) {
 async fn a_single_remaining_follower_refuses_requests_that_need_a_quorum() {
     let mut cluster = cluster_with_a_key().await;
     let survivor = cluster.follower().await;
-    let dead: Vec<_> = cluster
-        .ids()
-        .into_iter()
-        .filter(|&id| id != survivor)
-        .collect();
-    for &id in &dead {
-        cluster.node_mut(id).kill9();
-    }
+    let dead = cluster.others(survivor);
+    cluster.kill_each(&dead);
     check_without_quorum(&cluster.client(survivor)).await;
     check_recovery(&mut cluster, &dead).await;
 }
@@ -120,14 +112,8 @@ async fn a_single_remaining_follower_refuses_requests_that_need_a_quorum() {
 async fn a_single_remaining_leader_refuses_requests_that_need_a_quorum() {
     let mut cluster = cluster_with_a_key().await;
     let survivor = cluster.leader().await;
-    let dead: Vec<_> = cluster
-        .ids()
-        .into_iter()
-        .filter(|&id| id != survivor)
-        .collect();
-    for &id in &dead {
-        cluster.node_mut(id).kill9();
-    }
+    let dead = cluster.others(survivor);
+    cluster.kill_each(&dead);
     // Until the leader notices, it accepts writes that cannot be committed. They must be answered,
     // too.
     expect_no_quorum(cluster.client(survivor).post("/keys/in-between?val=x", "")).await;
@@ -139,14 +125,8 @@ async fn a_single_remaining_leader_refuses_requests_that_need_a_quorum() {
 async fn concurrent_requests_without_a_quorum_are_all_answered() {
     let mut cluster = cluster_with_a_key().await;
     let survivor = cluster.leader().await;
-    let dead: Vec<_> = cluster
-        .ids()
-        .into_iter()
-        .filter(|&id| id != survivor)
-        .collect();
-    for &id in &dead {
-        cluster.node_mut(id).kill9();
-    }
+    let dead = cluster.others(survivor);
+    cluster.kill_each(&dead);
     let mut requests = tokio::task::JoinSet::new();
     for n in 0..100 {
         let node = cluster.client(survivor);

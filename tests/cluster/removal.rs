@@ -103,8 +103,7 @@ async fn a_removed_node_can_only_return_with_a_new_id() {
         .map(|id| cluster.node(id).spec().http_addr)
         .collect();
     cluster.node_mut(retired).spec_mut().join = members.clone();
-    cluster.node_mut(retired).start();
-    let exit = cluster.node_mut(retired).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(retired).run_to_exit().await;
     let line = exit.refusal();
     assert!(
         line.contains(&retired.to_string()),
@@ -127,8 +126,7 @@ async fn a_removed_node_can_only_return_with_a_new_id() {
 async fn assert_reports_removal(cluster: &Cluster, id: u64) {
     let node = cluster.client(id);
     until("the node reports its removal", TIMEOUT, async || {
-        let answer = node.get("/health").await;
-        check(answer.status == 503, || answer.to_string())
+        node.get("/health").await.has_status(503)
     })
     .await;
     let problem = node.get("/health").await.problem(503);
@@ -209,16 +207,10 @@ async fn a_stopped_node_learns_at_its_start_that_it_was_removed() {
 async fn an_isolated_node_does_not_report_a_removal() {
     let mut cluster = Cluster::start(3).await;
     let left = cluster.follower().await;
-    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != left).collect();
+    let others = cluster.others(left);
     cluster.kill_together(&others);
-    until("its peers have not answered", TIMEOUT, async || {
-        let log = cluster.node(left).log();
-        check(log.contains("there is no leader"), || log)
-    })
-    .await;
+    cluster.node(left).wait_for_log("there is no leader").await;
     cluster.client(left).get("/health").await.expect(200);
-    for id in others {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&others);
     cluster.ready().await;
 }

@@ -2,17 +2,12 @@
 
 use rkv_tests::Cluster;
 
-async fn fill(cluster: &Cluster, name: &str, count: usize) {
-    let node = cluster.client(1);
-    for n in 0..count {
-        node.put(&format!("{name}-{n}"), format!("value {n}")).await;
-    }
-}
+use crate::snapshots::fill;
 
 #[tokio::test]
 async fn a_single_node_keeps_its_keys_after_a_kill() {
     let mut cluster = Cluster::start(1).await;
-    fill(&cluster, "single", 30).await;
+    fill(&cluster.client(1), "single", 30).await;
     let before = cluster.client(1).keys().await;
     for _ in 0..3 {
         cluster.node_mut(1).kill9();
@@ -28,7 +23,7 @@ async fn a_single_node_keeps_its_keys_after_a_kill() {
 #[tokio::test]
 async fn a_restarted_node_gets_the_writes_that_it_missed() {
     let mut cluster = Cluster::start(3).await;
-    fill(&cluster, "all-up", 20).await;
+    fill(&cluster.client(1), "all-up", 20).await;
     for id in cluster.ids() {
         cluster.node_mut(id).kill9();
         let leader = cluster.leader().await;
@@ -46,15 +41,11 @@ async fn a_restarted_node_gets_the_writes_that_it_missed() {
 #[tokio::test]
 async fn a_restarted_cluster_keeps_its_members_and_keys() {
     let mut cluster = Cluster::start(3).await;
-    fill(&cluster, "stopped", 20).await;
+    fill(&cluster.client(1), "stopped", 20).await;
     let (leader, before) = (cluster.leader().await, cluster.client(1).keys().await);
     let mut servers = cluster.client(leader).servers().await;
-    for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-    }
-    for id in cluster.ids() {
-        cluster.node_mut(id).start();
-    }
+    cluster.kill_each(&cluster.ids());
+    cluster.start_each(&cluster.ids());
     cluster.ready().await;
     for id in cluster.ids() {
         assert_eq!(cluster.client(id).keys().await, before);
@@ -87,7 +78,7 @@ async fn a_member_can_restart_without_its_join_flag() {
 #[tokio::test]
 async fn terms_and_indexes_do_not_decrease_after_a_restart() {
     let mut cluster = Cluster::start(1).await;
-    fill(&cluster, "forward", 10).await;
+    fill(&cluster.client(1), "forward", 10).await;
     let before = cluster.client(1).stats().await;
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;

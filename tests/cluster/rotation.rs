@@ -168,14 +168,9 @@ async fn three_nodes_under_load_replace_their_authorities() {
     add_node(&mut cluster).await;
     let ids = cluster.ids();
     cluster.kill_together(&ids);
-    for id in &ids {
-        cluster.node_mut(*id).start();
-    }
+    cluster.start_each(&ids);
     for id in ids {
-        until("it is back", TIMEOUT, async || {
-            cluster.client(id).passes("/readyz").await
-        })
-        .await;
+        cluster.client(id).wait_for("/readyz").await;
     }
     assert_eq!(
         root(&cluster).add("writes", 0).await.expect("a write"),
@@ -261,7 +256,6 @@ async fn the_switch_ends_invitations_and_any_node_can_keep_the_files_of_root() {
     .await;
 
     let id = invited(&mut cluster, &invitation);
-    cluster.node_mut(id).start();
-    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(id).run_to_exit().await;
     assert!(exit.refusal().contains("ends invitations"), "{}", exit.log);
 }

@@ -64,10 +64,7 @@ pub(crate) async fn grow(mut cluster: Cluster, size: u64) -> Cluster {
 /// Starts a node, and waits until it is ready. The harness cannot ask it more without TLS.
 pub(crate) async fn start(cluster: &mut Cluster, id: u64) {
     cluster.node_mut(id).start();
-    until("the node is ready", TIMEOUT, async || {
-        cluster.client(id).passes("/readyz").await
-    })
-    .await;
+    cluster.client(id).wait_for("/readyz").await;
 }
 
 /// Prepares a node that joins by this invitation.
@@ -137,9 +134,7 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
     // A restart of all nodes at once: they know each other before they know the log.
     let ids = cluster.ids();
     cluster.kill_together(&ids);
-    for id in ids {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&ids);
     until("the value is back", TIMEOUT, async || {
         let value = client.get("private").await;
         let value = value.map_err(|error| error.to_string())?;
@@ -177,8 +172,7 @@ async fn nothing_readable_is_on_the_wire() {
 async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
     let mut cluster = secure(1).await;
     let address = cluster.node(1).spec().http_addr;
-    cluster.node_mut(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
     let mut tool = NodeSpec::bare_command();
     tool.arg("reset-root")
         .arg("--data-dir")
@@ -240,8 +234,7 @@ async fn a_running_cluster_changes_over_without_an_outage() {
     let nodes = nodes.map(|id| cluster.node(id).spec().http_addr.to_string());
     let client = Client::new(nodes, Duration::from_secs(30)).expect("addresses");
     for id in cluster.ids() {
-        cluster.node_mut(id).terminate();
-        cluster.node_mut(id).exit(TIMEOUT).await;
+        cluster.node_mut(id).stop().await;
         let flags = ["--secure", "--tls-clients", "optional"].map(str::to_owned);
         cluster.node_mut(id).spec_mut().flags.extend(flags);
         cluster.node_mut(id).start();
@@ -292,10 +285,7 @@ async fn a_member_uses_tls_whatever_its_own_flags_lack() {
         cluster.node_mut(id).spec_mut().flags.clear();
         cluster.node_mut(id).start();
     }
-    until("they are back", TIMEOUT, async || {
-        cluster.client(2).passes("/readyz").await
-    })
-    .await;
+    cluster.client(2).wait_for("/readyz").await;
     expect_tls(&cluster).await;
 
     cluster.node_mut(2).spec_mut().flags = vec!["--tls-clients=optional".to_owned()];
@@ -318,11 +308,10 @@ async fn a_member_uses_tls_whatever_its_own_flags_lack() {
 #[tokio::test]
 async fn no_secret_is_in_the_output_or_readable_for_others() {
     let mut cluster = secure(1).await;
-    until("the node explains its cluster", TIMEOUT, async || {
-        let log = cluster.node(1).log();
-        check(log.contains(r#"--join "$(rkv node invite)""#), || log)
-    })
-    .await;
+    cluster
+        .node(1)
+        .wait_for_log(r#"--join "$(rkv node invite)""#)
+        .await;
     let dir = cluster.data_dir(1);
     let expect_private = || {
         let mut folders = vec![dir.clone()];
@@ -393,9 +382,7 @@ async fn a_certificate_ends_with_its_user_or_when_it_is_revoked() {
 
     send("DELETE", "/users/root/certificate").await;
     cluster.kill_together(&[1, 2]);
-    for id in [1, 2] {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&[1, 2]);
     until("root's files are new", TIMEOUT, async || {
         cluster.client(1).passes("/readyz").await?;
         root(&cluster)

@@ -44,8 +44,7 @@ async fn put_back(cluster: &mut Cluster, id: u64, copy: &Path) {
 /// Stops node 1 last and cleanly. After a kill, it might not know that its last entries are committed.
 async fn stop_all(cluster: &mut Cluster) {
     cluster.kill_together(&[2, 3]);
-    cluster.node(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
 }
 
 async fn expect_end(cluster: &mut Cluster, id: u64) {
@@ -85,9 +84,7 @@ async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
     let others = cluster.running();
     cluster.kill_together(&others);
     expect_refusal(&mut cluster, id).await;
-    for other in others {
-        cluster.node_mut(other).start();
-    }
+    cluster.start_each(&others);
     cluster.ready().await;
     expect_refusal(&mut cluster, id).await;
     let status = said(&addresses(&cluster), &["status"], 0).await;
@@ -119,7 +116,7 @@ async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
     })
     .await;
     let transfer = format!("/leader?id={}", cluster.follower().await);
-    client.post_until_final(&transfer, "").await.expect(200);
+    client.post_ok(&transfer, "").await;
     expect_refusal(&mut cluster, id).await;
 }
 
@@ -138,10 +135,7 @@ async fn it_is_noticed_if_no_member_answers_at_the_start() {
     cluster.node(1).pause();
     cluster.node_mut(2).start();
     let client = cluster.client(2);
-    until("the node runs", TIMEOUT, async || {
-        client.passes("/livez").await
-    })
-    .await;
+    client.wait_for("/livez").await;
     cluster.node(1).resume();
     expect_end(&mut cluster, 2).await;
 
@@ -173,8 +167,7 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
     cluster.ready().await;
     let problem = "node 1 has committed log entries that the leader lacks";
     for _ in 0..2 {
-        cluster.node_mut(1).start();
-        let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+        let exit = cluster.node_mut(1).run_to_exit().await;
         assert_exit(&exit, 1, &[problem, "rkvd recover"]);
     }
     let status = said(&addresses(&cluster), &["status"], 0).await;
@@ -225,13 +218,10 @@ async fn snapshot_of_another_history_is_refused(interval: &str) {
     }
     // The next leader knows only from its disk where the terms have changed.
     cluster.kill_together(&[2, 3]);
-    for id in [2, 3] {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&[2, 3]);
     cluster.ready().await;
 
-    cluster.node_mut(1).start();
-    let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(1).run_to_exit().await;
     assert_exit(&exit, 1, &["committed log entries that the leader lacks"]);
     cluster.kill_together(&[2, 3]);
     recover(&mut cluster, 1).await;

@@ -6,8 +6,7 @@ use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Cluster, StreamEnd, Workload};
 
 async fn terminate(cluster: &mut Cluster, id: u64) {
-    cluster.node_mut(id).terminate();
-    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(id).stop().await;
     assert_eq!(
         exit.status.code(),
         Some(0),
@@ -29,9 +28,7 @@ async fn nodes_that_stop_one_after_the_other_exit_with_0() {
     for id in cluster.ids() {
         terminate(&mut cluster, id).await;
     }
-    for id in cluster.ids() {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&cluster.ids());
     cluster.ready().await;
     assert_eq!(cluster.client(3).value("stopped").await.expect("kept"), "x");
 }
@@ -41,7 +38,7 @@ async fn a_leader_transfers_leadership_before_it_exits() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let old = cluster.leader().await;
     cluster.client(old).put("before", "x").await;
-    let rest: Vec<_> = cluster.ids().into_iter().filter(|&id| id != old).collect();
+    let rest = cluster.others(old);
     terminate(&mut cluster, old).await;
     let gone = Instant::now();
     let new = cluster.leader().await;
@@ -90,8 +87,7 @@ async fn event_streams_do_not_delay_the_exit() {
         stream.next_block().await.expect("an id to go on from");
         streams.push(stream);
     }
-    cluster.node_mut(1).terminate();
-    let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(1).stop().await;
     assert_eq!(exit.status.code(), Some(0), "{}", exit.log);
     // The node logs this if requests were still running at the end of the grace period.
     assert!(!exit.log.contains("still under way"), "{}", exit.log);

@@ -7,7 +7,7 @@ use rkv_tests::{Client, Cluster};
 
 const FLAGS: [&str; 4] = ["--snapshot-entries", "100", "--keep-entries", "10"];
 
-async fn fill(node: &Client, name: &str, count: usize) {
+pub(crate) async fn fill(node: &Client, name: &str, count: usize) {
     for n in 0..count {
         node.put(&format!("{name}-{n}"), format!("value {n}")).await;
     }

@@ -12,8 +12,7 @@ async fn a_port_in_use_is_reported_with_its_address() {
     let spec = cluster.node(id).spec().clone();
     for address in [spec.raft_addr, spec.http_addr] {
         let _taken = TcpListener::bind(address).expect("free until now");
-        cluster.node_mut(id).start();
-        let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+        let exit = cluster.node_mut(id).run_to_exit().await;
         assert!(
             exit.refusal().contains(&address.to_string()),
             "{}",
@@ -32,8 +31,7 @@ async fn an_invalid_state_machine_is_reported_with_its_path() {
     let path = file.display().to_string();
     cluster.node_mut(id).spec_mut().flags = vec!["--fsm".to_owned(), path.clone()];
 
-    cluster.node_mut(id).start();
-    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(id).run_to_exit().await;
     assert!(
         exit.refusal().contains(&path),
         "missing: {}",
@@ -41,8 +39,7 @@ async fn an_invalid_state_machine_is_reported_with_its_path() {
     );
 
     std::fs::write(&file, "not a component").expect("write");
-    cluster.node_mut(id).start();
-    let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(id).run_to_exit().await;
     assert!(
         exit.refusal().contains(&path),
         "garbage: {}",
@@ -64,8 +61,7 @@ async fn contradictory_settings_are_refused() {
     for flags in contradictions {
         let mut cluster = Cluster::electing(&flags);
         let id = cluster.prepare();
-        cluster.node_mut(id).start();
-        let exit = cluster.node_mut(id).exit(TIMEOUT).await;
+        let exit = cluster.node_mut(id).run_to_exit().await;
         exit.refusal();
     }
 }
@@ -90,7 +86,7 @@ async fn settings_can_come_from_environment_variables() {
             .try_send(reqwest::Method::POST, "/keys/env?val=four", "")
             .await;
         let written = written.map_err(|error| format!("{error}\n{}", process.log()))?;
-        check(written.status == 200, || written.to_string())
+        written.has_status(200)
     })
     .await;
     assert_eq!(node.stats().await.id, 42);

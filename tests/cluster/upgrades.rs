@@ -80,10 +80,9 @@ async fn wait_for_log_version(cluster: &mut Cluster, version: u32) {
 async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let old = cluster.follower().await;
-    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != old).collect();
+    let others = cluster.others(old);
     for &id in &others {
-        cluster.node_mut(id).terminate();
-        cluster.node_mut(id).exit(TIMEOUT).await;
+        cluster.node_mut(id).stop().await;
         next_build_with_its_entries(cluster.node_mut(id).spec_mut());
         cluster.restart(id).await;
     }
@@ -95,8 +94,7 @@ async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     wait_for_log_version(&mut cluster, 10).await;
     cluster.client(old).get("/health").await.expect(200);
 
-    cluster.node_mut(old).terminate();
-    cluster.node_mut(old).exit(TIMEOUT).await;
+    cluster.node_mut(old).stop().await;
     next_build_with_its_entries(cluster.node_mut(old).spec_mut());
     cluster.restart(old).await;
     clients.progress().await;
@@ -104,15 +102,13 @@ async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     wait_for_log_version(&mut cluster, next).await;
 
     // A downgrade is no longer possible: the older build reports that, and the others go on.
-    cluster.node_mut(old).terminate();
-    cluster.node_mut(old).exit(TIMEOUT).await;
+    cluster.node_mut(old).stop().await;
     this_build(cluster.node_mut(old).spec_mut());
     cluster.node_mut(old).start();
     until("the older build reports the reason", TIMEOUT, async || {
         let client = cluster.client(old);
-        let answer = client.try_send(Method::GET, "/health", "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 503, || answer.to_string())?;
+        let answer = client.try_send(Method::GET, "/health", "").await?;
+        answer.has_status(503)?;
         let detail = answer.problem(503).detail;
         check(detail.contains(&format!("log version {next}")), || detail)
     })
@@ -136,8 +132,7 @@ async fn a_build_that_is_too_old_cannot_join() {
     let next = cluster.client(founder).stats().await.newest_log_version;
     wait_for_log_version(&mut cluster, next).await;
     let newcomer = cluster.prepare();
-    cluster.node_mut(newcomer).start();
-    let exit = cluster.node_mut(newcomer).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(newcomer).run_to_exit().await;
     assert_ne!(exit.status.code(), Some(0));
     let reason = format!("log version {next}");
     assert!(exit.log.contains(&reason), "{}", exit.log);

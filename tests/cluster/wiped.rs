@@ -23,8 +23,7 @@ async fn a_wiped_node_can_only_return_with_a_new_id() {
     cluster.client(leader).put("kept", "x").await;
     wipe(&mut cluster, wiped).await;
 
-    cluster.node_mut(wiped).start();
-    let exit = cluster.node_mut(wiped).exit(TIMEOUT).await;
+    let exit = cluster.node_mut(wiped).run_to_exit().await;
     let line = exit.refusal();
     assert!(
         line.contains(&wiped.to_string()),
@@ -61,11 +60,7 @@ async fn a_wiped_founder_stops_and_does_not_affect_the_other_members() {
     // An operator's unit file would start it without `--join`, since it founded the cluster.
     cluster.node_mut(1).spec_mut().join.clear();
     expect_no_second_cluster(&mut cluster).await;
-    let others = cluster
-        .ids()
-        .into_iter()
-        .filter(|&id| id != 1)
-        .collect::<Vec<_>>();
+    let others = cluster.others(1);
     until("the other two elect one of them", TIMEOUT, async || {
         let stats = cluster.client(others[0]).stats().await;
         let leader = stats.leader.filter(|leader| others.contains(leader));
@@ -87,8 +82,7 @@ async fn a_wiped_founder_stops_and_does_not_affect_the_other_members() {
 /// Starts node 1, which has lost its data. It must end, and stay down without another call of its peers.
 async fn expect_no_second_cluster(cluster: &mut Cluster) {
     for is_called in [true, false] {
-        cluster.node_mut(1).start();
-        let exit = cluster.node_mut(1).exit(TIMEOUT).await;
+        let exit = cluster.node_mut(1).run_to_exit().await;
         assert_exit(&exit, 1, &["has founded another cluster", "new --id"]);
         assert!(is_called || !exit.log.contains("\"ready\""), "{}", exit.log);
     }

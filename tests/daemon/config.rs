@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Exit, NodeSpec, Process};
+use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::{Client, Cluster, Exit, NodeSpec, Process, assert_contains};
 
 use crate::{described, rkvd};
 
@@ -56,7 +56,7 @@ async fn flags_override_variables_and_variables_override_the_file() {
     until("the node serves", TIMEOUT, async || {
         let written = node.try_send(Method::POST, "/keys/key?val=four", "").await;
         let written = written.map_err(|error| format!("{error}\n{}", process.log()))?;
-        check(written.status == 200, || written.to_string())
+        written.has_status(200)
     })
     .await;
     assert_eq!(node.stats().await.id, 42);
@@ -193,9 +193,5 @@ async fn an_empty_variable_is_not_set() {
     let environment = environment.map(|name| (name, OsStr::new("")));
     let exit = rkvd(&["config", "--id", "1"], &environment).await;
     assert!(exit.status.success(), "{}", exit.log);
-    assert!(
-        exit.log.contains("data-dir = \"rkv-data/1\" # default"),
-        "{}",
-        exit.log
-    );
+    assert_contains!(exit.log, "data-dir = \"rkv-data/1\" # default");
 }

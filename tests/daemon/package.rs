@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Loopback, Process, require_program, rkvd, run_program};
+use rkv_tests::wait::TIMEOUT;
+use rkv_tests::{Loopback, Process, assert_contains, require_program, rkvd, run_program};
 use tempfile::TempDir;
 
 use crate::hack;
@@ -78,9 +78,9 @@ async fn the_package_runs_in_an_empty_root() {
         assert!(root.join(file).is_file(), "{file}");
     }
     let unit = fs::read_to_string(root.join("lib/systemd/system/rkvd.service")).expect("a unit");
-    assert!(
-        unit.contains("\nExecStart=/usr/bin/rkvd --config /etc/rkv/rkvd.toml\n"),
-        "{unit}"
+    assert_contains!(
+        unit,
+        "\nExecStart=/usr/bin/rkvd --config /etc/rkv/rkvd.toml\n"
     );
 
     let inside = |program: &str| {
@@ -95,15 +95,11 @@ async fn the_package_runs_in_an_empty_root() {
         node.args(["--config", "/etc/rkv/rkvd.toml", "--data-dir", data_dir]);
         node.args(["--raft-addr", &raft, "--server-addr", &http]);
         let node = Process::spawn(node, &folder.path().join("log")).expect("it starts");
-        until("the node is ready", TIMEOUT, async || {
-            check(node.log().contains("\"ready\""), || node.log())
-        })
-        .await;
+        node.wait_for_log("\"ready\"", TIMEOUT).await;
         node
     };
     let stop = async |mut node: Process| {
-        node.terminate();
-        assert!(node.exit(TIMEOUT).await.status.success());
+        assert!(node.stop().await.status.success());
     };
     let rkv = async |arguments: &[&str]| {
         let mut rkv = inside("/usr/bin/rkv");

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use rkv_tests::{Client, Cluster, require_program, run_program};
+use rkv_tests::{Client, Cluster, assert_contains, require_program, run_program};
 
 use crate::INSTALL;
 
@@ -76,10 +76,7 @@ async fn keys_are_the_same_for_etcdctl_and_curl() {
     );
     assert_eq!(etcdctl.run("compaction 4").await, "compacted revision 4\n");
     let compacted = etcdctl.fail("get a/1 --rev 2");
-    assert!(
-        compacted.contains("required revision has been compacted"),
-        "{compacted}"
-    );
+    assert_contains!(compacted, "required revision has been compacted");
 }
 
 #[tokio::test]

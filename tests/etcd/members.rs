@@ -5,7 +5,8 @@ use std::fs;
 use rkv_tests::command_line::said;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{
-    Answer, Ca, Client, Cluster, Credentials, Loopback, NamedNodes, NodeSpec, Process, node_files,
+    Answer, Ca, Client, Cluster, Credentials, Loopback, NamedNodes, NodeSpec, Process,
+    assert_contains, node_files,
 };
 use serde_json::{Value, json};
 
@@ -174,11 +175,7 @@ async fn a_node_runs_with_the_flags_that_kubeadm_gives_to_etcd() {
         probes.passes("/readyz").await.map_err(|_| process.log())
     })
     .await;
-    assert!(
-        process.log().contains("--snapshot-count"),
-        "{}",
-        process.log()
-    );
+    assert_contains!(process.log(), "--snapshot-count");
     let page = probes.get("/metrics").await.expect(200);
     assert!(page.text().contains("etcd_server_has_leader 1"));
     assert_eq!(probes.get("/health").await.text(), r#"{"health":"true"}"#);

@@ -38,6 +38,11 @@ async fn restore(cluster: &Cluster, snapshot: &Path, failpoints: Option<&str>) -
     process.exit(TIMEOUT).await
 }
 
+/// Checks that a restore of this file is refused with these words.
+async fn assert_refused(cluster: &Cluster, snapshot: &Path, words: &[&str]) {
+    assert_exit(&restore(cluster, snapshot, None).await, 2, words);
+}
+
 fn unstarted() -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     cluster.prepare();
@@ -48,10 +53,7 @@ fn unstarted() -> Cluster {
 async fn start(cluster: &mut Cluster) -> Client {
     cluster.node_mut(1).start();
     let node = cluster.client(1);
-    until("it is ready", TIMEOUT, async || {
-        node.passes("/readyz").await
-    })
-    .await;
+    node.wait_for("/readyz").await;
     node
 }
 
@@ -226,7 +228,7 @@ async fn a_wrong_file_is_refused_with_advice_for_its_kind() {
         (folder, "member/snap/db"),
         (&folder.join("typo"), "check its path"),
     ] {
-        assert_exit(&restore(&cluster, path, None).await, 2, &[advice]);
+        assert_refused(&cluster, path, &[advice]).await;
     }
 }
 
@@ -248,18 +250,14 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
         2,
         &["revision 8", "revision 11", "nothing was written"],
     );
-    assert_exit(&restore(&cluster, &of_rkv, None).await, 2, &["revision 11"]);
+    assert_refused(&cluster, &of_rkv, &["revision 11"]).await;
     save(&newer.client(1), "", &of_rkv).await;
     let role = json!({"name": "late"});
     call(&newer.client(1), "", "auth/role/add", &role)
         .await
         .expect(200);
     save(&newer.client(1), "", &database).await;
-    assert_exit(
-        &restore(&cluster, &of_rkv, None).await,
-        2,
-        &["auth revision 2"],
-    );
+    assert_refused(&cluster, &of_rkv, &["auth revision 2"]).await;
     // Its revision is higher, but its history is another one.
     fs::copy(&older, &database).unwrap();
     for number in 0..20 {
@@ -276,50 +274,30 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     )
     .unwrap();
     for file in [&of_rkv, &backup] {
-        assert_exit(
-            &restore(&cluster, file, None).await,
-            2,
-            &["if no client has written to etcd"],
-        );
+        assert_refused(&cluster, file, &["if no client has written to etcd"]).await;
     }
     let exit = restore(&cluster, &snapshot_of("3.4.23"), None).await;
     assert_exit(&exit, 2, &["other keys or users"]);
     // A link to itself cannot be opened, not even by root.
     fs::remove_file(&database).unwrap();
     std::os::unix::fs::symlink(&database, &database).unwrap();
-    assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);
-    assert_exit(
-        &restore(&cluster, &backup, None).await,
-        2,
-        &["may lack data"],
-    );
+    assert_refused(&cluster, &older, &["may be newer"]).await;
+    assert_refused(&cluster, &backup, &["may lack data"]).await;
     fs::remove_file(&database).unwrap();
-    assert_exit(
-        &restore(&cluster, &backup, None).await,
-        2,
-        &["may lack data"],
-    );
+    assert_refused(&cluster, &backup, &["may lack data"]).await;
     fs::copy(&older, &database).unwrap();
     let running = fs::File::open(&database).unwrap();
     running.lock().unwrap();
-    assert_exit(
-        &restore(&cluster, &older, None).await,
-        2,
-        &["stop etcd first"],
-    );
+    assert_refused(&cluster, &older, &["stop etcd first"]).await;
     drop(running);
     let log = cluster.data_dir(1).join("member/wal/0.wal");
-    assert_exit(&restore(&cluster, &older, None).await, 2, &["--wal-dir"]);
+    assert_refused(&cluster, &older, &["--wal-dir"]).await;
     fs::create_dir(log.parent().unwrap()).unwrap();
     // One frame, with a put as entry 127.
     let frame = b"\x0d\0\0\0\0\0\0\x83\x08\x02\x1a\x09\x18\x7f\x22\x05\x22\x03\x0a\x01a\0\0\0";
     fs::write(&log, frame).unwrap();
     for snapshot in [&older, &database] {
-        assert_exit(
-            &restore(&cluster, snapshot, None).await,
-            2,
-            &["from entry 127 on"],
-        );
+        assert_refused(&cluster, snapshot, &["from entry 127 on"]).await;
     }
     let (member, moved) = (
         cluster.data_dir(1).join("member"),
@@ -329,11 +307,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     fs::rename(&member, &moved).unwrap();
     std::os::unix::fs::symlink(&moved, &member).unwrap();
     for snapshot in [&database, &moved.join("snap/db")] {
-        assert_exit(
-            &restore(&unstarted(), snapshot, None).await,
-            2,
-            &["from entry 127 on"],
-        );
+        assert_refused(&unstarted(), snapshot, &["from entry 127 on"]).await;
     }
     let other = cluster.folder().join("other");
     fs::create_dir_all(other.join("snap")).unwrap();
@@ -343,21 +317,13 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     // Without a database, the log may be that of a restored etcd, which has numbered its entries anew.
     fs::write(&database, "damaged").unwrap();
     fs::write(&log, frame.map(|it| if it == 127 { 1 } else { it })).unwrap();
-    assert_exit(
-        &restore(&cluster, &older, None).await,
-        2,
-        &["missing, damaged or empty"],
-    );
+    assert_refused(&cluster, &older, &["missing, damaged or empty"]).await;
     fs::remove_dir_all(log.parent().unwrap()).unwrap();
-    assert_exit(&restore(&cluster, &older, None).await, 2, &["--wal-dir"]);
+    assert_refused(&cluster, &older, &["--wal-dir"]).await;
     // The volume behind the link is not mounted.
     fs::remove_dir_all(&moved).unwrap();
-    assert_exit(&restore(&cluster, &older, None).await, 2, &["may be newer"]);
-    assert_exit(
-        &restore(&cluster, &backup, None).await,
-        2,
-        &["may lack data"],
-    );
+    assert_refused(&cluster, &older, &["may be newer"]).await;
+    assert_refused(&cluster, &backup, &["may lack data"]).await;
     fs::create_dir(&moved).unwrap();
     assert_exit(&restore(&cluster, &older, None).await, 0, &["4 keys"]);
 }
@@ -430,8 +396,7 @@ async fn a_cluster_moves_back_to_etcd_and_to_rkv_again() {
     let put = json!({ "key": key("app/a"), "value": key("4") });
     let alice = log_in(&etcd, "alice").await;
     call(&etcd, &alice, "kv/put", &put).await.expect(200);
-    process.terminate();
-    process.exit(TIMEOUT).await;
+    process.stop().await;
 
     // This file still has the old backup of rkv after its last page.
     let (_cluster, node) = restored(&data.join("member/snap/db")).await;

@@ -12,8 +12,7 @@ use rkv_etcd_api::server::watch_request::RequestUnion;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rkv_etcd_api::store::RangeRequest;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, guest};
-use serde_json::Value;
+use rkv_tests::{Client, Cluster};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
 
@@ -205,11 +204,9 @@ async fn a_watch_from_a_lost_revision_ends_although_nobody_writes() {
     let cluster = Cluster::start(1).await;
     let node = cluster.client(1);
     node.put("key", "lost").await;
-    let uploaded = node.post_until_final("/fsm/modules", guest("rkv-kv")).await;
-    let uploaded: Value = uploaded.json();
-    let store = uploaded["module"].as_str().expect("an id");
+    let store = node.upload("rkv-kv").await.module();
     let reset = format!("/fsm/activate?module={store}&state=reset");
-    node.post_until_final(&reset, "").await.expect(200);
+    node.post_ok(&reset, "").await;
     let channel = connect(cluster.node(1).spec().http_addr).await;
     let mut watch = watch_from(&channel, "key", 3).await;
     let response = tokio::time::timeout(TIMEOUT, watch.message()).await;

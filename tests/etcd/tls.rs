@@ -1,6 +1,5 @@
 //! etcd's command line with TLS.
 
-use rkv_tests::wait::{TIMEOUT, until};
 use rkv_tests::{Ca, Cluster, node_files};
 
 use crate::etcdctl::Etcdctl;
@@ -21,10 +20,7 @@ async fn etcdctl_uses_tls_with_each_member() {
     etcdctl.endpoints.clone_from(&url);
     let trust = format!("--cacert {}", ca.file().display());
     let run = async |arguments: &str| etcdctl.run(&format!("{trust} {arguments}")).await;
-    until("the node is ready", TIMEOUT, async || {
-        cluster.client(id).passes("/readyz").await
-    })
-    .await;
+    cluster.client(id).wait_for("/readyz").await;
     assert_eq!(run("put a 1").await, "OK\n");
     assert_eq!(run("get a").await, "a\n1\n");
     let members = run("member list").await;
@@ -45,10 +41,7 @@ async fn a_certificate_stands_for_its_user() {
     cluster.node_mut(id).start();
     let mut etcdctl = Etcdctl::of(&cluster);
     etcdctl.endpoints = format!("https://{}", cluster.node(id).spec().http_addr);
-    until("the node is ready", TIMEOUT, async || {
-        cluster.client(id).passes("/readyz").await
-    })
-    .await;
+    cluster.client(id).wait_for("/readyz").await;
     let files = cluster.data_dir(id).join("client");
     let file = |name: &str| files.join(name).display().to_string();
     let trust = format!("--cacert {}", file("ca.crt"));

@@ -3,7 +3,6 @@
 use reqwest::Method;
 use rkv_tests::wait::{self, TIMEOUT, check};
 use rkv_tests::{Answer, Cluster, Connection};
-use serde_json::Value;
 
 /// Sends the same request on many connections before it reads the answers.
 async fn all_at_once(cluster: &Cluster, id: u64, count: usize, target: &str) -> Vec<Answer> {
@@ -67,20 +66,13 @@ async fn fill(cluster: &Cluster, mebibytes: usize, byte: u8) {
     }
 }
 
-async fn active_module(cluster: &Cluster) -> String {
-    let overview = cluster.client(1).get("/fsm").await.expect(200);
-    let overview: Value = overview.json();
-    let module = overview["active"]["module"].as_str();
-    module.expect("a module is active").to_owned()
-}
-
 #[tokio::test]
 async fn only_one_dry_run_runs_at_a_time() {
     let cluster = Cluster::start(1).await;
     fill(&cluster, 8, b'a').await;
     let target = format!(
         "POST /fsm/modules/{}/dry-run",
-        active_module(&cluster).await
+        cluster.client(1).active_module().await
     );
     let answers = all_at_once(&cluster, 1, 20, &target).await;
     let count = answers.len();
@@ -103,7 +95,7 @@ async fn a_dry_run_frees_its_memory_if_the_client_disconnects() {
     let limited = cluster.client(1).send(Method::PUT, history, "").await;
     limited.expect(200);
     fill(&cluster, MEBIBYTES, 0).await;
-    let module = active_module(&cluster).await;
+    let module = cluster.client(1).active_module().await;
     let address = cluster.node(1).spec().http_addr;
     let request = format!(
         "POST /fsm/modules/{module}/dry-run HTTP/1.1\r\nhost: {address}\r\ncontent-length: 0\r\n\r\n"

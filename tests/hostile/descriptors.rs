@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::Instant;
 
-use rkv_tests::wait::{self, TIMEOUT, check};
+use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Cluster, Connection, Process};
 
 /// Limits that the shell sets for the node. The soft limit is too low to start with.
@@ -30,11 +30,7 @@ async fn a_node_raises_its_limit_and_reserves_descriptors() {
     command.arg(daemon.get_program()).args(daemon.get_args());
     let log = cluster.folder().join("limited.log");
     let process = Process::spawn(command, &log).expect("a shell");
-    wait::until("the node serves", TIMEOUT, async || {
-        let log = process.log();
-        check(log.contains("\"ready\""), || log.clone())
-    })
-    .await;
+    process.wait_for_log("\"ready\"", TIMEOUT).await;
     let warning = format!("so {SERVED} HTTP connections are served at once");
     assert!(process.log().contains(&warning), "{}", process.log());
 

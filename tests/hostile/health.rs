@@ -1,7 +1,6 @@
 //! Checks that a cluster is healthy.
 
 use rkv_tests::SteadyCluster;
-use rkv_tests::wait::{self, TIMEOUT, check};
 
 /// Checks that writes and reads work, and that no node has panicked or is quarantined.
 pub(crate) async fn assert_healthy(steady: &SteadyCluster, key: &str) {
@@ -18,9 +17,5 @@ pub(crate) async fn assert_healthy(steady: &SteadyCluster, key: &str) {
 
 /// Waits until the log of a node contains `reason`.
 pub(crate) async fn wait_for_log(steady: &SteadyCluster, id: u64, reason: &str) {
-    wait::until(&format!("'{reason}' is logged"), TIMEOUT, async || {
-        let log = steady.cluster().node(id).log();
-        check(log.contains(reason), || "it is not".to_owned())
-    })
-    .await;
+    steady.cluster().node(id).wait_for_log(reason).await;
 }

@@ -14,11 +14,7 @@ async fn a_new_version_takes_over_the_state_and_a_rollback_keeps_later_writes() 
 
     let module = upload(&mut cluster, quota()).await.module;
     let target = format!("/fsm/activate?module={module}&expect={bundled}");
-    cluster
-        .client(leader)
-        .post_until_final(&target, "")
-        .await
-        .expect(200);
+    cluster.client(leader).post_ok(&target, "").await;
     cluster.client(leader).put("between", "2").await;
     for id in cluster.ids() {
         let client = cluster.client(id);
@@ -29,11 +25,7 @@ async fn a_new_version_takes_over_the_state_and_a_rollback_keeps_later_writes() 
         assert_eq!(fsm.history.last().expect("a history").module, bundled);
     }
 
-    cluster
-        .client(leader)
-        .post_until_final("/fsm/rollback", "")
-        .await
-        .expect(200);
+    cluster.client(leader).post_ok("/fsm/rollback", "").await;
     let mut since = Vec::new();
     for id in cluster.ids() {
         let client = cluster.client(id);
@@ -97,17 +89,9 @@ async fn ten_activations_under_load_lose_no_write() {
     for _ in 0..5 {
         workload.progress(50).await;
         let target = format!("/fsm/activate?module={module}");
-        cluster
-            .client(leader)
-            .post_until_final(&target, "")
-            .await
-            .expect(200);
+        cluster.client(leader).post_ok(&target, "").await;
         workload.progress(50).await;
-        cluster
-            .client(leader)
-            .post_until_final("/fsm/rollback", "")
-            .await
-            .expect(200);
+        cluster.client(leader).post_ok("/fsm/rollback", "").await;
     }
     let history = workload.stop().await;
     assert_eq!(history.count(Outcome::Unknown), 0, "no node was killed");
@@ -157,15 +141,9 @@ async fn an_incompatible_module_can_only_start_with_an_empty_state() {
     assert_eq!(fsm(&client).await.active.module, bundled);
     assert_eq!(client.value("kept").await.expect("still there"), "1");
 
-    client
-        .post_until_final(&format!("{target}&state=reset"), "")
-        .await
-        .expect(200);
+    client.post_ok(&format!("{target}&state=reset"), "").await;
     client.get("/keys/kept").await.problem(501);
-    let garbage = client
-        .post_until_final("/fsm/apply", "no command")
-        .await
-        .problem(422);
+    let garbage = client.apply("no command").await.problem(422);
     assert!(garbage.detail.contains("code 1"), "{}", garbage.detail);
     for id in cluster.ids() {
         let client = cluster.client(id);

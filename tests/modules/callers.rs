@@ -12,7 +12,7 @@ async fn a_module_learns_who_sends_a_command_or_a_query() {
     let module = upload(&mut cluster, faulty()).await.module;
     let node = cluster.client(2);
     let activate = format!("/fsm/activate?state=reset&module={module}");
-    node.post_until_final(&activate, "").await.expect(200);
+    node.post_ok(&activate, "").await;
     let ask = async |path: &str, token: &str| {
         let headers = [("authorization", token)];
         let answer = node.send_with(Method::POST, path, &headers, "who").await;

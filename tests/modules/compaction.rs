@@ -33,7 +33,7 @@ async fn a_rebuild_applies_them_on_every_node() {
 async fn an_activation_from_a_snapshot_applies_them() {
     let (mut cluster, client, module) = count_to_three(1).await;
     let target = format!("/machines/small/activate?module={module}&from=snapshot&memory_mb=16");
-    client.post_until_final(&target, "").await.expect(200);
+    client.post_ok(&target, "").await;
     assert_eq!(apply(&client, "small", "add").await, "4");
     cluster.restart_with(1, None).await;
     assert_eq!(apply(&client, "small", "add").await, "5");

@@ -31,8 +31,7 @@ async fn kill_during((failpoint, skipped): (&str, u32), victim_leads: bool) {
     cluster.restart(victim).await;
     while (cluster.leader().await == victim) != victim_leads {
         let leader = cluster.leader().await;
-        cluster.node_mut(leader).terminate();
-        cluster.node_mut(leader).exit(TIMEOUT).await;
+        cluster.node_mut(leader).stop().await;
         cluster.restart(leader).await;
     }
     let workload = Workload::start(&cluster, failpoint, 4);

@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Cluster, MemoryLimit, NodeSpec, Process};
+use rkv_tests::{Answer, Cluster, MemoryLimit, NodeSpec, Process, assert_contains};
 use tokio::sync::Mutex;
 
 use crate::guests::{faulty, upload};
@@ -44,8 +44,7 @@ async fn wait_for_count(cluster: &mut Cluster, count: u64) {
         supervise(cluster);
         for id in cluster.ids() {
             let client = cluster.client(id);
-            let asked = client.try_send(Method::POST, "/fsm/query", "get").await;
-            let answer = asked.map_err(|error| error.to_string())?;
+            let answer = client.try_send(Method::POST, "/fsm/query", "get").await?;
             check(answer.status == 200, || format!("node {id}: {answer}"))?;
         }
         Ok(())
@@ -59,11 +58,7 @@ async fn activate_faulty(cluster: &mut Cluster, limits: &str) {
     let module = upload(cluster, faulty()).await.module;
     let leader = cluster.leader().await;
     let target = format!("/fsm/activate?module={module}&state=reset{limits}");
-    cluster
-        .client(leader)
-        .post_until_final(&target, "")
-        .await
-        .expect(200);
+    cluster.client(leader).post_ok(&target, "").await;
 }
 
 /// Starts a node in each cgroup.
@@ -94,11 +89,7 @@ async fn a_command_that_uses_all_memory_fails_without_a_crash() {
     wait_for_count(&mut cluster, 1).await;
     let answer = send(&cluster, "eat").await.expect("an answer");
     let problem = answer.problem(422);
-    assert!(
-        problem.detail.contains("out of memory"),
-        "{}",
-        problem.detail
-    );
+    assert_contains!(problem.detail, "out of memory");
     assert_eq!(cluster.running().len(), 3, "a node has exited");
     wait_for_count(&mut cluster, 2).await;
     cluster.assert_equal_digests().await;
@@ -112,10 +103,7 @@ async fn a_command_that_uses_all_memory_fails_without_a_crash() {
         .await
         .problem(409)
         .detail;
-    assert!(
-        detail.contains("552 MiB") && detail.contains("force=true"),
-        "{detail}"
-    );
+    assert_contains!(detail, "552 MiB", "force=true");
     let large = format!("/machines/large?module={active}&memory_mb=2000");
     let add = async |target: String| client.follow(Method::PUT, &target, "").await;
     add(large.clone()).await.problem(409);
@@ -162,10 +150,7 @@ async fn a_single_node_that_crashes_takes_the_state_of_the_others() {
     let diverged = cluster.follower().await;
     cluster.restart_with(diverged, Some(POISON)).await;
     let leader = cluster.leader().await;
-    let applied = cluster
-        .client(leader)
-        .post_until_final("/fsm/apply", "add poison")
-        .await;
+    let applied = cluster.client(leader).apply("add poison").await;
     assert_eq!(applied.expect(200).text(), "1");
     wait_for_count(&mut cluster, 2).await;
     assert!(cluster.client(diverged).stats().await.fsm.repairs > 0);
@@ -179,14 +164,8 @@ async fn an_acknowledged_command_is_skipped_only_by_an_operator() {
     let id = cluster.ids()[0];
     activate_faulty(&mut cluster, "").await;
     let client = cluster.client(id);
-    client
-        .post_until_final("/fsm/apply", "add")
-        .await
-        .expect(200);
-    client
-        .post_until_final("/fsm/apply", "add poison")
-        .await
-        .expect(200);
+    client.apply("add").await.expect(200);
+    client.apply("add poison").await.expect(200);
     cluster.node_mut(id).kill9();
     cluster.node_mut(id).spec_mut().failpoints = Some(POISON.to_owned());
     let mut crashed_at = None;
@@ -198,11 +177,7 @@ async fn an_acknowledged_command_is_skipped_only_by_an_operator() {
         check(crashed_at.is_some(), || stats.to_string())
     })
     .await;
-    until("it logs what to do", TIMEOUT, async || {
-        let log = cluster.node(id).log();
-        check(log.contains("rkvd skip"), || log)
-    })
-    .await;
+    cluster.node(id).wait_for_log("rkvd skip").await;
     cluster.node_mut(id).kill9();
 
     let index = crashed_at.expect("an entry");

@@ -64,8 +64,7 @@ async fn a_leader_with_a_wrong_state_steps_down_and_is_repaired() {
     // Restart the leader until this node is elected.
     while cluster.leader().await != diverged {
         let leader = cluster.leader().await;
-        cluster.node_mut(leader).terminate();
-        cluster.node_mut(leader).exit(TIMEOUT).await;
+        cluster.node_mut(leader).stop().await;
         cluster.restart(leader).await;
     }
     for n in 0..200 {
@@ -90,9 +89,8 @@ async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
         let answer = cluster
             .client(diverged)
             .try_send(Method::GET, "/health", "")
-            .await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 503, || answer.to_string())?;
+            .await?;
+        answer.has_status(503)?;
         let detail = answer.problem(503).detail;
         check(detail.contains("another engine"), || detail)
     })
@@ -137,16 +135,13 @@ async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
     let third = cluster.ids().into_iter().find(|id| *id != diverged);
     let client = cluster.client(third.expect("another node"));
     until("the node has lost its state", TIMEOUT, async || {
-        client
-            .post_until_final("/keys/more?val=x", "")
-            .await
-            .expect(200);
+        client.post_ok("/keys/more?val=x", "").await;
         let stats = cluster.client(diverged).stats().await;
         check(stats.fsm.quarantine.is_some(), || format!("{stats:?}"))
     })
     .await;
     let target = format!("/fsm/activate?module={module}&from=snapshot");
-    client.post_until_final(&target, "").await.expect(200);
+    client.post_ok(&target, "").await;
     cluster.assert_equal_digests().await;
     assert_eq!(cluster.client(diverged).stats().await.fsm.repairs, 0);
     cluster.assert_same_state().await;
@@ -161,11 +156,7 @@ async fn a_cluster_with_an_incompatible_engine_can_reset_its_state() {
     let module = upload(&mut cluster, quota()).await.module;
     let leader = cluster.leader().await;
     let target = format!("/fsm/activate?module={module}");
-    cluster
-        .client(leader)
-        .post_until_final(&target, "")
-        .await
-        .expect(200);
+    cluster.client(leader).post_ok(&target, "").await;
     let ids = cluster.ids();
     cluster.kill_together(&ids);
     for id in ids {
@@ -175,9 +166,8 @@ async fn a_cluster_with_an_incompatible_engine_can_reset_its_state() {
     let client = cluster.client(leader);
     until("the state is reset", TIMEOUT, async || {
         let path = format!("{target}&state=reset");
-        let answer = client.try_follow(Method::POST, &path, "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())
+        let answer = client.try_follow(Method::POST, &path, "").await?;
+        answer.has_status(200)
     })
     .await;
     cluster.ready().await;
@@ -202,15 +192,14 @@ async fn repairs_stop_if_the_results_keep_differing() {
         cluster.client(diverged),
     );
     let stats = async || {
-        let stats = differing.try_send(Method::GET, "/stats", "").await;
-        let stats = stats.map_err(|error| error.to_string())?;
+        let stats = differing.try_send(Method::GET, "/stats", "").await?;
         Ok::<_, String>(stats.expect(200).json::<Stats>().fsm)
     };
     let mut written = 0;
     let mut put = async || {
         written += 1;
         let path = format!("/keys/key-{written}?val={written}");
-        client.post_until_final(&path, "").await.expect(200);
+        client.post_ok(&path, "").await;
     };
     until(
         "the node stops repairs and names the module",
@@ -236,7 +225,7 @@ async fn repairs_stop_if_the_results_keep_differing() {
     // Another module ends the quarantine.
     let module = upload(&mut cluster, quota()).await.module;
     let target = format!("/fsm/activate?module={module}");
-    client.post_until_final(&target, "").await.expect(200);
+    client.post_ok(&target, "").await;
     until("the node is back in service", TIMEOUT, async || {
         let quarantine = stats().await?.quarantine;
         check(quarantine.is_none(), || format!("{quarantine:?}"))

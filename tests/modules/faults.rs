@@ -1,7 +1,7 @@
 //! Faulty modules: only the request that causes a fault may fail.
 
-use rkv_tests::Cluster;
 use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Cluster, assert_contains};
 
 use crate::guests::{faulty, fsm, upload};
 
@@ -24,11 +24,7 @@ async fn activate(mut cluster: Cluster) -> (Cluster, u64) {
     // Low limits, so that endless loops and allocations end soon.
     let limits = "fuel=50000000&memory_mb=64";
     let target = format!("/fsm/activate?module={module}&state=reset&{limits}");
-    cluster
-        .client(leader)
-        .post_until_final(&target, "")
-        .await
-        .expect(200);
+    cluster.client(leader).post_ok(&target, "").await;
     (cluster, leader)
 }
 
@@ -36,33 +32,13 @@ async fn activate(mut cluster: Cluster) -> (Cluster, u64) {
 async fn a_command_that_traps_changes_nothing() {
     let (cluster, leader) = start(&[]).await;
     let client = cluster.client(leader);
-    assert_eq!(
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200)
-            .text(),
-        "1"
-    );
+    assert_eq!(client.apply("add").await.expect(200).text(), "1");
     for bad in ["panic", "spin", "recurse", "free 200000", "eat"] {
-        let problem = client
-            .post_until_final("/fsm/apply", bad)
-            .await
-            .problem(422);
+        let problem = client.apply(bad).await.problem(422);
         assert_eq!(problem.code, "trapped", "{bad}");
     }
-    client
-        .post_until_final("/fsm/apply", "refuse")
-        .await
-        .problem(422);
-    assert_eq!(
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200)
-            .text(),
-        "2"
-    );
+    client.apply("refuse").await.problem(422);
+    assert_eq!(client.apply("add").await.expect(200).text(), "2");
     for id in cluster.ids() {
         let answer = cluster.client(id).post("/fsm/query", "get").await;
         assert_eq!(answer.expect(200).text(), "2", "node {id}");
@@ -73,10 +49,7 @@ async fn a_command_that_traps_changes_nothing() {
 async fn a_query_that_traps_does_not_affect_the_state() {
     let (cluster, leader) = start(&[]).await;
     let client = cluster.client(leader);
-    client
-        .post_until_final("/fsm/apply", "add")
-        .await
-        .expect(200);
+    client.apply("add").await.expect(200);
     for bad in ["panic", "spin", "recurse", "free"] {
         client.post("/fsm/query", bad).await.problem(422);
     }
@@ -97,16 +70,10 @@ async fn traps_on_the_thread_of_a_request_do_not_affect_the_state() {
     for bad in ["panic", "spin", "recurse", "eat"] {
         for _ in 0..SHORT_CALLS {
             count += 1;
-            let answer = client
-                .post_until_final("/fsm/apply", "add")
-                .await
-                .expect(200);
+            let answer = client.apply("add").await.expect(200);
             assert_eq!(answer.text(), count.to_string());
         }
-        let problem = client
-            .post_until_final("/fsm/apply", bad)
-            .await
-            .problem(422);
+        let problem = client.apply(bad).await.problem(422);
         assert_eq!(problem.code, "trapped", "{bad}");
     }
     for bad in ["panic", "spin", "recurse"] {
@@ -132,15 +99,9 @@ async fn traps_on_the_thread_of_a_request_do_not_affect_the_state() {
 async fn a_trap_during_a_snapshot_does_not_stop_a_node() {
     let (cluster, leader) = start(&["--snapshot-entries", "40"]).await;
     let client = cluster.client(leader);
-    client
-        .post_until_final("/fsm/apply", "break-snapshot")
-        .await
-        .expect(200);
+    client.apply("break-snapshot").await.expect(200);
     for n in 1..=200 {
-        let answer = client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200);
+        let answer = client.apply("add").await.expect(200);
         assert_eq!(answer.text(), n.to_string());
     }
     for id in cluster.ids() {
@@ -157,23 +118,13 @@ async fn a_trap_during_a_snapshot_does_not_stop_a_node() {
 async fn a_module_that_cannot_save_its_state_is_replaced_only_by_force() {
     let (mut cluster, leader) = start(&[]).await;
     let client = cluster.client(leader);
-    client
-        .post_until_final("/fsm/apply", "add")
-        .await
-        .expect(200);
-    client
-        .post_until_final("/fsm/apply", "break-snapshot")
-        .await
-        .expect(200);
+    client.apply("add").await.expect(200);
+    client.apply("break-snapshot").await.expect(200);
     let active = fsm(&client).await.active;
     let again = format!("/fsm/activate?module={}", active.module);
     for _ in 0..2 {
         let refused = client.post_until_final(&again, "").await.problem(422);
-        assert!(
-            refused.detail.contains("from=snapshot"),
-            "{}",
-            refused.detail
-        );
+        assert_contains!(refused.detail, "from=snapshot");
     }
     assert_eq!(fsm(&client).await.active.since, active.since);
     cluster.assert_equal_digests().await;
@@ -183,17 +134,10 @@ async fn a_module_that_cannot_save_its_state_is_replaced_only_by_force() {
         let refused = client.post_until_final(&reset, "").await.problem(422);
         assert!(refused.detail.contains("force=true"), "{}", refused.detail);
     }
-    assert_eq!(
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200)
-            .text(),
-        "2"
-    );
+    assert_eq!(client.apply("add").await.expect(200).text(), "2");
     cluster.assert_equal_digests().await;
     let forced = format!("{reset}&force=true");
-    client.post_until_final(&forced, "").await.expect(200);
+    client.post_ok(&forced, "").await;
     for id in cluster.ids() {
         let client = cluster.client(id);
         until("every node has switched", TIMEOUT, async || {
@@ -211,15 +155,9 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
     let flags = ["--snapshot-entries", "30", "--keep-entries", "5"];
     let (mut cluster, leader) = start_with_unread_snapshots(&flags).await;
     let client = cluster.client(leader);
-    client
-        .post_until_final("/fsm/apply", "trap-restore")
-        .await
-        .expect(200);
+    client.apply("trap-restore").await.expect(200);
     for _ in 0..80 {
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200);
+        client.apply("add").await.expect(200);
     }
     let follower = cluster.follower().await;
     until("a snapshot has the broken state", TIMEOUT, async || {
@@ -231,9 +169,8 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
     cluster.node_mut(follower).start();
     let halted = cluster.client(follower);
     until("the node reports the missing state", TIMEOUT, async || {
-        let answer = halted.try_send(reqwest::Method::GET, "/health", "").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 503, || answer.to_string())
+        let answer = halted.try_send(reqwest::Method::GET, "/health", "").await?;
+        answer.has_status(503)
     })
     .await;
     let problem = halted.post("/fsm/query?consistency=stale", "get").await;
@@ -247,23 +184,16 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
         .find(|id| ![leader, follower].contains(id))
         .expect("a third node");
     cluster.node_mut(other).kill9();
-    client
-        .post_until_final("/fsm/apply", "add")
-        .await
-        .expect(200);
+    client.apply("add").await.expect(200);
     cluster.node_mut(other).start();
     let active = fsm(&client).await.active;
     until("every voter is ready again", TIMEOUT, async || {
         let reset = format!("/fsm/activate?module={}&state=reset", active.module);
-        let answer = client.post_until_final(&reset, "").await;
-        check(answer.status == 200, || format!("{answer:?}"))
+        client.post_until_final(&reset, "").await.has_status(200)
     })
     .await;
     for _ in 0..40 {
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200);
+        client.apply("add").await.expect(200);
     }
     until("the nodes are repaired", TIMEOUT, async || {
         for id in cluster.ids() {
@@ -288,15 +218,9 @@ async fn a_cluster_without_a_state_can_be_reset() {
     let (mut cluster, leader) = start_with_unread_snapshots(&flags).await;
     let client = cluster.client(leader);
     let active = fsm(&client).await.active;
-    client
-        .post_until_final("/fsm/apply", "trap-restore")
-        .await
-        .expect(200);
+    client.apply("trap-restore").await.expect(200);
     for _ in 0..80 {
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200);
+        client.apply("add").await.expect(200);
     }
     for id in cluster.ids() {
         until("a snapshot has the broken state", TIMEOUT, async || {
@@ -305,12 +229,8 @@ async fn a_cluster_without_a_state_can_be_reset() {
         })
         .await;
     }
-    for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-    }
-    for id in cluster.ids() {
-        cluster.node_mut(id).start();
-    }
+    cluster.kill_each(&cluster.ids());
+    cluster.start_each(&cluster.ids());
     let client = cluster.client(leader);
     let post = async |path: String| {
         let answer = client.try_follow(reqwest::Method::POST, &path, "add").await;
@@ -319,7 +239,7 @@ async fn a_cluster_without_a_state_can_be_reset() {
     let target = format!("/fsm/activate?module={}", active.module);
     until("the leader reports how to continue", TIMEOUT, async || {
         let answer = post(target.clone()).await?;
-        check(answer.status == 409, || answer.to_string())?;
+        answer.has_status(409)?;
         let detail = answer.problem(409).detail;
         check(detail.contains("state=reset"), || detail)
     })
@@ -334,15 +254,12 @@ async fn a_cluster_without_a_state_can_be_reset() {
 
     until("the state is reset", TIMEOUT, async || {
         let answer = post(format!("{target}&state=reset")).await?;
-        check(answer.status == 200, || answer.to_string())
+        answer.has_status(200)
     })
     .await;
     let leader = cluster.leader().await;
     for n in 1..=50 {
-        let answer = cluster
-            .client(leader)
-            .post_until_final("/fsm/apply", "add")
-            .await;
+        let answer = cluster.client(leader).apply("add").await;
         assert_eq!(answer.expect(200).text(), n.to_string());
     }
     cluster.assert_equal_digests().await;
@@ -352,13 +269,10 @@ async fn a_cluster_without_a_state_can_be_reset() {
 async fn a_module_that_cannot_restore_the_state_is_refused_on_every_node() {
     let (mut cluster, leader) = start(&[]).await;
     let client = cluster.client(leader);
-    client
-        .post_until_final("/fsm/apply", "add")
-        .await
-        .expect(200);
+    client.apply("add").await.expect(200);
     // An error and a trap during the restore.
     for bad in ["break-restore", "trap-restore"] {
-        client.post_until_final("/fsm/apply", bad).await.expect(200);
+        client.apply(bad).await.expect(200);
         let active = fsm(&client).await.active;
         let again = format!("/fsm/activate?module={}", active.module);
         client.post_until_final(&again, "").await.problem(422);
@@ -367,13 +281,6 @@ async fn a_module_that_cannot_restore_the_state_is_refused_on_every_node() {
         let report: serde_json::Value = client.post(&path, "").await.expect(200).json();
         assert_eq!(report["accepted"], false, "{report}");
     }
-    assert_eq!(
-        client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200)
-            .text(),
-        "2"
-    );
+    assert_eq!(client.apply("add").await.expect(200).text(), "2");
     cluster.assert_equal_digests().await;
 }

@@ -108,13 +108,12 @@ async fn machines_have_their_own_states_modules_and_events() {
 
     // Each is replaced alone.
     let reset = format!("/machines/one/activate?module={books}&state=reset");
-    client.post_until_final(&reset, "").await.expect(200);
+    client.post_ok(&reset, "").await;
     client.post("/machines/one/apply", "add").await.problem(422);
     assert_eq!(apply(&client, "two", "add").await, "2");
     client
-        .post_until_final("/machines/one/rollback?state=previous", "")
-        .await
-        .expect(200);
+        .post_ok("/machines/one/rollback?state=previous", "")
+        .await;
     assert_eq!(query(&client, "one", "get").await, "2");
     cluster.assert_equal_digests().await;
 }
@@ -140,9 +139,7 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
         }
         let all = cluster.ids();
         cluster.kill_together(&all);
-        for id in all {
-            cluster.node_mut(id).start();
-        }
+        cluster.start_each(&all);
         cluster.ready().await;
     }
     for id in cluster.ids() {
@@ -174,10 +171,7 @@ async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
     let id = cluster.prepare();
     cluster.node_mut(id).start();
     let new = cluster.client(id);
-    until("the new node is ready", TIMEOUT, async || {
-        new.passes("/readyz").await
-    })
-    .await;
+    new.wait_for("/readyz").await;
     let stats: Value = new.get("/stats").await.expect(200).json();
     assert_eq!(stats["machines"]["slow"]["traps"], 1, "{stats}");
 }
@@ -200,7 +194,7 @@ async fn the_trouble_of_a_machine_delays_no_other() {
     let active: Value = client.get("/machines/bad").await.expect(200).json();
     let module = active["active"]["module"].as_str().expect("a module");
     let slow = format!("/machines/bad/activate?module={module}&state=reset&fuel=100000000000");
-    client.post_until_final(&slow, "").await.expect(200);
+    client.post_ok(&slow, "").await;
     let mut spinning = Box::pin(client.post(target, "spin"));
     for count in 6..40 {
         client.put("key", "value").await;
@@ -210,9 +204,7 @@ async fn the_trouble_of_a_machine_delays_no_other() {
             answer = apply(&client, "good", "add") => assert_eq!(answer, count.to_string()),
         }
     }
-    for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-    }
+    cluster.kill_each(&cluster.ids());
 }
 
 #[tokio::test]

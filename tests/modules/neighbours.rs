@@ -24,11 +24,7 @@ async fn start_one(name: &str, flags: &[&str]) -> (Cluster, Client) {
 pub(crate) async fn ask_for_snapshot(client: &Client) -> u64 {
     let module = fsm(client).await.active.module;
     let target = format!("/fsm/activate?module={module}");
-    let switched: Value = client
-        .post_until_final(&target, "")
-        .await
-        .expect(200)
-        .json();
+    let switched: Value = client.post_ok(&target, "").await.json();
     switched["index"].as_u64().expect("an index")
 }
 
@@ -114,7 +110,7 @@ async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory(
     let overview: Fsm = client.get("/machines/jobs").await.expect(200).json();
     let module = overview.active.module;
     let more = format!("/machines/jobs/activate?module={module}&memory_mb=128");
-    client.post_until_final(&more, "").await.expect(200);
+    client.post_ok(&more, "").await;
     assert_eq!(apply(&client, "jobs", &job).await, "101");
 }
 
@@ -171,7 +167,7 @@ async fn neither_rights_nor_other_machines_wait_for_the_main_one() {
     let good: Fsm = client.get("/machines/good").await.expect(200).json();
     let module = good.active.module;
     let slow = format!("/fsm/activate?module={module}&state=reset&fuel=100000000000");
-    client.post_until_final(&slow, "").await.expect(200);
+    client.post_ok(&slow, "").await;
     require_users(&client).await;
     let post = async |path, body| client.send_with(Method::POST, path, &ROOT, body).await;
     post("/fsm/apply", "spin").await.expect(504);

@@ -32,11 +32,7 @@ async fn wait_for_warning(cluster: &Cluster, name: Option<&str>) {
 async fn commands_go_on_after_a_timer_that_panics() {
     let (mut cluster, leader) = start(&[]).await;
     let client = cluster.client(leader);
-    let apply = async |command: &str| {
-        client
-            .post_until_final("/fsm/apply", command.to_owned())
-            .await
-    };
+    let apply = async |command: &str| client.apply(command.to_owned()).await;
     apply("add").await.expect(200);
     apply("panic-in 100").await.expect(200);
     wait_for_warning(&cluster, Some("timers")).await;
@@ -49,7 +45,7 @@ async fn commands_go_on_after_a_timer_that_panics() {
     // A restart replays the same. Another activation ends the trouble with its cause.
     let active = fsm(&client).await.active.module;
     let reset = format!("/fsm/activate?module={active}&state=reset");
-    client.post_until_final(&reset, "").await.expect(200);
+    client.post_ok(&reset, "").await;
     wait_for_warning(&cluster, None).await;
     assert_eq!(apply("add").await.expect(200).text(), "1");
 }
@@ -61,9 +57,7 @@ async fn a_module_that_cannot_read_its_snapshots_keeps_its_state_over_a_restart(
     let (mut cluster, leader) = start(&flags).await;
     let client = cluster.client(leader);
     let apply = async |command: &str| {
-        let answer = client
-            .post_until_final("/fsm/apply", command.to_owned())
-            .await;
+        let answer = client.apply(command.to_owned()).await;
         answer.expect(200).text().to_owned()
     };
     apply("break-restore").await;
@@ -71,16 +65,11 @@ async fn a_module_that_cannot_read_its_snapshots_keeps_its_state_over_a_restart(
         apply("add").await;
     }
     wait_for_warning(&cluster, Some("snapshot")).await;
-    for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-    }
-    for id in cluster.ids() {
-        cluster.node_mut(id).start();
-    }
+    cluster.kill_each(&cluster.ids());
+    cluster.start_each(&cluster.ids());
     until("the state is whole after a restart", TIMEOUT, async || {
-        let answer = client.try_send(Method::POST, "/fsm/query", "get").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())?;
+        let answer = client.try_send(Method::POST, "/fsm/query", "get").await?;
+        answer.has_status(200)?;
         check(answer.text() == "80", || answer.to_string())
     })
     .await;

@@ -21,7 +21,7 @@ async fn quota_enforces_its_limit_and_leaves_the_keys_on_disk() {
     let module = upload(&mut cluster, guest("rkv-quota")).await.module;
     let activate = format!("/fsm/activate?module={module}");
 
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
     assert_eq!(keys_in_the_map(&client).await, 1);
     client.put("acme/b", "2").await;
     let refused = client.post("/keys/acme/c", "3").await.problem(422);
@@ -33,7 +33,7 @@ async fn quota_enforces_its_limit_and_leaves_the_keys_on_disk() {
     assert_eq!(keys_in_the_map(&client).await, 2);
     client.put("acme/c", "3").await;
 
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
     let refused = client.post("/keys/acme/d", "4").await.problem(422);
     assert!(refused.detail.contains("4 keys"), "{}", refused.detail);
 }

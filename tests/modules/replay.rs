@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::{Client, Cluster, assert_contains};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -70,10 +70,7 @@ impl Versions {
     async fn activate(&self, module: &str, how: &str) {
         // Endless loops end soon.
         let target = format!("/fsm/activate?module={module}&fuel=50000000&memory_mb=64{how}");
-        self.client()
-            .post_until_final(&target, "")
-            .await
-            .expect(200);
+        self.client().post_ok(&target, "").await;
     }
 }
 
@@ -189,10 +186,7 @@ async fn a_module_that_traps_again_and_again_ends_only_its_replay() {
             .all(|found| *found == ("trap", "nobody", PANICKED))
     );
     let reason = replay.reason.expect("a reason");
-    assert!(
-        reason.contains("the new module") && reason.contains("trapped"),
-        "{reason}"
-    );
+    assert_contains!(reason, "the new module", "trapped");
     assert_eq!(
         client.post("/fsm/query", "get").await.expect(200).text(),
         "1"
@@ -229,7 +223,7 @@ async fn a_replay_changes_nothing_on_its_node() {
         "{next:?}"
     );
     for count in 3..60 {
-        let answer = client.post_until_final("/fsm/apply", "add").await;
+        let answer = client.apply("add").await;
         assert_eq!(answer.expect(200).text(), count.to_string());
     }
     versions.cluster.assert_equal_digests().await;

@@ -3,7 +3,7 @@
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, said};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Workload, guest};
+use rkv_tests::{Client, Cluster, Workload, assert_contains, guest};
 use serde_json::{Value, json};
 
 use crate::guests::{fsm, upload};
@@ -105,24 +105,15 @@ async fn a_full_store_refuses_puts_and_recovers_after_deletes() {
             .post(&format!("/keys/{key}"), vec![b'x'; bytes])
             .await
     };
-    assert!(
-        put(0, 1_200_000)
-            .await
-            .problem(507)
-            .detail
-            .contains("beyond its quota")
+    assert_contains!(
+        put(0, 1_200_000).await.problem(507).detail,
+        "beyond its quota"
     );
     for key in 0..10 {
         put(key, 95_000).await.expect(200);
     }
     assert!(put(10, 1).await.problem(507).detail.contains("90 %"));
-    assert!(
-        client
-            .get("/stats")
-            .await
-            .text()
-            .contains("quota: the state has")
-    );
+    assert_contains!(client.get("/stats").await.text(), "quota: the state has");
 
     let txn = |operation| json!({ "then": [{ "delete": { "key": "0" } }, operation] }).to_string();
     let growing = txn(json!({ "put": { "key": "new", "value": "x" } }));
@@ -269,14 +260,7 @@ async fn an_older_cluster_changes_over_and_back_with_its_history_leases_and_watc
             .await
             .expect(200);
         assert!(old.text().contains("first"), "{old}");
-        assert!(
-            client
-                .get("/leases/77")
-                .await
-                .expect(200)
-                .text()
-                .contains("leased")
-        );
+        assert_contains!(client.get("/leases/77").await.expect(200).text(), "leased");
     }
     workload.stop().await.verify_everywhere(&mut cluster).await;
     cluster.assert_equal_digests().await;

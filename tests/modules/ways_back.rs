@@ -15,14 +15,14 @@ async fn a_rollback_to_the_previous_state_reports_the_dropped_commands() {
     let bundled = fsm(&client).await.active.module;
     let module = upload(&mut cluster, quota()).await.module;
     let target = format!("/fsm/activate?module={module}");
-    client.post_until_final(&target, "").await.expect(200);
+    client.post_ok(&target, "").await;
     client.put("a", "new").await;
     client.put("b", "new").await;
     let previous = fsm(&client).await.previous.expect("it was kept");
     assert_eq!((previous.module, previous.commands_since), (bundled, 2));
 
     let path = "/fsm/rollback?state=previous";
-    let switched: Value = client.post_until_final(path, "").await.expect(200).json();
+    let switched: Value = client.post_ok(path, "").await.json();
     assert_eq!(switched["dropped_commands"], 2, "{switched}");
     for id in cluster.ids() {
         let client = cluster.client(id);
@@ -33,12 +33,7 @@ async fn a_rollback_to_the_previous_state_reports_the_dropped_commands() {
     // The dropped state is now the previous one, also on a new node.
     cluster.grow_to(4).await;
     let leader = cluster.leader().await;
-    let switched: Value = cluster
-        .client(leader)
-        .post_until_final(path, "")
-        .await
-        .expect(200)
-        .json();
+    let switched: Value = cluster.client(leader).post_ok(path, "").await.json();
     assert_eq!(switched["dropped_commands"], 0, "{switched}");
     for id in cluster.ids() {
         let client = cluster.client(id);
@@ -62,7 +57,7 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
         // Refused commands are log entries, too.
         cluster
             .client(leader)
-            .post_until_final("/fsm/apply", "no command")
+            .apply("no command")
             .await
             .problem(422);
     }
@@ -77,12 +72,8 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
         },
     )
     .await;
-    for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-    }
-    for id in cluster.ids() {
-        cluster.node_mut(id).start();
-    }
+    cluster.kill_each(&cluster.ids());
+    cluster.start_each(&cluster.ids());
     cluster.leader().await;
     // The new node gets the previous state with a snapshot.
     cluster.grow_to(4).await;
@@ -127,8 +118,7 @@ async fn a_module_started_from_a_snapshot_has_all_later_writes() {
         .await
         .problem(400);
     until("every node has a snapshot", TIMEOUT, async || {
-        let answer = client.post_until_final(&target, "").await;
-        check(answer.status == 200, || format!("{answer:?}"))
+        client.post_until_final(&target, "").await.has_status(200)
     })
     .await;
     client.put("after", "it").await;
@@ -155,24 +145,17 @@ async fn commands_that_trapped_are_skipped_when_the_log_is_replayed() {
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     let reset = format!("/fsm/activate?module={module}&state=reset&fuel=50000000");
-    client.post_until_final(&reset, "").await.expect(200);
+    client.post_ok(&reset, "").await;
     for n in 1..=70 {
-        let answer = client
-            .post_until_final("/fsm/apply", "add")
-            .await
-            .expect(200);
+        let answer = client.apply("add").await.expect(200);
         assert_eq!(answer.text(), n.to_string());
         if n % 30 == 0 {
-            client
-                .post_until_final("/fsm/apply", "panic")
-                .await
-                .problem(422);
+            client.apply("panic").await.problem(422);
         }
     }
     until("every node has a snapshot", TIMEOUT, async || {
         let target = format!("/fsm/activate?module={module}&from=snapshot");
-        let answer = client.post_until_final(&target, "").await;
-        check(answer.status == 200, || format!("{answer:?}"))
+        client.post_until_final(&target, "").await.has_status(200)
     })
     .await;
     for id in cluster.ids() {

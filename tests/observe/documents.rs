@@ -61,9 +61,8 @@ async fn exported() -> BTreeSet<String> {
     // A node counts the calls of a service from its start.
     cluster
         .client(1)
-        .post_until_final("/machines/seats/queries/mine", "")
-        .await
-        .expect(200);
+        .post_ok("/machines/seats/queries/mine", "")
+        .await;
     let status = cluster.client(1).post("/v3/maintenance/status", "{}").await;
     status.expect(200);
     let leader = cluster.leader().await;

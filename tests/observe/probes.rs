@@ -108,11 +108,7 @@ async fn a_node_without_a_quorum_is_not_ready_and_reports_the_reason() {
     let said = String::from_utf8_lossy(&ready.stdout).into_owned();
     assert_eq!(said, format!("{addr} is ready\n"));
 
-    let others: Vec<u64> = cluster
-        .ids()
-        .into_iter()
-        .filter(|&id| id != survivor)
-        .collect();
+    let others = cluster.others(survivor);
     cluster.kill_together(&others);
     let node = cluster.client(survivor);
     until("the node is not ready", TIMEOUT, async || {
@@ -132,9 +128,7 @@ async fn a_node_without_a_quorum_is_not_ready_and_reports_the_reason() {
     let alive = run(health(addr, &["--live"])).await;
     assert_eq!(alive.status.code(), Some(0), "{alive:?}");
 
-    for id in others {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&others);
     cluster.ready().await;
     assert_eq!(node.get("/readyz").await.expect(200).text(), "ok\n");
 }
@@ -206,10 +200,7 @@ async fn a_node_that_was_paused_is_ready_only_once_it_has_caught_up() {
         .await;
     let (leader, paused) = (cluster.leader().await, cluster.client(id));
     let leader = cluster.client(leader);
-    until("the node is ready", TIMEOUT, async || {
-        paused.passes("/readyz").await
-    })
-    .await;
+    paused.wait_for("/readyz").await;
     cluster.node(id).pause();
     until("it has missed an election timeout", TIMEOUT, async || {
         let servers = leader.servers().await;
@@ -219,9 +210,6 @@ async fn a_node_that_was_paused_is_ready_only_once_it_has_caught_up() {
     .await;
     leader.put("meanwhile", "x").await;
     cluster.node(id).resume();
-    until("the node is ready again", TIMEOUT, async || {
-        paused.passes("/readyz").await
-    })
-    .await;
+    paused.wait_for("/readyz").await;
     assert_eq!(paused.stale_value("meanwhile").await.expect("applied"), "x");
 }

@@ -6,7 +6,6 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, Loopback, Process, require_program};
 use serde_json::Value;
@@ -115,9 +114,7 @@ impl Server {
         };
         until("prometheus is ready", TIMEOUT, async || {
             assert!(server.process.is_running(), "{}", server.process.log());
-            let answer = server.client.try_send(Method::GET, "/-/ready", "").await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            check(answer.status == 200, || answer.to_string())
+            server.client.passes("/-/ready").await
         })
         .await;
         server

@@ -116,11 +116,7 @@ async fn without_a_quorum_only_a_stale_backup_is_possible() {
     let leader = cluster.leader().await;
     fill(&cluster.client(leader), "left", 100).await;
     cluster.assert_same_state().await;
-    let others: Vec<u64> = cluster
-        .ids()
-        .into_iter()
-        .filter(|id| *id != leader)
-        .collect();
+    let others = cluster.others(leader);
     cluster.kill_together(&others);
     let client = cluster.client(leader);
     assert!(client.get("/backup").await.problem(503).retryable);

@@ -39,8 +39,7 @@ async fn wait_for_flush(cluster: &Cluster) {
 
 async fn assert_refused(cluster: &mut Cluster, id: u64, words: &[&str]) {
     assert_exit(&verify(&cluster.data_dir(id)).await, 1, words);
-    cluster.node_mut(id).start();
-    assert_exit(&cluster.node_mut(id).exit(TIMEOUT).await, 1, words);
+    assert_exit(&cluster.node_mut(id).run_to_exit().await, 1, words);
 }
 
 async fn verify_backup(file: &Path) -> Exit {
@@ -84,8 +83,7 @@ async fn a_single_node_is_recovered_without_its_damaged_last_write() {
     cluster.client(1).put("earlier", "stays").await;
     let (dir, log) = (cluster.data_dir(1), cluster.data_dir(1).join("log.wal"));
     cluster.client(1).put("last", "may be lost").await;
-    cluster.node_mut(1).terminate();
-    cluster.node_mut(1).exit(TIMEOUT).await;
+    cluster.node_mut(1).stop().await;
     let mut bytes = fs::read(&log).expect("the log");
     // Only zeros follow the last frame, which may have the last command or only the committed index.
     let at = bytes.iter().rposition(|byte| *byte != 0).expect("a frame");
@@ -250,8 +248,7 @@ async fn start_and_list(cluster: &mut Cluster) -> Started {
             return Ok(Started::Refused);
         }
         let path = "/keys?values=true&prefix=key-&limit=10000";
-        let list = client.try_send(Method::GET, path, "").await;
-        let list = list.map_err(|error| error.to_string())?;
+        let list = client.try_send(Method::GET, path, "").await?;
         match list.status == 200 {
             true => Ok(Started::Serves(list.text().to_owned())),
             false if list.text().contains("quarantined") => Ok(Started::Quarantined),

@@ -46,13 +46,10 @@ async fn expect_all(cluster: &Cluster, archive: &Path) {
         }
     }
     if archive.ends_with("6.tar.gz") {
-        let seats = rkv_tests::guest("rkv-example-seats");
-        let module = client.post_until_final("/fsm/modules", seats).await;
-        let module = module.json::<serde_json::Value>()["module"].clone();
-        let module = module.as_str().expect("a module");
+        let module = client.upload("rkv-example-seats").await.module();
         // Also with today's SDK.
         let path = format!("/machines/seats/activate?module={module}");
-        client.post_until_final(&path, "").await.expect(200);
+        client.post_ok(&path, "").await;
         let mine = client.post("/machines/seats/queries/mine", "").await;
         assert!(mine.text().contains("\"T-1\""), "{mine}");
         assert!(client.get("/roles").await.text().contains("seats/hold"));

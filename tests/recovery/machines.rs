@@ -4,7 +4,7 @@ use std::fs;
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Client, Cluster, assert_exit, guest};
+use rkv_tests::{Answer, Client, Cluster, assert_contains, assert_exit, guest};
 use serde_json::{Value, json};
 
 use crate::tools::restore;
@@ -18,10 +18,7 @@ async fn upload(client: &Client, package: &str) -> String {
         .follow(Method::POST, "/fsm/modules", guest(package))
         .await;
     assert!([200, 201].contains(&uploaded.status), "{uploaded}");
-    uploaded.json::<Value>()["module"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    uploaded.module()
 }
 
 async fn send(client: &Client, machine: &str, command: Value) -> Answer {
@@ -74,10 +71,7 @@ async fn restart_cold(cluster: &mut Cluster) {
     fs::write(cache.join("cold"), "").unwrap();
     cluster.node_mut(1).start();
     let client = cluster.client(1);
-    until("it answers", TIMEOUT, async || {
-        client.passes("/livez").await
-    })
-    .await;
+    client.wait_for("/livez").await;
 }
 
 #[tokio::test]
@@ -100,10 +94,7 @@ async fn a_ready_node_has_loaded_its_machines() {
     cluster.node_mut(1).kill9();
     cluster.node_mut(1).spec_mut().failpoints = Some("activate-before=sleep(1500)".to_owned());
     cluster.node_mut(1).start();
-    until("it is ready", TIMEOUT, async || {
-        client.passes("/readyz").await
-    })
-    .await;
+    client.wait_for("/readyz").await;
     let listed: Value = client.get("/machines").await.expect(200).json();
     assert_eq!(
         (&listed[1]["name"], &listed[1]["loading"]),
@@ -168,7 +159,7 @@ async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
         "/machines/full/activate?memory_mb=128&module={}",
         upload(&client, "rkv-rows").await
     );
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
     assert_eq!(summary(&client, "full").await, full);
 }
 
@@ -185,7 +176,7 @@ async fn a_deleted_module_stays_as_long_as_a_replay_needs_it() {
     for _ in 0..2 {
         // A short id will do.
         let activate = format!("/machines/x/activate?module={}", &next[..12]);
-        client.post_until_final(&activate, "").await.expect(200);
+        client.post_ok(&activate, "").await;
     }
     client
         .delete(&format!("/fsm/modules/{first}"))
@@ -260,7 +251,7 @@ async fn a_repeated_rollback_does_not_undo_the_first() {
     client.add_machine("x", guest("rkv-faulty"), "").await;
     let next = upload(&client, "rkv-faulty-next").await;
     let activate = format!("/machines/x/activate?module={next}");
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
     for status in [200, 409] {
         client
             .post(&format!("/machines/x/rollback?expect={next}"), "")
@@ -293,21 +284,16 @@ async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
     let client = cluster.client(2);
     client.add_machine("x", guest("rkv-rows"), "").await;
     client
-        .post_until_final(
+        .post_ok(
             "/machines/x/apply",
             json!({"break_reading": true}).to_string(),
         )
-        .await
-        .expect(200);
+        .await;
     let before = summary(&client, "x").await;
     assert_eq!(client.stats().await.log_version, 5);
-    assert!(
-        client
-            .get("/backup")
-            .await
-            .problem(503)
-            .detail
-            .contains("rkv upgrade finish")
+    assert_contains!(
+        client.get("/backup").await.problem(503).detail,
+        "rkv upgrade finish"
     );
     for _ in 0..2 {
         let finished = client
@@ -341,7 +327,7 @@ async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss
     until_snapshot(&client).await;
     let next = upload(&client, "rkv-faulty-next").await;
     let activate = format!("/machines/x/activate?module={next}&from=snapshot");
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
     cluster.assert_equal_digests().await;
     let copy = restored(&client).await;
     for node in [cluster.client(2), copy.client(1)] {

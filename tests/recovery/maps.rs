@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, SmallDisk, Workload, assert_exit, guest};
+use rkv_tests::{Client, Cluster, SmallDisk, Workload, assert_contains, assert_exit, guest};
 use serde_json::Value;
 
 use crate::tools::{contents, files, fill, restore, run, verify};
@@ -126,8 +126,7 @@ async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
         until("the node is repaired", 4 * TIMEOUT, async || {
             let read = client
                 .try_send(reqwest::Method::GET, "/keys/needle?consistency=stale", "")
-                .await;
-            let read = read.map_err(|error| error.to_string())?;
+                .await?;
             check(read.status != 503, || read.to_string())?;
             assert_eq!(read.expect(200).text(), "a value to damage");
             Ok(())
@@ -213,11 +212,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
         }
         written += 1;
     };
-    assert!(
-        refusal.detail.contains("the disk of node"),
-        "{}",
-        refusal.detail
-    );
+    assert_contains!(refusal.detail, "the disk of node");
     for id in cluster.ids() {
         assert_eq!(cluster.client(id).keys().await.len(), written, "node {id}");
     }
@@ -228,8 +223,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
         .iter()
         .for_each(|filler| fs::remove_file(filler).expect("it is there"));
     until("puts are accepted again", TIMEOUT, async || {
-        let answer = client.post("/keys/again", "x").await;
-        check(answer.status == 200, || answer.to_string())
+        client.post("/keys/again", "x").await.has_status(200)
     })
     .await;
     assert_eq!(cluster.running().len(), 3);
@@ -240,9 +234,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), 64);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(64, &[]).await;
     let client = cluster.client(1);
     let module = client.get("/fsm").await.json::<serde_json::Value>()["active"]["module"].clone();
     let module = module.as_str().expect("a module");
@@ -265,8 +257,7 @@ async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
     let dropped = client.delete("/fsm/previous").await;
     dropped.expect(200);
     until("puts are accepted again", 4 * TIMEOUT, async || {
-        let answer = client.post("/keys/again", "x").await;
-        check(answer.status == 200, || answer.to_string())
+        client.post("/keys/again", "x").await.has_status(200)
     })
     .await;
 }

@@ -1,7 +1,7 @@
 //! Backups contain the state machine, its state, and the previous state.
 
 use bytes::Bytes;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, until};
 use rkv_tests::{Client, Cluster, assert_exit, guest};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -11,12 +11,10 @@ use crate::tools::{destroy_others, download, recover, restored};
 /// Uploads a component and activates it with an empty state.
 pub(crate) async fn activate(client: &Client, bytes: Bytes) -> String {
     let uploaded = client.post_until_final("/fsm/modules", bytes).await;
-    let uploaded: Value = uploaded.expect(201).json();
-    let module = uploaded["module"].as_str().expect("its name").to_owned();
+    let module = uploaded.expect(201).module();
     let target = format!("/fsm/activate?module={module}&state=reset");
     until("the module is active", TIMEOUT, async || {
-        let answer = client.post_until_final(&target, "").await;
-        check(answer.status == 200, || answer.to_string())
+        client.post_until_final(&target, "").await.has_status(200)
     })
     .await;
     module
@@ -39,10 +37,7 @@ async fn a_restored_cluster_runs_the_same_module_and_can_roll_back() {
         r#"{"open":{"account":"alice"}}"#,
         r#"{"deposit":{"account":"alice","amount":100}}"#,
     ] {
-        client
-            .post_until_final("/fsm/apply", command)
-            .await
-            .expect(200);
+        client.apply(command).await.expect(200);
     }
     let expected = balance(&old, 1).await;
     let file = folder.path().join("ledger.rkv");
@@ -62,7 +57,7 @@ async fn a_restored_cluster_runs_the_same_module_and_can_roll_back() {
     let back = "/fsm/rollback?state=previous";
     until("the store is active", TIMEOUT, async || {
         let answer = new.client(leader).post_until_final(back, "").await;
-        check(answer.status == 200, || answer.to_string())
+        answer.has_status(200)
     })
     .await;
     for id in new.ids() {

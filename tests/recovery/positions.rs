@@ -25,7 +25,7 @@ async fn take_locks(client: &Client, name: &str, count: usize) -> Positions {
     for n in 0..count {
         let command =
             format!(r#"{{"acquire":{{"lock":"{name}-{n}","owner":"somebody","ttl_ms":60000}}}}"#);
-        let granted = client.post_until_final("/fsm/apply", command).await;
+        let granted = client.apply(command).await;
         let granted = granted.expect(200);
         let granted: Value = serde_json::from_slice(&granted.body).expect("JSON");
         token = granted["token"].as_u64().expect("a token");
@@ -110,10 +110,7 @@ async fn a_recovered_cluster_does_not_reuse_positions_of_the_lost_majority() {
     assert_continues_after(&client, &lost).await;
     // The survivor's locks and tokens are unchanged.
     let query = r#"{"holder":{"lock":"kept-59"}}"#;
-    let holder = client
-        .post_until_final("/fsm/query", query)
-        .await
-        .expect(200);
+    let holder = client.post_ok("/fsm/query", query).await;
     let holder: Value = serde_json::from_slice(&holder.body).expect("JSON");
     assert_eq!(holder["token"], kept.token);
 

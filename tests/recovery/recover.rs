@@ -8,6 +8,11 @@ use tempfile::TempDir;
 
 use crate::tools::{contents, destroy_others, fill, recover, recover_with, verify};
 
+/// Runs `rkvd recover --yes`, and checks its exit code and output.
+async fn assert_recover(data_dir: &Path, code: i32, words: &[&str]) {
+    assert_exit(&recover(data_dir, true, None).await, code, words);
+}
+
 #[tokio::test]
 async fn a_recovered_node_serves_its_state_and_new_nodes_can_join() {
     let mut cluster = Cluster::start(3).await;
@@ -29,12 +34,8 @@ async fn a_recovered_node_serves_its_state_and_new_nodes_can_join() {
     );
     assert!(contents(&data_dir) == before, "it changed something");
 
-    assert_exit(
-        &recover(&data_dir, true, None).await,
-        0,
-        &["is alone", "next"],
-    );
-    assert_exit(&recover(&data_dir, true, None).await, 0, &["nothing to do"]);
+    assert_recover(&data_dir, 0, &["is alone", "next"]).await;
+    assert_recover(&data_dir, 0, &["nothing to do"]).await;
     assert_exit(&verify(&data_dir).await, 0, &[]);
     cluster.restart(survivor).await;
     history.verify(&cluster.client(survivor)).await;
@@ -55,7 +56,7 @@ async fn a_recovery_keeps_the_whole_log_without_gaps() {
     destroy_others(&mut cluster, survivor);
     workload.stop().await;
     let data_dir = cluster.data_dir(survivor);
-    assert_exit(&recover(&data_dir, true, None).await, 0, &["last entry"]);
+    assert_recover(&data_dir, 0, &["last entry"]).await;
     cluster.restart(survivor).await;
     let keys = cluster.client(survivor).keys().await;
     for task in 0..8 {
@@ -87,7 +88,7 @@ async fn a_recovery_that_is_killed_can_be_run_again() {
         let data_dir = cluster.data_dir(leader);
         let exit = recover(&data_dir, true, Some(&format!("{failpoint}=return"))).await;
         assert_eq!(exit.status.code(), None, "{failpoint}: {}", exit.log);
-        assert_exit(&recover(&data_dir, true, None).await, 0, &["done"]);
+        assert_recover(&data_dir, 0, &["done"]).await;
         cluster.restart(leader).await;
         assert_eq!(
             cluster.client(leader).keys().await.len(),
@@ -162,20 +163,13 @@ async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
     let survivor = cluster.follower().await;
     let all = cluster.ids();
     cluster.kill_together(&all);
-    assert_exit(
-        &recover(&cluster.data_dir(survivor), true, None).await,
-        0,
-        &["done"],
-    );
+    assert_recover(&cluster.data_dir(survivor), 0, &["done"]).await;
     let old: Vec<u64> = all.into_iter().filter(|id| *id != survivor).collect();
-    for &id in &old {
-        cluster.node_mut(id).start();
-    }
+    cluster.start_each(&old);
     cluster.node_mut(survivor).start();
     let client = cluster.client(survivor);
     until("the survivor leads", TIMEOUT, async || {
-        let stats = client.try_send(reqwest::Method::GET, "/state", "").await;
-        let state = stats.map_err(|error| error.to_string())?;
+        let state = client.try_send(reqwest::Method::GET, "/state", "").await?;
         check(state.body == "Leader", || state.to_string())
     })
     .await;
@@ -188,17 +182,15 @@ async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
             let answer = cluster
                 .client(old[0])
                 .try_follow(reqwest::Method::POST, "/keys/old?val=x", "")
-                .await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            check(answer.status == 200, || answer.to_string())
+                .await?;
+            answer.has_status(200)
         },
     )
     .await;
-    until("the recovered node refuses them", TIMEOUT, async || {
-        let log = cluster.node(survivor).log();
-        check(log.contains("it belongs to cluster"), || log)
-    })
-    .await;
+    cluster
+        .node(survivor)
+        .wait_for_log("it belongs to cluster")
+        .await;
     client.put("more", "x").await;
     let stats = client.stats().await;
     assert_eq!((stats.term, stats.voters), (term, vec![survivor]));
@@ -218,29 +210,17 @@ async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
 async fn running_nodes_and_other_folders_are_refused() {
     let mut cluster = Cluster::start(1).await;
     let data_dir = cluster.data_dir(1);
-    assert_exit(
-        &recover(&data_dir, true, None).await,
-        2,
-        &["used by another rkvd"],
-    );
+    assert_recover(&data_dir, 2, &["used by another rkvd"]).await;
     assert_exit(&verify(&data_dir).await, 2, &["used by another rkvd"]);
     cluster.client(1).put("still", "here").await;
     let folder = TempDir::new().expect("a folder");
-    assert_exit(
-        &recover(folder.path(), true, None).await,
-        2,
-        &["not the data directory of a node"],
-    );
+    assert_recover(folder.path(), 2, &["not the data directory of a node"]).await;
     assert!(contents(folder.path()).is_empty());
     // A node that has not joined yet has no data of a cluster.
     cluster.node_mut(1).kill9();
     let waiting = cluster.prepare();
     cluster.node_mut(waiting).start();
-    until("it asks to join", TIMEOUT, async || {
-        let log = cluster.node(waiting).log();
-        check(log.contains("not admitted yet"), || log)
-    })
-    .await;
+    cluster.node(waiting).wait_for_log("not admitted yet").await;
     cluster.node_mut(waiting).kill9();
     let refused = recover(&cluster.data_dir(waiting), true, None).await;
     assert_exit(&refused, 2, &["nothing to recover"]);

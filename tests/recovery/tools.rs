@@ -114,7 +114,7 @@ pub(crate) async fn fill(client: &Client, name: &str, keys: usize) {
             .map(|n| (format!("{name}-{n:06}"), format!("value {n}")))
             .collect();
         let body = serde_json::to_vec(&pairs).expect("plain data");
-        client.post_until_final("/keys", body).await.expect(200);
+        client.post_ok("/keys", body).await;
     }
 }
 

@@ -99,7 +99,7 @@ async fn finish_too_early(cluster: &mut Cluster, upgraded: u64) {
         cluster.insist(Method::POST, &lead, &[200]).await;
         let answer = cluster.client(upgraded).post("/upgrade", "").await;
         assert_ne!(answer.status, 200, "with older members: {answer}");
-        check(answer.status == 409, || answer.to_string())
+        answer.has_status(409)
     })
     .await;
 }
@@ -150,9 +150,6 @@ async fn change_over(cluster: &mut Cluster) {
 /// Makes each node write the state of all its machines under the new log version.
 async fn take_backups(cluster: &mut Cluster) {
     for id in cluster.ids() {
-        until("the node sends a backup", TIMEOUT, async || {
-            cluster.client(id).passes("/backup").await
-        })
-        .await;
+        cluster.client(id).wait_for("/backup").await;
     }
 }

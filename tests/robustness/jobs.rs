@@ -185,7 +185,7 @@ impl Jobs {
             }
             let counts = client.try_send(Method::POST, &query, r#"{"queues":{}}"#);
             let counts = counts.await.map_err(|error| error.to_string())?;
-            check(counts.status == 200, || counts.to_string())?;
+            counts.has_status(200)?;
             let counts: BTreeMap<String, BTreeMap<String, u64>> = parsed(&counts);
             let left: u64 = counts.values().flat_map(BTreeMap::values).sum();
             check(left == 0 || run.has_failed(), || format!("{counts:?}"))

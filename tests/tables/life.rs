@@ -40,10 +40,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
     let module = upload(&client, "rkv-seats-2").await;
     let with_quota = |mb: u32| format!("{SEATS}/activate?module={module}&quota_mb={mb}");
     // The rows take 2.4 MiB, and the index 0.5.
-    client
-        .post_until_final(&with_quota(3), "")
-        .await
-        .expect(200);
+    client.post_ok(&with_quota(3), "").await;
     until("the job waits half way", TIMEOUT, async || {
         let job = &get(&client, "schema").await["jobs"][0];
         check(job["state"] == "full" && job["rows"] != 0, || {
@@ -68,10 +65,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
     cluster.grow_to(2).await;
-    client
-        .post_until_final(&with_quota(100), "")
-        .await
-        .expect(200);
+    client.post_ok(&with_quota(100), "").await;
     expect_index(&cluster.client(2), 12_001).await;
     expect_warning(&cluster.client(2), None).await;
     cluster.assert_equal_digests().await;
@@ -88,10 +82,7 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
     assert!(said.contains("\nmachine seats: seats 0."), "{said}");
     restored.restart(id).await;
     let client = restored.client(id);
-    client
-        .post_until_final(&with_quota(100), "")
-        .await
-        .expect(200);
+    client.post_ok(&with_quota(100), "").await;
     expect_index(&client, 12_001).await;
 }
 
@@ -119,10 +110,7 @@ async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
     let aside =
         json!([{ "table": "bookings", "timer": "until", "key": [1, "cursed"], "stopped": false }]);
     assert_eq!(get(&client, "schema").await["set_aside"], aside);
-    client
-        .post_until_final(&format!("{SEATS}/rollback"), "")
-        .await
-        .expect(200);
+    client.post_ok(&format!("{SEATS}/rollback"), "").await;
     expect_left(0).await;
     assert_eq!(get(&client, "schema").await["set_aside"], json!([]));
     expect_warning(&client, None).await;

@@ -3,7 +3,7 @@
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, command as rkv};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{EventStream, Process, StreamEnd};
+use rkv_tests::{EventStream, Process, StreamEnd, assert_contains};
 
 use super::*;
 
@@ -21,7 +21,7 @@ struct Customer {
 
 impl Customer {
     async fn note_result(&mut self) {
-        let fresh = self.client.post_until_final(MINE, "").await.expect(200);
+        let fresh = self.client.post_ok(MINE, "").await;
         self.history.push(fresh.text().to_owned());
     }
 
@@ -234,12 +234,9 @@ async fn limits_refuse_clearly_and_equal_queries_share_a_run() {
     client.add_machine("post", guest("rkv-post"), "").await;
     let refusal =
         async |path: &str, arguments: &str| client.watch_query(path, arguments).await.unwrap_err();
-    assert!(
-        refusal(path, r#"{"bites":1}"#)
-            .await
-            .problem(422)
-            .detail
-            .contains("The arguments of padding")
+    assert_contains!(
+        refusal(path, r#"{"bites":1}"#).await.problem(422).detail,
+        "The arguments of padding"
     );
     assert_eq!(refusal("/machines/post/queries/post", "").await.status, 404);
     assert_eq!(refusal(path, &" ".repeat(65 << 10)).await.status, 413);

@@ -39,14 +39,7 @@ async fn hold(client: &Client, show: u32, seats: impl IntoIterator<Item: ToStrin
 }
 
 async fn upload(client: &Client, package: &str) -> String {
-    let uploaded = client
-        .post_until_final("/fsm/modules", guest(package))
-        .await;
-    let module = &uploaded.json::<Value>()["module"];
-    module
-        .as_str()
-        .unwrap_or_else(|| panic!("{uploaded}"))
-        .to_owned()
+    client.upload(package).await.module()
 }
 
 async fn activate(client: &Client, package: &str) -> Answer {

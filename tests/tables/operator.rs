@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, command as rkv, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
 
@@ -140,16 +141,11 @@ async fn one_service_is_restored_from_a_backup() {
         "cut.ndjson",
         exported.replace("{\"end\":true}\n", ""),
     );
-    assert!(
-        machine(&cluster, &["import", &cut], 1)
-            .await
-            .contains("cut short")
-    );
+    assert_contains!(machine(&cluster, &["import", &cut], 1).await, "cut short");
     let whole = file(&cluster, "whole.ndjson", exported);
-    assert!(
-        machine(&cluster, &["import", &whole, "--replace"], 1)
-            .await
-            .contains("--yes")
+    assert_contains!(
+        machine(&cluster, &["import", &whole, "--replace"], 1).await,
+        "--yes"
     );
     assert_eq!(
         machine(&cluster, &["import", &whole, "--replace", "--yes"], 0).await,
@@ -191,10 +187,10 @@ async fn an_import_warns_of_defaults_and_steady_times() {
     );
     let words = ["machine", "import", "seats", &path, "--table", "bookings"];
     let told = warned(&addresses(&cluster), &words, 0).await;
-    assert!(
-        told.contains("rows that lack bookings.ticket get")
-            && told.contains("bookings.until has readings"),
-        "{told}"
+    assert_contains!(
+        told,
+        "rows that lack bookings.ticket get",
+        "bookings.until has readings"
     );
 }
 
@@ -280,26 +276,19 @@ async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
     import.kill().and_then(|()| import.wait()).expect("it ends");
     cluster.restart(1).await;
     assert!(rows(&client).await.len() < ROWS);
-    assert!(
-        machine(&cluster, &["call", "mine"], 1)
-            .await
-            .contains("an import is replacing the rows")
+    assert_contains!(
+        machine(&cluster, &["call", "mine"], 1).await,
+        "an import is replacing the rows"
     );
-    assert!(
-        client
-            .get("/readyz")
-            .await
-            .text()
-            .contains("machine seats: import: ")
+    assert_contains!(
+        client.get("/readyz").await.text(),
+        "machine seats: import: "
     );
 
     let told = warned(&addresses(&cluster), &["machine", "export", "seats"], 0).await;
     assert!(told.contains("an import had not ended"), "{told}");
     let merged = machine(&cluster, &words[..4], 1).await;
-    assert!(
-        merged.contains("nothing was imported") && merged.contains("another import has emptied"),
-        "{merged}"
-    );
+    assert_contains!(merged, "nothing was imported", "another import has emptied");
 
     machine(&cluster, &words, 0).await;
     assert_eq!(rows(&client).await.len(), ROWS);

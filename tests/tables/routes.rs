@@ -138,10 +138,7 @@ async fn the_routes_and_the_document_follow_the_active_module() {
     assert_eq!((priced().await.status, is_described().await), (404, false));
     activate(&client, "rkv-seats-2").await.expect(200);
     assert_eq!((priced().await.text(), is_described().await), ("1", true));
-    client
-        .post_until_final(&format!("{SEATS}/rollback"), "")
-        .await
-        .expect(200);
+    client.post_ok(&format!("{SEATS}/rollback"), "").await;
     assert_eq!((priced().await.status, is_described().await), (404, false));
 }
 
@@ -161,7 +158,7 @@ async fn a_listener_learns_that_the_state_was_set_back() {
         .await;
     assert!(back.problem(422).detail.contains("stored in version 2"));
     let previous = format!("{SEATS}/rollback?state=previous");
-    client.post_until_final(&previous, "").await.expect(200);
+    client.post_ok(&previous, "").await;
     assert_eq!(events.next().await.event, "missed");
     let resumed = client
         .listen(&format!("{SEATS}/events"), Some(&changed.id))

@@ -1,6 +1,7 @@
 //! The plan before a switch, what a rollback remembers, and the rules that hold on a node as in a test.
 
 use reqwest::Method;
+use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
 
@@ -12,10 +13,7 @@ async fn a_switch_that_deletes_rows_needs_confirmation_unless_a_new_version_decl
     let (nodes, dropping) = (addresses(&cluster), upload(&client, "rkv-seats-0").await);
     hold(&client, 1, ["a", "b"]).await;
     let told = warned(&nodes, &["machine", "activate", "seats", &dropping], 1).await;
-    assert!(
-        told.contains("(--yes): deletes the table bookings (2 rows)"),
-        "{told}"
-    );
+    assert_contains!(told, "(--yes): deletes the table bookings (2 rows)");
     assert_eq!(rows(&client).await.len(), 2);
     said(
         &nodes,
@@ -115,9 +113,8 @@ async fn a_state_that_comes_back_knows_its_idempotency_keys() {
     assert_eq!(hold_once().await, 200);
     for expected_rows in [0, 1] {
         client
-            .post_until_final(&format!("{SEATS}/rollback?state=previous"), "")
-            .await
-            .expect(200);
+            .post_ok(&format!("{SEATS}/rollback?state=previous"), "")
+            .await;
         cluster.node_mut(1).kill9();
         cluster.restart(1).await;
         assert_eq!(rows(&client).await.len(), expected_rows);

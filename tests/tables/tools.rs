@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, command as rkv, said, warned};
 use rkv_tests::run_program;
 
@@ -57,9 +58,9 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
         0,
     )
     .await;
-    assert!(
-        told.contains("\nnew index bookings.euros\nwarning: the query mine is removed"),
-        "{told}"
+    assert_contains!(
+        told,
+        "\nnew index bookings.euros\nwarning: the query mine is removed"
     );
     let told = warned(&nodes, &["fsm", "rollback"], 1).await;
     assert!(told.contains("--machine seats rolls that one"), "{told}");
@@ -86,10 +87,7 @@ async fn a_role_may_call_single_commands() {
     said(&nodes, &right("grant", "hold,mine"), 0).await;
     warned(&nodes, &right("grant", ""), 1).await;
     let told = warned(&nodes, &right("grant", "hold,by"), 0).await;
-    assert!(
-        told.contains("has no `by` at present, only buy, hold, mine"),
-        "{told}"
-    );
+    assert_contains!(told, "has no `by` at present, only buy, hold, mine");
     said(&nodes, &right("revoke", "by"), 0).await;
     let listed = "app\tcall --machine seats --only hold, call --machine seats --only mine\n";
     assert_eq!(said(&nodes, &["role", "ls"], 0).await, listed);
@@ -124,11 +122,7 @@ async fn a_role_may_call_single_commands() {
         "--deletes",
     ];
     said(&nodes, &as_shop(&raw[..5]), 0).await;
-    assert!(
-        warned(&nodes, &as_shop(&raw), 1)
-            .await
-            .contains("do not permit")
-    );
+    assert_contains!(warned(&nodes, &as_shop(&raw), 1).await, "do not permit");
     said(&nodes, &as_root(&raw), 0).await;
     said(
         &nodes,

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
 
@@ -29,10 +30,7 @@ async fn upload_bytes(client: &Client, module: Bytes) -> String {
         Ok(answer)
     })
     .await;
-    uploaded.json::<Value>()["module"]
-        .as_str()
-        .expect("an id")
-        .to_owned()
+    uploaded.module()
 }
 
 #[tokio::test]
@@ -169,10 +167,9 @@ async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again(
         "bookings",
         r#"{"show":2,"seat":"put","customer":""}"#,
     ];
-    assert!(
-        warned(&nodes, &put, 1)
-            .await
-            .contains("built with an earlier rkv-tables")
+    assert_contains!(
+        warned(&nodes, &put, 1).await,
+        "built with an earlier rkv-tables"
     );
     assert_eq!(
         said(&nodes, &["machine", "export", "seats"], 0)

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use rkv_tests::{Ca, node_files};
+use rkv_tests::{Ca, assert_contains, node_files};
 
 use super::*;
 
@@ -38,11 +38,7 @@ async fn the_right_for_one_key_is_enough_to_read_and_lock_it() {
     let lock = ["lock", "k", "--ttl", "5s", "--", "sleep", "1.2"];
     tokio::join!(ann(&lock, 0), ann(&lock, 0));
     ann(&["put", "k", "1"], 0).await;
-    assert!(
-        ann(&["get", "k", "-o", "json"], 0)
-            .await
-            .contains("\"version\":1")
-    );
+    assert_contains!(ann(&["get", "k", "-o", "json"], 0).await, "\"version\":1");
     ann(&["get", "k2"], 1).await;
 }
 

@@ -116,11 +116,3 @@ impl Job {
         assert_eq!((exit.status.code(), &exit.log[..]), (Some(0), ""));
     }
 }
-
-async fn prints(process: &Process, text: &str) {
-    until(&format!("it prints {text:?}"), TIMEOUT, async || {
-        let log = process.log();
-        check(log.contains(text), || log)
-    })
-    .await;
-}

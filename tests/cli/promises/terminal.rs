@@ -31,7 +31,7 @@ async fn on_a_terminal(
     let spawned = Process::spawn_with_input(script, &job.file("owner"));
     let (terminal, mut keys) = spawned.expect("it starts");
     keys.write_all(b"input\n").expect("it reads");
-    prints(&terminal, "got input").await;
+    terminal.wait_for_log("got input", TIMEOUT).await;
     job.ids().await;
     (terminal, keys)
 }
@@ -43,7 +43,7 @@ async fn ctrl_c_ends_the_program_with_its_children_and_frees_the_lock() {
     let (terminal, mut keys) = on_a_terminal(&job, nodes[0], "1h", "echo ended with $?").await;
     keys.write_all(b"\x03").expect("it reads");
     job.assert_gone_before_the_next(&nodes).await;
-    prints(&terminal, "ended with 124").await;
+    terminal.wait_for_log("ended with 124", TIMEOUT).await;
 }
 
 #[tokio::test]
@@ -53,10 +53,10 @@ async fn after_ctrl_z_the_program_is_gone_before_the_next_owner_begins() {
     let then = "echo stopped with $?; read line; fg; echo ended with $?";
     let (terminal, mut keys) = on_a_terminal(&job, nodes[0], "3s", then).await;
     keys.write_all(b"\x1a").expect("it reads");
-    prints(&terminal, "stopped with 148").await;
+    terminal.wait_for_log("stopped with 148", TIMEOUT).await;
     job.assert_gone_before_the_next(&nodes).await;
     keys.write_all(b"\n").expect("it reads");
-    prints(&terminal, "ended with 124").await;
+    terminal.wait_for_log("ended with 124", TIMEOUT).await;
 }
 
 #[tokio::test]

@@ -83,9 +83,7 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn concurrent_commands_do_not_each_take_all_room_for_copies() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writers) = (cluster.client(1), Writer::all());
     let nodes = command_line::addresses(&cluster);
     raise_quota(&cluster).await;
@@ -114,9 +112,7 @@ async fn concurrent_commands_do_not_each_take_all_room_for_copies() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_disk_that_is_full_of_long_keys_can_be_emptied() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let (client, padding) = (cluster.client(1), "k".repeat(2_000));
     raise_quota(&cluster).await;
     let fill = async |writer: usize| {
@@ -161,13 +157,9 @@ async fn the_log_fits_the_disk_of_the_smallest_member() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_service_that_has_filled_the_disk_can_delete_its_rows() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let client = cluster.client(1);
-    let module = client.post_until_final("/fsm/modules", guest("rkv-rows-stored"));
-    let module: Value = module.await.expect(201).json();
-    let module = module["module"].as_str().expect("an id");
+    let module = client.upload("rkv-rows-stored").await.expect(201).module();
     let add = format!("/machines/rows?module={module}&quota_mb=1000");
     client.send(Method::PUT, &add, "").await.expect(201);
     let apply = async |command: Value| {
@@ -183,7 +175,7 @@ async fn a_service_that_has_filled_the_disk_can_delete_its_rows() {
 
     // The rollback state would keep a copy of each deleted row.
     let activate = format!("/machines/rows/activate?module={module}");
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
     assert_eq!(apply(json!({"remove": {"rows": rows}})).await, 200);
     until("rows can be added again", 2 * TIMEOUT, async || {
         let status = apply(grow.clone()).await;
@@ -196,9 +188,7 @@ async fn a_service_that_has_filled_the_disk_can_delete_its_rows() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_restarted_leader_refuses_its_first_put_on_a_full_disk() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
-    cluster.grow_to(1).await;
+    let (mut cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writers) = (cluster.client(1), Writer::all());
     writers[0].add(&client).await;
     cluster.node_mut(1).kill9();
@@ -246,9 +236,7 @@ async fn fill_and_delete_scattered(client: &Client, value: &str, done: &watch::S
 #[tokio::test]
 #[ignore = "needs root"]
 async fn scattered_deletes_do_not_fill_the_disk() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let (mut cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let (client, value) = (cluster.client(1), "v".repeat(400));
     raise_quota(&cluster).await;
     fill_and_delete_scattered(&client, &value, &watch::Sender::new(0)).await;
@@ -267,9 +255,8 @@ async fn scattered_deletes_do_not_fill_the_disk() {
 #[ignore = "needs root"]
 async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
     // With this timeout, no delete leaves the queue early.
-    let mut cluster = Cluster::empty(&["--request-timeout-ms", "60000"]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let flags = ["--request-timeout-ms", "60000"];
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &flags).await;
     let (client, value) = (cluster.client(1), "v".repeat(400));
     raise_quota(&cluster).await;
     assert!(client.post("/leases?ttl=1h&id=7", "").await.status < 300);
@@ -293,9 +280,8 @@ async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
 #[ignore = "needs root"]
 async fn large_deletes_do_not_let_the_log_fill_the_disk() {
     // On a busy host, eight of these requests at once can take a debug build more than the default 5 s.
-    let mut cluster = Cluster::empty(&["--request-timeout-ms", "25000"]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let flags = ["--request-timeout-ms", "25000"];
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &flags).await;
     let delete = |number: usize| json!({"delete": {"key": format!("{number:04000}")}});
     let then: Vec<Value> = (0..100).map(delete).collect();
     let (client, body) = (cluster.client(1), json!({ "then": then }).to_string());
@@ -314,9 +300,7 @@ async fn large_deletes_do_not_let_the_log_fill_the_disk() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_module_that_does_not_fit_is_refused() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let (client, module) = (cluster.client(1), guest("rkv-rows-stored"));
     let upload = async |filler: u8| {
         // A custom section of 4 MiB, named "x".
@@ -343,8 +327,7 @@ async fn a_module_that_does_not_fit_is_refused() {
     let nodes = command_line::addresses(&cluster);
     command_line::said(&nodes, &["module", "rm", first], 0).await;
     until("another module fits", TIMEOUT, async || {
-        let answer = upload(9).await;
-        check(answer.status == 201, || answer.to_string())
+        upload(9).await.has_status(201)
     })
     .await;
     for _ in 0..300 {
@@ -356,15 +339,11 @@ async fn a_module_that_does_not_fit_is_refused() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let (mut cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let client = cluster.client(1);
-    let module = client.post_until_final("/fsm/modules", guest("rkv-kv"));
-    let module: Value = module.await.expect(201).json();
-    let module = module["module"].as_str().expect("an id");
+    let module = client.upload("rkv-kv").await.expect(201).module();
     let activate = format!("/fsm/activate?module={module}&state=reset");
-    client.post_until_final(&activate, "").await.expect(200);
+    client.post_ok(&activate, "").await;
 
     let mut writers = Writer::all();
     fill(&mut writers, &client).await;
@@ -384,13 +363,9 @@ async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn root_can_empty_a_memory_machine_that_small_commands_have_filled() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB / 2);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB / 2, &[]).await;
     let client = cluster.client(1);
-    let module = client.post_until_final("/fsm/modules", guest("rkv-rows"));
-    let module: Value = module.await.expect(201).json();
-    let module = module["module"].as_str().expect("an id");
+    let module = client.upload("rkv-rows").await.expect(201).module();
     let add = format!("/machines/rows?module={module}");
     client.send(Method::PUT, &add, "").await.expect(201);
     // Padded, so that the command is as large as the row.
@@ -415,8 +390,7 @@ async fn root_can_empty_a_memory_machine_that_small_commands_have_filled() {
     let call = ["machine", "call", "rows", "--raw", &remove, "--deletes"];
     command_line::said(&nodes, &call, 0).await;
     until("large rows are accepted again", 2 * TIMEOUT, async || {
-        let answer = grow(100_000).await;
-        check(answer.status == 200, || answer.to_string())
+        grow(100_000).await.has_status(200)
     })
     .await;
     expect_no_full_disk(&cluster);

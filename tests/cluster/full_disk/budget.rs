@@ -172,9 +172,7 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn overwrites_at_full_speed_keep_the_log_within_its_budget() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, value) = (cluster.client(1), "x".repeat(400_000));
     let overwrite = async |key: usize| {
         for _ in 0..100 {
@@ -191,9 +189,7 @@ async fn overwrites_at_full_speed_keep_the_log_within_its_budget() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_backup_without_room_is_refused_before_it_takes_any() {
-    let mut cluster = Cluster::empty(&[]);
-    let _disk = SmallDisk::mount(&cluster.data_dir(1), DISK_MIB);
-    cluster.grow_to(1).await;
+    let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writer) = (cluster.client(1), Writer::all().remove(0));
     for _ in 0..600 {
         assert!(writer.add(&client).await);

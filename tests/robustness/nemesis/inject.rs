@@ -270,8 +270,7 @@ impl Nemesis {
     ) -> Option<Answer> {
         self.expect(&format!("{method} {target}"), async |nemesis| {
             let client = nemesis.random_client();
-            let answer = client.try_follow(method.clone(), target, "").await;
-            let answer = answer.map_err(|error| error.to_string())?;
+            let answer = client.try_follow(method.clone(), target, "").await?;
             check(statuses.contains(&answer.status), || answer.to_string())?;
             Ok(answer)
         })

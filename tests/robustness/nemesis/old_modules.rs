@@ -2,7 +2,6 @@
 
 use reqwest::Method;
 use rkv_tests::Outcome;
-use rkv_tests::wait::check;
 use serde::Deserialize;
 
 use super::{LIMITS, Nemesis};
@@ -97,9 +96,8 @@ impl Nemesis {
         let (node, query) = (self.cluster.client(id), format!("{AGING}/query"));
         let what = format!("node {id} answers {query}");
         let read = self.expect(&what, async |_| {
-            let answer = node.try_send(Method::POST, &query, "get").await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            check(answer.status == 200, || answer.to_string())?;
+            let answer = node.try_send(Method::POST, &query, "get").await?;
+            answer.has_status(200)?;
             let count = answer.text().parse::<usize>();
             count.map_err(|_| answer.to_string())
         });

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Method;
-use rkv_tests::wait::check;
 use rkv_tests::{NodeSpec, SmallDisk};
 use tokio::time::timeout;
 
@@ -24,7 +23,7 @@ impl Nemesis {
             let answer = timeout(BACKUP_TIMEOUT, client.try_send(Method::GET, "/backup", ""));
             let answer = answer.await.map_err(|_| "no answer")?;
             let answer = answer.map_err(|error| error.to_string())?;
-            check(answer.status == 200, || answer.to_string())?;
+            answer.has_status(200)?;
             Ok(answer.body)
         });
         let Some(backup) = backup.await else {

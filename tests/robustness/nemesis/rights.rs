@@ -90,12 +90,11 @@ impl Nemesis {
         let path = format!("/keys/{key}");
         self.expect(&format!("{key} is read"), async |nemesis| {
             let client = nemesis.random_client();
-            let answer = client.try_send(Method::GET, &path, "").await;
-            let answer = answer.map_err(|error| error.to_string())?;
+            let answer = client.try_send(Method::GET, &path, "").await?;
             if answer.status == 404 {
                 return Ok(0);
             }
-            check(answer.status == 200, || answer.to_string())?;
+            answer.has_status(200)?;
             answer.text().parse().map_err(|_| answer.to_string())
         })
         .await

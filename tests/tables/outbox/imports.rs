@@ -62,10 +62,7 @@ async fn a_merge_beside_messages_that_wait_for_replies_needs_confirmation() {
         "--yes",
     ];
     let refusal = warned(&nodes, &import[..6], 1).await;
-    assert!(
-        refusal.contains("wait in the outbox asked") && refusal.contains("--yes"),
-        "{refusal}"
-    );
+    assert_contains!(refusal, "wait in the outbox asked", "--yes");
     let export = ["machine", "export", "post"];
     assert!(!said(&nodes, &export, 0).await.contains("paid"));
     warned(&nodes, &import, 0).await;
@@ -95,15 +92,8 @@ async fn a_dry_run_tells_that_an_outbox_cannot_be_replaced_alone() {
         "asked",
     ];
     let refusal = warned(&nodes, &import, 1).await;
-    assert!(
-        refusal.contains("replacing the outbox asked would"),
-        "{refusal}"
-    );
-    assert!(
-        said(&nodes, &import[..6], 0)
-            .await
-            .contains("can be imported")
-    );
+    assert_contains!(refusal, "replacing the outbox asked would");
+    assert_contains!(said(&nodes, &import[..6], 0).await, "can be imported");
 }
 
 #[tokio::test(flavor = "multi_thread")]

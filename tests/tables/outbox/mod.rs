@@ -12,7 +12,7 @@ use std::time::Duration;
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, command as rkv, said, warned};
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Process, assert_exit};
+use rkv_tests::{Process, assert_contains, assert_exit};
 
 use super::*;
 use receiver::Receiver;
@@ -150,8 +150,7 @@ async fn deliver_with_faults(count: u64) {
         (count, count)
     );
     for relay in &mut relays {
-        relay.terminate();
-        assert_exit(&relay.exit(TIMEOUT).await, 0, &[]);
+        assert_exit(&relay.stop().await, 0, &[]);
     }
     cluster.assert_equal_digests().await;
 }
@@ -212,24 +211,17 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
     ] {
         assert!(dead.contains(cause), "{cause} is not in {dead}");
     }
-    assert!(
-        said(&nodes, &["machine", "describe", "post"], 0)
-            .await
-            .contains("outbox asked: backlog 5, dead letters 5")
+    assert_contains!(
+        said(&nodes, &["machine", "describe", "post"], 0).await,
+        "outbox asked: backlog 5, dead letters 5"
     );
-    assert!(
-        client
-            .get("/readyz")
-            .await
-            .text()
-            .contains("outbox: there are dead letters")
+    assert_contains!(
+        client.get("/readyz").await.text(),
+        "outbox: there are dead letters"
     );
-    assert!(
-        client
-            .get("/metrics")
-            .await
-            .text()
-            .contains("rkv_outbox_dead_letters{machine=\"post\",outbox=\"asked\"} 5\n")
+    assert_contains!(
+        client.get("/metrics").await.text(),
+        "rkv_outbox_dead_letters{machine=\"post\",outbox=\"asked\"} 5\n"
     );
 
     is_fixed.store(true, Ordering::SeqCst);
@@ -272,13 +264,12 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
         "{POST}/activate?module={}&quota_mb=50",
         upload(&client, "rkv-post").await
     );
-    client.post_until_final(&activation, "").await.expect(200);
+    client.post_ok(&activation, "").await;
     ask().await;
     let undone = take("post").await;
     client
-        .post_until_final(&format!("{POST}/rollback?state=previous&force=true"), "")
-        .await
-        .expect(200);
+        .post_ok(&format!("{POST}/rollback?state=previous&force=true"), "")
+        .await;
     ask().await;
     let late = json!({"messages": [{"receipt": undone["receipt"], "reply": "late"}]});
     client
@@ -310,10 +301,9 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
         "--replace",
         "--yes",
     ];
-    assert!(
-        warned(&nodes, &import[..4], 1)
-            .await
-            .contains("may have been delivered")
+    assert_contains!(
+        warned(&nodes, &import[..4], 1).await,
+        "may have been delivered"
     );
     said(&nodes, &import, 0).await;
     assert_eq!(take("copy").await["id"], second["id"]);
@@ -368,7 +358,6 @@ async fn a_relay_that_stops_before_an_outcome_is_stored_says_so() {
         check(!receiver.requests().is_empty(), || relay.log())
     })
     .await;
-    relay.terminate();
-    let exit = relay.exit(TIMEOUT).await;
+    let exit = relay.stop().await;
     assert_exit(&exit, 1, &["stopped before all outcomes were stored"]);
 }

@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::process::Command;
 
 use futures::FutureExt;
+use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, command, run, said, warned};
 use rkv_tests::run_program;
 use rkv_tests::wait::{TIMEOUT, check, until};
@@ -33,15 +34,15 @@ async fn a_new_service_passes_its_test_and_a_failure_names_its_line() {
     )
     .unwrap();
     let failed = said(&[], &["module", "test", path], 1).await;
-    assert!(
-        failed.contains("my-list.test.ts:11:") && failed.contains("expected null, found {id: 1n"),
-        "{failed}"
+    assert_contains!(
+        failed,
+        "my-list.test.ts:11:",
+        "expected null, found {id: 1n"
     );
     fs::write(service.join("my-list.ts"), "\nconst = 1").unwrap();
-    assert!(
-        warned(&[], &["module", "build", path], 1)
-            .await
-            .contains("my-list.ts:2:7: SyntaxError")
+    assert_contains!(
+        warned(&[], &["module", "build", path], 1).await,
+        "my-list.ts:2:7: SyntaxError"
     );
 }
 

@@ -66,7 +66,7 @@ async fn switch(client: &Client, machine: &str, to_script: bool) {
         "/machines/{machine}/activate?module={}",
         upload(client, &package).await
     );
-    client.post_until_final(&path, "").await.expect(200);
+    client.post_ok(&path, "").await;
     let schema: Value = client
         .get(&format!("/machines/{machine}/schema"))
         .await
