@@ -117,12 +117,14 @@ impl Cluster {
         .await
     }
 
+    /// Waits for a leader and returns it.
+    pub(crate) async fn leader_node(&self) -> Result<&Node> {
+        Ok(&self.nodes[self.leader().await?])
+    }
+
     /// Waits until every node has applied all entries that are committed now.
     pub(crate) async fn wait_until_applied(&self) -> Result<()> {
-        let target = self.nodes[self.leader().await?]
-            .stats()
-            .await?
-            .committed_index;
+        let target = self.leader_node().await?.stats().await?.committed_index;
         for node in &self.nodes {
             let what = format!("node {} has caught up", node.id());
             wait::until(&what, STARTUP_TIMEOUT, async || {

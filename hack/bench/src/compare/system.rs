@@ -189,7 +189,7 @@ impl SystemUnderTest {
 
 async fn filled(launch: &Launch, nodes: u64, keys: u64) -> Result<Cluster> {
     let cluster = Cluster::start(launch, nodes, &[]).await?;
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
     store::load(leader, keys, std::str::from_utf8(VALUE)?).await?;
     Ok(cluster)
 }

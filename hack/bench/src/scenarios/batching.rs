@@ -21,7 +21,7 @@ const MIN_ENTRIES_PER_FSYNC: f64 = 8.0;
 /// Measures for `duration`. Each client has its own connection to the leader.
 pub(crate) async fn batching(launch: &Launch, duration: Duration) -> Result<Table> {
     let cluster = Cluster::start(launch, NODES, &[]).await?;
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
 
     let begin = Instant::now() + WARM_UP;
     let end = begin + duration;

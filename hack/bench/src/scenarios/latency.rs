@@ -64,20 +64,13 @@ pub(crate) async fn latency(launch: &Launch, duration: Duration) -> Result<Table
     table.row(&append.cells("bare 4 KiB append + fdatasync"));
     table.row(&overwrite.cells("bare 4 KiB overwrite + fdatasync"));
     table.row(&node.cells("acknowledged PUT"));
+    let two_decimals = |ratio: f64| format!("{ratio:.2}");
     let [p50, p99] = node.ratios(&append);
     let verdict = verdict(&format!("p50 <= {MAX_RATIO}"), p50 <= MAX_RATIO);
-    table.row(&[
-        "ratio to the append",
-        &format!("{p50:.2}"),
-        &format!("{p99:.2}"),
-        &verdict,
-    ]);
-    let [p50, p99] = node.ratios(&overwrite);
-    table.row(&[
-        "ratio to the overwrite",
-        &format!("{p50:.2}"),
-        &format!("{p99:.2}"),
-    ]);
+    let [p50, p99] = [p50, p99].map(two_decimals);
+    table.row(&["ratio to the append", &p50, &p99, &verdict]);
+    let [p50, p99] = node.ratios(&overwrite).map(two_decimals);
+    table.row(&["ratio to the overwrite", &p50, &p99]);
     Ok(table)
 }
 

@@ -165,7 +165,7 @@ struct Renewals {
 }
 
 async fn renew_for(cluster: &Cluster, duration: Duration) -> Result<Renewals> {
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
     let mut connection = leader.connect()?;
     for id in 1..=CLIENTS {
         let path = format!("/leases/{id}?ttl=60s");

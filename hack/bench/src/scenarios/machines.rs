@@ -35,7 +35,7 @@ pub(crate) async fn machines(
 ) -> Result<Table> {
     let faulty = modules::build("rkv-faulty", &launch.target)?;
     let cluster = Cluster::start(launch, args.nodes, &[]).await?;
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
     let module = modules::upload(leader, &faulty).await?;
     let queue = modules::build("rkv-example-queue", &launch.target)?;
     let queue = modules::upload(leader, &queue).await?;

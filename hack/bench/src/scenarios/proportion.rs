@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Launch};
 use crate::node::Node;
 use crate::samples::Samples;
 use crate::store;
-use crate::table::{Table, mebibytes, millis};
+use crate::table::{Table, mebibytes, millis, seconds};
 use crate::usage;
 
 const WRITERS: u64 = 64;
@@ -86,7 +86,7 @@ async fn measure(launch: &Launch, keys: u64, duration: Duration) -> Result<[Stri
         mebibytes(memory),
         mebibytes(map.used_bytes),
         mebibytes(map.file_bytes),
-        format!("{:.2} s", restart.as_secs_f64()),
+        seconds(restart),
     ])
 }
 

@@ -11,7 +11,7 @@ use crate::cli::ScaleArgs;
 use crate::cluster::{Cluster, Launch};
 use crate::node::Node;
 use crate::store;
-use crate::table::{Table, mebibytes, millis, verdict};
+use crate::table::{Table, mebibytes, millis, seconds, verdict};
 use crate::usage;
 
 /// Size of a key and its value in bytes.
@@ -124,8 +124,4 @@ fn size_of(path: &Path) -> Result<u64> {
         sum += size_of(&entry?.path())?;
     }
     Ok(sum)
-}
-
-fn seconds(duration: Duration) -> String {
-    format!("{:.2} s", duration.as_secs_f64())
 }

@@ -130,7 +130,7 @@ pub(crate) async fn snapshot(
     };
     let threshold = batches + pace.entries(duration);
     let cluster = Cluster::start(launch, args.nodes, &due_after(threshold)).await?;
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
     // The snapshots of a stored machine do not contain its state.
     let store = modules::upload(leader, &modules::build("rkv-kv", &launch.target)?).await?;
     modules::switch(leader, &format!("/fsm/activate?module={store}")).await?;

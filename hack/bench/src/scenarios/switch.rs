@@ -21,7 +21,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) async fn switch(launch: &Launch, args: LoadArgs) -> Result<Table> {
     let component = modules::build("rkv-kv-stored", &launch.target)?;
     let cluster = Cluster::start(launch, NODES, &[]).await?;
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
     store::load(leader, args.keys, &store::value(0)).await?;
     cluster.wait_until_applied().await?;
     let mut writers = Writers::connect(leader, args.writers, args.keys).await?;

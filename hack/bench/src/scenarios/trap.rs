@@ -21,7 +21,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(10);
 /// Runs a command that runs out of fuel, `rounds` times. Then writes for the same time without one.
 pub(crate) async fn trap(launch: &Launch, args: LoadArgs) -> Result<Table> {
     let cluster = Cluster::start(launch, NODES, &[]).await?;
-    let leader = &cluster.nodes()[cluster.leader().await?];
+    let leader = cluster.leader_node().await?;
     store::load(leader, args.keys, &store::value(0)).await?;
     let module = modules::active(leader).await?;
     modules::switch(

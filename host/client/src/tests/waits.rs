@@ -9,6 +9,13 @@ const BRIEF: Duration = Duration::from_millis(500);
 
 const HEAD: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1000000\r\n\r\n";
 
+/// The beginning of a request. It is empty if the connection has failed.
+async fn read_request(stream: &mut tokio::net::TcpStream) -> String {
+    let mut request = [0; 1_024];
+    let length = stream.read(&mut request).await.unwrap_or(0);
+    String::from_utf8_lossy(&request[..length]).into_owned()
+}
+
 /// Answers each request with a head and this beginning, and then sends `drip` again and again.
 async fn stalling(beginning: &'static str, drip: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -17,9 +24,7 @@ async fn stalling(beginning: &'static str, drip: &'static str) -> String {
         let mut connections = tokio::task::JoinSet::new();
         while let Ok((mut stream, _)) = listener.accept().await {
             connections.spawn(async move {
-                let mut request = [0; 1_024];
-                let length = stream.read(&mut request).await.unwrap_or(0);
-                let request = String::from_utf8_lossy(&request[..length]);
+                let request = read_request(&mut stream).await;
                 if request.contains("/servers") || request.contains(CLUSTER_ID) {
                     return;
                 }
@@ -149,9 +154,7 @@ async fn a_backup_may_take_longer_than_the_timeout_to_begin() {
     let serve = async {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut request = [0; 1_024];
-            let length = stream.read(&mut request).await.unwrap_or(0);
-            if request[..length].starts_with(b"GET /backup") {
+            if read_request(&mut stream).await.starts_with("GET /backup") {
                 tokio::time::sleep(2 * BRIEF).await;
                 let _ = stream.write_all(HEAD.as_bytes()).await;
             }
@@ -172,9 +175,7 @@ async fn a_dry_run_is_not_given_up_after_the_share_of_one_attempt() {
     let node = async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut request = [0; 1_024];
-            let length = stream.read(&mut request).await.unwrap_or(0);
-            if String::from_utf8_lossy(&request[..length]).contains("dry-run") {
+            if read_request(&mut stream).await.contains("dry-run") {
                 tokio::time::sleep(Duration::from_millis(1_300)).await;
                 let body = r#"{"accepted":true,"state_bytes":1,"elapsed_ms":1}"#;
                 let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}", body.len());
