@@ -111,10 +111,10 @@ with_cargo() {
 tests() {
     local name
     if (($# > 0)) && ! docker info >/dev/null 2>&1; then
-        for name in $(grep -rh -A 2 'ignore = "needs Docker"' tests/docker | grep -oP 'fn \K\w+'); do
+        while read -r name; do
             echo "$name: no Docker engine answers" >>"$report/not-run"
             set -- "$@" --skip "$name"
-        done
+        done < <(grep -rh -A 2 'ignore = "needs Docker"' tests/docker | grep -oP 'fn \K\w+')
     fi
     if cargo nextest --version >/dev/null 2>&1; then
         with_compiled with_nextest "$@"
