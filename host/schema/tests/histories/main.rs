@@ -109,7 +109,7 @@ impl World {
             next.tables.insert(name, Table::new(fields));
             return next;
         };
-        match random.u8(..26) {
+        match random.u8(..30) {
             0..6 => drop(table.fields.insert(field, new)),
             6..8 => drop(table.fields.remove(field)),
             8..12 if table.indexed.remove(field) => {}
