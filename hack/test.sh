@@ -131,7 +131,8 @@ faults() { "$target/debug/rkv-robustness" --seed "$SEED" "$@"; }
 run_tests() { tests; }
 run_long() { tests --ignored; }
 run_chosen() { if $all; then tests --include-ignored; else tests; fi; }
-run_docs() { with_cargo --doc; }
+# Only the names of doc tests contain this. `--doc` would also run rustdoc for the crates that have `doctest = false`.
+run_docs() { with_cargo --quiet -- --format pretty '(line'; }
 run_faults() { faults --minutes 0.5 --without full-disk; }
 run_all_faults() { faults --minutes 3; }
 run_bugs() { faults --mutations; }
