@@ -216,6 +216,7 @@ mod deliberate_bugs {
                 "--exact",
                 &format!("deliberate_bugs::{test}"),
                 "--nocapture",
+                "--include-ignored",
             ])
             .env(CHILD, failpoint)
             .output()
