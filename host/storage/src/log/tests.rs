@@ -304,17 +304,12 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
     let streamed: Vec<Entry> = log.entries_stream(2..19).await.try_collect().await.unwrap();
     let (mut pages, mut filled) = (log.pages(19), Vec::new());
     for entry in streamed {
-        assert_eq!(
-            entry.payload,
-            openraft::EntryPayload::Blank,
-            "openraft holds no payload"
-        );
+        assert_eq!(entry, Entry::new_blank(entry.log_id));
         filled.push(pages.fill(entry).await.unwrap());
     }
     assert_eq!(filled, entries(1, 2..19));
     for (term, index) in [(2, 5), (1, 20)] {
-        let missing =
-            openraft::entry::RaftEntry::new_blank(rkv_wire::LogId::new_term_index(term, index));
+        let missing = Entry::new_blank(id(term, index));
         log.pages(21)
             .fill(missing)
             .await
