@@ -51,7 +51,12 @@ const MUTATIONS: [Mutation; 9] = [
         bug: "votes are not saved",
         failpoints: "vote-not-saved=return",
         fault: Fault::KillLeader,
-        violations: &["the term of node"],
+        // The node or openraft may notice the loss first, and the node then exits.
+        violations: &[
+            "the term of node",
+            "or votes that the node had confirmed",
+            "must be greater than the leader id",
+        ],
     },
     Mutation {
         bug: "a node applies one command in two hundred wrongly",
