@@ -61,7 +61,7 @@ impl Inspection {
         self.dir.path()
     }
 
-    /// What the node has recorded in marker files.
+    /// Reads the marker files that the node has written.
     pub fn recorded(&self) -> Result<Recorded, StorageError> {
         self.dir.markers().read()
     }

@@ -60,7 +60,7 @@ impl SetBack {
     }
 }
 
-/// What earlier runs of a node have recorded.
+/// The content of the markers that earlier runs of a node have written.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Recorded {
     /// The reason, if the directory has founded a second cluster.

@@ -9,7 +9,7 @@ const MAX_TRIAL_BYTES: usize = 4 << 10;
 /// A command that cannot grow the state is never refused for lack of room up to this size, so that deletes always work.
 const MAX_ESSENTIAL_BYTES: usize = 1 << 10;
 
-/// What a command can do to the disks.
+/// The effect that a command can have on the disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
     /// Renews leases, which would expire in a queue.
@@ -43,7 +43,7 @@ impl Class {
     }
 }
 
-/// What a command waits for. The waits for room refuse it if they take too long.
+/// A condition for which a command waits. If a wait for room times out, the command may be refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
     MeasuredDisks,

@@ -4,7 +4,7 @@ use super::error::StartError;
 use super::inspect::{Facts, Standing};
 use rkv_storage::{Origin, SetBack};
 
-/// What a node does once its log is open.
+/// The steps that a node takes once its log is open.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     /// The node only tells its peers of this finding, and ends.

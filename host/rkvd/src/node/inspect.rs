@@ -8,7 +8,7 @@ use rkv_storage::{DataDir, Origin, Recorded, StorageError};
 use rkv_types::ClusterId;
 use rkv_types::config::Config;
 
-/// What the flags and the data directory say about a node.
+/// Facts about a node, from its flags and its data directory.
 #[derive(Default)]
 pub(super) struct Facts {
     pub(super) dir: String,
@@ -25,7 +25,7 @@ pub(super) struct Facts {
     pub(super) member: Option<Member>,
 }
 
-/// What the database and the log say about a node.
+/// The identity and membership of a node, from its database and its log.
 pub(super) struct Member {
     pub(super) origin: Origin,
     pub(super) cluster: Option<ClusterId>,
