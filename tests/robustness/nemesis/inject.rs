@@ -394,8 +394,7 @@ impl Nemesis {
         for id in self.cluster.ids() {
             if !self.down.contains(&id) && !self.cluster.node_mut(id).is_running() {
                 self.down.insert(id);
-                let log = std::fs::read_to_string(self.cluster.node(id).log_path());
-                let log = log.unwrap_or_default();
+                let log = self.cluster.node(id).log();
                 let panic = log.lines().skip_while(|it| !it.contains("panicked at"));
                 let why = panic.skip(1).take(1).chain(log.lines().last()).next();
                 let why = why.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The table of changes in `docs/services/tables.md`, a test for each row.
+//! The table of changes in `docs/services/schema-changes.md`, a test for each row.
 
 use rkv_tables::Test;
 use rkv_tables::prelude::*;

@@ -14,11 +14,8 @@ use crate::base::{ClientCommand, ProposeError};
 use crate::node::{InFlight, RaftNode};
 use crate::peers::{ForwardPool, Forwarder, Target};
 use rkv_machine::{MachineHandle, View};
-use rkv_types::{TrapKind, clock, failpoint};
+use rkv_types::{TrapKind, clock};
 use rkv_wire::{Command, Proposal, Reply};
-
-/// With the failpoint `quorum-not-awaited`, a command is acknowledged after this long without a commit.
-const UNSAFE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The pause before a command that found no leader is tried again.
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
@@ -149,18 +146,9 @@ impl Commands {
                 (proposal, Some(admitted))
             }
         };
-        let is_unsafe = failpoint::is_armed("quorum-not-awaited");
-        let timeout = if is_unsafe {
-            UNSAFE_TIMEOUT
-        } else {
-            command.timeout()
-        };
-        let timeout = timeout.min(self.node.request_timeout);
+        let timeout = command.timeout().min(self.node.request_timeout);
         let proposed_at = Instant::now();
-        let (index, reply) = match self.node.propose_within(proposal, timeout).await {
-            Err(ProposeError::Unknown(_)) if is_unsafe => return Ok(Bytes::new()),
-            proposed => proposed?,
-        };
+        let (index, reply) = self.node.propose_within(proposal, timeout).await?;
         drop(admitted);
         if let Some(request_id) = &command.request_id {
             tracing::debug!(request_id, index, "the command of a request was applied");

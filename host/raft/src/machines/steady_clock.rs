@@ -1,4 +1,4 @@
-//! The steady time of a cluster: milliseconds for which it was able to commit commands.
+//! The steady time of a machine: milliseconds for which the cluster was able to commit commands.
 
 use std::time::{Duration, Instant};
 

@@ -20,8 +20,8 @@ use super::message::{Append, AppendResponse, Envelope};
 use super::witness::Witness;
 use crate::base::SetBack;
 use rkv_net::stream::NetStream;
-use rkv_types::NodeId;
-use rkv_wire::TypeConfig;
+use rkv_types::{NodeId, failpoint};
+use rkv_wire::{LogId, TypeConfig};
 
 /// Requests in flight to one follower. Each has about 1 MiB of entries at most, so this limits what a leader buffers
 /// for a slow follower.
@@ -29,6 +29,9 @@ const MAX_INFLIGHT: usize = 16;
 
 /// If a follower takes longer than this for one append, replication to it starts again, with backoff.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(5);
+
+/// With the failpoint `quorum-not-awaited`, a follower that is silent for this long counts as having stored a request.
+const UNSAFE_DEADLINE: Duration = Duration::from_millis(200);
 
 type Answer = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -94,6 +97,7 @@ struct InFlight {
     id: u64,
     /// The term of the leader.
     term: u64,
+    last: Option<LogId>,
 }
 
 struct Session<S> {
@@ -116,7 +120,12 @@ where
         &mut self,
         lane: &mut AppendConnection,
     ) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
-        let mut deadline = Instant::now() + PROGRESS_DEADLINE;
+        let is_unsafe = failpoint::is_armed("quorum-not-awaited");
+        let patience = match is_unsafe {
+            true => UNSAFE_DEADLINE,
+            false => PROGRESS_DEADLINE,
+        };
+        let mut deadline = Instant::now() + patience;
         loop {
             if self.input.is_none() && self.inflight.is_empty() {
                 return Ok(None);
@@ -128,14 +137,14 @@ where
                     if let Some(result) = self.receive(frame)? {
                         return Ok(Some(result));
                     }
-                    deadline = Instant::now() + PROGRESS_DEADLINE;
+                    deadline = Instant::now() + patience;
                 }
                 request = next_of(&mut self.input), if may_send && self.input.is_some() => {
                     match request {
                         None => self.input = None,
                         Some(request) => {
                             if self.inflight.is_empty() {
-                                deadline = Instant::now() + PROGRESS_DEADLINE;
+                                deadline = Instant::now() + patience;
                             }
                             // openraft never cancels a session, so a follower that stops reading must not block one.
                             let sent = timeout(PROGRESS_DEADLINE, self.send(lane, request)).await;
@@ -144,7 +153,10 @@ where
                     }
                 }
                 () = tokio::time::sleep_until(deadline), if !self.inflight.is_empty() => {
-                    return Err(self.timed_out());
+                    let sent = self.inflight.pop_front().filter(|_| is_unsafe);
+                    let sent = sent.ok_or_else(|| self.timed_out())?;
+                    self.first_id = sent.id + 1;
+                    return Ok(Some(Ok(sent.last)));
                 }
             }
         }
@@ -166,8 +178,8 @@ where
     ) -> io::Result<()> {
         let id = lane.next_id;
         lane.next_id += 1;
-        let term = request.vote.leader_id.term;
-        self.inflight.push_back(InFlight { id, term });
+        let (term, last) = (request.vote.leader_id.term, request.last_log_id());
+        self.inflight.push_back(InFlight { id, term, last });
         let message = Append {
             session: self.number,
             request,
@@ -228,7 +240,7 @@ mod tests {
 
     use super::super::frame;
     use super::*;
-    use rkv_wire::{Entry, LogId, Vote};
+    use rkv_wire::{Entry, Vote};
 
     fn id(index: u64) -> LogId {
         LogId::new_term_index(1, index)
