@@ -127,8 +127,17 @@ type Remedy = { reason: string; actions: string[] };
 type Outlook = {
   changes: string[];
   effects?: { text: string; needs_confirmation: boolean }[];
+  way_back?: string[];
   warnings: string[];
   jobs: Job[];
+};
+
+type FunctionReport = {
+  name: string;
+  calls: number;
+  differences: number;
+  failures: number;
+  example?: { call?: string; what: string; place?: string; old: string; new: string };
 };
 
 type DryRun = {
@@ -142,6 +151,9 @@ type DryRun = {
   replay?: {
     commands: number;
     differences: number;
+    failures?: number;
+    functions?: FunctionReport[];
+    warnings?: string[];
     first: { index: number; what: string; old: string; new: string }[];
     state_differs: boolean;
     refusals_change_state: boolean;

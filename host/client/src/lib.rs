@@ -56,7 +56,8 @@ pub mod worker;
 /// The types of modules, dry runs and activations.
 pub mod machine {
     pub use crate::modules::{
-        Description, Difference, DryRun, Message, Module, Replay, Start, Switched, Trial,
+        Description, Difference, DryRun, Example, FunctionReport, Message, Module, Replay, Start,
+        Switched, Trial,
     };
 }
 

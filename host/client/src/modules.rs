@@ -70,6 +70,15 @@ pub struct Trial {
     /// Commands that the module has refused have changed its state.
     #[serde(default)]
     pub refusals_change_state: bool,
+    /// The calls that have succeeded in the active module, and throw or trap in the new one.
+    #[serde(default)]
+    pub failures: u64,
+    /// The replay of a service, for each of its functions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<FunctionReport>,
+    /// Suspicious writes of the new module, and data that the replay has not compared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// How the activation would change the tables of a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
@@ -87,6 +96,48 @@ impl Trial {
             || self.state_differs
             || self.refusals_change_state
     }
+
+    /// Whether any earlier command was replayed. If not, a lack of differences says little.
+    pub fn has_looked(&self) -> bool {
+        (self.dry_run.replay.as_ref()).is_some_and(|replay| replay.commands > 0)
+    }
+}
+
+/// The comparison of the active and the new module on one function of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FunctionReport {
+    /// For a timer, `table.field`.
+    pub name: String,
+    /// `command`, `query` or `timer`.
+    pub kind: String,
+    /// The calls that both modules got. 0 if the function was not tried.
+    pub calls: u64,
+    /// The calls with different results.
+    pub differences: u64,
+    /// The calls that have succeeded in the active module, and throw or trap in the new one.
+    pub failures: u64,
+    /// The first failure, or else the first difference.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example: Option<Example>,
+}
+
+/// A call of a service with different results.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Example {
+    /// The function with its arguments. Empty for a timer.
+    pub call: String,
+    /// `answer`, `rows`, `messages`, `events`, `exception` or `trap`.
+    pub what: String,
+    /// The table, key and field, or the path within the answer. Empty if the whole result differs.
+    pub place: String,
+    /// The value of the active module.
+    pub old: String,
+    /// The value of the new module.
+    pub new: String,
 }
 
 /// The comparison of the active and the new module on the most recent commands of the log.
@@ -264,11 +315,18 @@ impl Client {
             .compiling();
         let answer = self.call(call, Repeat::Read).await?.body;
         let all: Value = parse(&answer)?;
+        let (dry_run, replay): (DryRun, _) = (parse(&answer)?, &all["replay"]);
+        // An older node counts no failures, but its first differences show traps.
+        let first = dry_run.replay.iter().flat_map(|it| &it.first);
+        let traps = first.filter(|it| it.what == "trap" && !it.old.starts_with("the module "));
         Ok(Trial {
-            dry_run: parse(&answer)?,
+            failures: (replay["failures"].as_u64()).unwrap_or_else(|| traps.count() as u64),
+            functions: Vec::deserialize(&replay["functions"]).unwrap_or_default(),
+            warnings: Vec::deserialize(&replay["warnings"]).unwrap_or_default(),
+            dry_run,
             state_changed: all["state_changed"] == true,
-            state_differs: all["replay"]["state_differs"] == true,
-            refusals_change_state: all["replay"]["refusals_change_state"] == true,
+            state_differs: replay["state_differs"] == true,
+            refusals_change_state: replay["refusals_change_state"] == true,
             tables: Outlook::deserialize(&all["tables"]).ok(),
             remedy: Remedy::deserialize(&all["remedy"]).ok(),
         })

@@ -42,7 +42,7 @@ pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
 pub use dispatch::{Cluster, Machines, Pace};
-pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun};
+pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun, FunctionReport};
 pub use error::MachineError;
 pub use events::{
     EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone, InvalidEventId, KeyRange,

@@ -3,6 +3,7 @@
 //! ```text
 //! maps      the maps of a node
 //! map       a writable map: transactions, flush points, and the rollback state
+//! changes   the difference between two states
 //! stream    a map as bytes, for backups and other nodes
 //! file      writes flush points to the file, in the background
 //! walk      reads a whole file between flushes: the scrub, and the copy that shrinks it
@@ -21,6 +22,7 @@
 //! always contains the state at some flush point, and the Raft log is its write-ahead log.
 
 mod budget;
+mod changes;
 mod damage;
 #[cfg(test)]
 mod damage_tests;
@@ -42,6 +44,7 @@ mod view;
 mod walk;
 
 pub use budget::{Budget, MapSizes, Operation, Reservation, SNAPSHOTS_ON_DISK, Shortage};
+pub use changes::{Change, Changes};
 pub use error::MapError;
 pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile, Turn};
 pub use folder::{Folder, OsFolder, Space};

@@ -17,12 +17,16 @@ use crate::key::Key;
 use crate::stats::{MAX_ROLLBACK_BYTES, MAX_ROLLBACK_PAIRS, ROLLBACK, live_key, rollback_key};
 use crate::view::{Layer, memory_of};
 use crate::{
-    Data, EncodeMeta, FlushPoint, MapError, MapFile, RollbackState, Span, Stats, Undo, View,
+    Change, Changes, Data, EncodeMeta, FlushPoint, MapError, MapFile, RollbackState, Span, Stats,
+    Undo, View,
 };
 
 /// A flush point is due after this many bytes of writes. Results depend on where flush points are,
 /// so changing this value needs a new log version.
 const FLUSH_POINT_BYTES: u64 = 32 << 20;
+
+/// A map stops watching changes that take more memory than this.
+const MAX_WATCHED_BYTES: usize = 4 << 20;
 
 /// A map with one writer. Without a file, its writes stay in memory.
 #[derive(Debug, Default)]
@@ -36,6 +40,8 @@ pub struct Map {
     undo: Undo,
     /// Reverts the writes since the last mark.
     journal: Option<Journal>,
+    /// The changes since [`Self::watch`].
+    watched: Option<Changes>,
     stats: Stats,
     gaps: Gaps,
     replaced_bytes: u64,
@@ -190,6 +196,12 @@ impl Map {
     pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Data>, MapError> {
         let old = self.write(&live_key(key), value)?;
         self.replaced_bytes += old.as_ref().map_or(0, |old| old.len() as u64);
+        let bytes = value.map_or(0, <[u8]>::len);
+        (self.watched).take_if(|it| it.bytes() + bytes > MAX_WATCHED_BYTES);
+        if let Some(watched) = self.watched.as_mut().filter(|_| old.as_deref() != value) {
+            let (old, new) = (old.clone(), value.map(Data::from));
+            watched.add(key.into(), Change { old, new });
+        }
         if let Some(rollback) = self.stats.rollback.filter(|_| old.as_deref() != value) {
             let key = rollback_key(rollback.since, key);
             let first = self.read(&key)?;
@@ -209,6 +221,16 @@ impl Map {
             (self.stats.rollback).take_if(|it| is_one_too_many || is_large(it));
         }
         Ok(old)
+    }
+
+    /// Begins to collect the changes of [`Self::set`]. An undo does not remove them.
+    pub fn watch(&mut self) {
+        self.watched = Some(Changes::default());
+    }
+
+    /// The changes since [`Self::watch`], unless they took too much memory. Ends the watch.
+    pub fn take_changes(&mut self) -> Option<Changes> {
+        self.watched.take()
     }
 
     /// Writes a file key, which includes the prefix byte. Returns the old value.

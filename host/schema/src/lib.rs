@@ -14,12 +14,14 @@ mod service;
 mod status;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 pub use listing::{Page, Selection};
 pub use plan::Outlook;
 pub use schema::{Kind, Schema, is_name, message};
 pub use service::{Pairs, Service, Visit, get};
 pub use status::{Backlog, Catalog, Status, Timers};
+pub use versions::{FailedTimer, Mismatch, Versions, timer_progress};
 
 /// The protocol of a module that writes a schema.
 pub const PROTOCOL: &str = "rkv:tables@1";
@@ -33,6 +35,15 @@ pub const OPERATOR: &str = "\0operator";
 /// The code with which a service refuses a wrong name or argument.
 pub const MALFORMED: u32 = 1;
 
+/// The code of an exception in TypeScript.
+pub const EXCEPTION: u32 = 2;
+
+/// The code with which a service refuses a call that needs an unfinished index.
+pub const BUILDING: u32 = 8;
+
+/// The first code that is left to the author of a service.
+pub const FIRST_OWN_CODE: u32 = 10;
+
 /// The tuple `(0, "schema")`.
 pub const SCHEMA_KEY: &[u8] = b"\x14\x02schema\0";
 /// The tuple `(0, "catalog")`.
@@ -41,6 +52,16 @@ pub const CATALOG_KEY: &[u8] = b"\x14\x02catalog\0";
 pub const TIMERS_KEY: &[u8] = b"\x14\x02timers\0";
 /// The tuple `(0, "outboxes")`.
 pub const OUTBOXES_KEY: &[u8] = b"\x14\x02outboxes\0";
+
+/// Whether a key belongs to a table or an index. The library's own keys begin with the number 0.
+pub fn is_row_or_entry(key: &[u8]) -> bool {
+    !key.starts_with(&SCHEMA_KEY[..1])
+}
+
+/// Whether a key is one of the two in which an activation records the module's types.
+pub fn describes_types(key: &[u8]) -> bool {
+    key == SCHEMA_KEY || key == b"\x14\x02shapes\0"
+}
 
 /// The module violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

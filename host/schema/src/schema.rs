@@ -45,7 +45,7 @@ pub struct Schema {
     events: Map<String, Value>,
     /// The options of the tables that are outboxes.
     #[serde(skip_serializing_if = "Map::is_empty")]
-    outboxes: Map<String, Value>,
+    pub(crate) outboxes: Map<String, Value>,
     pub(crate) types: Map<String, Value>,
     /// Human-readable descriptions of the changes that the last activation made.
     pub(crate) changes: Vec<String>,

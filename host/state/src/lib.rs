@@ -30,7 +30,10 @@ use rkv_wasm::{Context, Event, Module};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
-pub use stored::{CallTotals, Calls, ROLLBACK_MS, Stored, Switch, frozen_map, read_portable};
+pub use stored::{
+    Call, CallTotals, Calls, Effects, ROLLBACK_MS, Recording, Step, Stored, Switch, frozen_map,
+    read_portable,
+};
 
 /// A module with its state. Must not be used after a method has returned an error.
 pub trait State: Debug + Send {

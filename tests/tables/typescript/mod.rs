@@ -2,6 +2,7 @@
 
 mod author;
 mod determinism;
+mod dry_run;
 mod switching;
 
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! The result of a dry run as text.
 
-use rkv_client::machine::{Difference, Replay, Trial};
+use rkv_client::machine::{Difference, Example, FunctionReport, Replay, Trial};
 use rkv_client::tables::Outlook;
 
 use super::advice::with_flags;
@@ -16,6 +16,8 @@ const STATE_DIFFERS: &str = "the same commands lead to another state, under the 
                              present state is misread: raise `schema` and convert the state in `migrate`";
 const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its state, and that is not undone. Check a \
                                      command before the first change";
+
+const NOT_LOOKED: &str = "warning: no command of the log was run again, so a changed meaning of the state would not show";
 
 pub(crate) fn summary(tried: &Trial) -> String {
     let result = match &tried.dry_run.reason {
@@ -40,10 +42,18 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
         (tried.refusals_change_state, REFUSALS_CHANGE_STATE),
     ];
     let of_state = of_state.into_iter().filter(|(is_found, _)| *is_found);
-    let of_commands = tried.dry_run.replay.iter().flat_map(replay);
-    let warnings = of_state.map(|(_, text)| format!("warning: {text}"));
+    let of_commands = (tried.dry_run.replay.iter()).flat_map(|it| replay(it, &tried.functions));
+    let warnings = of_state
+        .map(|it| it.1)
+        .chain(tried.warnings.iter().map(String::as_str));
+    let warnings = warnings.map(|text| format!("warning: {}", shown(text.as_bytes())));
+    let not_looked = (tried.dry_run.accepted && !tried.has_looked()).then(|| NOT_LOOKED.to_owned());
     let of_tables = tried.tables.iter().flat_map(outlook);
-    of_tables.chain(of_commands).chain(warnings).collect()
+    of_tables
+        .chain(of_commands)
+        .chain(warnings)
+        .chain(not_looked)
+        .collect()
 }
 
 pub(super) fn outlook(outlook: &Outlook) -> Vec<String> {
@@ -54,30 +64,83 @@ pub(super) fn outlook(outlook: &Outlook) -> Vec<String> {
     let warnings = outlook.warnings.iter();
     let warnings = warnings.map(|it| format!("warning: {}", shown(it.as_bytes())));
     let jobs = outlook.jobs.iter().map(tables::job);
-    changes.chain(jobs).chain(warnings).collect()
+    let way_back = outlook.way_back.iter();
+    let way_back = way_back.map(|it| format!("the way back: {}", shown(it.as_bytes())));
+    changes
+        .chain(jobs)
+        .chain(way_back)
+        .chain(warnings)
+        .collect()
 }
 
-/// A summary line, then one line for each of the first differences.
-fn replay(replay: &Replay) -> Vec<String> {
+/// A summary line, then the functions of a service, or one line for each of the first differences.
+fn replay(replay: &Replay, functions: &[FunctionReport]) -> Vec<String> {
     let found = match replay.differences {
         0 => "no difference".to_owned(),
         1 => "1 difference".to_owned(),
         number => format!("{number} differences"),
     };
-    let mut lines = vec![format!(
-        "{} earlier commands again: {found}, in {} ms instead of {} ms",
-        replay.commands, replay.new_ms, replay.old_ms
-    )];
-    lines.extend(replay.first.iter().map(difference));
-    let listed = u64::try_from(replay.first.len()).unwrap_or(u64::MAX);
-    let others = replay.differences.saturating_sub(listed);
-    if others > 0 && listed > 0 {
-        lines.push(format!("and {others} more"));
+    let mut lines = Vec::new();
+    if replay.commands > 0 {
+        lines.push(format!(
+            "{} earlier commands again: {found}, in {} ms instead of {} ms",
+            replay.commands, replay.new_ms, replay.old_ms
+        ));
+    }
+    let mut functions: Vec<_> = functions.iter().collect();
+    functions.sort_by_key(|it| (it.failures == 0, it.differences == 0, it.calls == 0));
+    for report in &functions {
+        lines.push(function(report));
+        lines.extend(report.example.iter().flat_map(example));
+    }
+    if functions.is_empty() {
+        lines.extend(replay.first.iter().map(difference));
+        let listed = u64::try_from(replay.first.len()).unwrap_or(u64::MAX);
+        let others = replay.differences.saturating_sub(listed);
+        if others > 0 && listed > 0 {
+            lines.push(format!("and {others} more"));
+        }
     }
     if let Some(reason) = &replay.reason {
         lines.push(format!("not all: {}", shown(reason.as_bytes())));
     }
     lines
+}
+
+fn function(report: &FunctionReport) -> String {
+    let counted = |count: u64, one: &str, many: &str| match count {
+        1 => format!("1 {one}"),
+        _ => format!("{count} {many}"),
+    };
+    let calls = counted(report.calls, "call", "calls");
+    let differences = counted(report.differences, "differs", "differ");
+    let failures = counted(report.failures, "now throws or traps", "now throw or trap");
+    let found = match (report.calls, report.differences, report.failures) {
+        (0, ..) => "not tried".to_owned(),
+        (_, 0, _) => format!("{calls}, no difference"),
+        (.., 0) => format!("{calls}, {differences}"),
+        _ => format!("{calls}, {differences}, {failures}"),
+    };
+    format!("{}: {found}", shown(report.name.as_bytes()))
+}
+
+fn example(example: &Example) -> Vec<String> {
+    let Example {
+        call,
+        what,
+        place,
+        old,
+        new,
+        ..
+    } = example;
+    let call = (!call.is_empty()).then(|| format!("  call: {call}"));
+    let place = format!("{what} {place}");
+    let result = format!("  {}: {new} instead of {old}", place.trim_end());
+    let lines = call.into_iter().chain([result]);
+    // The node has escaped the texts already.
+    lines
+        .map(|line| shown(line.as_bytes()).replace("\\\\", "\\"))
+        .collect()
 }
 
 fn difference(difference: &Difference) -> String {
@@ -160,6 +223,38 @@ mod tests {
             replay.reason = Some("5 s are over".to_owned());
         }
         assert!(summary(&cut).ends_with("\nnot all: 5 s are over"));
+    }
+
+    #[test]
+    fn the_functions_of_a_service_are_listed_with_the_worst_first() {
+        let mut json = serde_json::to_value(tried(4, &[("a", "b")])).unwrap();
+        json["functions"] = serde_json::json!([
+            { "name": "refund" },
+            { "name": "mine", "calls": 1 },
+            { "name": "bid", "calls": 412, "differences": 3, "example":
+                { "call": "{\"bid\":{}}", "what": "rows", "place": "lots [7].price", "old": "100", "new": "1" } },
+            { "name": "lots.ends", "calls": 2, "differences": 1, "failures": 1, "example":
+                { "what": "exception", "old": "accepted", "new": "TypeError" } },
+        ]);
+        let text = super::summary(&serde_json::from_value(json).unwrap());
+        let expected = [
+            "lots.ends: 2 calls, 1 differs, 1 now throws or traps",
+            "  exception: TypeError instead of accepted",
+            "bid: 412 calls, 3 differ",
+            "  call: {\"bid\":{}}",
+            "  rows lots [7].price: 1 instead of 100",
+            "mine: 1 call, no difference",
+            "refund: not tried",
+        ];
+        assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_replay_of_nothing_is_no_pass() {
+        let mut empty = tried(0, &[]);
+        empty.replay.iter_mut().for_each(|it| it.commands = 0);
+        let expected = format!("it takes over the state, in 5 ms\n{NOT_LOOKED}");
+        assert_eq!(summary(&empty), expected);
     }
 
     #[test]

@@ -11,10 +11,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use rkv_map::{EncodeMeta, FlushPoint, Undo};
+use rkv_state::Recording;
 use rkv_types::{LogIndex, failpoint};
 use rkv_wire::{LogId, Proposal, Wire, WireError, put, take};
 
-use super::Machine;
+use super::{Machine, saved_calls};
 use crate::cluster::MachineEntry;
 use crate::compat;
 use crate::error::MachineError;
@@ -44,10 +45,12 @@ struct FlushedMeta {
     applied: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     stored_meta: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    calls: Bytes,
 }
 
-/// Encodes machine metadata for a map's file.
-pub(crate) fn meta_for_map(meta: &MachineMeta) -> Vec<u8> {
+/// Encodes machine metadata for a map's file, with the calls that lead to the map.
+pub(crate) fn meta_for_map(meta: &MachineMeta, recording: Recording) -> Vec<u8> {
     let stored_meta = FlushedMeta {
         applied: meta
             .applied
@@ -55,6 +58,7 @@ pub(crate) fn meta_for_map(meta: &MachineMeta) -> Vec<u8> {
             .unwrap_or_default()
             .into(),
         stored_meta: meta.to_wire().into(),
+        calls: saved_calls::save(recording),
     };
     let mut bytes = Vec::new();
     put(&stored_meta, &mut bytes);
@@ -63,15 +67,22 @@ pub(crate) fn meta_for_map(meta: &MachineMeta) -> Vec<u8> {
 
 /// Decodes the machine metadata that is stored in a map's file.
 pub fn meta_of_map(bytes: Vec<u8>) -> Result<MachineMeta, MachineError> {
+    Ok(read_head(bytes)?.0)
+}
+
+/// Decodes the machine metadata and finds the [saved calls](saved_calls) that are stored in a map's file.
+pub(super) fn read_head(bytes: Vec<u8>) -> Result<(MachineMeta, Bytes), MachineError> {
     let read = || {
         let FlushedMeta {
             applied,
             stored_meta,
+            calls,
         } = take(bytes.into())?;
-        Ok(MachineMeta {
+        let meta = MachineMeta {
             applied: Some(LogId::read(applied)?),
             ..MachineMeta::read(stored_meta)?
-        })
+        };
+        Ok((meta, calls))
     };
     read().map_err(|error: WireError| MachineError::Damaged(format!("the head of a map: {error}")))
 }
@@ -84,6 +95,7 @@ impl Machine {
             return Ok(());
         };
         let (meta, log) = (self.meta.clone(), self.context.catalog.stores.log.clone());
+        let recording = stored.recording().cloned().unwrap_or_default();
         let stored_meta: EncodeMeta = Box::new(move || {
             // Make the log durable first. Otherwise a restart could find the map ahead of the log, and of the access
             // rights in the log.
@@ -91,17 +103,19 @@ impl Machine {
                 futures::executor::block_on(log.flush_committed()).map_err(io::Error::from)?;
             }
             failpoint::crash_at("map-flush");
-            Ok(meta_for_map(&meta))
+            Ok(meta_for_map(&meta, recording))
         });
         let undo = stored.add_flush_point(Some(stored_meta))?;
+        // The dry run of a service uses the recording.
+        let undo = undo.filter(|_| !self.meta.has_tables());
         let mut earlier = VecDeque::new();
         let same_module = |flush_points: &FlushPoints| {
             flush_points.last.active_since() == self.meta.active_since()
         };
         if let Some((flush_points, undo)) = self.flush_points.take().filter(same_module).zip(undo) {
             earlier = flush_points.earlier;
-            if flush_points.last.commands < self.meta.commands {
-                let bytes = undo.bytes();
+            let bytes = undo.bytes();
+            if bytes > 0 || flush_points.last.client_commands() < self.meta.client_commands() {
                 earlier.push_back((flush_points.last, Arc::new(undo), bytes));
             }
         }

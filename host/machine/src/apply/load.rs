@@ -5,7 +5,8 @@ use rkv_storage::{ANY_MODULE, PurgeFloor, SnapshotFile};
 use rkv_types::{LogIndex, TrapKind};
 use rkv_wire::{LogId, versions};
 
-use super::{FlushPoints, Machine, meta_of_map};
+use super::flush_points::read_head;
+use super::{FlushPoints, Machine, saved_calls};
 use crate::catalog::{Contents, EntryReader, MapName, Part};
 use crate::error::MachineError;
 
@@ -78,7 +79,7 @@ impl Machine {
     /// Resumes from the map that a snapshot refers to. The map's file may be at a later flush point than the snapshot.
     fn resume_map(&mut self, name: MapName) -> Result<(), MachineError> {
         let (map, stored_meta) = self.context.catalog.stores.maps.resume(name.id)?;
-        let stored_meta = meta_of_map(stored_meta)?;
+        let (stored_meta, calls) = read_head(stored_meta)?;
         let in_file = stored_meta.applied.map_or(0, |id| id.index);
         let mut meta = name.current_meta(stored_meta, &self.meta)?;
         let active = meta.active.as_ref();
@@ -97,7 +98,11 @@ impl Machine {
         });
         meta.applied = meta.applied.max(self.meta.applied);
         self.meta = meta;
-        self.state = Some(Box::new(Stored::resume(setup, map)));
+        self.state = Some(Box::new(Stored::resume(
+            setup,
+            map,
+            saved_calls::restore(calls),
+        )));
         Ok(())
     }
 

@@ -9,6 +9,7 @@ mod frozen;
 mod halt;
 mod load;
 mod queries;
+mod saved_calls;
 
 use std::sync::Arc;
 

@@ -1,20 +1,19 @@
 //! Where the results of two modules differ.
 
-use std::fmt::Write;
+use std::collections::BTreeSet;
 
+use rkv_schema::Kind;
 use rkv_types::LogIndex;
 use rkv_wasm::Event;
 use rkv_wire::Reply;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use super::excerpt::{is_long, push, truncate};
 use crate::meta::Handled;
 
 /// The maximum number of differences that are described. Further differences are only counted.
 const MAX_DESCRIBED: usize = 10;
-
-/// The maximum length of a description, in characters.
-const MAX_CHARS: usize = 200;
 
 /// The results of the newest commands in the active module and in a new one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -23,10 +22,18 @@ pub struct Comparison {
     pub from: LogIndex,
     /// Log index of the last command.
     pub to: LogIndex,
-    /// Commands that both modules got.
+    /// Earlier commands that both modules got. Includes the timers of a service, but no ticks.
     pub commands: u64,
-    /// Commands with different results.
+    /// Calls with different results.
     pub differences: u64,
+    /// The differences in which a call has succeeded, and throws or traps in the new module.
+    pub failures: u64,
+    /// For a service: each of its functions, including those that were not tried.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<FunctionReport>,
+    /// Suspicious writes of the new module, and data that was not compared.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub warnings: BTreeSet<String>,
     /// The first few differences.
     pub first: Vec<Difference>,
     /// Whether the two modules end with different snapshots, although they have the same schema.
@@ -42,6 +49,24 @@ pub struct Comparison {
     pub reason: Option<String>,
 }
 
+/// The results for one function of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct FunctionReport {
+    /// For a timer, `table.field`.
+    pub name: String,
+    /// `command`, `query` or `timer`.
+    pub kind: &'static str,
+    /// The calls that both modules got.
+    pub calls: u64,
+    /// As [`Comparison::differences`].
+    pub differences: u64,
+    /// As [`Comparison::failures`].
+    pub failures: u64,
+    /// The first failure, or else the first difference.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example: Option<Difference>,
+}
+
 /// A command with different results.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Difference {
@@ -49,6 +74,15 @@ pub struct Difference {
     pub index: LogIndex,
     /// The part of the result that differs.
     pub what: Differing,
+    /// Whether the call has succeeded, and throws or traps in the new module.
+    #[serde(rename = "failure")]
+    pub is_failure: bool,
+    /// For a service: the function with its arguments.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub call: String,
+    /// For a service: the table, key and field, or the path within the answer.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub place: String,
     /// The active module's result, in human-readable form.
     pub old: String,
     /// The new module's result, in human-readable form.
@@ -65,12 +99,20 @@ pub enum Differing {
     Events,
     /// Whether or how the module trapped.
     Trap,
+    /// The new version of a service has thrown an exception.
+    Exception,
+    /// The rows that a service has written.
+    Rows,
+    /// The messages that a service has sent.
+    Messages,
 }
 
 /// The result of a command, reduced to hashes and short excerpts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
     index: LogIndex,
+    is_tick: bool,
+    has_succeeded: bool,
     has_trapped: bool,
     answer: Digested,
     events: Digested,
@@ -84,13 +126,20 @@ struct Digested {
 }
 
 impl Comparison {
+    pub(super) fn count_command(&mut self, index: LogIndex) {
+        if self.commands == 0 {
+            self.from = index;
+        }
+        self.to = index;
+        self.commands += 1;
+    }
+
     /// Adds the results of one command.
     pub(super) fn add(&mut self, old: &Record, new: Record) {
-        if self.commands == 0 {
-            self.from = old.index;
+        if !old.is_tick {
+            self.count_command(old.index);
         }
-        self.to = old.index;
-        self.commands += 1;
+        let (index, is_failure) = (old.index, old.has_succeeded && new.has_trapped);
         let (what, old, new) = if old.answer != new.answer {
             let what = match old.has_trapped || new.has_trapped {
                 true => Differing::Trap,
@@ -102,15 +151,56 @@ impl Comparison {
         } else {
             return;
         };
+        self.add_difference(Difference {
+            index,
+            what,
+            is_failure,
+            call: String::new(),
+            place: String::new(),
+            old: old.text.clone(),
+            new: new.text,
+        });
+    }
+
+    fn add_difference(&mut self, difference: Difference) {
         self.differences += 1;
+        self.failures += u64::from(difference.is_failure);
         if self.first.len() < MAX_DESCRIBED {
-            self.first.push(Difference {
-                index: self.to,
-                what,
-                old: old.text.clone(),
-                new: new.text,
-            });
+            self.first.push(difference);
         }
+    }
+
+    /// The report of a function, which is added if necessary. A timer has no kind.
+    pub(super) fn function(&mut self, kind: Option<Kind>, name: &str) -> &mut FunctionReport {
+        let known = self.functions.iter().position(|it| it.name == name);
+        let at = known.unwrap_or_else(|| {
+            self.functions.push(FunctionReport {
+                name: name.to_owned(),
+                kind: match kind {
+                    Some(Kind::Command) => "command",
+                    Some(Kind::Query) => "query",
+                    None => "timer",
+                },
+                ..FunctionReport::default()
+            });
+            self.functions.len() - 1
+        });
+        &mut self.functions[at]
+    }
+
+    pub(super) fn add_of_function(
+        &mut self,
+        kind: Option<Kind>,
+        name: &str,
+        difference: Difference,
+    ) {
+        let report = self.function(kind, name);
+        if report.differences == 0 || report.failures == 0 && difference.is_failure {
+            report.example = Some(difference.clone());
+        }
+        report.differences += 1;
+        report.failures += u64::from(difference.is_failure);
+        self.add_difference(difference);
     }
 }
 
@@ -118,6 +208,8 @@ impl From<Handled> for Record {
     fn from(outcome: Handled) -> Self {
         Self {
             index: outcome.context.index,
+            is_tick: outcome.is_tick,
+            has_succeeded: matches!(outcome.reply, Reply::Response(_)),
             has_trapped: matches!(outcome.reply, Reply::Trapped(_)),
             answer: Digested::answer(&outcome.reply),
             events: Digested::events(&outcome.events),
@@ -179,43 +271,6 @@ impl Digested {
     }
 }
 
-/// Whether `text` has certainly more characters than are shown.
-fn is_long(text: &str) -> bool {
-    text.len() > MAX_CHARS * char::MAX.len_utf8()
-}
-
-/// Appends `bytes` to `text` until `is_long` is true. Escapes control characters and invalid UTF-8.
-fn push(text: &mut String, bytes: &[u8]) {
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if is_long(text) {
-                return;
-            }
-            match u8::try_from(letter) {
-                Ok(byte) if byte.is_ascii_control() => {
-                    text.extend(byte.escape_ascii().map(char::from));
-                }
-                _ if letter.is_control() => text.extend(letter.escape_default()),
-                _ => text.push(letter),
-            }
-        }
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{}", chunk.invalid().escape_ascii());
-        if is_long(text) {
-            return;
-        }
-    }
-}
-
-fn truncate(mut text: String) -> String {
-    if text.chars().nth(MAX_CHARS).is_some() {
-        let end = text.char_indices().nth(MAX_CHARS - 1);
-        text.truncate(end.map_or(0, |(end, _)| end));
-        text.push('…');
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use rkv_types::clock::Time;
@@ -223,6 +278,7 @@ mod tests {
     use rkv_wire::LogId;
 
     use super::*;
+    use crate::dry_run::excerpt::MAX_CHARS;
     use crate::meta::MachineMeta;
 
     fn record(index: LogIndex, reply: Reply, events: &[(&str, &str)]) -> Record {
@@ -240,6 +296,7 @@ mod tests {
             reply,
             events,
             was_executed: true,
+            is_tick: false,
         }
         .into()
     }
@@ -300,7 +357,7 @@ mod tests {
             comparison.commands,
             comparison.differences,
         );
-        assert_eq!(counts, (7, 10, 8, 4));
+        assert_eq!((counts, comparison.failures), ((7, 10, 8, 4), 1));
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Dry runs: restores a copy of this node's state into another module, while commands are applied.
 
 mod comparison;
+mod excerpt;
 mod rehearsal;
 mod replay;
+mod service;
 mod start;
 mod stop;
 
@@ -20,7 +22,7 @@ use crate::apply::MachineContext;
 use crate::compat::rules_of;
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
-pub use comparison::{Comparison, Difference, Differing};
+pub use comparison::{Comparison, Difference, Differing, FunctionReport};
 
 /// A module as it would be activated.
 #[derive(Debug, Clone)]

@@ -79,10 +79,9 @@ impl Rehearsal {
         self
     }
 
-    /// The number of commands before the current position, as
-    /// [`MachineMeta::commands`](crate::MachineMeta::commands) counts them.
+    /// The number of commands before the current position, without ticks.
     pub(super) fn commands(&self) -> u64 {
-        self.at.meta.commands
+        self.at.meta.client_commands()
     }
 
     /// Handles the next commands, at most `most`. `None` at the end.

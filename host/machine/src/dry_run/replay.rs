@@ -12,14 +12,14 @@ use super::comparison::{Comparison, Record};
 use super::rehearsal::Rehearsal;
 use super::start::{Source, Start};
 use super::stop::{Deadline, Stop};
-use super::{Candidate, differ, in_ms};
+use super::{Candidate, differ, in_ms, service};
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 use crate::meta::Handled;
 
 impl MachineHandle {
     /// Applies up to `commands` of the newest commands on copies of an earlier state, with the active module and with
-    /// another. `None` if there are none. The live state does not change.
+    /// another. `None` if there are none, unless both modules are services. The live state does not change.
     ///
     /// # Errors
     /// If this node cannot try it. Why a replay ended early is part of the result.
@@ -33,10 +33,28 @@ impl MachineHandle {
         };
         on_thread(move || {
             let mut comparison = Comparison::default();
+            let description = candidate
+                .setup(&source.context)?
+                .module
+                .description()
+                .clone();
+            if let Some(recorded) = &source.recorded
+                && description.speaks(rkv_schema::PROTOCOL)
+            {
+                let compared =
+                    service::compare(&source, recorded, (&candidate, commands), &mut comparison);
+                if let Err(stop) = compared {
+                    comparison.reason = Some(format!("the replay has ended early: {stop}"));
+                }
+                return Ok(Some(comparison));
+            }
             let compared = compare(&source, &candidate, commands, &mut comparison);
             let reason = |(who, stop)| format!("the {who} module: {stop}");
             comparison.reason = compared.err().map(reason);
-            Ok((comparison.commands > 0 || comparison.reason.is_some()).then_some(comparison))
+            Ok(
+                (comparison.commands + comparison.differences > 0 || comparison.reason.is_some())
+                    .then_some(comparison),
+            )
         })
         .await
     }
@@ -54,7 +72,7 @@ fn compare(
     let of_old = |stop: Stop| ("active", stop);
     let of_new = |stop: Stop| ("new", stop);
     let start = Start::find(source, commands.into()).map_err(of_old)?;
-    let most = usize::try_from(commands).unwrap_or(usize::MAX);
+    let most = Limit::Commands(usize::try_from(commands).unwrap_or(usize::MAX));
 
     let (mut records, mut took) = (Vec::new(), Duration::ZERO);
     let old = || {
@@ -71,7 +89,11 @@ fn compare(
         let setup = candidate.setup(&source.context)?;
         Rehearsal::new(&start, setup, crashing.clone(), Deadline::start())
     };
-    let (most, mut records, mut refused) = (records.len(), records.iter(), BTreeSet::new());
+    let (most, mut records, mut refused) = (
+        Limit::WithTicks(records.len()),
+        records.iter(),
+        BTreeSet::new(),
+    );
     let mut took = Duration::ZERO;
     let new_state = rehearse(new(), most, &mut took, |handled| {
         if handled.was_executed && matches!(handled.reply, Reply::Refused(_)) {
@@ -94,19 +116,27 @@ fn compare(
     Ok(())
 }
 
+#[derive(Clone, Copy)]
+enum Limit {
+    Commands(usize),
+    WithTicks(usize),
+}
+
 /// Applies up to `most` commands, and sets the time that they took. Returns the state after them.
 fn rehearse(
     rehearsal: Result<Rehearsal, Stop>,
-    most: usize,
+    most: Limit,
     took: &mut Duration,
     mut take: impl FnMut(Handled),
 ) -> Result<Saved, Stop> {
-    let (mut rehearsal, mut left) = (rehearsal?, most);
+    let mut rehearsal = rehearsal?;
+    let (Limit::Commands(mut left) | Limit::WithTicks(mut left)) = most;
+    let counts = |it: &&Handled| !it.is_tick || matches!(most, Limit::WithTicks(_));
     while left > 0
         && let Some(handled) = rehearsal.step(left)?
     {
         *took = rehearsal.took;
-        left -= handled.len();
+        left -= handled.iter().filter(counts).count();
         handled.into_iter().for_each(&mut take);
     }
     rehearsal.save()

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rkv_map::{Map, View};
-use rkv_state::Saved;
+use rkv_state::{Recording, Saved};
 use rkv_types::{LogIndex, TrapKind};
+use rkv_wasm::Context;
 use rkv_wire::{Proposal, StateSource};
 
 use super::rehearsal::Rehearsal;
@@ -24,12 +25,16 @@ pub(super) struct Source {
     previous: Option<Saved>,
     /// For a stored machine: the map at its last flush point, and the recent flush points.
     flush_point: Option<(View, FlushPoints)>,
+    /// For a service: its map, and the calls that have led to the map.
+    pub(super) recorded: Option<(View, Recording)>,
 }
 
 impl Source {
     /// `None` without a module.
-    pub(super) fn of(machine: &Machine) -> Option<Self> {
+    pub(super) fn of(machine: &mut Machine) -> Option<Self> {
+        let recording = machine.stored().and_then(|it| it.recording().cloned());
         Some(Self {
+            recorded: recording.and_then(|it| Some((machine.map()?.view(), it))),
             context: machine.context.clone(),
             active: machine.meta.active.clone()?,
             traps: machine.traps.first_traps(),
@@ -39,6 +44,11 @@ impl Source {
                 .last_flush_point()
                 .map(|(flush_point, flush_points)| (flush_point.view, flush_points.clone())),
         })
+    }
+
+    /// The context at the present state.
+    pub(super) fn now(&self) -> Context {
+        self.meta.now()
     }
 }
 
@@ -55,7 +65,7 @@ impl Start {
     /// Finds a state with `wanted` commands after it, or with fewer if this node has no state that is old enough.
     pub(super) fn find(source: &Source, wanted: u64) -> Result<Self, Stop> {
         let deadline = Deadline::start();
-        let before = source.meta.commands.saturating_sub(wanted);
+        let before = source.meta.client_commands().saturating_sub(wanted);
         if let Some((view, flush_points)) = &source.flush_point {
             return Self::at_flush_point(source, view, flush_points, before)?
                 .forward(source, before, deadline);
@@ -66,7 +76,7 @@ impl Start {
             let contents = contents.transpose()?;
             let part = contents.as_ref().map(|it| it.part(source.context.since));
             let part = part.transpose()?.unwrap_or_default();
-            let is_old_enough = part.meta.commands <= before;
+            let is_old_enough = part.meta.client_commands() <= before;
             bases.push((contents, part));
             if is_old_enough {
                 break;
@@ -103,7 +113,8 @@ impl Start {
         let mut meta = &flush_points.last;
         let mut reader = reader_after(meta)?.ok_or(Stop::NoState(source.active.since))?;
         for (earlier, undo, _) in flush_points.earlier.iter().rev() {
-            let Some(longer) = reader_after(earlier)?.filter(|_| meta.commands > before) else {
+            let Some(longer) = reader_after(earlier)?.filter(|_| meta.client_commands() > before)
+            else {
                 break;
             };
             map.take_back(undo);
@@ -142,7 +153,7 @@ impl Start {
                 match &entry.proposal {
                     Some(Proposal::Command(command)) => {
                         start.meta.time.advance(command.time());
-                        start.meta.commands += 1;
+                        start.meta.count(&entry);
                     }
                     Some(Proposal::Activate(activation)) if entry.index() == since => {
                         start.meta.note_time_of(activation);
@@ -180,7 +191,7 @@ impl Start {
 
     /// Applies commands until `before` commands precede the position. Stops early once half of the time is used up.
     fn forward(self, source: &Source, before: u64, deadline: Deadline) -> Result<Self, Stop> {
-        if self.meta.commands >= before {
+        if self.meta.client_commands() >= before {
             return Ok(self);
         }
         let setup = source.context.setup_of(&source.active)?;

@@ -18,8 +18,8 @@ pub(super) const MAX_TRAPS: usize = 10;
 /// Why a replay ended, or did not begin.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Stop {
-    #[error("it took longer than {} s", LONGEST.as_secs())]
-    TooLong,
+    #[error("it took longer than {} s", .0.as_secs())]
+    TooLong(Duration),
     #[error("it trapped on more than {MAX_TRAPS} commands")]
     TooManyTraps,
     #[error("it has been active since log index {0}, and this node has no state from then")]
@@ -32,6 +32,10 @@ pub(super) enum Stop {
     Node(#[from] MachineError),
     #[error(transparent)]
     Storage(#[from] StorageError),
+    #[error(transparent)]
+    Tables(#[from] rkv_schema::Error),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
 }
 
 impl From<StateError> for Stop {
@@ -55,7 +59,7 @@ impl Deadline {
 
     pub(super) fn check(self) -> Result<(), Stop> {
         match self.left().is_zero() {
-            true => Err(Stop::TooLong),
+            true => Err(Stop::TooLong(LONGEST)),
             false => Ok(()),
         }
     }

@@ -40,6 +40,7 @@ pub(crate) struct Handled {
     pub(crate) events: Vec<Event>,
     /// Whether the command reached the module.
     pub(crate) was_executed: bool,
+    pub(crate) is_tick: bool,
 }
 
 /// A command before the module is called.
@@ -105,6 +106,7 @@ impl MachineMeta {
                 reply,
                 events,
                 was_executed,
+                is_tick: planned.command.bytes.is_empty(),
             });
             // Stop after the last command that the module ran, so that the caller checks for a flush point here. Otherwise
             // the position of the flush point would depend on how the log is batched.

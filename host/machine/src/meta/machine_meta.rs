@@ -136,6 +136,11 @@ impl MachineMeta {
         self.ticks += u64::from(is_tick && compat::has_full_history(entry.log_version));
     }
 
+    /// The number of commands that were no ticks.
+    pub(crate) fn client_commands(&self) -> u64 {
+        self.commands.saturating_sub(self.ticks)
+    }
+
     /// The number of commands of clients since the rollback state was kept.
     pub fn commands_since_previous(&self) -> u64 {
         let since = |kept: &Previous| {

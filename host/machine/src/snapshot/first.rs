@@ -115,7 +115,7 @@ impl FirstSnapshot<'_> {
 
 /// Writes the whole map to its file, with the metadata that a node resumes from.
 fn flush(stored: &mut Stored, meta: &MachineMeta) -> Result<MapId, MachineError> {
-    let encoded = meta_for_map(meta);
+    let encoded = meta_for_map(meta, Default::default());
     stored.add_flush_point(Some(Box::new(|| Ok(encoded))))?;
     let flushed = stored.map().last_flush_point().map(|it| it.flushed());
     let id = flushed.transpose()?.flatten();

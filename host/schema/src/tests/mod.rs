@@ -1,5 +1,6 @@
 mod plans;
 mod rows;
+mod versions;
 
 use rkv_map::{Map, View};
 use serde_json::value::RawValue;

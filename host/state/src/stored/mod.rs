@@ -6,6 +6,8 @@
 //! instance.
 
 mod calls;
+mod recording;
+mod rehearsal;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -15,10 +17,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rkv_map::{EncodeMeta, Export, Map, Undo, View};
+use rkv_schema::Kind;
 use rkv_types::TrapKind;
 use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, Range, Reads, StoredInstance, Written};
 
 pub use calls::{CallTotals, Calls};
+pub use recording::{Call, Recording, Step};
+pub use rehearsal::Effects;
 pub use takeover::Switch;
 pub(crate) use transfer::for_memory;
 pub use transfer::read_portable;
@@ -62,6 +67,7 @@ pub struct Stored {
     recovery: Duration,
     streak: Streak,
     calls: Arc<Calls>,
+    recording: Recording,
 }
 
 /// The result of a transaction, or the reason why it was undone.
@@ -80,6 +86,7 @@ impl Stored {
             recovery: Duration::ZERO,
             streak: Streak::default(),
             calls: Arc::default(),
+            recording: Recording::default(),
         }
     }
 
@@ -133,22 +140,6 @@ impl Stored {
         &mut self.access().written
     }
 
-    /// Makes a call, and counts it if the module is a service. Only then is `function` asked for the name.
-    fn counted<'a, T>(
-        &mut self,
-        function: impl FnOnce() -> &'a str,
-        call: impl FnOnce(&mut Self) -> Done<T>,
-    ) -> Done<T> {
-        if !self.setup.module.description().speaks(rkv_schema::PROTOCOL) {
-            return call(self);
-        }
-        let (started, fuel) = (Instant::now(), self.fuel_burnt);
-        let done = call(self);
-        self.calls
-            .record(function(), &done, started.elapsed(), self.fuel_burnt - fuel);
-        done
-    }
-
     fn follow(&mut self, rules: Rules) {
         self.access().map.set_bounded(rules == Rules::Bounded);
     }
@@ -192,17 +183,21 @@ impl Stored {
         }
     }
 
+    fn wake_quota(&self) -> u64 {
+        let quota_bytes = self.setup.limits.quota_bytes;
+        quota_bytes.saturating_add(quota_bytes / 10)
+    }
+
     /// Calls the module's `wake` to run the work that is due. After `WAKE_ATTEMPTS` failures, pauses the clock at
     /// `now`.
     fn wake(&mut self, now: Context) -> Result<Vec<Event>, StateError> {
-        let quota_bytes = self.setup.limits.quota_bytes;
-        let quota_bytes = quota_bytes.saturating_add(quota_bytes / 10);
+        let quota_bytes = self.wake_quota();
         self.access().map.wake_at(None);
         for traps in 0..WAKE_ATTEMPTS {
             let wake = |this: &mut Self| {
                 this.transaction(quota_bytes, |it, map| it.wake(map, now, traps).map(Ok))
             };
-            match self.counted(|| calls::TIMERS, wake)? {
+            match self.recorded(None, ((now, None), &[]), wake)? {
                 Ok(events) => return Ok(events),
                 Err(failed) => {
                     let (machine, index) = (self.setup.machine.as_deref(), now.index);
@@ -260,10 +255,9 @@ impl Stored {
                     let used = self.map().stats().live.used_bytes();
                     quota_bytes = quota_bytes.min(used.saturating_add(room));
                 }
-                self.counted(
-                    || calls::function_of(now.1, bytes),
-                    |this| this.transaction(quota_bytes, |it, map| it.apply(map, now, bytes)),
-                )?
+                self.recorded(Some(Kind::Command), (now, bytes), |this| {
+                    this.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))
+                })?
             }
         };
         let response = done.map(|(response, mut own)| {
@@ -339,17 +333,13 @@ impl State for Stored {
         self.check()?;
         let started = Instant::now();
         let answers = queries.iter().map(|query| {
-            self.counted(
-                || calls::function_of(caller, query),
-                |this| {
-                    let (answer, fuel) =
-                        in_instance(&this.setup, &mut this.for_queries, |instance| {
-                            instance.query(&mut this.access, (now, caller), query)
-                        });
-                    this.fuel_burnt = this.fuel_burnt.saturating_add(fuel);
-                    answer
-                },
-            )
+            self.recorded(Some(Kind::Query), ((now, caller), query), |this| {
+                let (answer, fuel) = in_instance(&this.setup, &mut this.for_queries, |instance| {
+                    instance.query(&mut this.access, (now, caller), query)
+                });
+                this.fuel_burnt = this.fuel_burnt.saturating_add(fuel);
+                answer
+            })
         });
         let answers = answers.collect();
         self.streak.record(started.elapsed() <= SHORT_CALL);

@@ -4,7 +4,7 @@ use rkv_map::{Import, Map, Maps};
 use rkv_types::Description;
 use rkv_wasm::Context;
 
-use super::{Stored, transfer};
+use super::{Recording, Stored, transfer};
 use crate::{Opening, Rules, Saved, Setup, StateError};
 
 /// Options for handing a map to another module.
@@ -57,9 +57,12 @@ impl Stored {
         Ok(stored)
     }
 
-    /// Resumes from a map that this module wrote, and that is at a flush point.
-    pub fn resume(setup: Setup, map: Map) -> Self {
-        Self::on(map, setup)
+    /// Resumes from a map that this module wrote, and that is at a flush point. `recording` must end at that map.
+    pub fn resume(setup: Setup, map: Map, recording: Recording) -> Self {
+        Self {
+            recording,
+            ..Self::on(map, setup)
+        }
     }
 
     /// Hands the map to another module, at the activation `now`. The old module is not called. If the new module
@@ -76,6 +79,7 @@ impl Stored {
         let before = writer.module.description().clone();
         let map = &mut self.access().map;
         let (mark, rollback) = (map.mark(), map.stats().rollback);
+        map.watch();
         match how.keeps {
             true => map.keep_rollback_state(now.index),
             false => map.drop_rollback_state(),
@@ -84,10 +88,15 @@ impl Stored {
             map.go_back(rollback)?;
         }
         let old = self.run_with(setup);
-        self.adopt(now, Some(&before)).inspect_err(|_| {
-            self.access().map.undo(mark);
+        let adopted = self.adopt(now, Some(&before));
+        let changes = self.map_mut().take_changes();
+        if adopted.is_ok() {
+            self.record_activation(changes);
+        } else {
+            self.map_mut().undo(mark);
             self.run_with(old);
-        })
+        }
+        adopted
     }
 
     /// Switches to `setup`, and returns the previous setup.

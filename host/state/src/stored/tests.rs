@@ -189,7 +189,11 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flus
             assert_eq!(outcomes.unwrap()[0], *expected);
             if other.is_flush_point_due() {
                 (starts, fuel) = (starts + 1, fuel + other.usage().fuel_burnt);
-                other = Stored::resume(modules.stored.clone(), other.map().view().into());
+                other = Stored::resume(
+                    modules.stored.clone(),
+                    other.map().view().into(),
+                    Recording::default(),
+                );
             }
         }
         assert_eq!(
@@ -210,7 +214,11 @@ fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start(
         apply(&mut state, 2, r#""note""#);
         assert!(state.is_flush_point_due());
         state.add_flush_point(None).unwrap();
-        let started = Stored::resume(modules.stored.clone(), state.map().view().into());
+        let started = Stored::resume(
+            modules.stored.clone(),
+            state.map().view().into(),
+            Recording::default(),
+        );
         for mut state in [state, started] {
             for number in 1..=3 {
                 state.apply(&panic, Rules::Bounded).unwrap();

@@ -10,13 +10,14 @@ import { badge, notice } from "../../ui/parts.js";
 const hasHazards = (tables) => tables?.effects?.some((it) => it.needs_confirmation) ?? false;
 
 /** @param {Outlook} tables */
-export function planView({ changes, effects = [] }) {
+export function planView({ changes, effects = [], way_back: wayBack = [] }) {
   /** @param {boolean} needsConfirmation */
   const texts = (needsConfirmation) =>
     effects.filter((it) => it.needs_confirmation === needsConfirmation).map((it) => it.text);
   const lines = [
     ...texts(true).map((it) => h("li", "", h("strong", "", it), " ", badge("bad", "Needs confirmation"))),
     ...[...texts(false), ...changes].map((it) => h("li", "", it)),
+    ...wayBack.map((it) => h("li", "", it, " ", badge("warn", "Way back"))),
   ];
   return h(
     "section",

@@ -76,6 +76,19 @@ function compileState({ id, reachable, ready, compiling, failed }, module) {
 const result = (text) =>
   /^\\x\w\w/.test(text) ? ["accepted, with a binary answer ", h("code", "hint", text)] : h("code", "", text);
 
+/** @param {FunctionReport} report */
+function functionRow({ name, calls, differences, failures, example }) {
+  let verdict = calls ? badge("good", "No difference") : badge("plain", "Not tried");
+  if (differences) verdict = badge("warn", counted(differences, "difference"));
+  if (failures) verdict = badge("bad", counted(failures, "new failure"));
+  const shown = example && [
+    example.call && h("p", "", h("code", "hint", example.call)),
+    h("p", "", `${example.what} ${example.place ?? ""}`),
+    h("p", "", h("code", "", example.new), " instead of ", h("code", "", example.old)),
+  ];
+  return [h("code", "", name), digits(calls), verdict, shown];
+}
+
 /** @param {DryRun} tried @returns {Child} */
 function findings(tried) {
   const {
@@ -98,9 +111,12 @@ function findings(tried) {
     replay?.state_differs && "The same commands lead to another state, under the same schema.",
     replay?.refusals_change_state && "Commands that it refuses change its state, and that is not undone.",
     replay?.reason && `Not all commands were tried: ${replay.reason}`,
+    ...(replay?.warnings ?? []),
   ];
-  const { commands: count = 0, differences = 0 } = replay ?? {};
-  const first = replay?.first ?? [];
+  const { commands: count = 0, differences = 0, failures = 0, first = [], functions = [] } = replay ?? {};
+  const worstFirst = [...functions].sort(
+    (a, b) => b.failures - a.failures || b.differences - a.differences || b.calls - a.calls,
+  );
   const rows = first.map((it) => [it.index, it.what, result(it.old), result(it.new)]);
   return [
     h(
@@ -118,8 +134,13 @@ function findings(tried) {
         differences ? badge("warn", counted(differences, "difference")) : badge("good", "No difference"),
         ` in the last ${counted(count, "command")}, run by both modules on a copy.`,
       ),
-    differences > 0 && table("Differences", ["#Log entry", "Part", "Active module", "New module"], rows),
-    differences > first.length && h("p", "hint", `and ${digits(differences - first.length)} more`),
+    failures > 0 && notice("bad", `The new module throws or traps in ${counted(failures, "call")} that succeeded.`),
+    functions.length > 0
+      ? table("Functions", ["Function", "#Calls", "Result", "Example"], worstFirst.map(functionRow))
+      : [
+          differences > 0 && table("Differences", ["#Log entry", "Part", "Active module", "New module"], rows),
+          differences > first.length && h("p", "hint", `and ${digits(differences - first.length)} more`),
+        ],
     warnings.map((it) => it && notice("warn", it)),
   ];
 }
@@ -151,6 +172,8 @@ async function activate(machine, module, seen, tried) {
         "",
         `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
       ),
+      Boolean(tried?.replay?.failures) &&
+        notice("bad", "The dry run has shown that it throws or traps in calls that succeeded."),
       tried?.accepted === false &&
         !plan.content &&
         notice("warn", "The dry run has shown that it cannot take over the present state."),
@@ -168,7 +191,7 @@ async function activate(machine, module, seen, tried) {
       return [calls.activate(machine, module.module, seen.active?.module, values, confirms(values))];
     },
     submit: "Activate",
-    isDangerous: plan.needsConfirmation,
+    isDangerous: plan.needsConfirmation || Boolean(tried?.replay?.failures),
     typed: (values) => (values.start === "reset" || kept.isLast || confirms(values) ? machine : ""),
     done: (switched) =>
       afterSwitch(moduleName(module), switched).finally(() => go("machines", { name: machine, tab: "versions" })),

@@ -1,0 +1,228 @@
+//! Compares the results of one call in two versions of a service, for a dry run.
+
+mod declared;
+mod queries;
+mod timers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use rkv_map::{Changes, Data, View};
+use rkv_tuple::{Element, skip};
+use serde_json::Value;
+
+use crate::rows::Rows;
+use crate::{Error, Kind, Service};
+use declared::Declared;
+pub use timers::{FailedTimer, timer_progress};
+
+/// The generated functions of an outbox that run no code of the author.
+const OUTBOX_VERBS: [&str; 6] = ["take", "fail", "retry", "discard", "dead", "backlog"];
+
+/// Where two results differ, and the value of each there.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mismatch {
+    /// Such as `accounts ["ann"].balance`. Empty for the whole result.
+    pub place: String,
+    /// The value of the active version.
+    pub old: String,
+    /// The value of the new version.
+    pub new: String,
+}
+
+impl Mismatch {
+    /// A difference of the whole result.
+    pub fn of(old: String, new: String) -> Self {
+        let place = String::new();
+        Self { place, old, new }
+    }
+
+    /// The same difference, seen from the enclosing value.
+    #[must_use]
+    pub fn within(mut self, outer: impl fmt::Display) -> Self {
+        self.place = format!("{outer}{}", self.place);
+        self
+    }
+}
+
+/// A table that both versions have.
+#[derive(Debug)]
+struct Shared {
+    old_name: String,
+    name: String,
+    is_converted: bool,
+}
+
+/// A service with the active module, and after a new module has taken over its rows.
+#[derive(Debug)]
+pub struct Versions {
+    old: Service<View>,
+    new: Service<View>,
+    declared: Declared,
+    /// By their ids.
+    tables: BTreeMap<u32, Shared>,
+    /// The ids of the tables that are converted or get an index, and of all their indexes.
+    reshaped: BTreeSet<u32>,
+    /// The table and the field of each timer of either version, by the id of its index. The new names take precedence.
+    timers: BTreeMap<u32, (String, String)>,
+}
+
+/// The id of the table or index to which a key belongs. 0 for the library's own keys.
+fn id_of(mut key: &[u8]) -> u32 {
+    let id = Element::take(&mut key).and_then(|it| it.as_u64());
+    id.and_then(|it| it.try_into().ok()).unwrap_or_default()
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+impl Versions {
+    /// Reads both schemas.
+    ///
+    /// # Errors
+    /// If one is missing or malformed.
+    pub fn new(old: View, new: View) -> Result<Self, Error> {
+        let (old, new) = (Service::open(old)?, Service::open(new)?);
+        let (mut tables, mut reshaped) = (BTreeMap::new(), BTreeSet::new());
+        let before = old.all_tables()?;
+        for after in new.all_tables()? {
+            let Some(before) = before.iter().find(|it| it.place.id == after.place.id) else {
+                continue;
+            };
+            let is_converted = before.table.version != after.table.version;
+            let [old_ids, new_ids] = [before, &after]
+                .map(|it| it.place.indexes.values().copied().collect::<BTreeSet<_>>());
+            if is_converted || old_ids != new_ids {
+                reshaped.extend(old_ids.union(&new_ids).chain([&after.place.id]));
+            }
+            let shared = Shared {
+                old_name: before.name.to_owned(),
+                name: after.name.to_owned(),
+                is_converted,
+            };
+            tables.insert(after.place.id, shared);
+        }
+        let timers = timers::of(&before).chain(timers::of(&new.all_tables()?));
+        Ok(Self {
+            declared: Declared::between(&old.schema, &new.schema),
+            timers: timers.collect(),
+            tables,
+            reshaped,
+            old,
+            new,
+        })
+    }
+
+    /// The functions of the new version that run code of the author. A timer has no kind.
+    pub fn functions(&self) -> Vec<(Option<Kind>, String)> {
+        let of_kind = |kind| {
+            let names = self.new.schema.names(kind);
+            let names = names.filter(|name| !self.is_generated(name));
+            names.map(move |name| (Some(kind), name.to_owned()))
+        };
+        let timers = timers::of(&self.new.all_tables().unwrap_or_default());
+        let timers = timers.map(|(_, (table, field))| (None, format!("{table}.{field}")));
+        let all = of_kind(Kind::Command).chain(of_kind(Kind::Query));
+        all.chain(timers).collect()
+    }
+
+    fn is_generated(&self, function: &str) -> bool {
+        let (outbox, verb) = function.rsplit_once('_').unwrap_or_default();
+        (self.new.schema.outboxes.get(outbox)).is_some_and(|it| {
+            OUTBOX_VERBS.contains(&verb) || verb == "ack" && it["replies"] != true
+        })
+    }
+
+    /// The tables of which only the keys are compared, because the new version converts their rows.
+    pub fn converted(&self) -> impl Iterator<Item = &str> {
+        let converted = self.tables.values().filter(|it| it.is_converted);
+        converted.map(|it| it.name.as_str())
+    }
+
+    /// Whether the versions store this row or entry differently, so that a write of one is not valid for the other.
+    pub fn is_reshaped(&self, key: &[u8]) -> bool {
+        !self.reshaped.is_empty() && self.reshaped.contains(&id_of(key))
+    }
+
+    /// Compares two answers, or the data of two events.
+    pub fn compare_json(&self, old: &[u8], new: &[u8]) -> Option<Mismatch> {
+        if old == new {
+            return None;
+        }
+        match [old, new].map(serde_json::from_slice::<Value>) {
+            [Ok(old), Ok(new)] => self.declared.compare(&old, &new),
+            _ => Some(Mismatch::of(text(old), text(new))),
+        }
+    }
+
+    /// Whether two events have the same key. The key of an event about a row begins with the name of its table.
+    pub fn is_same_event(&self, old: &[u8], new: &[u8]) -> bool {
+        let (old, new) = (text(old), text(new));
+        match old.split_once('/').zip(new.split_once('/')) {
+            Some((old, new)) => old.1 == new.1 && self.declared.is_same_name(old.0, new.0),
+            None => old == new,
+        }
+    }
+
+    /// Compares the rows that two calls on the same state have written. Also returns whether the row that differs is a message.
+    pub fn compare_rows(&self, old: &Changes, new: &Changes) -> Option<(Mismatch, bool)> {
+        let keys: BTreeSet<&Data> = old.iter().chain(new.iter()).map(|it| it.0).collect();
+        keys.into_iter().find_map(|key| {
+            let table = self.tables.get(&id_of(key))?;
+            let after = |own: &Changes, other: &Changes| match own.get(key) {
+                Some(change) => change.new.clone(),
+                None => other.get(key)?.old.clone(),
+            };
+            let is_outbox = self.new.schema.outboxes.contains_key(&table.name);
+            let key = skip(key, 1);
+            let found = match (after(old, new), after(new, old)) {
+                (old, new) if old == new => return None,
+                (Some(_), Some(_)) if table.is_converted => return None,
+                (Some(old), Some(new)) => {
+                    self.compare_fields(table, key, [&old, &new], is_outbox)?
+                }
+                (old, new) => {
+                    let shown = |row: Option<Data>| match row {
+                        Some(row) => text(row.trim_ascii_end()),
+                        None => "no row".to_owned(),
+                    };
+                    Mismatch::of(shown(old), shown(new))
+                }
+            };
+            let row = format!("{} {}", table.name, rkv_tuple::to_json(key));
+            Some((found.within(row), is_outbox))
+        })
+    }
+
+    /// Compares the fields that both versions know.
+    fn compare_fields(
+        &self,
+        table: &Shared,
+        key: &[u8],
+        stored: [&[u8]; 2],
+        is_outbox: bool,
+    ) -> Option<Mismatch> {
+        let before = self.old.table(&table.old_name).ok()?;
+        let rows = self.new.table(&table.name).ok()?;
+        let [old, new] = stored.map(|row| rows.present(key, row));
+        let is_known = |name: &&str| {
+            let mut known = before.columns.iter();
+            known.any(|it| before.table.stored_field(it.name) == rows.table.stored_field(name))
+        };
+        // The id of a message depends on the release of the SDK.
+        let names = rows.columns.iter().map(|it| it.name).filter(is_known);
+        let mut names = names.filter(|name| !is_outbox || *name != "id");
+        names.find_map(|name| {
+            let [old, new] = [&old, &new].map(|row| rows.field(row, name).as_bytes());
+            Some(self.compare_json(old, new)?.within(format_args!(".{name}")))
+        })
+    }
+}
+
+impl Service<View> {
+    fn all_tables(&self) -> Result<Vec<Rows<'_>>, Error> {
+        let names = self.schema.table_names();
+        names.map(|name| self.table(name)).collect()
+    }
+}

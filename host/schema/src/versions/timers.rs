@@ -1,0 +1,142 @@
+//! Finds out from the writes of a call which timers it has run or set. The host runs all due timers in one call.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use rkv_map::{Changes, View};
+use rkv_tuple::{Element, end_of, skip};
+use rkv_types::clock::Time;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Versions, id_of};
+use crate::rows::Rows;
+use crate::timer_warning::timer_warning;
+use crate::{Pairs, TIMERS_KEY};
+
+/// The tuples `(0, "passed")` and `(0, "retry")`.
+const PASSED: &[u8] = b"\x14\x02passed\0";
+const RETRY: &[u8] = b"\x14\x02retry\0";
+
+/// The entries of a timer among which the next one is sought. Earlier entries have failed or are set aside.
+const MAX_OVERDUE: usize = 1_000;
+
+/// A timer whose function has returned an error or thrown an exception.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct FailedTimer {
+    table: String,
+    timer: String,
+    key: Value,
+    /// 0 in a module of release 0.2.0.
+    pub code: u32,
+    /// The text of the error.
+    pub message: String,
+}
+
+impl FailedTimer {
+    /// The name of the timer.
+    pub fn name(&self) -> String {
+        format!("{}.{}", self.table, self.timer)
+    }
+
+    /// The table and the key of the row.
+    pub fn row(&self) -> String {
+        format!("{} {}", self.table, self.key)
+    }
+}
+
+/// The timers of these tables: the id of the index, and the names of the table and the field.
+pub(super) fn of(tables: &[Rows<'_>]) -> std::vec::IntoIter<(u32, (String, String))> {
+    let mut timers = Vec::new();
+    for rows in tables {
+        for (name, index) in rows.table.indexes.iter().filter(|it| it.1.timer) {
+            let id = rows
+                .place
+                .indexes
+                .get(index.stored.as_ref().unwrap_or(name));
+            timers.extend(id.map(|id| (*id, (rows.name.to_owned(), name.clone()))));
+        }
+    }
+    timers.into_iter()
+}
+
+/// The time from `now` until the entry of a timer is due, in ms.
+fn ahead_ms(entry: &[u8], now: Time) -> Option<u64> {
+    Some(match Element::take(&mut skip(entry, 1))? {
+        Element::Text(time) => {
+            let ms = u64::try_from(rkv_tuple::time::parse(&time)?);
+            ms.unwrap_or_default().saturating_sub(now.wall_ms)
+        }
+        steady => steady.as_u64()?.saturating_sub(now.steady_ms),
+    })
+}
+
+fn failures(changes: &Changes) -> impl Iterator<Item = FailedTimer> {
+    let retries = changes.iter().filter(|it| it.0.starts_with(RETRY));
+    retries.filter_map(|it| serde_json::from_slice(it.1.new.as_deref()?).ok())
+}
+
+/// The pairs that record which timers have run or failed. An activation resets them, so that failed timers run again.
+///
+/// # Errors
+/// If the pairs cannot be read.
+pub fn timer_progress(view: &View) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let mut pairs = Vec::new();
+    for start in [PASSED, TIMERS_KEY] {
+        Pairs::scan(view, start, &end_of(start), &mut |key, value| {
+            pairs.push((key.to_vec(), value.to_vec()));
+            true
+        })?;
+    }
+    Ok(pairs)
+}
+
+impl Versions {
+    /// The names of the timers that a call at the time `now` has run.
+    pub fn timers_run(&self, changes: &Changes, now: Time) -> BTreeSet<String> {
+        let left = changes.iter().filter(|it| it.1.old.is_some());
+        let timers = left.filter_map(|(entry, _)| {
+            let (table, field) = self.timers.get(&id_of(entry))?;
+            (ahead_ms(entry, now) == Some(0)).then(|| format!("{table}.{field}"))
+        });
+        timers.collect()
+    }
+
+    /// A timer that has failed only in the new version.
+    pub fn newly_failed(&self, old: &Changes, new: &Changes) -> Option<FailedTimer> {
+        let earlier: Vec<FailedTimer> = failures(old).collect();
+        failures(new).find(|new| {
+            let is_same = |old: &FailedTimer| {
+                old.key == new.key && self.declared.is_same_name(&old.table, &new.table)
+            };
+            !earlier.iter().any(is_same)
+        })
+    }
+
+    /// Warnings about the times for which a call has set timers.
+    pub fn timer_warnings(&self, changes: &Changes) -> impl Iterator<Item = String> {
+        let added = changes.iter().filter(|it| it.1.old.is_none());
+        added.filter_map(|(entry, _)| {
+            let (table, field) = self.timers.get(&id_of(entry))?;
+            timer_warning(table, field, entry)
+        })
+    }
+
+    /// For each timer of the active version, the time from `now` until it is due next, in ms.
+    ///
+    /// # Errors
+    /// If the entries cannot be read.
+    pub fn next_timers(&self, now: Time) -> io::Result<BTreeSet<u64>> {
+        let mut times = BTreeSet::new();
+        for id in self.timers.keys() {
+            let (mut next, mut left) = (None, MAX_OVERDUE);
+            self.old.scan_all(*id, &mut |entry, _| {
+                (next, left) = (ahead_ms(entry, now).filter(|ms| *ms > 0), left - 1);
+                next.is_none() && left > 0
+            })?;
+            times.extend(next);
+        }
+        Ok(times)
+    }
+}

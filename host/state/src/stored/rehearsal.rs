@@ -1,0 +1,129 @@
+//! Records the calls of a service, and runs them again without keeping their writes.
+
+use std::time::Instant;
+
+use rkv_map::{Changes, Map};
+use rkv_schema::{Kind, is_row_or_entry};
+use rkv_wasm::{Context, Event};
+
+use super::recording::{Call, Recording};
+use super::{Done, Stored, calls, in_instance};
+use crate::{Failed, Response, Rules, StateError};
+
+/// All that a call has done.
+#[derive(Debug)]
+pub struct Effects {
+    /// Empty for timers.
+    pub response: Response,
+    /// The events.
+    pub events: Vec<Event>,
+    /// `None` if the call has written too much to compare.
+    pub changes: Option<Changes>,
+}
+
+impl Stored {
+    /// The recent calls of a service. `None` for other modules.
+    pub fn recording(&mut self) -> Option<&mut Recording> {
+        self.is_service().then_some(&mut self.recording)
+    }
+
+    /// The map, for a dry run that moves a copy to another state.
+    pub fn map_mut(&mut self) -> &mut Map {
+        &mut self.access().map
+    }
+
+    pub(super) fn is_service(&self) -> bool {
+        self.setup.module.description().speaks(rkv_schema::PROTOCOL)
+    }
+
+    /// Makes a call, and counts and records it if the module is a service. `kind` is `None` for timers.
+    pub(super) fn recorded<T>(
+        &mut self,
+        kind: Option<Kind>,
+        ((context, caller), message): ((Context, Option<&str>), &[u8]),
+        call: impl FnOnce(&mut Self) -> Done<T>,
+    ) -> Done<T> {
+        if !self.is_service() {
+            return call(self);
+        }
+        self.map_mut().watch();
+        let (started, fuel) = (Instant::now(), self.fuel_burnt);
+        let done = call(self);
+        let function = kind.map_or(calls::TIMERS, |_| calls::function_of(caller, message));
+        (self.calls).record(function, &done, started.elapsed(), self.fuel_burnt - fuel);
+        let result = done?;
+        let changes = self.changes_of(&result);
+        let is_worth_a_replay = match (&result, kind) {
+            (Err(Failed::Trapped(_)), _) => false,
+            (Err(Failed::Refused(it)), _) if it.code == rkv_schema::MALFORMED => false,
+            // A wake that has run no timer changes only the library's own keys.
+            (_, None) => (changes.iter().flat_map(Changes::iter)).any(|it| is_row_or_entry(it.0)),
+            _ => caller != Some(rkv_schema::OPERATOR),
+        };
+        let call = is_worth_a_replay.then(|| Call {
+            kind,
+            context,
+            caller: caller.map(str::to_owned),
+            message: message.to_vec(),
+        });
+        self.recording.add(call, changes);
+        Ok(result)
+    }
+
+    /// The changes since [`Map::watch`]. A call that has failed is undone.
+    fn changes_of<T>(&mut self, result: &Result<T, Failed>) -> Option<Changes> {
+        let changes = self.map_mut().take_changes();
+        match result {
+            Ok(_) => changes,
+            Err(_) => Some(Changes::default()),
+        }
+    }
+
+    /// Keeps the recording through an activation that has rewritten no row and no index. So the version that follows a
+    /// rollback is compared on the same calls.
+    pub(super) fn record_activation(&mut self, changes: Option<Changes>) {
+        let changes = changes.filter(|all| !all.iter().any(|it| is_row_or_entry(it.0)));
+        let without_types = changes.filter(|_| self.is_service()).map(|all| {
+            let mut rest = Changes::default();
+            rest.extend(all.iter().filter(|it| !rkv_schema::describes_types(it.0)));
+            rest
+        });
+        self.recording.add(None, without_types);
+    }
+
+    /// Makes a call and undoes it.
+    pub fn rehearse(&mut self, call: &Call, rules: Rules) -> Result<Effects, StateError> {
+        self.follow(rules);
+        let mark = self.map_mut().mark();
+        self.map_mut().watch();
+        let (now, quota_bytes) = (
+            (call.context, call.caller.as_deref()),
+            self.setup.limits.quota_bytes,
+        );
+        let result = match call.kind {
+            Some(Kind::Command) => {
+                self.attempt(quota_bytes, |it, map| it.apply(map, now, &call.message))?
+            }
+            Some(Kind::Query) => {
+                let (answer, _) = in_instance(&self.setup, &mut self.for_queries, |it| {
+                    it.query(&mut self.access, now, &call.message)
+                });
+                answer?.map(|answer| (answer, Vec::new()))
+            }
+            None => self
+                .attempt(self.wake_quota(), |it, map| it.wake(map, now.0, 0).map(Ok))?
+                .map(|events| (Vec::new(), events)),
+        };
+        let changes = self.changes_of(&result);
+        self.map_mut().undo(mark);
+        let (response, events) = match result {
+            Ok((response, events)) => (Ok(response), events),
+            Err(failed) => (Err(failed), Vec::new()),
+        };
+        Ok(Effects {
+            response,
+            events,
+            changes,
+        })
+    }
+}
