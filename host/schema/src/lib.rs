@@ -15,6 +15,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod versions;
+mod timer_warning;
 
 pub use listing::{Page, Selection};
 pub use plan::Outlook;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::timer_warning::WALL_CLOCK;
 use crate::{Broken, Schema, parse};
 
 /// The id of each table in the map, and the background jobs.
@@ -102,6 +103,9 @@ struct Retry {
     key: Option<Box<RawValue>>,
     attempts: u32,
     message: Option<String>,
+    /// The timer has not failed, but keeps setting itself to a time that has passed.
+    #[serde(skip_serializing)]
+    stalled: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -121,6 +125,9 @@ pub struct Timers {
     retries: Retries,
     #[serde(skip_serializing)]
     full_until: Option<u64>,
+    /// The steady timers that are set to a time of the wall clock.
+    #[serde(skip_serializing)]
+    wall_clock: Vec<String>,
 }
 
 impl Timers {
@@ -208,9 +215,19 @@ fn warnings(catalog: &Catalog, timers: &Timers) -> Vec<String> {
     let has_failed = catalog.jobs.iter().any(|job| job.state == "failed");
     let jobs = has_failed.then(|| "jobs: a job has panicked or failed on a row".to_owned());
     let advice = "see `rkv machine describe`, then activate a fixed module, or fix the row and run `rkv machine retry`";
+    let stalled = timers.retries.next.iter().filter(|it| it.stalled).count();
+    // Only the first retries are listed, and stand for the others.
+    let are_all_stalled = stalled > 0 && stalled == timers.retries.next.len();
+    let wall_clock =
+        format!("timers: a steady timer {WALL_CLOCK}. `rkv machine logs` names the timer");
     let others = [
         (
-            timers.retries.count > 0,
+            stalled > 0,
+            "timers: a timer keeps setting itself to a time that has passed, and is slowed down: see `rkv machine describe`",
+        ),
+        (!timers.wall_clock.is_empty(), wall_clock.as_str()),
+        (
+            timers.retries.count > 0 && !are_all_stalled,
             "timers: a timer has returned an error, and is being retried: see `rkv machine describe`",
         ),
         (
