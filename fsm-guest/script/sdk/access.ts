@@ -26,6 +26,17 @@ function keyOf(key: unknown, owner: string): string {
   throw new TypeError(`the key of ${owner} is a string or a number, and comes before the data`);
 }
 
+/** The id in the options of a message. With a misspelt or undefined id, the receiver would miss repetitions. */
+function idOf(options: unknown): string | null {
+  if (options === undefined) return null;
+  if (typeof options !== "object" || options === null || Object.keys(options).some((name) => name !== "id")) {
+    throw new TypeError("the options of a message are { id }: use `sendInOrder` for a key");
+  }
+  if (!("id" in options)) return null;
+  if (["string", "number", "bigint"].includes(typeof options.id)) return String(options.id);
+  throw new TypeError("the id of a message is a string or a number");
+}
+
 type Selection = [table: number, index: string, prefix: unknown[], ranges: unknown[], isBackwards: boolean];
 
 class Rows<Row> implements Api.Rows<Row, unknown> {
@@ -178,13 +189,12 @@ class Tx extends Db {
     host.emit(keyOf(key, "an event"), data, event.name);
   }
 
-  send(outbox: unknown, data: unknown, ...rest: unknown[]): void {
-    if (rest.length > 0) throw new TypeError("`send` takes an outbox and the data: use `sendInOrder` for a key");
-    host.send(numberOf(outbox, "declared outbox", "the first argument"), data, null);
+  send(outbox: unknown, data: unknown, options?: unknown): void {
+    host.send(numberOf(outbox, "declared outbox", "the first argument"), data, null, idOf(options));
   }
 
-  sendInOrder(outbox: unknown, key: unknown, data: unknown): void {
-    host.send(numberOf(outbox, "declared outbox", "the first argument"), data, keyOf(key, "a message"));
+  sendInOrder(outbox: unknown, key: unknown, data: unknown, options?: unknown): void {
+    host.send(numberOf(outbox, "declared outbox", "the first argument"), data, keyOf(key, "a message"), idOf(options));
   }
 
   emitJson(key: string, data: unknown): void {

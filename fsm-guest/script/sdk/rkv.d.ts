@@ -227,9 +227,22 @@ declare module "rkv" {
     /** Emits an event with any key. The schema does not describe it. */
     emitJson(key: string, data: unknown): void;
     /** Stores a message until a consumer has acknowledged it. */
-    send<In>(outbox: Outbox<unknown, In>, data: NoInfer<In>): void;
+    send<In>(outbox: Outbox<unknown, In>, data: NoInfer<In>, options?: SendOptions): void;
     /** Like `send`. The message is delivered only after all earlier messages with this key were acknowledged. */
-    sendInOrder<In>(outbox: Outbox<unknown, In>, key: string | number | bigint, data: NoInfer<In>): void;
+    sendInOrder<In>(
+      outbox: Outbox<unknown, In>,
+      key: string | number | bigint,
+      data: NoInfer<In>,
+      options?: SendOptions,
+    ): void;
+  }
+
+  export interface SendOptions {
+    /**
+     * Names the message in up to 200 bytes, such as `charge-17`. The receiver gets a UUID that depends only on this
+     * text and on the outbox, or the text itself if that is a UUID.
+     */
+    id?: string | number | bigint;
   }
 
   export interface Outbox<Out = unknown, In = unknown> {

@@ -330,7 +330,7 @@ fn emit(mut arguments: Arguments) -> Result<Data, Thrown> {
     })
 }
 
-/// Takes the outbox, the data, and the key or null.
+/// Takes the outbox, the data, the key or null, and the id or null.
 fn send(mut arguments: Arguments) -> Result<Data, Thrown> {
     let outbox = declare::outbox(arguments.number()?)?;
     let name = outbox.table.layout.name;
@@ -341,7 +341,8 @@ fn send(mut arguments: Arguments) -> Result<Data, Thrown> {
         .data()
         .and_then(|it| Ok(own.accept(it, Origin::Input)?));
     let (data, key) = (data.map_err(|it| it.within(name))?, arguments.js().get()?);
-    with_tx(|tx| Ok(tx.send_json(name, key, data.json())?))?;
+    let id: Option<String> = arguments.js().get()?;
+    with_tx(|tx| Ok(tx.send_json_with_id(name, id.as_deref(), key, data.json())?))?;
     Ok(Data::Null)
 }
 

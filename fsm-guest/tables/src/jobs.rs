@@ -7,7 +7,7 @@ use rkv_tuple::{numbered, skip};
 use crate::definition::{Definition, IndexInfo, Layout, TableInfo};
 use crate::failure::DUPLICATE;
 use crate::key::{entry, shown, span_of};
-use crate::layout::{Catalog, Job, Kind, State};
+use crate::layout::{ARMED, Catalog, Job, Kind, State, own_key};
 use crate::row::{self, Object};
 use crate::{Cursor, Tx};
 
@@ -44,11 +44,18 @@ impl Job {
             self.after = Some(Cursor(key));
         }
         self.pace.raise();
-        Ok(if page.more {
-            Progress::More
-        } else {
-            Progress::Done
-        })
+        let more = page.more || (self.kind == Kind::Delete && self.delete_armed(tx));
+        Ok(if more { Progress::More } else { Progress::Done })
+    }
+
+    /// Deletes some records of the timers of a deleted table. Returns whether more are left.
+    fn delete_armed(&self, tx: &mut Tx<'_>) -> bool {
+        let records = span_of(&own_key(ARMED, self.id));
+        let page = tx.map().page(&records, false, self.pace.0, STEP_BYTES);
+        for (key, _) in page.pairs {
+            tx.write(key, None);
+        }
+        page.more
     }
 
     fn visit(&self, tx: &mut Tx<'_>, map_key: &[u8], stored: &[u8]) -> Result<(), Stop> {

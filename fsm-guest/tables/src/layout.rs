@@ -2,6 +2,7 @@
 //!
 //! | key | value |
 //! | --- | --- |
+//! | `(0, "armed", table, timer, key…)` | the id of a [timer](crate::timers) that is set, and its runs without progress |
 //! | `(0, "catalog")` | the [`Catalog`], which each call reads |
 //! | `(0, "id")` | the last number of `next_id` |
 //! | `(0, "id", table)` | the last number of a table's own counter |
@@ -9,6 +10,7 @@
 //! | `(0, "outboxes")` | the backlog of each [outbox](crate::outbox), by the id of its table |
 //! | `(0, "passed", index)` | not JSON: a timer has handled all entries before this key |
 //! | `(0, "retry", round, time, entry…)` | a [timer that has failed](crate::timers) |
+//! | `(0, "salt")` | a random UUID, for the ids of timers without an `armed` record |
 //! | `(0, "schema")` | the [schema](crate::schema), for the host |
 //! | `(0, "shapes")` | [what the rows may hold](crate::columns) |
 //! | `(0, "timers")` | the [timers that were set aside](crate::timers) |
@@ -28,12 +30,14 @@ use crate::Cursor;
 use crate::definition::Layout;
 use crate::key::span_of;
 
+pub(crate) const ARMED: &[u8] = b"\x14\x02armed\0";
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
 pub(crate) const LAST_ID: &[u8] = b"\x14\x02id\0";
 pub(crate) const NEXT_TIMER: &[u8] = b"\x14\x02next\0";
 pub(crate) const OUTBOXES: &[u8] = b"\x14\x02outboxes\0";
 pub(crate) const PASSED: &[u8] = b"\x14\x02passed\0";
 pub(crate) const RETRY: &[u8] = b"\x14\x02retry\0";
+pub(crate) const SALT: &[u8] = b"\x14\x02salt\0";
 pub(crate) const SCHEMA: &[u8] = b"\x14\x02schema\0";
 pub(crate) const SHAPES: &[u8] = b"\x14\x02shapes\0";
 pub(crate) const TIMERS: &[u8] = b"\x14\x02timers\0";

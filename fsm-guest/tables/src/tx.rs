@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::db::Access;
 use crate::definition::{Definition, TableInfo};
 use crate::layout::{self, Catalog, LAST_ID, json, own_key};
+use crate::outbox::ids::Origin;
 use crate::{Db, Result, Steady, Timestamp, Uuid};
 
 /// The time in a timer's field.
@@ -39,6 +40,12 @@ pub struct Tx<'a> {
     pub(crate) last_id: Option<u64>,
     /// The time for which the running timer was set.
     pub(crate) due: Option<DueTime>,
+    /// The running timer or reply.
+    pub(crate) origin: Option<Origin>,
+    /// The number of timers that were given an id outside of a timer or a reply.
+    pub(crate) armed: u64,
+    /// Whether the running timer has set any timer to a time that has come.
+    pub(crate) has_armed_overdue: bool,
 }
 
 impl<'a> Deref for Tx<'a> {
@@ -157,7 +164,18 @@ impl<'a> Tx<'a> {
             uuids: 0,
             last_id: None,
             due: None,
+            origin: None,
+            armed: 0,
+            has_armed_overdue: false,
         }
+    }
+
+    /// Runs a timer or a reply, whose messages and timers get ids that are derived from `id`.
+    pub(crate) fn run_as<T>(&mut self, id: Uuid, run: impl FnOnce(&mut Self) -> T) -> T {
+        self.origin = Some(Origin::new(id));
+        let result = run(self);
+        self.origin = None;
+        result
     }
 
     /// Marks this as the transaction of timers. They share their seed with the command that follows them, and must not

@@ -124,7 +124,7 @@ impl Tx<'_> {
         self.write(entry, Some(&[]));
     }
 
-    fn entries_of(
+    pub(crate) fn entries_of(
         &self,
         table: &TableInfo,
         key: &[u8],
@@ -153,6 +153,9 @@ impl Tx<'_> {
             }
             if let Some(values) = new {
                 self.add_entry(index, id, values, key);
+            }
+            if index.timer {
+                timers::note_move(self, (table, index, key), [old, new]);
             }
         }
     }

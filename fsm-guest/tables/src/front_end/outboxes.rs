@@ -66,7 +66,7 @@ impl Tx<'_> {
         outbox: Outbox<T>,
         data: &T,
     ) -> Result<()> {
-        self.send_typed(outbox.name, None, data)
+        self.send_typed(outbox.name, None, None, data)
     }
 
     /// Like [`send`](Self::send). The message is delivered only after all earlier messages with this key were acknowledged.
@@ -80,17 +80,53 @@ impl Tx<'_> {
         key: impl Display,
         data: &T,
     ) -> Result<()> {
-        self.send_typed(outbox.name, Some(key.to_string()), data)
+        self.send_typed(outbox.name, None, Some(key.to_string()), data)
+    }
+
+    /// Like [`send`](Self::send), with an id such as `charge-17`. The receiver gets a UUID that depends only on this text and
+    /// on the outbox, or the text itself if that is a UUID.
+    ///
+    /// # Errors
+    ///
+    /// As [`send`](Self::send), and [`MALFORMED`] unless the id has 1 to 200 bytes.
+    pub fn send_with_id<T: Serialize + DeserializeOwned + JsonSchema>(
+        &mut self,
+        outbox: Outbox<T>,
+        id: impl Display,
+        data: &T,
+    ) -> Result<()> {
+        self.send_typed(outbox.name, Some(&id.to_string()), None, data)
+    }
+
+    /// Like [`send_in_order`](Self::send_in_order), with an id as in [`send_with_id`](Self::send_with_id).
+    ///
+    /// # Errors
+    ///
+    /// Those of both methods.
+    pub fn send_in_order_with_id<T: Serialize + DeserializeOwned + JsonSchema>(
+        &mut self,
+        outbox: Outbox<T>,
+        key: impl Display,
+        id: impl Display,
+        data: &T,
+    ) -> Result<()> {
+        self.send_typed(
+            outbox.name,
+            Some(&id.to_string()),
+            Some(key.to_string()),
+            data,
+        )
     }
 
     fn send_typed<T: Serialize + DeserializeOwned + JsonSchema>(
         &mut self,
         outbox: &str,
+        id: Option<&str>,
         key: Option<String>,
         data: &T,
     ) -> Result<()> {
         match encode_data(data) {
-            Ok(data) => self.send_json(outbox, key, data),
+            Ok(data) => self.send_json_with_id(outbox, id, key, data),
             Err(reason) => refuse(
                 MALFORMED,
                 format!(

@@ -180,13 +180,10 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
                 );
             }
             tx.remove(table, &packed(message.number));
-            (function.run)(
-                tx,
-                [
-                    message.data.get(),
-                    delivered.reply.as_deref().map_or("null", RawValue::get),
-                ],
-            )?;
+            let reply = delivered.reply.as_deref().map_or("null", RawValue::get);
+            tx.run_as(message.id, |tx| {
+                (function.run)(tx, [message.data.get(), reply])
+            })?;
             // The host would undo the other acknowledgements too.
             match room::is_exceeded(tx, before) {
                 true => refuse(0, "the quota or the disks are full"),
@@ -361,8 +358,9 @@ pub(crate) fn acknowledge_first(tx: &mut Tx<'_>, outbox: &str, reply: &RawValue)
         return refuse(NOT_FOUND, format!("{outbox} has no message"));
     };
     tx.remove(table, &packed(message.number));
-    info(table)
-        .reply
-        .iter()
-        .try_for_each(|it| (it.run)(tx, [message.data.get(), reply.get()]))
+    info(table).reply.iter().try_for_each(|it| {
+        tx.run_as(message.id, |tx| {
+            (it.run)(tx, [message.data.get(), reply.get()])
+        })
+    })
 }

@@ -6,6 +6,7 @@
 mod backlog;
 pub(crate) mod calls;
 pub(crate) mod delivery;
+pub(crate) mod ids;
 pub(crate) mod operator;
 mod room;
 
@@ -186,7 +187,23 @@ impl Tx<'_> {
     ///
     /// As [`send_in_order`](Self::send_in_order), and [`MALFORMED`](crate::failure::MALFORMED) if the service has no such outbox.
     pub fn send_json(&mut self, outbox: &str, key: Option<String>, data: Vec<u8>) -> Result<()> {
+        self.send_json_with_id(outbox, None, key, data)
+    }
+
+    /// Like [`send_json`](Self::send_json), optionally with an id as in [`send_with_id`](Self::send_with_id).
+    ///
+    /// # Errors
+    ///
+    /// Those of both methods.
+    pub fn send_json_with_id(
+        &mut self,
+        outbox: &str,
+        id: Option<&str>,
+        key: Option<String>,
+        data: Vec<u8>,
+    ) -> Result<()> {
         let table = self.outbox(outbox)?;
+        let chosen = id.map(|text| ids::chosen(table, text)).transpose()?;
         check_size(outbox, "data", data.len(), MAX_DATA_BYTES)?;
         check_size(
             outbox,
@@ -194,17 +211,28 @@ impl Tx<'_> {
             key.as_ref().map_or(0, String::len),
             MAX_KEY_BYTES,
         )?;
-        self.append(table, key, data);
+        // Not the data, which may hold the present time, or come from another version in the next run.
+        let id = chosen
+            .or_else(|| self.repeatable_id(table, key.as_deref().unwrap_or_default().as_bytes()));
+        self.append(table, id, key, data);
         Ok(())
     }
 
-    fn append(&mut self, table: &TableInfo, key: Option<String>, data: Vec<u8>) {
+    /// In a timer or a reply, the id of the next message about `subject`.
+    fn repeatable_id(&mut self, table: &TableInfo, subject: &[u8]) -> Option<Uuid> {
+        let origin = self.origin.as_mut()?;
+        Some(origin.next(&[table.layout.stored.as_bytes(), subject]))
+    }
+
+    fn append(&mut self, table: &TableInfo, id: Option<Uuid>, key: Option<String>, data: Vec<u8>) {
+        // Each message consumes a UUID, so that `uuid` returns the same values as in modules of earlier SDKs.
+        let random = self.uuid();
         let data = String::from_utf8(data)
             .ok()
             .and_then(|it| RawValue::from_string(it).ok());
         let mut message = OutboxMessage {
             number: self.next_id_in(table),
-            id: self.uuid(),
+            id: id.unwrap_or(random),
             key,
             data: data.expect("the data of a message is JSON"),
             sent: self.timestamp(),
@@ -224,7 +252,10 @@ impl Tx<'_> {
             // beginning share their order, which does no harm.
             let name = path_of(layout.stored, key);
             let key = &name[..name.floor_char_boundary(MAX_KEY_BYTES)];
-            self.append(table, Some(key.to_owned()), json(change));
+            // A change with other contents is another message.
+            let data = json(change);
+            let id = self.repeatable_id(table, &data);
+            self.append(table, id, Some(key.to_owned()), data);
         }
     }
 

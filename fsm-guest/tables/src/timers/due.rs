@@ -59,11 +59,11 @@ pub(super) struct Timer {
     pub(super) table: &'static TableInfo,
     /// The position of the timer among the table's indexes.
     pub(super) position: usize,
-    id: u32,
+    pub(super) id: u32,
 }
 
 impl Timer {
-    fn all(db: &Db<'_>) -> Vec<Self> {
+    pub(super) fn all(db: &Db<'_>) -> Vec<Self> {
         let of_table = |table: &'static TableInfo| {
             let indexes = table.layout.indexes.iter().enumerate();
             indexes
@@ -122,6 +122,12 @@ impl Due {
     /// The key of the row. It follows the index's id and the time in the entry.
     pub(super) fn key(&self) -> &[u8] {
         skip(&self.entry, 2)
+    }
+
+    /// The packed time in the entry.
+    pub(super) fn time(&self) -> &[u8] {
+        let rest = skip(&self.entry, 1);
+        &rest[..rest.len() - self.key().len()]
     }
 
     pub(super) fn key_as_json(&self) -> Box<RawValue> {

@@ -3,8 +3,11 @@
 //! A row keeps its field and its entry until the function has succeeded. Each timer has a cursor that moves over its
 //! entries. An entry that stays behind the cursor waits for a [retry](retries), or is set aside after a trap.
 
+mod armed;
 mod due;
 mod retries;
+mod stalls;
+mod wall_clock;
 
 use rkv_fsm::log;
 use rkv_fsm::stored::Span;
@@ -17,6 +20,7 @@ use crate::key::{entry, shown};
 use crate::layout::{self, NEXT_TIMER, PASSED, Pace, TIMERS, json, own_key};
 use crate::tx::DueTime;
 use crate::{Cursor, Db, Failure, Result, Tx, refuse, row};
+use armed::{Armed, Late, Slot};
 pub(crate) use due::Due;
 pub(crate) use retries::cancel as cancel_retry;
 
@@ -33,7 +37,7 @@ const WAKE_SHARE: u64 = 10;
 const FUNCTION_SHARE: u64 = 20;
 const RETRY_SHARE: u64 = 12;
 
-/// The state of all timers. The host reads `aside`, `retries` and `full_until`.
+/// The state of all timers. The host reads `aside`, `retries`, `full_until` and `wall_clock`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Timers {
@@ -46,6 +50,9 @@ pub(crate) struct Timers {
     /// The steady time until which no timer runs, because the quota is full.
     #[serde(skip_serializing_if = "Option::is_none")]
     full_until: Option<u64>,
+    /// The steady timers that are set to a time of the wall clock.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    wall_clock: Vec<String>,
 }
 
 /// A row on which a timer has trapped. The timer skips it until [`Timers::restart`].
@@ -65,12 +72,26 @@ pub(crate) fn arm(tx: &mut Tx<'_>, id: u32, entry: &[u8]) {
     // A cursor never passes the present time.
     if time.has_come(tx.now) {
         rewind(tx, id, entry);
+        tx.has_armed_overdue = true;
     }
     let due_ms = time.wake_ms(tx.now);
     let next_ms: Option<u64> = layout::read(tx.map(), NEXT_TIMER);
     if next_ms.is_none_or(|next_ms| due_ms < next_ms) && tx.catalog.import.is_none() {
         tx.write(NEXT_TIMER.to_vec(), Some(&json(&due_ms)));
         tx.catalog.wake(tx.map_mut(), Some(due_ms));
+    }
+}
+
+/// Called after a write has moved the entry of a timer. `times` are the packed times before and after the write.
+pub(crate) fn note_move(tx: &mut Tx<'_>, slot: Slot<'_>, times: [Option<&[u8]>; 2]) {
+    armed::update(tx, slot, times);
+    if times.into_iter().flatten().any(wall_clock::is_mistaken) {
+        let mut timers = Timers::read(tx);
+        let found = wall_clock::find(tx, &timers.wall_clock);
+        if found != timers.wall_clock {
+            timers.wall_clock = found;
+            tx.write(TIMERS.to_vec(), Some(&json(&timers)));
+        }
     }
 }
 
@@ -129,6 +150,7 @@ impl Timers {
         for (key, _) in cursors {
             tx.write(key, None);
         }
+        armed::ensure_salt(tx);
         let round = retries::next_round(tx);
         Self {
             round,
@@ -166,7 +188,12 @@ impl Timers {
                 .saturating_add(before.quota_bytes / share)
         };
         let done = tx.attempt(|tx| {
-            fire(tx, due, timer)?;
+            tx.has_armed_overdue = false;
+            if let Some(late) = fire(tx, due, timer)?
+                && tx.has_armed_overdue
+            {
+                stalls::check(tx, (due, timer), self.round, late);
+            }
             match tx.usage().used_bytes > allowed(FUNCTION_SHARE).max(before.used_bytes) {
                 true => refuse(0, "the quota or the disks are full"),
                 false => Ok(()),
@@ -243,6 +270,7 @@ impl Timers {
         self.aside
             .retain(|it| it.stopped || tx.map().get(&it.entry.0).is_some());
         self.retries = retries::summary(tx);
+        self.wall_clock = wall_clock::find(tx, &self.wall_clock);
         // The pause lasts only while it holds a timer back.
         let full_until = self.full_until.take().filter(|ms| *ms > tx.now.steady_ms);
         let due_ms = self.next_ms(tx, DueTime::wake_ms);
@@ -254,8 +282,9 @@ impl Timers {
     }
 }
 
-/// Clears the field of a timer, and calls its function.
-fn fire(tx: &mut Tx<'_>, due: &Due, timer: due::Timer) -> Result<()> {
+/// Clears the field of a timer, and calls its function. Returns how late the run before has left the timer, or `None` if the
+/// function was not called.
+fn fire(tx: &mut Tx<'_>, due: &Due, timer: due::Timer) -> Result<Option<Late>> {
     let (table, index, key) = (timer.table, timer.index(), due.key());
     let unreadable = |reason: String| Failure {
         code: MALFORMED,
@@ -280,7 +309,7 @@ fn fire(tx: &mut Tx<'_>, due: &Due, timer: due::Timer) -> Result<()> {
             Some(_) => Err(unreadable(
                 "it has another time: run `rkv machine verify --repair`".to_owned(),
             )),
-            None => Ok(()),
+            None => Ok(None),
         };
     }
     let cleared = || -> Result<Row, String> {
@@ -289,7 +318,11 @@ fn fire(tx: &mut Tx<'_>, due: &Due, timer: due::Timer) -> Result<()> {
         table.rows.read(&json(&fields))
     };
     let cleared = cleared().map_err(unreadable)?;
-    tx.store(table, &cleared, true)?;
-    tx.due = Some(DueTime::of(&due.entry));
-    table.rows.fire(tx, timer.position, &cleared.json)
+    let armed = Armed::of(tx, (table, index, key), due.time());
+    tx.run_as(armed.id, |tx| {
+        tx.store(table, &cleared, true)?;
+        tx.due = Some(DueTime::of(&due.entry));
+        table.rows.fire(tx, timer.position, &cleared.json)
+    })?;
+    Ok(Some(armed.late.unwrap_or_default()))
 }

@@ -1,4 +1,4 @@
-//! The queue of timers whose function has returned an error.
+//! The queue of timers whose function has returned an error, or makes no progress.
 //!
 //! A retry has the key `(0, "retry", round, time, entry…)`. The tuple `(round, time)` is its *mark*, and is also the value
 //! of the timer's entry. A retry whose entry lacks that mark is outdated.
@@ -31,6 +31,31 @@ struct Failed {
     key: Box<RawValue>,
     attempts: u32,
     message: String,
+    /// The code of the failure. Modules of earlier SDKs store none.
+    #[serde(default)]
+    code: u32,
+    /// The function has not failed, but [makes no progress](super::stalls).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stalled: bool,
+}
+
+impl Failed {
+    fn new((due, timer): (&Due, Timer), earlier: u32, code: u32, message: String) -> Self {
+        let (table, name) = timer.names();
+        Self {
+            table: table.to_owned(),
+            timer: name.to_owned(),
+            key: due.key_as_json(),
+            attempts: earlier.saturating_add(1),
+            message,
+            code,
+            stalled: false,
+        }
+    }
+
+    fn pause_ms(&self) -> u64 {
+        MAX_PAUSE_MS.min(FIRST_PAUSE_MS << (self.attempts - 1).min(20))
+    }
 }
 
 /// A retry in the queue.
@@ -97,27 +122,49 @@ pub(super) fn schedule(
     failure: &Failure,
 ) {
     let earlier = due.retry.as_ref().map_or(0, |it| it.attempts);
-    let pause_ms = MAX_PAUSE_MS.min(FIRST_PAUSE_MS << earlier.min(20));
-    let (table, name) = timer.names();
-    let message = brief(&failure.message);
+    let failed = Failed::new((due, timer), earlier, failure.code, brief(&failure.message));
     log::warn(&format!(
-        "the timer {table}.{name} has failed on the row {}, and is retried in {} s: {message}",
+        "the timer {}.{} has failed on the row {}, and is retried in {} s: {}",
+        failed.table,
+        failed.timer,
         shown(due.key()),
-        pause_ms / 1_000
+        failed.pause_ms() / 1_000,
+        failed.message
     ));
+    enqueue(tx, &due.entry, round, &failed);
+}
+
+/// Delays `entry`, which the run of `due` has set without making progress. `earlier` is the number of such delays so far.
+pub(super) fn hold_back(
+    tx: &mut Tx<'_>,
+    (due, timer): (&Due, Timer),
+    round: u64,
+    entry: &[u8],
+    earlier: u32,
+) {
+    let message =
+        "the timer keeps setting itself to a time that has passed: set a time after `due`";
     let failed = Failed {
-        table: table.to_owned(),
-        timer: name.to_owned(),
-        key: due.key_as_json(),
-        attempts: earlier.saturating_add(1),
-        message,
+        stalled: true,
+        ..Failed::new((due, timer), earlier, 0, message.to_owned())
     };
+    log::warn(&format!(
+        "the timer {}.{} waits {} s on the row {}: {message}",
+        failed.table,
+        failed.timer,
+        failed.pause_ms() / 1_000,
+        shown(due.key())
+    ));
+    enqueue(tx, entry, round, &failed);
+}
+
+fn enqueue(tx: &mut Tx<'_>, entry: &[u8], round: u64, failed: &Failed) {
     let mut mark = Vec::new();
     round.pack(&mut mark);
-    (tx.now.steady_ms + pause_ms).pack(&mut mark);
-    cancel(tx, &due.entry);
-    tx.write(key_of(&mark, &due.entry), Some(&json(&failed)));
-    tx.write(due.entry.clone(), Some(&mark));
+    (tx.now.steady_ms + failed.pause_ms()).pack(&mut mark);
+    cancel(tx, entry);
+    tx.write(key_of(&mark, entry), Some(&json(failed)));
+    tx.write(entry.to_vec(), Some(&mark));
 }
 
 /// Removes the retry of an entry from the queue, if it has one.

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::str::FromStr;
 
 use rkv_tuple::text::{format_uuid, from_base64, parse_uuid, to_base64};
+use sha2::{Digest, Sha256};
 
 use super::{described, written_as_text};
 use crate::KeyPart;
@@ -58,6 +59,22 @@ impl Uuid {
     pub(crate) fn random(seed: u64, index: u64, number: u64) -> Self {
         let high = mix(seed ^ mix(number));
         let bits = u128::from(high) << 64 | u128::from(mix(high ^ mix(index)));
+        Self::of_bits(bits)
+    }
+
+    /// A UUID that depends only on `parts`. Receivers remember these UUIDs, so the computation must never change.
+    pub(crate) fn derived(parts: &[&[u8]]) -> Self {
+        let mut hash = Sha256::new();
+        for part in parts {
+            hash.update((part.len() as u64).to_be_bytes());
+            hash.update(part);
+        }
+        let mut bits = [0; 16];
+        bits.copy_from_slice(&hash.finalize()[..16]);
+        Self::of_bits(u128::from_be_bytes(bits))
+    }
+
+    fn of_bits(bits: u128) -> Self {
         // RFC 9562 reserves four bits for the version and two for the variant.
         Self(bits & !(0xf << 76 | 0b11 << 62) | 4 << 76 | 0b10 << 62)
     }

@@ -34,6 +34,7 @@ mod outboxes;
 mod passed_over;
 mod readable;
 mod renames;
+mod reruns;
 mod retries;
 mod rows;
 mod shorthands;

@@ -66,8 +66,7 @@ fn expect_one_run(test: &Test<impl rkv_tables::Service>, rows: usize) {
 fn a_failure_is_retried_with_backoff_and_listed_until_it_succeeds() {
     let mut test = armed(1).activate::<late::V>().unwrap();
     test.advance(7 * SECOND);
-    let next =
-        json!({"table": "items", "timer": "at", "key": [0], "attempts": 3, "message": "not yet"});
+    let next = json!({"table": "items", "timer": "at", "key": [0], "attempts": 3, "message": "not yet", "code": 10});
     assert_eq!(
         own_value(&mut test, "timers")["retries"],
         json!({"count": 1, "next": [next]})

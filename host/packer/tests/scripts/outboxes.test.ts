@@ -28,6 +28,12 @@ const shop = service({
     // @ts-expect-error: a feed takes no messages of the author
     intoFeed: command({}, (tx) => tx.send(feed, 1)),
     unlisted: command({}, (tx) => tx.send(unlisted, 1)),
+    named: command({ id: t.string }, (tx, { id }) => {
+      tx.send(charge, { id: 1n }, { id });
+      tx.sendInOrder(charge, "key", { id: 2n }, { id: `${id}-2` });
+    }),
+    // @ts-expect-error: a misspelt option
+    misnamed: command({}, (tx) => tx.send(charge, { id: 1n }, { ID: "a" })),
   },
 });
 
@@ -49,6 +55,15 @@ test("a wrong message is refused", () => {
   assert.ok(assert.refused(2, () => commands.misspelt()).includes("ID"));
   assert.ok(assert.refused(2, () => commands.intoFeed()).includes("only the changes of tables"));
   assert.ok(assert.refused(1, () => commands.unlisted()).includes("add unlisted to the `outboxes`"));
+});
+
+test("a message takes an id", () => {
+  const running = start(shop);
+  running.commands.named({ id: "charge-17" });
+  assert.equal(running.messages(charge), [{ id: 1n }, { id: 2n }]);
+  assert.ok(assert.refused(1, () => running.commands.named({ id: "" })).includes("1 to 200 bytes"));
+  assert.refused(1, () => running.commands.named({ id: "x".repeat(200) }));
+  assert.ok(assert.refused(2, () => running.commands.misnamed()).includes("{ id }"));
 });
 
 test("a feed needs its table", () => {
