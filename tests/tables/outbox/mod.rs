@@ -1,5 +1,6 @@
 //! Outboxes and relays on nodes. `fsm-guest/tables/tests` has the rules that need no node.
 
+mod going_back;
 mod imports;
 mod proxy;
 mod receiver;
