@@ -136,6 +136,9 @@ pub struct CallTotals {
     pub calls: u64,
     /// The calls that returned an error.
     pub refusals: u64,
+    /// The calls that threw an exception. They are part of `refusals`. Older nodes do not count them.
+    #[serde(default)]
+    pub exceptions: u64,
     /// The calls that trapped.
     pub traps: u64,
     /// The time of all calls, in microseconds.

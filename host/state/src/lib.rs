@@ -10,6 +10,7 @@
 //!
 //! Every call needs a thread with [`rkv_wasm::THREAD_STACK_BYTES`] of stack.
 
+mod active_calls;
 mod error;
 mod memory;
 mod saved;
@@ -27,6 +28,7 @@ use rkv_map::{Map, Maps, View};
 use rkv_types::{Failure, Limits, TrapKind};
 use rkv_wasm::{Context, Event, Module};
 
+pub use active_calls::{ActiveCalls, EXCEPTION, Failing};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use saved::{CHUNK_BYTES, Chunks, Saved};

@@ -109,15 +109,16 @@ pub(super) async fn print_calls(client: &Client, output: Output) -> anyhow::Resu
         let lines = all.iter().map(|(name, it)| {
             let (name, calls) = (shown(name.as_bytes()), it.calls.max(1));
             format!(
-                "\n{name}\t{}\t{}\t{}\t{}\t{}",
+                "\n{name}\t{}\t{}\t{}\t{}\t{}\t{}",
                 it.calls,
                 it.refusals,
                 it.traps,
                 it.time_us / calls,
-                it.fuel / calls
+                it.fuel / calls,
+                it.exceptions
             )
         });
-        "function\tcalls\trefusals\ttraps\tµs per call\tfuel per call".to_owned()
+        "function\tcalls\trefusals\ttraps\tµs per call\tfuel per call\texceptions".to_owned()
             + &lines.collect::<String>()
     })?)
 }

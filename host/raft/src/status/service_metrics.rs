@@ -97,6 +97,11 @@ fn write_functions(node: &RaftNode, page: &mut Page) {
         "Calls that returned an error.",
         |it| it.refusals as f64,
     );
+    write(
+        "rkv_service_exceptions_total",
+        "Calls that threw an exception. They also count as refusals.",
+        |it| it.exceptions as f64,
+    );
     write("rkv_service_traps_total", "Calls that trapped.", |it| {
         it.traps as f64
     });

@@ -7,11 +7,14 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::Done;
-use crate::Failed;
+use crate::{ActiveCalls, EXCEPTION, Failed};
 
 /// Calls of further functions are counted together, as are messages that name no function.
 const MAX_FUNCTIONS: usize = 1_000;
 const OTHER: &str = "(other)";
+
+/// The status of a node names this many functions that have failed. Further ones are counted together.
+const MAX_FAILING: usize = 50;
 
 pub(super) const TIMERS: &str = "(timers and jobs)";
 const OPERATOR: &str = "(operator)";
@@ -23,6 +26,8 @@ pub struct CallTotals {
     pub calls: u64,
     /// The calls that returned an error.
     pub refusals: u64,
+    /// The calls that threw an exception. They are part of `refusals`.
+    pub exceptions: u64,
     /// The calls that trapped.
     pub traps: u64,
     /// The time of all calls, in microseconds.
@@ -33,7 +38,13 @@ pub struct CallTotals {
 
 /// The totals of all functions of a service.
 #[derive(Debug, Default)]
-pub struct Calls(Mutex<BTreeMap<String, CallTotals>>);
+pub struct Calls(Mutex<Totals>);
+
+#[derive(Debug, Default)]
+struct Totals {
+    now: BTreeMap<String, CallTotals>,
+    at_activation: BTreeMap<String, CallTotals>,
+}
 
 /// The function that a message such as `{"hold":{}}` names.
 pub(super) fn function_of<'a>(caller: Option<&str>, message: &'a [u8]) -> &'a str {
@@ -49,13 +60,42 @@ pub(super) fn function_of<'a>(caller: Option<&str>, message: &'a [u8]) -> &'a st
 impl Calls {
     /// The totals by the name of the function.
     pub fn totals(&self) -> BTreeMap<String, CallTotals> {
-        self.0.lock().clone()
+        self.0.lock().now.clone()
+    }
+
+    /// The part of the totals that the active module has caused.
+    pub fn of_active(&self) -> ActiveCalls {
+        let (totals, mut active) = (self.0.lock(), ActiveCalls::default());
+        for (name, now) in totals.now.iter().filter(|(name, _)| *name != OPERATOR) {
+            let before = totals.at_activation.get(name).copied().unwrap_or_default();
+            let calls = now.calls - before.calls;
+            let failures = (now.exceptions - before.exceptions) + (now.traps - before.traps);
+            match name.as_str() {
+                TIMERS => active.wakes += calls,
+                _ => active.calls += calls,
+            }
+            if failures > 0 {
+                let has_room = active.failing.len() < MAX_FAILING;
+                let name = if has_room { name.as_str() } else { OTHER };
+                let failing = active.failing.entry(name.to_owned()).or_default();
+                failing.calls += calls;
+                failing.failures += failures;
+            }
+        }
+        active
+    }
+
+    /// Attributes all further calls to a new activation.
+    pub(super) fn begin_activation(&self) {
+        let mut totals = self.0.lock();
+        totals.at_activation = totals.now.clone();
     }
 
     pub(super) fn record<T>(&self, function: &str, done: &Done<T>, time: Duration, fuel: u64) {
-        let (Ok(result), mut all) = (done, self.0.lock()) else {
+        let (Ok(result), mut guard) = (done, self.0.lock()) else {
             return;
         };
+        let all = &mut guard.now;
         let failed = result.as_ref().err();
         // A client must not be able to fill the list with names that the service does not have.
         let may_be_made_up = matches!(failed, Some(Failed::Refused(it)) if it.code == rkv_schema::MALFORMED)
@@ -66,8 +106,38 @@ impl Calls {
             .or_default();
         totals.calls += 1;
         totals.refusals += u64::from(matches!(failed, Some(Failed::Refused(_))));
+        totals.exceptions +=
+            u64::from(matches!(failed, Some(Failed::Refused(it)) if it.code == EXCEPTION));
         totals.traps += u64::from(matches!(failed, Some(Failed::Trapped(_))));
         totals.time_us = totals.time_us.saturating_add(time.as_micros() as u64);
         totals.fuel = totals.fuel.saturating_add(fuel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_types::Failure;
+
+    use super::*;
+
+    #[test]
+    fn an_exception_counts_for_the_activation_that_threw_it() {
+        let calls = Calls::default();
+        let refuse = |function: &str, code: u32| {
+            let message = String::new();
+            let done: Done<()> = Ok(Err(Failed::Refused(Failure { code, message })));
+            calls.record(function, &done, Duration::ZERO, 0);
+        };
+        refuse("ask", EXCEPTION);
+        calls.begin_activation();
+        refuse("ask", 10);
+        refuse("bid", 10);
+        refuse("bid", EXCEPTION);
+        refuse(OPERATOR, 10);
+        let (active, ask) = (calls.of_active(), calls.totals()["ask"]);
+        assert_eq!((ask.refusals, ask.exceptions), (2, 1));
+        assert_eq!((active.calls, active.failing.len()), (3, 1));
+        let bid = active.failing["bid"];
+        assert_eq!((bid.calls, bid.failures), (2, 1));
     }
 }
