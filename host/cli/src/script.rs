@@ -2,9 +2,9 @@
 
 use std::env;
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, anyhow, bail};
 
@@ -103,6 +103,38 @@ fn test_files(source: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
+/// The number of tests that have passed, if `line` is the summary of a test program.
+fn passed_in(line: &str) -> Option<u64> {
+    let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
+    counts.split_once(" passed")?.0.parse().ok()
+}
+
+/// Runs `cargo test`, which succeeds also if it finds no test.
+fn test_crate(folder: &Path) -> anyhow::Result<Outcome> {
+    let mut cargo = Command::new("cargo");
+    cargo.arg("test").current_dir(folder).stdout(Stdio::piped());
+    let mut child = cargo.spawn().context("cannot run cargo")?;
+    let stdout = child.stdout.take().context("cargo has no output")?;
+    // Stays `None` with a test harness that prints another summary.
+    let mut passed: Option<u64> = None;
+    for line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
+        let line = String::from_utf8_lossy(&line);
+        // The exit code has the result, also if nobody reads these lines.
+        let _ = writeln!(io::stdout(), "{line}");
+        if let Some(more) = passed_in(&line) {
+            *passed.get_or_insert(0) += more;
+        }
+    }
+    let has_succeeded = child.wait()?.success();
+    if has_succeeded && passed == Some(0) {
+        bail!(
+            "no test of {} has run: add a function with #[test]",
+            folder.display()
+        );
+    }
+    Ok(Outcome::Ended(u8::from(!has_succeeded)))
+}
+
 /// Runs the tests of a script, or `cargo test` for a folder with a crate.
 pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
     let ended = |command: &mut Command| -> anyhow::Result<Outcome> {
@@ -112,7 +144,7 @@ pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
         Ok(Outcome::Ended(u8::from(!status.success())))
     };
     if source.join("Cargo.toml").exists() {
-        return ended(Command::new("cargo").arg("test").current_dir(source));
+        return test_crate(source);
     }
     // On a node, local time is UTC. The C library takes the zone from the environment, which a process cannot safely change.
     if env::var_os("TZ").is_none_or(|it| it != "UTC0") {
@@ -159,6 +191,14 @@ pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_summary_of_cargo_tells_how_many_tests_have_run() {
+        let summary = |passed| format!("test result: ok. {passed} passed; 0 failed; 2 ignored");
+        assert_eq!(passed_in(&summary(0)), Some(0));
+        assert_eq!(passed_in(&summary(12)), Some(12));
+        assert_eq!(passed_in("test a ... ok"), None);
+    }
 
     /// A reader who runs `rkv module new --ts` must get the code that the tutorial shows.
     #[test]

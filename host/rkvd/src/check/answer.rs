@@ -11,12 +11,17 @@ use rkv_types::{Failure, TrapKind};
 /// Number of events in the text.
 const SHOWN_EVENTS: usize = 3;
 
+/// Number of characters that are kept of the message of a refusal.
+const MESSAGE_CHARS: usize = 300;
+
 /// The result of one entry or query. Responses can be large, so this contains a digest for
 /// comparisons, and a shortened text for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// Accepted, refused or trapped.
     pub kind: AnswerKind,
+    /// The code of a refusal, and the start of its message.
+    pub(super) refusal: Option<(u32, String)>,
     digest: [u8; 32],
     shown: String,
 }
@@ -51,8 +56,15 @@ impl Answer {
         if let Some(more @ 1..) = outcome.events.len().checked_sub(SHOWN_EVENTS) {
             let _ = write!(shown, ", and {more} more events");
         }
+        let refusal = match &outcome.response {
+            Err(Failed::Refused(it)) => {
+                Some((it.code, it.message.chars().take(MESSAGE_CHARS).collect()))
+            }
+            _ => None,
+        };
         Self {
             kind,
+            refusal,
             digest: digest.finish(),
             shown,
         }
@@ -68,9 +80,16 @@ impl Answer {
     pub(super) fn trapped(kind: TrapKind) -> Self {
         Self {
             kind: AnswerKind::Trapped(kind),
+            refusal: None,
             digest: [0; 32],
             shown: format!("trapped: {kind}"),
         }
+    }
+
+    /// The message of an exception, if this is the answer of a service.
+    pub(super) fn exception(&self) -> Option<&str> {
+        let (code, message) = self.refusal.as_ref()?;
+        (*code == rkv_state::EXCEPTION).then_some(message.as_str())
     }
 
     /// Text for a comparison with `other`. Includes the digest if the shortened texts are equal.

@@ -14,6 +14,7 @@ mod baseline;
 mod cache;
 mod compare;
 mod finding;
+mod functions;
 mod history;
 mod replica;
 mod report;

@@ -14,7 +14,7 @@ use rkv_types::TrapKind;
 use rkv_wasm::{Module, ModuleError};
 
 /// Aligns details with the name of the step.
-const INDENT: &str = "        ";
+pub(super) const INDENT: &str = "        ";
 
 pub(super) fn refused(error: &ModuleError, out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "FAILED  accepted as a module\n{INDENT}{error}")
@@ -78,7 +78,7 @@ pub(super) fn baseline(
     out: &mut impl Write,
 ) -> io::Result<()> {
     let size = format!("snapshot of {} bytes", baseline.snapshot.len());
-    outcomes(entries, &baseline.answers, &size, out)?;
+    outcomes(entries, &baseline.answers, false, &size, out)?;
     if let Some((entry, kind)) = baseline.first_trap() {
         trap(entry, kind, out)?;
         let remedy = "answer bad commands with a failure";
@@ -98,28 +98,34 @@ pub(super) fn baseline(
 pub(super) fn outcomes(
     entries: &[Entry],
     answers: &[Answer],
+    is_service: bool,
     size: &str,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    let (mut accepted, mut refused, mut trapped) = (0, 0, 0);
+    let (mut accepted, mut refused, mut thrown, mut trapped) = (0, 0, 0, 0);
     // A tick is always accepted.
     let commands = entries.iter().zip(answers);
     for (_, answer) in commands.filter(|(entry, _)| !entry.command.is_empty()) {
         match answer.kind {
             AnswerKind::Accepted => accepted += 1,
+            AnswerKind::Refused if is_service && answer.exception().is_some() => thrown += 1,
             AnswerKind::Refused => refused += 1,
             AnswerKind::Trapped(_) => trapped += 1,
         }
     }
+    let thrown = match is_service {
+        true => format!("{thrown} threw, "),
+        false => String::new(),
+    };
     writeln!(
         out,
-        "{INDENT}{accepted} accepted, {refused} refused, {trapped} trapped; {size}"
+        "{INDENT}{accepted} accepted, {refused} refused, {thrown}{trapped} trapped; {size}"
     )?;
     if accepted == 0 {
         let remedy = "give commands that the module understands with --entries";
         writeln!(
             out,
-            "{INDENT}without accepted commands the check tests little: {remedy}"
+            "UNTRIED without accepted commands, the steps below test little\n{INDENT}{remedy}"
         )?;
     }
     Ok(())

@@ -43,6 +43,10 @@ pub struct Options {
     /// Seed for the generated commands, the batches and all other random choices
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
+
+    /// Only warn of a function of a service that always throws a ReferenceError
+    #[arg(long)]
+    pub allow_exceptions: bool,
 }
 
 /// Result of a check.
@@ -115,11 +119,15 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
 
     let mut rng = Rng::with_seed(options.seed);
     let given = examples.len();
-    // A closure can keep state where the packer does not see it, and only valid calls reach it.
-    if module.description().has_script() {
-        let schema =
-            with_guest_stack(|| super::stored::schema_of(&module)).map_err(CheckError::Thread)?;
-        examples.extend(samples::calls(&schema.unwrap_or_default(), &mut rng));
+    // Only valid calls reach the functions of a service.
+    let schema = match module.description().speaks(rkv_schema::PROTOCOL) {
+        true => {
+            with_guest_stack(|| super::stored::schema_of(&module)).map_err(CheckError::Thread)?
+        }
+        false => None,
+    };
+    if let Some(schema) = &schema {
+        examples.extend(samples::calls(schema, &mut rng));
     }
     let generated = commands_for(
         module.description(),
@@ -130,18 +138,19 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
     report::sources(options, &module, (given, examples.len() - given), out)?;
     let commands = examples.into_iter().chain(generated).collect();
     let entries = history(commands, &mut rng);
-    with_guest_stack(|| compare(&module, &entries, options.seed, out))
+    with_guest_stack(|| compare(&module, &entries, schema.as_ref(), options, out))
         .map_err(CheckError::Thread)?
 }
 
 fn compare(
     module: &Module,
     entries: &[Entry],
-    seed: u64,
+    schema: Option<&serde_json::Value>,
+    options: &Options,
     out: &mut impl Write,
 ) -> Result<Verdict, CheckError> {
     if module.description().stored {
-        return Ok(super::stored::check(module, entries, seed, out)?);
+        return Ok(super::stored::check(module, entries, schema, options, out)?);
     }
     let baseline = match Baseline::run(module, &LIMITS, entries) {
         Ok(baseline) => baseline,
@@ -153,7 +162,7 @@ fn compare(
     report::baseline(&baseline, entries, out)?;
     let mut verdict = Verdict::Good;
     for scenario in Scenario::ALL {
-        let compared = baseline.compare(scenario, seed);
+        let compared = baseline.compare(scenario, options.seed);
         report::step(scenario, &compared, out)?;
         if compared.is_err() {
             verdict = Verdict::Bad;

@@ -10,10 +10,14 @@ const MAX_DEPTH: usize = 8;
 
 /// Calls of each command and query in `schema`, as `/apply` takes them.
 pub(super) fn calls(schema: &Value, rng: &mut Rng) -> Vec<Vec<u8>> {
-    let functions = entries(&schema["commands"]).chain(entries(&schema["queries"]));
-    let calls = functions.flat_map(|it| std::iter::repeat_n(it, CALLS_PER_FUNCTION));
+    let calls = functions(schema).flat_map(|it| std::iter::repeat_n(it, CALLS_PER_FUNCTION));
     let call = |(name, function): (&String, &Value)| json!({ name: sample(&function["arguments"], &schema["types"], 0, rng) });
     calls.map(call).map(|it| it.to_string().into()).collect()
+}
+
+/// The commands and queries in `schema`, by name.
+pub(super) fn functions(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    entries(&schema["commands"]).chain(entries(&schema["queries"]))
 }
 
 fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

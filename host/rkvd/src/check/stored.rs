@@ -12,8 +12,8 @@ use rkv_wasm::{Context, Module};
 use super::answer::{Answer, AnswerKind};
 use super::finding::{Finding, same_bytes};
 use super::history::{Entry, queries_for};
-use super::report;
-use super::run::{LIMITS, Verdict};
+use super::run::{LIMITS, Options, Verdict};
+use super::{functions, report};
 
 /// The quota during a check, whose maps are in memory.
 const QUOTA_BYTES: u64 = 256 << 20;
@@ -173,10 +173,11 @@ pub(super) fn schema_of(module: &Module) -> Option<serde_json::Value> {
 pub(super) fn check(
     module: &Module,
     entries: &[Entry],
-    seed: u64,
+    schema: Option<&serde_json::Value>,
+    options: &Options,
     out: &mut impl Write,
 ) -> io::Result<Verdict> {
-    let mut check = Check::new(module, entries, seed);
+    let mut check = Check::new(module, entries, options.seed);
     let mut baseline = match check.run(None) {
         Ok(baseline) => baseline,
         Err(finding) => {
@@ -186,7 +187,7 @@ pub(super) fn check(
     };
     let live = baseline.state.map().stats().live;
     let size = format!("{} pairs of {} bytes", live.pairs, live.used_bytes());
-    report::outcomes(entries, &baseline.answers, &size, out)?;
+    report::outcomes(entries, &baseline.answers, schema.is_some(), &size, out)?;
     let mut answered = entries.iter().zip(&baseline.answers);
     if let Some((entry, kind)) = answered.find_map(|(entry, answer)| match answer.kind {
         AnswerKind::Trapped(kind) => Some((entry, kind)),
@@ -201,6 +202,11 @@ pub(super) fn check(
     )?;
     check.entries = &entries[..baseline.answers.len()];
 
+    let mut verdict = Verdict::Good;
+    if let Some(schema) = schema {
+        let tallies = functions::tally(schema, entries, &baseline.answers);
+        verdict = functions::report(&tallies, options.allow_exceptions, out)?;
+    }
     let hides_nothing = check.hides_nothing(&mut baseline);
     let moves = check.moves(&mut baseline.state);
     let adopts = baseline.state.switch(
@@ -219,7 +225,6 @@ pub(super) fn check(
             Some(adopts.map_err(failed("`adopt`"))),
         ),
     ];
-    let mut verdict = Verdict::Good;
     for (step, result) in steps {
         let Some(result) = result else { continue };
         report::step(step, &result, out)?;
