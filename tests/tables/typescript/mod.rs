@@ -3,6 +3,7 @@
 mod author;
 mod determinism;
 mod dry_run;
+mod shipping;
 mod switching;
 
 use std::path::{Path, PathBuf};

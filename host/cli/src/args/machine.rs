@@ -143,6 +143,12 @@ pub(crate) struct Ship {
     /// Replay this many recent commands in the dry run, and compare the results [default: chosen by the node]
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["reset", "from_snapshot"])]
     pub(crate) commands: Option<u64>,
+    /// Stop at any difference in the dry run, and if it has replayed nothing or ended early. --yes does not override this
+    #[arg(long, conflicts_with_all = ["reset", "from_snapshot"])]
+    pub(crate) strict: bool,
+    /// Watch the new version for this long, such as 5m, and switch back if it throws or traps more than the old one did
+    #[arg(long, value_name = "DURATION", value_parser = super::duration, conflicts_with_all = ["reset", "from_snapshot"])]
+    pub(crate) guard: Option<Duration>,
     #[command(flatten)]
     pub(crate) how: Replace,
     #[command(flatten)]

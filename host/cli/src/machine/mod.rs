@@ -7,6 +7,7 @@ mod client;
 mod data;
 mod describe;
 pub(crate) mod dry_run;
+mod guard;
 mod inspect;
 mod plan;
 mod relay;
@@ -14,6 +15,7 @@ pub(crate) mod ship;
 pub(crate) mod streams;
 pub(crate) mod switch;
 mod tables;
+mod verify;
 
 use rkv_client::Client;
 use rkv_client::machine::Start;
@@ -91,7 +93,7 @@ pub(crate) async fn run(
             data::import(&client_of(&name), output, &args).await?
         }
         Machine::Verify(Named { name, args }) => {
-            return data::verify(&client_of(&name), output, args.repair).await;
+            return verify::run(&client_of(&name), output, args.repair).await;
         }
         Machine::Retry(it) => client_of(&it.name).retry().await?,
         Machine::Counter(Named { name, args }) => {

@@ -1,6 +1,6 @@
 //! `rkv machine ship`: build, check, upload, dry run and activation in one command.
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use rkv_client::machine::{Start, Trial};
 use rkv_client::machines::{Details, MAIN};
 use rkv_client::remedy::Action;
@@ -10,8 +10,10 @@ use rkv_client::{Client, Error};
 use super::add::add_machine;
 use super::advice::with_flags;
 use super::dry_run::summary;
+use super::guard::Guard;
 use super::inspect::is_empty;
 use super::switch::Target;
+use super::verify::{find_faults, stuck_job};
 use crate::args::Ship;
 use crate::component::Component;
 use crate::daemon;
@@ -19,11 +21,31 @@ use crate::output::{Output, ask_on_terminal, shown};
 use crate::syntax::Syntax;
 use crate::uploads::{noting_delay, undo_upload, upload};
 
+/// Further faults of rows are only counted.
+const SHOWN_FAULTS: usize = 10;
+
+/// The steps that follow an activation.
+#[derive(Default)]
+struct Aftercare {
+    must_verify: bool,
+    guard: Option<Guard>,
+}
+
 /// The local steps: builds the component and checks it.
 pub(crate) fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
     let component = Component::of(&ship.source)?;
     if !ship.check.unchecked {
-        daemon::require_check(component.path(), &ship.check.options)?;
+        let (path, options) = (component.path(), &ship.check.options);
+        match daemon::require_check(path, options) {
+            // The option comes only in a second run, because an older rkvd refuses it.
+            Err(error) if ship.how.yes => {
+                eprintln!("checking again with exceptions allowed, because of --yes");
+                let mut lenient = options.clone();
+                lenient.push("--allow-exceptions".to_owned());
+                daemon::require_check(path, &lenient).map_err(|_| error)?;
+            }
+            checked => checked?,
+        }
     }
     Ok(component)
 }
@@ -47,17 +69,83 @@ pub(crate) async fn deploy(
     let target = Target::find(client, output, name).await?;
     target.confirm(&ship.how)?;
     let module = upload(client, component.path()).await?;
-    let replaced = replace(&target, output, &module.id, ship).await;
+    let replaced = replace(&target, name, &module.id, ship).await;
     let is_unknown =
         |error: &anyhow::Error| matches!(error.downcast_ref(), Some(Error::Unknown { .. }));
     if replaced.as_ref().is_err_and(|error| !is_unknown(error)) {
         undo_upload(client, output, &module).await;
     }
-    replaced
+    let Aftercare { must_verify, guard } = replaced?;
+    // Faults of rows do not end the guard, but a switch back ends the verification.
+    let verifying = async {
+        anyhow::Ok(match must_verify {
+            true => verify(&client.machine(name), &target, name).await,
+            false => Ok(()),
+        })
+    };
+    let guarding = async {
+        match guard {
+            Some(guard) => guard.watch().await,
+            None => Ok(()),
+        }
+    };
+    let (verified, ()) = tokio::try_join!(verifying, guarding)?;
+    verified
+}
+
+/// Reads all rows with the new types, while the rollback state still has the old rows.
+async fn verify(client: &Client, target: &Target, name: &str) -> anyhow::Result<()> {
+    let name = shown(name.as_bytes());
+    eprintln!("types have changed, so all rows are verified. Ctrl-C leaves the new version active");
+    let mut left = SHOWN_FAULTS;
+    let found = async {
+        // `find_faults` warns of a job that is stuck.
+        stuck_job(client, |job| job.kind != "delete").await?;
+        find_faults(client, |fault| {
+            if left > 0 {
+                left -= 1;
+                eprintln!("{}", shown(fault.message.as_bytes()));
+            }
+            Ok(())
+        })
+        .await
+    }
+    .await;
+    let is_forbidden = |error: &anyhow::Error| matches!(error.downcast_ref::<Error>(), Some(Error::Refused { problem, .. }) if problem.status == 403);
+    if found.as_ref().is_err_and(is_forbidden) {
+        eprintln!(
+            "warning: the rows were not verified, because that needs the role root: have root run `rkv machine verify {name}`"
+        );
+        return Ok(());
+    }
+    let found = found.with_context(|| {
+        format!("the new version is active, but its rows were not verified: run `rkv machine verify {name}`")
+    })?;
+    if found.faults > 0 {
+        bail!(
+            "the new version is active, but {} rows have {} faults. To go on, list them with `rkv machine verify {name}`, \
+             and fix them with its --repair or with `rkv machine put`. To go back, run `rkv machine rollback {name}`. {} \
+             also restores the rows, and drops the writes since the activation",
+            found.rows,
+            found.faults,
+            target.way_back()
+        );
+    }
+    match found.rows {
+        0 => eprintln!("the tables have no rows to verify"),
+        rows => eprintln!("{rows} rows checked, 0 faults"),
+    }
+    Ok(())
 }
 
 /// Tries an uploaded module on the state of a machine, and activates it.
-async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> anyhow::Result<()> {
+async fn replace(
+    target: &Target,
+    name: &str,
+    module: &str,
+    ship: &Ship,
+) -> anyhow::Result<Aftercare> {
+    let (output, mut aftercare) = (target.output, Aftercare::default());
     // Another activation would replace the rollback state. `rkv fsm ship` keeps its released behaviour.
     let is_active = target
         .seen
@@ -68,7 +156,8 @@ async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> 
         ship.how.start() == Start::State && ship.how.limits.options() == Options::default();
     if is_active && is_plain && output.syntax == Syntax::Current {
         eprintln!("{module} is active already, so nothing was changed");
-        return Ok(());
+        warn_of_no_guard(ship);
+        return Ok(aftercare);
     }
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
     let is_confirmed = match ship.how.start() {
@@ -77,15 +166,26 @@ async fn replace(target: &Target, output: Output, module: &str, ship: &Ship) -> 
                 .await
                 .map_err(in_dry_run)?;
             match &tried.dry_run.reason {
-                None => confirm_findings(&tried, ship.how.yes)?,
+                None => confirm_findings(&tried, ship)?,
                 Some(reason) => handle_rejection(target, output, &tried, reason, ship)?,
             }
+            aftercare.must_verify = tried.tables.as_ref().is_some_and(|it| it.types_changed);
             target.confirm_plan(&tried, module, ship.how.yes).await?
         }
         Start::Snapshot => target.review_plan(module, ship.how.yes).await?,
         Start::Empty => false,
     };
-    target.activate(module, &ship.how, is_confirmed).await
+    if let Some(period) = ship.guard {
+        aftercare.guard = Some(Guard::prepare(target, name, module, period).await?);
+    }
+    target.activate(module, &ship.how, is_confirmed).await?;
+    Ok(aftercare)
+}
+
+fn warn_of_no_guard(ship: &Ship) {
+    if ship.guard.is_some() {
+        eprintln!("warning: no version was replaced, so --guard watches nothing");
+    }
 }
 
 /// Names the step in which no node has answered.
@@ -116,16 +216,39 @@ async fn add(
     let module = upload(client, component.path()).await?;
     add_machine(client, output, name, &module, &ship.how.limits).await?;
     eprintln!("the state machine {shown_name} is new");
+    warn_of_no_guard(ship);
     Ok(())
 }
 
-/// Prints the result of a successful dry run, and asks for confirmation if the new module behaves differently.
-fn confirm_findings(tried: &Trial, yes: bool) -> anyhow::Result<()> {
+/// Prints the result of a successful dry run, and stops or asks if the new module behaves differently.
+fn confirm_findings(tried: &Trial, ship: &Ship) -> anyhow::Result<()> {
     eprintln!("{}", summary(tried));
-    let replay = tried.dry_run.replay.as_ref();
-    if replay.is_none_or(|replay| replay.commands == 0) {
-        eprintln!(
-            "warning: no command of the log was run again, so a changed meaning of the state would not show"
+    let (yes, replay) = (ship.how.yes, tried.dry_run.replay.as_ref());
+    if ship.strict {
+        let doubts = [
+            (
+                tried.failures > 0 || tried.has_differences(),
+                "found differences",
+            ),
+            (!tried.has_looked(), "replayed no call"),
+            (replay.is_some_and(|it| it.reason.is_some()), "ended early"),
+        ];
+        if let Some((_, doubt)) = doubts.iter().find(|(applies, _)| *applies) {
+            bail!(
+                "nothing was changed, because the dry run has {doubt}: ship without --strict to accept that"
+            );
+        }
+    }
+    if tried.failures > 0 && !yes {
+        let limits = &ship.how.limits;
+        let hint = match limits.fuel.or(limits.memory_mb) {
+            Some(_) => ". The dry run had the present limits, not those of --fuel and --memory-mb",
+            None => "",
+        };
+        bail!(
+            "nothing was changed, because the new version throws or traps in {} of the calls that succeeded before: \
+             --yes ships it all the same{hint}",
+            tried.failures
         );
     }
     match tried.has_differences() {
@@ -158,6 +281,12 @@ fn handle_rejection(
             .or(limits.quota_mb)
             .is_some()
     {
+        if ship.strict {
+            bail!(
+                "nothing was changed, because it cannot be tried within the present limits: {reason}. Ship without \
+                 --strict to activate it untried"
+            );
+        }
         eprintln!("warning: it cannot be tried within the present limits: {reason}");
         return ask_on_terminal("Activate it untried?", ship.how.yes);
     }
