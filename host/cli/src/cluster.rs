@@ -227,7 +227,7 @@ pub(crate) async fn api(
     body: Option<String>,
 ) -> anyhow::Result<Outcome> {
     let body = match body.as_deref() {
-        Some("-") => crate::keys::read(Path::new("-"))?,
+        Some("-") => crate::input::read(Path::new("-"), crate::input::REQUEST)?,
         body => body.unwrap_or_default().as_bytes().to_vec(),
     };
     let answer = client.api(&method.to_ascii_uppercase(), path, body).await?;

@@ -1,7 +1,6 @@
 //! Keys and values.
 
-use std::fs;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::{Context, bail};
@@ -13,6 +12,7 @@ use serde_json::json;
 use crate::Outcome;
 use crate::args::Put;
 use crate::browse::{item, line};
+use crate::input::{self, MODULE, REQUEST};
 use crate::output::{Output, applied, confirm, shown};
 
 /// Keys deleted per transaction.
@@ -42,20 +42,15 @@ pub(crate) async fn get(client: &Client, output: Output, key: &str) -> anyhow::R
     Ok(Outcome::Done)
 }
 
-/// The content of a file, or of standard input.
+/// The module in a file, or on standard input.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    if path == Path::new("-") {
-        let mut bytes = Vec::new();
-        io::stdin().read_to_end(&mut bytes)?;
-        return Ok(bytes);
-    }
-    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+    input::read(path, MODULE)
 }
 
 pub(crate) async fn put(client: &Client, output: Output, put: Put) -> anyhow::Result<Outcome> {
     let value = match (put.value.as_deref(), &put.file) {
-        (_, Some(file)) => read(file)?,
-        (None | Some("-"), None) => read(Path::new("-"))?,
+        (_, Some(file)) => input::read(file, REQUEST)?,
+        (None | Some("-"), None) => input::read(Path::new("-"), REQUEST)?,
         (Some(value), None) => value.as_bytes().to_vec(),
     };
     let condition = match put.if_revision {
@@ -213,7 +208,9 @@ pub(crate) async fn watch(
 }
 
 pub(crate) async fn txn(client: &Client, output: Output, file: &Path) -> anyhow::Result<Outcome> {
-    let answer = client.api("POST", "/txn", read(file)?).await?;
+    let answer = client
+        .api("POST", "/txn", input::read(file, REQUEST)?)
+        .await?;
     let answer: serde_json::Value = serde_json::from_slice(&answer.body)?;
     output.print(&answer, ToString::to_string)?;
     match answer["succeeded"].as_bool() {

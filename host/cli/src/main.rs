@@ -24,6 +24,7 @@ mod daemon;
 mod dev;
 mod fsm;
 mod held;
+mod input;
 mod keys;
 mod lease;
 mod machine;

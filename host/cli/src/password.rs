@@ -1,6 +1,6 @@
 //! Passwords from the environment, a terminal or a pipe.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use anyhow::{Context, bail};
 use rustix::process::{Signal, kill_current_process_group};
@@ -10,6 +10,9 @@ use crate::context::variable;
 use crate::output::shown;
 
 const NEW: &str = "RKV_NEW_PASSWORD";
+
+/// Far more than a node accepts.
+const MAX_LINE_BYTES: u64 = 64 << 10;
 
 /// Reads a user's current password.
 pub(crate) fn present(user: &str) -> anyhow::Result<String> {
@@ -44,7 +47,15 @@ fn read(name: &str, what: &str, user: &str) -> anyhow::Result<String> {
 
 fn piped() -> io::Result<String> {
     let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
+    let length = io::stdin()
+        .lock()
+        .take(MAX_LINE_BYTES)
+        .read_line(&mut line)?;
+    if length as u64 == MAX_LINE_BYTES {
+        return Err(io::Error::other(
+            "the first line of standard input is too long: a password has at most 1 KiB",
+        ));
+    }
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 

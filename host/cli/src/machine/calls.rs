@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::tables::print_json;
 use crate::args::{Call, Request};
-use crate::keys::read;
+use crate::input::{REQUEST, read};
 use crate::output::{Output, shown, while_read};
 
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
@@ -79,8 +79,8 @@ async fn watch(
 fn body(request: &Request) -> anyhow::Result<Vec<u8>> {
     match (&request.raw, &request.file, request.arguments.as_str()) {
         (Some(raw), _, _) => Ok(raw.as_bytes().to_vec()),
-        (None, Some(file), _) => read(file),
-        (None, None, "-") => read(Path::new("-")),
+        (None, Some(file), _) => read(file, REQUEST),
+        (None, None, "-") => read(Path::new("-"), REQUEST),
         (None, None, arguments) => Ok(arguments.as_bytes().to_vec()),
     }
 }

@@ -11,6 +11,12 @@ use serde_json::value::RawValue;
 /// Concatenated files can also have one in the middle.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
+/// Line feeds are counted in blocks of this size. An offset for each could take eight times the size of the file.
+const BLOCK_BYTES: usize = 256;
+
+/// The most fields of an object.
+const MAX_FIELDS: usize = 1_000;
+
 /// A position in a file. Both numbers count from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
@@ -32,7 +38,7 @@ impl fmt::Display for Place {
 /// The text of a file.
 pub(super) struct Text {
     text: String,
-    /// The offset of each line feed.
+    /// The number of line feeds before each block, and in the whole text.
     breaks: Vec<usize>,
 }
 
@@ -48,9 +54,13 @@ impl Text {
                 text.len() == bytes.len()
             }
         };
-        let breaks: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+        let (mut breaks, mut total) = (vec![0], 0);
+        for block in text.as_bytes().chunks(BLOCK_BYTES) {
+            total += line_feeds(block);
+            breaks.push(total);
+        }
         if !is_whole {
-            bail!("line {}: this is not UTF-8", breaks.len() + 1);
+            bail!("line {}: this is not UTF-8", total + 1);
         }
         Ok(Self { text, breaks })
     }
@@ -58,16 +68,17 @@ impl Text {
     /// The line in which a slice of this text begins.
     pub(super) fn line(&self, part: &str) -> usize {
         let offset = part.as_ptr().addr() - self.text.as_ptr().addr();
-        self.breaks.partition_point(|at| *at < offset) + 1
+        let block = offset / BLOCK_BYTES;
+        self.breaks[block] + line_feeds(&self.text.as_bytes()[block * BLOCK_BYTES..offset]) + 1
     }
 
-    /// Splits the text into consecutive JSON values, each of which may span several lines.
-    pub(super) fn values(&self) -> anyhow::Result<Vec<&RawValue>> {
-        let (mut rest, mut values) = (self.text.as_str(), Vec::new());
-        loop {
+    /// Splits the text into consecutive JSON values, each of which may span several lines. An error repeats without end.
+    pub(super) fn values(&self) -> impl Iterator<Item = anyhow::Result<&RawValue>> {
+        let mut rest = self.text.as_str();
+        std::iter::from_fn(move || {
             rest = rest.trim_start_matches(|it: char| it.is_whitespace() || it == BYTE_ORDER_MARK);
             if rest.is_empty() {
-                return Ok(values);
+                return None;
             }
             let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest));
             let value = value.map_err(|error| {
@@ -79,11 +90,17 @@ impl Text {
                         first + more
                     ),
                 }
-            })?;
-            rest = &rest[value.get().len()..];
-            values.push(value);
-        }
+            });
+            if let Ok(value) = &value {
+                rest = &rest[value.get().len()..];
+            }
+            Some(value)
+        })
     }
+}
+
+fn line_feeds(bytes: &[u8]) -> usize {
+    bytes.iter().filter(|it| **it == b'\n').count()
 }
 
 /// Decodes UTF-16 and appends it, up to the first invalid unit. Returns whether all of it was valid.
@@ -148,6 +165,11 @@ impl<'de> Visitor<'de> for Fields<'de> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
         while let Some((name, value)) = map.next_entry::<String, _>()? {
+            if self.0.len() == MAX_FIELDS {
+                return Err(de::Error::custom(format!(
+                    "an object has at most {MAX_FIELDS} fields"
+                )));
+            }
             if self.has(&name) {
                 return Err(de::Error::custom(format!("`{name}` is there twice")));
             }

@@ -17,7 +17,8 @@ const MAX_TTL: Duration = Duration::from_secs(9_000_000_000);
 pub(super) fn parse(bytes: &[u8]) -> anyhow::Result<Vec<Record>> {
     let text = Text::decode(bytes)?;
     let mut reader = Reader::default();
-    for value in text.values()? {
+    for value in text.values() {
+        let value = value?;
         let line = text.line(value.get());
         let place = Place { line, item: None };
         let items = reader.outer(value, place).context(place)?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::Outcome;
 use crate::connection::Connection;
-use crate::keys::read;
+use crate::input::read_keys;
 use crate::output::Output;
 use fields::Place;
 use source::Keys;
@@ -91,7 +91,8 @@ pub(crate) async fn import(
     output: Output,
     file: &Path,
 ) -> anyhow::Result<Outcome> {
-    let records = file::parse(&read(file)?).context(write::UNCHANGED)?;
+    let records =
+        file::parse(&read_keys(file).context(write::UNCHANGED)?).context(write::UNCHANGED)?;
     write::all(client, output, records).await
 }
 

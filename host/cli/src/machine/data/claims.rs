@@ -48,12 +48,13 @@ impl Claims {
     }
 
     /// The duplicate that comes first in the file.
-    pub(super) fn first_duplicate(self) -> io::Result<Option<Duplicate>> {
+    pub(super) fn first_duplicate(&mut self) -> io::Result<Option<Duplicate>> {
         let mut duplicates = Vec::new();
-        for file in self.files.into_values() {
-            let (mut file, mut bytes, mut lines) = (file.into_inner()?, Vec::new(), HashMap::new());
+        for file in self.files.values_mut() {
+            let (mut bytes, mut lines) = (Vec::new(), HashMap::new());
+            // Seeking flushes the writer, and reading leaves the file at its end for further records.
             file.rewind()?;
-            file.read_to_end(&mut bytes)?;
+            file.get_mut().read_to_end(&mut bytes)?;
             let records: &[Record] = bytes.as_chunks().0.as_chunks().0;
             duplicates.extend(records.iter().find_map(|record| {
                 let [first, second, line, position] = record.map(u64::from_le_bytes);

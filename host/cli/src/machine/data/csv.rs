@@ -1,23 +1,33 @@
 //! Converts between CSV and rows.
 //!
-//! An empty cell is null. A spreadsheet would run text such as `=1+1` as a formula, so an export puts an apostrophe before
-//! such text, and before empty text in a column that can be null. An import removes exactly those apostrophes.
+//! An empty cell is null, and `""` is empty text. A spreadsheet would run text such as `=1+1` as a formula, so an
+//! export puts an apostrophe before such text, and before empty text in a column that can be null. An import removes exactly
+//! those apostrophes.
 //!
 //! The reader is stricter than common ones: an open quote or a missing cell is an error, never a guess.
+
+mod signs;
+mod split;
+mod values;
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
 use rkv_client::tables::Column;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::lines::{Lines, MAX_LINE_BYTES};
+use signs::{Sign, Signs};
+use split::{Cell, Splitter};
+use values::json_of;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
 /// The header must be within this many lines. Spreadsheets often have a title above it.
 const MAX_TITLE_LINES: u64 = 20;
+
+/// The most bytes of the header and the lines above it.
+const MAX_HEAD_BYTES: usize = 1 << 20;
 
 fn is_quoted_in_json(column: &Column) -> bool {
     !["integer", "steady", "number", "boolean", "json"].contains(&&*column.r#type)
@@ -58,106 +68,6 @@ pub(super) fn cell(json: &str, column: &Column, is_first: bool) -> String {
     }
 }
 
-/// The JSON for a cell. `None` leaves the field out, so that it gets its default.
-fn json_of(cell: &str, column: &Column, is_first: bool) -> Result<Option<String>, String> {
-    let is_text = column.r#type == "string";
-    let (cell, kind) = (if is_text { cell } else { cell.trim() }, &*column.r#type);
-    let unescaped = cell
-        .strip_prefix('\'')
-        .filter(|it| needs_apostrophe(it, column, is_first));
-    let wrong = |expected: &str| format!("expected {expected}, not `{cell:.100}`");
-    Ok(Some(match kind {
-        _ if cell.is_empty() && column.nullable => "null".to_owned(),
-        _ if cell.is_empty() && !is_text && kind != "base64" => {
-            return (!column.required)
-                .then_some(None)
-                .ok_or_else(|| "the cell is empty".to_owned());
-        }
-        _ if is_quoted_in_json(column) => Value::from(unescaped.unwrap_or(cell)).to_string(),
-        "integer" | "steady" => {
-            let integer = rkv_tuple::Kind::Integer.parse(cell);
-            integer
-                .ok_or_else(|| wrong("a whole number without separators"))?
-                .to_json()
-        }
-        "boolean" => cell
-            .to_lowercase()
-            .parse::<bool>()
-            .map_err(|_| wrong("true or false"))?
-            .to_string(),
-        "number" => {
-            let number = cell.parse().ok().and_then(serde_json::Number::from_f64);
-            number
-                .ok_or_else(|| wrong("a number with a point and without separators"))?
-                .to_string()
-        }
-        _ => serde_json::from_str::<&RawValue>(cell)
-            .map_err(|_| wrong("JSON"))?
-            .get()
-            .replace(['\r', '\n'], " "),
-    }))
-}
-
-/// Splits lines into cells. A quoted cell can span several lines.
-#[derive(Default)]
-struct Splitter {
-    cells: Vec<String>,
-    is_in_quotes: bool,
-}
-
-impl Splitter {
-    /// Takes a line with its line break. With `is_padded`, spaces around a cell are not part of it.
-    fn take(
-        &mut self,
-        mut line: &str,
-        separator: char,
-        is_padded: bool,
-    ) -> Result<(), &'static str> {
-        let padding: &[char] = if is_padded { &[' '] } else { &[] };
-        loop {
-            if !self.is_in_quotes {
-                line = line.trim_start_matches(padding);
-                let Some(quoted) = line.strip_prefix('"') else {
-                    let (cell, rest) = line
-                        .split_once(separator)
-                        .map_or((line, None), |it| (it.0, Some(it.1)));
-                    self.cells.push(
-                        cell.trim_end_matches(['\r', '\n'])
-                            .trim_end_matches(padding)
-                            .to_owned(),
-                    );
-                    let Some(rest) = rest else { return Ok(()) };
-                    line = rest;
-                    continue;
-                };
-                self.cells.push(String::new());
-                (line, self.is_in_quotes) = (quoted, true);
-            }
-            let (text, rest) = line
-                .split_once('"')
-                .map_or((line, None), |it| (it.0, Some(it.1)));
-            let cell = self.cells.last_mut().expect("a quote has begun a cell");
-            cell.push_str(text);
-            let Some(rest) = rest else { return Ok(()) };
-            if let Some(rest) = rest.strip_prefix('"') {
-                cell.push('"');
-                line = rest;
-                continue;
-            }
-            self.is_in_quotes = false;
-            match rest.trim_start_matches(' ').strip_prefix(separator) {
-                Some(rest) => line = rest,
-                None if rest.trim().is_empty() => return Ok(()),
-                None => {
-                    return Err(
-                        "text follows a closing quote: write a quote inside of a cell twice",
-                    );
-                }
-            }
-        }
-    }
-}
-
 /// A header as it is compared with the name of a field.
 fn normalized(name: &str) -> String {
     name.to_lowercase()
@@ -185,6 +95,11 @@ pub(super) struct Reader {
     first_of_key: Option<String>,
     /// The line of the header, if there is text above it.
     header_line: Option<u64>,
+    /// Whether every cell of the header has quotes. Databases write them only where necessary.
+    quotes_all: bool,
+    /// The number of columns at the start that are the index of a data frame.
+    index_columns: usize,
+    signs: Signs,
 }
 
 impl Reader {
@@ -196,17 +111,26 @@ impl Reader {
         ignored: &[String],
     ) -> anyhow::Result<Self> {
         let (first, mut titles) = (lines.number, Vec::new());
+        let mut bytes = 0;
         let (line, separator, header) = loop {
             let line = lines.next()?.filter(|_| lines.number - first <= MAX_TITLE_LINES).with_context(|| {
                 format!("none of the first {MAX_TITLE_LINES} lines is a header with the columns of the key: {}", key.join(", "))
             })?;
+            bytes += line.len();
+            if bytes > MAX_HEAD_BYTES {
+                bail!(
+                    "line {}: the header must end within the first {} MiB: check the line breaks of the file",
+                    lines.number,
+                    MAX_HEAD_BYTES >> 20
+                );
+            }
             let candidates = SEPARATORS.into_iter().filter_map(|separator| {
                 let mut splitter = Splitter::default();
                 splitter.take(&line, separator, true).ok()?;
                 let names: Vec<_> = splitter
                     .cells
                     .iter()
-                    .filter_map(|it| Some(&find(columns, it)?.name))
+                    .filter_map(|it| Some(&find(columns, &it.text)?.name))
                     .collect();
                 key.iter().all(|it| names.contains(&it)).then_some((
                     names.len(),
@@ -222,9 +146,17 @@ impl Reader {
             }
         };
         let (number, mut fields) = (lines.number, Vec::<Option<Column>>::new());
-        for name in &header {
-            let is_skipped =
-                name.is_empty() || ignored.iter().any(|it| normalized(it) == normalized(name));
+        let quotes_all = header.iter().all(|it| it.is_quoted);
+        let header: Vec<String> = header.into_iter().map(|it| it.text).collect();
+        // pandas writes its index without a name, and calls such a column `Unnamed: 0` when it reads the file again.
+        let is_index = |name: &&String| {
+            name.is_empty() || name.starts_with("Unnamed: ") && find(columns, name).is_none()
+        };
+        let index_columns = header.iter().take_while(is_index).count();
+        for (at, name) in header.iter().enumerate() {
+            let is_skipped = at < index_columns
+                || name.is_empty()
+                || ignored.iter().any(|it| normalized(it) == normalized(name));
             let field = find(columns, name).filter(|_| !is_skipped).cloned();
             if field.is_none() && !is_skipped {
                 let names: Vec<&str> = columns.iter().map(|it| &*it.name).collect();
@@ -249,7 +181,14 @@ impl Reader {
         {
             bail!("line {number}: the header has no column `{name}` for --ignore");
         }
+        let mut signs = Signs::default();
+        if separator == '\t' {
+            signs.add(Sign::MayEscape, 0, number);
+        }
         let reader = Self {
+            quotes_all,
+            index_columns,
+            signs,
             separator,
             is_padded: line.split(separator).any(|it| it.starts_with(' ')),
             header,
@@ -278,7 +217,7 @@ impl Reader {
             }
         }
         let cells = splitter.cells.iter().zip(&self.fields);
-        let filled: Vec<_> = cells.filter(|(cell, _)| !cell.trim().is_empty()).collect();
+        let filled: Vec<_> = cells.filter(|(cell, _)| !cell.is_blank()).collect();
         let is_title = match filled[..] {
             [] => true,
             [(_, column)] => column.as_ref().is_none_or(|it| it.r#type == "string"),
@@ -287,41 +226,76 @@ impl Reader {
         !is_title && self.row(&splitter.cells).is_ok()
     }
 
-    pub(super) fn warning(&self) -> Option<String> {
-        self.header_line
-            .map(|it| format!("the text above the header in line {it} is skipped as a title"))
+    /// The doubts about the rows that were read so far.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let title = self
+            .header_line
+            .map(|it| format!("the text above the header in line {it} is skipped as a title"));
+        title
+            .into_iter()
+            .chain(self.signs.warnings(&self.header))
+            .collect()
     }
 
     /// The next row as JSON, with the number of its first line.
-    pub(super) fn next(&self, lines: &mut Lines) -> anyhow::Result<Option<(u64, String)>> {
+    pub(super) fn next(&mut self, lines: &mut Lines) -> anyhow::Result<Option<(u64, String)>> {
+        let start = lines.number;
         loop {
+            lines.expect_text_since(start)?;
             let (number, mut splitter, mut bytes) = (lines.number + 1, Splitter::default(), 0);
             while bytes == 0 || splitter.is_in_quotes {
                 let line = match lines.next()?.filter(|_| bytes <= MAX_LINE_BYTES) {
                     Some(line) => line,
                     None if bytes == 0 => return Ok(None),
-                    None => bail!("line {number}: a quote is not closed"),
+                    None => bail!(
+                        "line {number}: a quote is not closed within {} MiB",
+                        MAX_LINE_BYTES >> 20
+                    ),
                 };
                 bytes += line.len();
                 if let Err(reason) = splitter.take(&line, self.separator, self.is_padded) {
                     bail!("line {number}: {reason}");
                 }
             }
-            if splitter.cells.iter().any(|it| !it.trim().is_empty()) {
-                let row = self.row(&splitter.cells);
-                return row
-                    .map(|row| Some((number, row)))
-                    .or_else(|reason| bail!("line {number}: {reason}"));
+            let cells = splitter.cells;
+            let has_key = |cell: &Cell| cell.is_quoted && !self.quotes_all;
+            if cells.iter().any(|it| !it.is_blank())
+                || self.text_key(&cells).is_some_and(|it| has_key(it.1))
+            {
+                let (row, signs) = self
+                    .row(&cells)
+                    .or_else(|reason| bail!("line {number}: {reason}"))?;
+                for (sign, at) in signs {
+                    self.signs.add(sign, at, number);
+                }
+                return Ok(Some((number, row)));
+            }
+            if let Some((at, _)) = self.text_key(&cells).filter(|it| !it.1.text.is_empty()) {
+                self.signs.add(Sign::Spaces, at, number);
             }
         }
     }
 
-    fn row(&self, cells: &[String]) -> Result<String, String> {
-        let is_unnamed = |at: usize| self.header.get(at).is_none_or(String::is_empty);
-        if let Some((at, cell)) = cells
+    /// The position and the cell of the first field of the key, if that field is text and no cell is missing.
+    fn text_key<'a>(&self, cells: &'a [Cell]) -> Option<(usize, &'a Cell)> {
+        let is_key =
+            |it: &Column| it.r#type == "string" && Some(&it.name) == self.first_of_key.as_ref();
+        let at = self
+            .fields
+            .iter()
+            .position(|it| it.as_ref().is_some_and(is_key))?;
+        (cells.len() >= self.fields.len()).then(|| (at, &cells[at]))
+    }
+
+    /// The JSON of a row, and the signs of its cells with their positions.
+    fn row(&self, cells: &[Cell]) -> Result<(String, Vec<(Sign, usize)>), String> {
+        let is_unnamed = |at: usize| {
+            at >= self.index_columns && self.header.get(at).is_none_or(String::is_empty)
+        };
+        if let Some((at, Cell { text: cell, .. })) = cells
             .iter()
             .enumerate()
-            .find(|(at, it)| is_unnamed(*at) && !it.trim().is_empty())
+            .find(|(at, it)| is_unnamed(*at) && !it.is_blank())
         {
             return Err(format!(
                 "the header has no name for cell {}, `{cell:.100}`: put quotes around text that has `{}`",
@@ -337,30 +311,31 @@ impl Reader {
         {
             return Err(format!("the line ends before the column `{name}`"));
         }
-        if cells == self.header && cells.len() > 1 {
+        if cells.iter().map(|it| &it.text).eq(&self.header) && cells.len() > 1 {
             return Err("the header is repeated: delete this line".to_owned());
         }
-        let mut row = BTreeMap::new();
-        for (cell, column) in cells
-            .iter()
-            .zip(&self.fields)
-            .filter_map(|(cell, it)| Some((cell, it.as_ref()?)))
-        {
-            let json = json_of(
-                cell,
-                column,
-                Some(&column.name) == self.first_of_key.as_ref(),
-            )
-            .map_err(|reason| format!("{}: {reason}", column.name))?;
+        let (mut row, mut all_signs) = (BTreeMap::new(), Vec::new());
+        for (at, (cell, column)) in cells.iter().zip(&self.fields).enumerate() {
+            if at < self.index_columns && !cell.is_blank() {
+                all_signs.push((Sign::Index, at));
+            }
+            let Some(column) = column else { continue };
+            let (is_first, mut signs) =
+                (Some(&column.name) == self.first_of_key.as_ref(), Vec::new());
+            let json = json_of(cell, column, is_first, self.quotes_all, &mut signs)
+                .map_err(|reason| format!("{}: {reason}", column.name))?;
+            all_signs.extend(signs.into_iter().map(|it| (it, at)));
             row.extend(json.map(|json| (&column.name, json)));
         }
         let members: Vec<String> = row
             .iter()
             .map(|(name, json)| format!("{}:{json}", Value::from(name.as_str())))
             .collect();
-        Ok(format!("{{{}}}", members.join(",")))
+        Ok((format!("{{{}}}", members.join(",")), all_signs))
     }
 }
 
+#[cfg(test)]
+mod dialect_tests;
 #[cfg(test)]
 mod tests;

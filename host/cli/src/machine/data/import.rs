@@ -19,6 +19,10 @@ use crate::output::{Output, confirm, shown};
 /// A batch ends before the row that would make it larger than this.
 const BATCH_BYTES: usize = 256 << 10;
 
+/// The rows are checked as a whole after this many bytes, and whenever the bytes have doubled. Endless input thus ends with
+/// a duplicate or at the quota.
+const FIRST_REVIEW_BYTES: usize = 64 << 10;
+
 /// Consecutive rows of one table.
 #[derive(Default, Serialize, Deserialize)]
 struct Rows {
@@ -92,6 +96,36 @@ impl Checked {
         (self.growth, self.room) = (self.growth + checked.growth, checked.room);
         Ok(writeln!(self.file, "{}", json!(rows))?)
     }
+
+    fn expect_no_duplicate(&mut self) -> anyhow::Result<()> {
+        if let Some(it) = self.claims.first_duplicate()? {
+            bail!(
+                "line {}: the {} is the same as in line {}",
+                it.line,
+                it.label,
+                it.earlier_line
+            );
+        }
+        Ok(())
+    }
+
+    /// `replaced` are the tables that are emptied first.
+    async fn expect_room(&self, client: &Client, replaced: &[String]) -> anyhow::Result<()> {
+        let mut room = self.room;
+        if self.growth > room && !replaced.is_empty() {
+            room += bytes_of(client, replaced).await?.cast_signed();
+        }
+        if self.growth > room.max(0) {
+            let (needed, room) = (
+                self.growth.unsigned_abs().div_ceil(1 << 20),
+                room.max(0) >> 20,
+            );
+            bail!(
+                "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate NAME ID --quota-mb N`"
+            );
+        }
+        Ok(())
+    }
 }
 
 /// The bytes of the quota that these tables and their finished indexes use.
@@ -126,7 +160,23 @@ async fn check(
         room: 0,
     };
     let (mut rows, mut checksum) = (Rows::default(), String::new());
+    let replaced = if args.replace {
+        source.tables()?
+    } else {
+        Vec::new()
+    };
+    let (mut bytes, mut review_at) = (0, FIRST_REVIEW_BYTES);
     while let Some(row) = source.next()? {
+        bytes += row.json.len();
+        if bytes > review_at {
+            review_at = 2 * bytes;
+            checked.expect_no_duplicate()?;
+            // A file is read to its end, so that the error tells the whole need.
+            if !args.file.is_file() {
+                let room = checked.expect_room(client, &replaced).await;
+                room.with_context(|| format!("before line {}", row.line))?;
+            }
+        }
         checksum = rkv_tuple::tag([&*checksum, &row.table, &row.json].concat().as_bytes());
         if !rows.takes(&row, args.batch) {
             checked
@@ -138,26 +188,8 @@ async fn check(
         rows.json.extend([&row.json, ","]);
     }
     checked.add(client, rows, args.replace).await?;
-    if let Some(it) = checked.claims.first_duplicate()? {
-        bail!(
-            "line {}: the {} is the same as in line {}",
-            it.line,
-            it.label,
-            it.earlier_line
-        );
-    }
-    if checked.growth > checked.room && args.replace {
-        checked.room += bytes_of(client, &source.tables()?).await?.cast_signed();
-    }
-    if checked.growth > checked.room.max(0) {
-        let (needed, room) = (
-            checked.growth.unsigned_abs().div_ceil(1 << 20),
-            checked.room.max(0) >> 20,
-        );
-        bail!(
-            "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate NAME ID --quota-mb N`"
-        );
-    }
+    checked.expect_no_duplicate()?;
+    checked.expect_room(client, &replaced).await?;
     Ok((checked.file.into_inner()?, checked.rows, checksum))
 }
 

@@ -1,12 +1,17 @@
 //! Reads a text file line by line, in the encodings and with the line breaks that editors and spreadsheets write.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, Read};
 
 use anyhow::{Context, bail};
 
 /// The longest line, and the longest record of CSV. A node accepts far less.
 pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
+
+/// The most cells or fields of a row. Each takes far more memory than the one byte of its separator.
+pub(super) const MAX_FIELDS: usize = 1 << 16;
+
+/// The most blank lines in a row. A spreadsheet may write a million.
+const MAX_BLANK_LINES: u64 = 2_000_000;
 
 pub(super) struct Lines {
     input: Box<dyn BufRead>,
@@ -25,8 +30,8 @@ impl Lines {
             |from: usize| BufReader::new(io::Cursor::new(start[from..].to_vec()).chain(input));
         let input: Box<dyn BufRead> = match start[..] {
             [0xef, 0xbb, 0xbf, ..] => Box::new(rest(3)),
-            [0xff, 0xfe, ..] => Box::new(from_utf16(rest(2), u16::from_le_bytes)?),
-            [0xfe, 0xff, ..] => Box::new(from_utf16(rest(2), u16::from_be_bytes)?),
+            [0xff, 0xfe, ..] => Box::new(from_utf16(rest(2), u16::from_le_bytes)),
+            [0xfe, 0xff, ..] => Box::new(from_utf16(rest(2), u16::from_be_bytes)),
             [b'P', b'K', 3, 4] | [0xd0, 0xcf, 0x11, 0xe0] => {
                 bail!("the file is a workbook or an archive: save it as CSV UTF-8")
             }
@@ -65,7 +70,7 @@ impl Lines {
             self.input.consume(length);
             if line.len() > MAX_LINE_BYTES {
                 bail!(
-                    "line {} has more than {} MiB",
+                    "line {} has more than {} MiB, the limit of a line: put each row on its own line",
                     self.number,
                     MAX_LINE_BYTES >> 20
                 );
@@ -77,9 +82,22 @@ impl Lines {
         Ok(Some(line).filter(|it| !it.is_empty()))
     }
 
+    /// Fails if too many lines were read after the line `start`, all of which the caller has found blank.
+    pub(super) fn expect_text_since(&self, start: u64) -> anyhow::Result<()> {
+        if self.number - start > MAX_BLANK_LINES {
+            bail!(
+                "line {}: more than {MAX_BLANK_LINES} blank lines follow each other: delete them",
+                start + 1
+            );
+        }
+        Ok(())
+    }
+
     /// The next line that is not blank. It is returned again by the next call.
     pub(super) fn peek_text(&mut self) -> anyhow::Result<Option<&str>> {
+        let start = self.number;
         while let Some(line) = self.next()? {
+            self.expect_text_since(start)?;
             if !line.trim().is_empty() {
                 self.number -= 1;
                 return Ok(Some(self.ahead.insert(line).trim()));
@@ -89,31 +107,68 @@ impl Lines {
     }
 }
 
-/// Converts the input to a temporary file in UTF-8.
-fn from_utf16(input: impl BufRead, unit: fn([u8; 2]) -> u16) -> anyhow::Result<BufReader<File>> {
-    let (mut bytes, mut failure) = (input.bytes(), None);
-    let units = std::iter::from_fn(|| {
-        let first = bytes.next()?;
-        let second = bytes
-            .next()
-            .unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
-        first
-            .and_then(|first| Ok(unit([first, second?])))
-            .map_err(|error| failure = Some(error))
-            .ok()
-    });
-    let mut out = BufWriter::new(tempfile::tempfile()?);
-    for character in char::decode_utf16(units) {
-        write!(
-            out,
-            "{}",
-            character.context("the file is not valid UTF-16")?
-        )?;
+/// Converts the input to UTF-8 while it is read.
+fn from_utf16(input: impl BufRead, unit: fn([u8; 2]) -> u16) -> impl BufRead {
+    BufReader::new(Utf16 { input, unit })
+}
+
+struct Utf16<R> {
+    input: R,
+    unit: fn([u8; 2]) -> u16,
+}
+
+impl<R: BufRead> Utf16<R> {
+    fn next_unit(&mut self) -> io::Result<u16> {
+        let mut pair = [0; 2];
+        self.input.read_exact(&mut pair).map_err(|error| {
+            io::Error::other(format!("cannot read the file as UTF-16: {error}"))
+        })?;
+        Ok((self.unit)(pair))
     }
-    failure
-        .map_or(Ok(()), Err)
-        .context("cannot read the file as UTF-16")?;
-    let mut file = out.into_inner()?;
-    file.rewind()?;
-    Ok(BufReader::new(file))
+}
+
+impl<R: BufRead> Read for Utf16<R> {
+    /// `out` must have room for a character, as the buffer of a [`BufReader`] has.
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let mut length = 0;
+        while length + 4 <= out.len() && !self.input.fill_buf()?.is_empty() {
+            let first = self.next_unit()?;
+            let is_half = (0xd800..0xdc00).contains(&first);
+            let second = if is_half { self.next_unit()? } else { 0 };
+            let character = char::decode_utf16([first, second])
+                .next()
+                .and_then(Result::ok);
+            let character =
+                character.ok_or_else(|| io::Error::other("the file is not valid UTF-16"))?;
+            length += character.encode_utf8(&mut out[length..]).len();
+        }
+        Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn utf16_is_read_before_its_end() {
+        let start: Vec<u8> = "\u{feff}a😀\n"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        let mut lines = Lines::new(io::Cursor::new(start).chain(io::repeat(b'a'))).unwrap();
+        assert_eq!(lines.next().unwrap().unwrap(), "a😀\n");
+    }
+
+    #[test]
+    #[ignore = "needs much time"]
+    fn endless_input_is_refused_with_the_limit() {
+        for (byte, reason) in [(b'\n', "2000000 blank lines"), (b'a', "64 MiB")] {
+            let error = Lines::new(io::repeat(byte))
+                .unwrap()
+                .peek_text()
+                .unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+        }
+    }
 }

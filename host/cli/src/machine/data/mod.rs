@@ -24,7 +24,7 @@ use serde_json::value::RawValue;
 use super::tables::{self, print_json};
 use crate::Outcome;
 use crate::args::data::{Delete, Put, Rows};
-use crate::keys::read;
+use crate::input::{REQUEST, read};
 use crate::output::{Output, shown};
 pub(super) use export::run as export;
 pub(super) use import::run as import;
@@ -69,7 +69,7 @@ pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<(
 
 pub(super) async fn put(client: &Client, Put { table, row }: Put) -> anyhow::Result<Outcome> {
     let json = match &*row {
-        "-" => read(Path::new("-"))?.into(),
+        "-" => read(Path::new("-"), REQUEST)?.into(),
         _ => row.into(),
     };
     outcome(

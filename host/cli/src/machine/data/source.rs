@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use super::csv;
 use super::header::Header;
 use super::ignored::IgnoredFields;
-use super::lines::Lines;
+use super::lines::{Lines, MAX_FIELDS};
 use super::remarks::{Remarks, kept_outboxes};
 use crate::args::data::{Format, Import};
 
@@ -176,6 +176,10 @@ impl<'a> Source<'a> {
     fn target(&self, header: &Header, table: &str) -> anyhow::Result<Option<&'a str>> {
         const ADVICE: &str = ": leave it out with --ignore, or activate a version that has it and import the whole file (with --replace for an outbox)";
         let target = header.target(self.schema, table);
+        if target.is_none() && header.names().all(|it| it != table) {
+            let advice = ", and the export has none either: correct the name, or delete the line";
+            expect_table(self.schema, table, advice)?;
+        }
         if !is_chosen(self.args, table, target) {
             return Ok(None);
         }
@@ -191,9 +195,9 @@ impl<'a> Source<'a> {
     /// What the user may not expect from the rows that were read so far.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let of_file = match &self.layout {
-            Layout::Export(header) => header.warning(),
-            Layout::Csv(_, reader) => reader.warning(),
-            Layout::Plain(_) => None,
+            Layout::Export(header) => Vec::from_iter(header.warning()),
+            Layout::Csv(_, reader) => reader.warnings(),
+            Layout::Plain(_) => Vec::new(),
         };
         of_file.into_iter().chain(self.remarks.warnings())
     }
@@ -212,17 +216,22 @@ impl<'a> Source<'a> {
     }
 
     fn read(&mut self) -> anyhow::Result<Option<Row>> {
-        if let Layout::Csv(table, reader) = &self.layout {
+        if let Layout::Csv(table, reader) = &mut self.layout {
             let row = |(line, json)| Row {
                 line,
                 table: table.clone(),
-                version: Some(self.schema.tables[table].version),
+                version: Some(self.schema.tables[table.as_str()].version),
                 json,
             };
             return Ok(reader.next(&mut self.lines)?.map(row));
         }
+        let mut last_text = self.lines.number;
         while let Some(text) = self.lines.next()? {
             let line = self.lines.number;
+            self.lines.expect_text_since(last_text)?;
+            if !text.trim().is_empty() {
+                last_text = line;
+            }
             if let Some(row) = self
                 .read_json(line, text.trim())
                 .with_context(|| format!("line {line}"))?
@@ -353,6 +362,11 @@ impl<'a> serde::de::Visitor<'a> for Fields<'a> {
 
     fn visit_map<M: serde::de::MapAccess<'a>>(mut self, mut map: M) -> Result<Self, M::Error> {
         while let Some((name, value)) = map.next_entry::<String, _>()? {
+            if self.0.len() == MAX_FIELDS {
+                return Err(serde::de::Error::custom(format!(
+                    "a row has at most {MAX_FIELDS} fields"
+                )));
+            }
             if self.0.insert(name.clone(), value).is_some() {
                 return Err(serde::de::Error::custom(format!(
                     "the field `{name:.100}` occurs twice"
@@ -371,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_without_a_version_have_the_one_of_the_start() {
+    fn rows_get_the_version_of_the_start_and_a_misspelt_table_is_refused() {
         let schema = serde_json::from_value(json!({
             "tables": {"t": {"row": {}, "key": ["id"], "version": 3, "indexes": {}}},
             "columns": {"t": [{"name": "id", "type": "integer", "nullable": false, "required": true}]},
@@ -385,6 +399,16 @@ mod tests {
             std::fs::write(&file, content).unwrap();
             let row = Source::open(&args, &schema).unwrap().next().unwrap();
             assert_eq!(row.unwrap().version, Some(3));
+        }
+        let header =
+            r#"{"rkv_export":1,"tables":{"t":{"version":3},"other":{"version":1}},"columns":{}}"#;
+        for (table, is_known) in [("other", true), ("tt", false)] {
+            let row = json!({"table": table, "row": {"id": 1}});
+            std::fs::write(&file, format!("{header}\n{row}\n{{\"end\":true}}\n")).unwrap();
+            let error = Source::open(&args, &schema).unwrap().next().err();
+            let told = error.map(|it| format!("{it:#}"));
+            let is_named = told.map(|it| it.starts_with("line 2: the service has no table `tt`"));
+            assert_eq!(is_named, (!is_known).then_some(true));
         }
     }
 }

@@ -18,7 +18,7 @@ fn read(file: impl Into<Vec<u8>>) -> Result<Vec<Value>, String> {
     let ignored = Vec::from_iter(has_extra.then(|| "extra".to_owned()));
     let rows = || {
         let mut lines = Lines::new(std::io::Cursor::new(file))?;
-        let reader = Reader::new(&mut lines, &columns(), &["seat_id".to_owned()], &ignored)?;
+        let mut reader = Reader::new(&mut lines, &columns(), &["seat_id".to_owned()], &ignored)?;
         let rows = std::iter::from_fn(|| reader.next(&mut lines).transpose());
         rows.map(|row| Ok(serde_json::from_str(&row?.1)?))
             .collect::<anyhow::Result<_>>()
@@ -44,7 +44,7 @@ fn a_file_gives_the_same_rows_however_it_was_saved() {
         format!("\u{feff}{}", clean.replace('\n', "\r\n")),
         clean.trim().replace('\n', "\r"),
         format!("Seats of \"May\n,,\n\n{clean},,\n \n"),
-        "sep=;\nPaid;Seat ID;Extra;NOTE;\nTRUE;01;x;\"é, \"\"b\"\"\";\n\"\";\"2\";\"\";\"\"\n"
+        "sep=;\nPaid;Seat ID;Extra;NOTE;\nTRUE;01;x;\"é, \"\"b\"\"\";\n\"\";\"2\";\"\";\n"
             .to_owned(),
         "seat_id\tnote\tpaid\n1\té, \"b\"\ttrue\n2\t\t\n".to_owned(),
         "seat_id, note, paid\n1, \"é, \"\"b\"\"\" , true\n2, , \n".to_owned(),
@@ -129,10 +129,12 @@ fn any_text_is_exported_as_text_and_imported_as_it_was() {
             .collect();
         let note = cell(&json!(text).to_string(), &columns[1], false);
         let key = cell(&json!(text).to_string(), &columns[1], true);
-        assert!(
-            !key.trim().is_empty()
-                && json_of(&key, &columns[1], true) == Ok(Some(json!(text).to_string()))
-        );
+        let key = Cell {
+            text: key,
+            is_quoted: false,
+        };
+        let json = json_of(&key, &columns[1], true, false, &mut Vec::new());
+        assert!(!key.is_blank() && json == Ok(Some(json!(text).to_string())));
         assert!(!note.starts_with(['=', '-', '@', '\t', '\r']), "{note:?}");
         let line = record(["1".to_owned(), note].into_iter());
         assert_eq!(

@@ -1,0 +1,124 @@
+//! Reads a whole file or standard input into memory, up to a limit.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use anyhow::{Context, bail};
+
+/// The most that one kind of input may have.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit {
+    pub(crate) bytes: u64,
+    /// Names the limit and the way out.
+    reason: &'static str,
+}
+
+/// A value, a transaction, a row or the arguments of a call.
+pub(crate) const REQUEST: Limit = Limit {
+    bytes: 32 << 20,
+    reason: "the highest --max-body-bytes of a node: send less at a time",
+};
+
+pub(crate) const MODULE: Limit = Limit {
+    bytes: 128 << 20,
+    reason: "the highest --max-module-bytes of a node: build a smaller module",
+};
+
+const KEYS_IN_FILE: Limit = Limit {
+    bytes: 4 << 30,
+    reason: "the limit of one import: split the file",
+};
+
+/// Lower than for a file, because only reading shows whether a pipe ends.
+const KEYS_IN_PIPE: Limit = Limit {
+    bytes: 256 << 20,
+    reason: "the limit of an import from a pipe: save the keys to a file, and import the file",
+};
+
+/// The content of a file, or of standard input for `-`.
+pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
+    read_either(path, limit, limit)
+}
+
+/// The same for `rkv import`.
+pub(crate) fn read_keys(path: &Path) -> anyhow::Result<Vec<u8>> {
+    read_either(path, KEYS_IN_FILE, KEYS_IN_PIPE)
+}
+
+fn read_either(path: &Path, of_file: Limit, of_pipe: Limit) -> anyhow::Result<Vec<u8>> {
+    let is_stdin = path == Path::new("-");
+    let content = || -> anyhow::Result<Vec<u8>> {
+        let file = match is_stdin {
+            true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
+            false => File::open(path)?,
+        };
+        let metadata = file.metadata()?;
+        let (size, limit) = match metadata.is_file() {
+            true => (metadata.len(), of_file),
+            false => (0, of_pipe),
+        };
+        match is_stdin {
+            // After a password was read, the buffer of `Stdin` has the start of the input.
+            true => read_all(io::stdin(), size, limit),
+            false => read_all(file, size, limit),
+        }
+    };
+    content().with_context(|| match is_stdin {
+        true => "cannot read standard input".to_owned(),
+        false => format!("cannot read {}", path.display()),
+    })
+}
+
+/// `size` is the expected number of bytes, or 0.
+fn read_all(input: impl Read, size: u64, limit: Limit) -> anyhow::Result<Vec<u8>> {
+    let (mut input, mut bytes) = (BufReader::with_capacity(64 << 10, input), Vec::new());
+    let (mib, reason) = (limit.bytes >> 20, limit.reason);
+    loop {
+        let part = input.fill_buf()?;
+        if part.is_empty() {
+            return Ok(bytes);
+        }
+        let (length, needed) = (part.len(), (bytes.len() + part.len()) as u64);
+        if needed.max(size) > limit.bytes {
+            bail!("the input has more than {mib} MiB, {reason}");
+        }
+        if needed > bytes.capacity() as u64 {
+            // A vector that grows by itself could take twice the limit.
+            let capacity = (2 * needed).clamp(size, limit.bytes) as usize;
+            if bytes.try_reserve_exact(capacity - bytes.len()).is_err() {
+                bail!("the memory is full before the input has {mib} MiB, {reason}");
+            }
+        }
+        bytes.extend_from_slice(part);
+        input.consume(length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn input_is_read_up_to_its_limit() {
+        let limit = Limit {
+            bytes: 1 << 20,
+            ..REQUEST
+        };
+        let most = read_all(io::repeat(7).take(limit.bytes), 0, limit).unwrap();
+        assert_eq!((most.len(), most.capacity()), (1 << 20, 1 << 20));
+        let endless = read(Path::new("/dev/zero"), limit).unwrap_err();
+        let told = format!("{endless:#}");
+        assert!(
+            told.contains("1 MiB, the highest --max-body-bytes"),
+            "{told}"
+        );
+    }
+
+    #[test]
+    fn a_large_file_is_refused_by_its_size() {
+        let told = read_all(&b"x"[..], 5 << 30, KEYS_IN_FILE).unwrap_err();
+        assert!(told.to_string().contains("more than 4096 MiB"), "{told}");
+    }
+}
