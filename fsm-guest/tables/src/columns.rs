@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::definition::{FieldInfo, Layout, is_builtin};
 use crate::heuristics::flattened_options::Flattened;
 use crate::language::Language;
-use crate::shape::{Field, Fields};
+use crate::shape::{Field, Fields, Shape};
 use crate::text::brief;
 
 /// The tables that all modules so far have declared, and the calls of the latest module.
@@ -250,6 +250,16 @@ impl Columns {
     pub(crate) fn forget_earlier_modules(&mut self) {
         self.0.retain(|_, column| column.is_used);
         self.0.values_mut().for_each(|it| it.is_in_all_rows = true);
+    }
+
+    /// Records the result of a check of all rows: the values of a field have a narrower `shape`, or no row lacks the field.
+    pub(crate) fn narrow(&mut self, name: &str, shape: Option<&Shape>, is_in_all_rows: bool) {
+        if let Some(column) = self.0.get_mut(name) {
+            column.is_in_all_rows |= is_in_all_rows;
+            if let Some(shape) = shape {
+                column.field.shape = shape.clone();
+            }
+        }
     }
 
     /// Records that a conversion reads only these fields.

@@ -24,8 +24,16 @@ fn stored_fields(layout: &Layout, index: &IndexInfo, fields: &Fields) -> Vec<Str
 
 impl Adoption<'_> {
     /// Removes each stored index that the module no longer declares, or whose entries it might derive differently.
-    pub(super) fn remove_indexes(&mut self, layout: &Layout, fields: &Fields, stored: &mut Stored) {
-        let packs_alike = |name: &String| stored.packs_alike(layout, name, fields);
+    /// `renamed` has the fields whose variants get former names back, which `stored` no longer shows.
+    pub(super) fn remove_indexes(
+        &mut self,
+        layout: &Layout,
+        fields: &Fields,
+        renamed: &[String],
+        stored: &mut Stored,
+    ) {
+        let packs_alike =
+            |name: &String| !renamed.contains(name) && stored.packs_alike(layout, name, fields);
         let is_kept = |(name, old): &(&String, &StoredIndex)| {
             layout.indexes.iter().any(|new| {
                 new.stored == *name

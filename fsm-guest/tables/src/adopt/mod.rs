@@ -2,9 +2,11 @@
 //! the jobs that migrate the rows.
 
 mod indexes;
+mod narrowing;
 mod outboxes;
 mod refusals;
 mod survey;
+mod way_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +43,8 @@ struct Adoption<'a> {
     changes: Vec<String>,
     warnings: Vec<String>,
     reasons: Vec<String>,
+    /// The changes that can block a rollback.
+    way_back: Vec<String>,
     /// For each table that is converted, the stored fields that the conversion does not read.
     lost_fields: BTreeMap<&'static str, Vec<String>>,
 }
@@ -59,6 +63,7 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
         changes: Vec::new(),
         warnings: broken_calls(&shapes.calls, &described.calls),
         reasons: outboxes::refusals(definition),
+        way_back: Vec::new(),
         lost_fields: BTreeMap::new(),
     };
     adoption.warnings.append(&mut described.warnings);
@@ -80,6 +85,7 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
     }
     described.schema["changes"] = adoption.changes.into();
     described.schema["warnings"] = adoption.warnings.into();
+    described.schema["way_back"] = adoption.way_back.into();
     described.schema["lost_fields"] = json!(adoption.lost_fields);
     shapes.calls = described.calls;
     let catalog = adoption.catalog;
@@ -197,6 +203,7 @@ impl Adoption<'_> {
             stored.key = layout.stored_names(layout.key);
             stored.columns = Columns::new(fields);
         }
+        let renamed = self.narrow_rows(layout, fields, stored);
         let is_converting = self.catalog.conversion(layout.stored).is_some();
         let reasons =
             refusals::of_table(layout, new, stored, is_converting, self.definition.language);
@@ -204,7 +211,8 @@ impl Adoption<'_> {
             return self.reasons.extend(reasons);
         }
         let before = stored.clone();
-        self.remove_indexes(layout, fields, stored);
+        self.note_way_back(layout, fields, &before);
+        self.remove_indexes(layout, fields, &renamed, stored);
         if layout.version > stored.version {
             self.begin_conversion(layout, new, stored);
         } else if let Some(former) = new.former.as_ref().filter(|_| is_converting) {

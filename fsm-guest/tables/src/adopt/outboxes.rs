@@ -124,10 +124,11 @@ impl Adoption<'_> {
         };
         let (name, language) = (table.layout.name, self.definition.language);
         let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
+        let (new, flattened) = fields_of(info);
+        self.note_way_back_of_messages(table.layout, &new, stored);
         let adds_replies = info.reply.is_some() && !stored.takes_replies;
         stored.takes_replies = info.reply.is_some();
         stored.has_replies |= adds_replies;
-        let (new, flattened) = fields_of(info);
         let former = std::mem::replace(&mut stored.flattened, flattened);
         let earlier = std::mem::replace(&mut stored.last_message, newest);
         if oldest.is_none() {
@@ -154,6 +155,8 @@ impl Adoption<'_> {
         self.warnings.extend(removed.iter().filter(|_| info.reply.is_some()).map(|field| {
             format!("the function for replies no longer gets `{field}` of the messages that wait in {name}")
         }));
+        let misfit = self.narrow_messages(table.layout, &new, old);
+        let misfit = misfit.unwrap_or_default();
         let mut misreadings = old.misreadings(name, &new, language);
         if old.removed(&new).contains(&WHOLE_DATA) {
             misreadings.push("their type becomes a plain object".to_owned());
@@ -197,7 +200,7 @@ impl Adoption<'_> {
             &mut self.warnings
         };
         messages.extend(misread.or(inherited).map(|it| {
-            format!("the messages that wait in {name} keep their old data, and {it}: deliver them first, or add another outbox")
+            format!("the messages that wait in {name} keep their old data, and {it}{misfit}: deliver them first, or add another outbox")
         }));
     }
 
@@ -232,7 +235,10 @@ struct Oldest {
 }
 
 /// The fields to which a version adds a nested field.
-fn extended_fields<'a>(old: &'a Columns, new: &'a Fields) -> impl Iterator<Item = String> + 'a {
+pub(super) fn extended_fields<'a>(
+    old: &'a Columns,
+    new: &'a Fields,
+) -> impl Iterator<Item = String> + 'a {
     let adds_nested = |(name, new): &(&String, &Field)| {
         old.get(name)
             .is_some_and(|it| it.shape.defaults() < new.shape.defaults())

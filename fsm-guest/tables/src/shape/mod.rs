@@ -2,6 +2,7 @@
 
 mod flattened;
 mod messages;
+mod narrowing;
 mod skipped;
 mod values;
 

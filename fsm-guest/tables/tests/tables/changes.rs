@@ -5,7 +5,7 @@ use rkv_tables::prelude::*;
 use serde_json::json;
 
 use crate::shorthands::*;
-use crate::{refusal, version};
+use crate::{own_value, refusal, tamper, version};
 
 version!(base { #[key] pub id: u32, pub count: u16 });
 
@@ -48,12 +48,21 @@ version!(bare { #[key] pub id: u32 });
 version!(defaulted { #[key] pub id: u32, #[serde(default)] pub count: u16 });
 
 #[test]
-fn a_removed_field_keeps_its_values_and_returns_only_with_a_default() {
+fn a_removed_field_keeps_its_values_and_returns_if_all_rows_have_it_or_with_a_default() {
     let mut test = base().activate::<bare::V>().unwrap();
+    assert_eq!(
+        test.schema()["way_back"],
+        json!([
+            "once a row is added without items.count, a rollback is refused until that row is deleted"
+        ])
+    );
+    let back = test.activate::<base::V>().unwrap();
+    assert_eq!(back.row::<base::Item>(3).count, 7);
     test.run(|tx| [1, 9].iter().try_for_each(|&id| tx.put(&bare::Item { id })))
         .unwrap();
     refusal::<base::V>(&test)
         .assert_contains("items.count is required, and stored rows may lack it");
+    refusal::<base::V>(&test).assert_starts_with("the row [9] of items lacks count");
     let back = test.activate::<defaulted::V>().unwrap();
     let counts: Vec<u16> =
         back.read(|db| db.range::<defaulted::Item>(..).map(|it| it.count).collect());
@@ -67,18 +76,110 @@ version!(two { #[key] pub id: u32, pub state: State } #[data] #[derive(Debug, De
 version!(three { #[key] pub id: u32, pub state: State } #[data] #[derive(Debug, Default, Clone, PartialEq)] pub enum State { Off, /** Documented. */ #[default] On, Dim(u16) });
 
 #[test]
-fn a_wider_type_is_automatic_and_has_no_way_back() {
-    let wide = base().activate::<wider::V>().unwrap();
+fn a_wider_type_is_automatic_and_the_rows_decide_the_way_back() {
+    let mut wide = base().activate::<wider::V>().unwrap();
     assert_eq!(
         wide.read(|db| db.get(3)),
         Some(wider::Item { id: 3, count: 7 })
     );
+    (wide.schema()["way_back"].to_string()).assert_contains("a value outside `u16` in items.count");
+    let large = wider::Item {
+        id: 1 << 32,
+        count: 1,
+    };
+    wide.store(&large);
     refusal::<base::V>(&wide)
-        .assert_contains("items.count is stored as `i32`, which `u16` does not read");
-    refusal::<signed::V>(&base()).assert_contains("`u16`, which `i16`");
-    refusal::<base::V>(&base().activate::<optional::V>().unwrap()).assert_contains("`u16 | null`");
-    let variants = Test::<two::V>::new().activate::<three::V>().unwrap();
-    refusal::<two::V>(&variants).assert_contains(r#""Off""#);
+        .assert_starts_with("the row [4294967296] of items has 4294967296 in id");
+    wide.run(|tx| tx.delete(&large)).unwrap();
+    // The last row is on the third page.
+    let row = |id: u64| wider::Item {
+        id,
+        count: if id < 2_500 { 7 } else { -1 },
+    };
+    wide.run(|tx| (3..=2_500).try_for_each(|id| tx.put(&row(id))))
+        .unwrap();
+    refusal::<base::V>(&wide).assert_starts_with("the row [2500] of items has -1 in count");
+    wide.store(&wider::Item {
+        id: 2_500,
+        count: 65_535,
+    });
+    let back = wide.activate::<base::V>().unwrap();
+    assert_eq!(back.row::<base::Item>(2_500).count, 65_535);
+    refusal::<signed::V>(&back).assert_contains("`u16`, which `i16`");
+
+    let mut test = base().activate::<optional::V>().unwrap();
+    test.activate::<base::V>().unwrap();
+    test.store(&optional::Item { id: 2, count: None });
+    refusal::<base::V>(&test).assert_starts_with("the row [2] of items has null in count");
+}
+
+#[test]
+fn a_new_variant_blocks_a_rollback_only_while_a_row_has_it() {
+    let mut test = Test::<two::V>::new().activate::<three::V>().unwrap();
+    assert_eq!(
+        test.schema()["way_back"],
+        json!([
+            "once a row has the value `Off` in items.state, a rollback is refused until that row is changed",
+            "once a row has a value outside `u8` in items.state.Dim, a rollback is refused until that row is changed"
+        ])
+    );
+    for (state, cause) in [
+        (three::State::Off, r#""Off" in state,"#),
+        (three::State::Dim(256), "256 in state.Dim,"),
+    ] {
+        test.store(&three::Item { id: 1, state });
+        refusal::<two::V>(&test).assert_starts_with(&format!("the row [1] of items has {cause}"));
+    }
+    test.store(&three::Item {
+        id: 1,
+        state: three::State::Dim(255),
+    });
+    let back = test.activate::<two::V>().unwrap();
+    assert_eq!(back.row::<two::Item>(1).state, two::State::Dim(255));
+    assert_eq!(back.schema()["way_back"], json!([]));
+}
+
+#[test]
+fn the_plan_knows_that_an_older_sdk_compares_only_types() {
+    let mut test = base();
+    let mut schema = own_value(&mut test, "schema");
+    schema.as_object_mut().unwrap().remove("way_back").unwrap();
+    tamper(&mut test, b"\x14\x02schema\0", Some(&schema.to_string()));
+    let way_back = test.activate::<optional::V>().unwrap().schema()["way_back"].to_string();
+    way_back.assert_contains("the new type of items.count blocks a rollback at once");
+}
+
+macro_rules! with_lines {
+    ($module:ident, $($field:tt)*) => {
+        version!($module { #[key] pub id: u32, pub lines: Vec<Line> }
+            #[data] #[derive(Debug, Clone, PartialEq)] pub struct Line { pub x: u8, $($field)* }
+        );
+    };
+}
+with_lines!(short_lines,);
+with_lines!(noted_lines, pub y: Option<String>);
+with_lines!(counted_lines, #[serde(default = "seven")] pub y: u8);
+
+#[test]
+fn a_nested_field_can_go_while_it_has_its_default_and_leaves_nothing_behind() {
+    let mut test = Test::<noted_lines::V>::new();
+    let row = |y: Option<&str>| noted_lines::Item {
+        id: 1,
+        lines: vec![noted_lines::Line {
+            x: 1,
+            y: y.map(str::to_owned),
+        }],
+    };
+    test.store(&row(Some("a")));
+    refusal::<short_lines::V>(&test)
+        .assert_starts_with(r#"the row [1] of items has "a" in lines[0].y"#);
+    test.store(&row(None));
+    let back = test.activate::<short_lines::V>().unwrap();
+    let later = back.activate::<counted_lines::V>().unwrap();
+    assert_eq!(
+        later.row::<counted_lines::Item>(1).lines,
+        [counted_lines::Line { x: 1, y: 7 }]
+    );
 }
 
 version!(indexed { #[key] pub id: u32, #[index] pub count: u16 });
@@ -202,6 +303,10 @@ fn a_function_converts_rows_and_there_is_no_way_back() {
         2
     );
     refusal::<base::V>(&test).assert_contains("items is stored in version 2");
+    assert_eq!(
+        test.schema()["way_back"],
+        json!(["the conversion of items to version 2 blocks a rollback at once"])
+    );
     test.activate::<without_from::V>().unwrap();
     refusal::<without_from::V>(&base()).assert_contains("needs `from = Old`");
     refusal::<third::V>(&base()).assert_contains("only versions 1 and 2");

@@ -190,7 +190,7 @@ with_variants!(
 );
 
 #[test]
-fn a_renamed_variant_needs_its_alias_for_good() {
+fn a_renamed_variant_needs_its_alias_while_rows_have_the_former_name() {
     let mut test = Test::<on::V>::new();
     let (outer, inner) = (
         Some(on::Outer::Card { last: 1 }),
@@ -216,6 +216,9 @@ fn a_renamed_variant_needs_its_alias_for_good() {
     refusal::<forgotten::V>(&test).assert_contains(r#"the stored variant "On""#);
     refusal::<reused::V>(&test)
         .assert_starts_with(r#"items.state may have "Active" stored as "On""#);
+    let back = test.activate::<on::V>().unwrap();
+    let found = back.read(|db| db.find(on::Item::BY_STATE, on::State::On).unwrap().count());
+    assert_eq!(found, 1);
     test.activate::<active::V>().unwrap();
     refusal::<active_in_key::V>(&Test::<on_in_key::V>::new())
         .assert_contains("variant names cannot change");

@@ -17,7 +17,7 @@ test("a refusal shows TypeScript", () => {
   const cases: [Table, string][] = [
     [table("items", { row: { id, size, price: cents }, key: ["id"] }), '`.alias("cents")`'],
     [table("items", { row: { id, size, cents, note: t.string }, key: ["id"] }), "`t.optional(..)` or `.default(..)`"],
-    [table("items", { row: { id, size, cents: t.u8 }, key: ["id"] }), "`version: 2, from: { row, convert }`"],
+    [table("items", { row: { id, size, cents: t.i8 }, key: ["id"] }), "`version: 2, from: { row, convert }`"],
     [table("items", { row: { id, size: t.enum("s", "l"), cents }, key: ["id"] }), '`.renamed({ "m": NEW })`'],
     [table("items", { row: { id, size, cents }, key: ["id"], version: 2 }), "needs `from: { row, convert }`"],
     [table("things", { row: { id, size, cents }, key: ["id"] }), '`alias: "items"` in the table things'],
@@ -26,6 +26,20 @@ test("a refusal shows TypeScript", () => {
     const message = assert.refused(5, () => running().activate(version(items)));
     assert.ok(message.includes(expected) && !message.includes("#["), message);
   }
+});
+
+test("a new value of an enum blocks a rollback only while a row has it", () => {
+  const wider = table("items", { row: { id: t.u8, size: t.enum("s", "m", "l"), cents: t.u32 }, key: ["id"], index: ["size"] });
+  const found = running()
+    .activate(version(wider))
+    .activate(version(first))
+    .read((db) => db.find(first, "size", "m").count());
+  assert.equal(found, 1);
+  const add = command({}, (tx) => tx.put(wider, { id: 2, size: "l", cents: 1 }));
+  const app = start(service({ name: "a", tables: [wider], commands: { add } }));
+  app.commands.add();
+  const message = assert.refused(5, () => app.activate(version(first)));
+  assert.ok(message.includes('the row [2] of items has "l" in size'), message);
 });
 
 test("a table, a field and a variant are renamed", () => {

@@ -1,4 +1,5 @@
 //! Changes a field from each type of the closed list to each other one. Either that is refused, or all values read back equal.
+//! A wider type has a way back while no row uses it.
 
 use rkv_tables::Test;
 
@@ -28,13 +29,13 @@ fn change_types(is_from_typescript: bool) {
     };
     let in_both = |of| [version(of, false), version(of, true)];
     let readers: Vec<_> = TYPES.iter().flat_map(in_both).collect();
-    for (old, table, writer) in TYPES.iter().map(|it| version(it, is_from_typescript)) {
+    for (old, written, writer) in TYPES.iter().map(|it| version(it, is_from_typescript)) {
         Random::select(writer);
         let (mut test, info) = (Test::<Random>::new(), &writer.tables[0]);
         let samples = old.samples().into_iter();
-        let rows: Vec<Fields> = samples.map(|it| [("p", it.to_owned())].into()).collect();
-        for (id, row) in (0..).zip(&rows) {
-            let row = info.rows.read_strictly(&encode(id, row, &table.fields));
+        let stored: Vec<Fields> = samples.map(|it| [("p", it.to_owned())].into()).collect();
+        for (id, row) in (0..).zip(&stored) {
+            let row = info.rows.read_strictly(&encode(id, row, &written.fields));
             test.run(|tx| tx.store(info, &row.unwrap(), true)).unwrap();
         }
         for (new, table, reader) in &readers {
@@ -42,9 +43,21 @@ fn change_types(is_from_typescript: bool) {
             Random::select(reader);
             match test.activate() {
                 Ok(test) => {
-                    let rows = rows.iter().map(|it| expected(&table.fields, it));
+                    let rows = stored.iter().map(|it| expected(&table.fields, it));
                     let read = read_all(&test, &reader.tables[0], table);
                     assert_eq!(read, Vec::from_iter((0..).zip(rows)), "{}", change());
+                    if old.wider().is_some_and(|it| it.name == new.name) {
+                        Random::select(writer);
+                        let back = test.activate::<Random>();
+                        let back = back.unwrap_or_else(|it| panic!("{}: {it:?}", change()));
+                        let read = read_all(&back, info, &written);
+                        assert_eq!(
+                            read,
+                            Vec::from_iter((0..).zip(stored.clone())),
+                            "{}",
+                            change()
+                        );
+                    }
                 }
                 Err(refusal) => {
                     let mut readable = old.wider().into_iter().chain([old]);

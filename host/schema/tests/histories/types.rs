@@ -79,7 +79,13 @@ pub(crate) static TYPES: &[Type] = types! {
 };
 
 /// The values that a type reads as other JSON: the type, the stored JSON, and the result.
-const READ_AS: [[&str; 3]; 5] = [
+const READ_AS: [[&str; 3]; 7] = [
+    ["Object", r#"{"x":1,"y":null,"z":7}"#, r#"{"x":1,"y":null}"#],
+    [
+        "Object",
+        r#"{"x":255,"y":"a","z":7}"#,
+        r#"{"x":255,"y":"a"}"#,
+    ],
     [
         "WiderObject",
         r#"{"x":1,"y":null}"#,

@@ -257,3 +257,17 @@ fn the_default_of_a_skipped_field_is_part_of_a_waiting_message() {
     warnings!(test, Renamed).assert_contains("`currency` may have become `unit`");
     warnings!(test, Required).assert_contains("may have been omitted");
 }
+
+#[test]
+fn narrower_data_is_judged_by_the_waiting_messages() {
+    asking!(Narrow, u8);
+    asking!(Wide, u32);
+
+    let mut test = Test::<Narrow>::new().activate::<Wide>().unwrap();
+    (test.schema()["way_back"].to_string())
+        .assert_contains("once a message has a value outside `u8`");
+    test.run(|tx| tx.send(Wide::PAY, &255)).unwrap();
+    assert_eq!(test.activate::<Narrow>().unwrap().messages("pay"), [255]);
+    test.run(|tx| tx.send(Wide::PAY, &256)).unwrap();
+    refusal::<Narrow>(&test).assert_contains("has 256 in");
+}
