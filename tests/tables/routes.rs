@@ -120,7 +120,10 @@ async fn the_routes_and_the_document_follow_the_active_module() {
     let changes = ["new field bookings.euros", "new index bookings.euros"];
     let effect =
         json!({ "text": "builds the index bookings.euros (1 row)", "needs_confirmation": false });
-    let expected = json!({ "changes": changes, "effects": [effect], "warnings": ["the query mine is removed"], "jobs": [] });
+    let expected = json!({
+        "changes": changes, "effects": [effect], "warnings": ["the query mine is removed"], "jobs": [],
+        "way_back": [], "types_changed": true,
+    });
     assert_eq!(
         (&tried["tables"], &tried["state_changed"]),
         (&expected, &json!(false))

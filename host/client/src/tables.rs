@@ -216,6 +216,12 @@ pub struct Outlook {
     pub warnings: Vec<String>,
     /// The background jobs that would run after the activation.
     pub jobs: Vec<Job>,
+    /// The changes that can block a rollback. Older nodes and older modules do not report them.
+    #[serde(default)]
+    pub way_back: Vec<String>,
+    /// Whether a type would change in a table that has rows. Older nodes do not report it.
+    #[serde(default)]
+    pub types_changed: bool,
 }
 
 /// A change of stored rows that an activation would make.

@@ -3,11 +3,13 @@
 //! The host derives the plan by comparing the service before and after a dry run. So modules of earlier releases get a plan
 //! too, and counting costs no fuel.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use rkv_tuple::{Element, Kind};
 use rkv_types::clock::Time;
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::columns::Type;
 use crate::rows::{self, Row, Rows};
@@ -27,6 +29,10 @@ pub struct Outlook {
     warnings: Vec<String>,
     /// The jobs that continue after the activation.
     jobs: Vec<Job>,
+    /// The changes that can block a rollback.
+    way_back: Vec<String>,
+    /// Whether a type changes in a table that has rows.
+    types_changed: bool,
 }
 
 /// A change that concerns stored rows.
@@ -70,6 +76,8 @@ impl Outlook {
             effects: Vec::new(),
             warnings: after.schema.warnings.clone(),
             jobs: after.catalog.jobs.clone(),
+            way_back: after.schema.way_back.clone(),
+            types_changed: false,
         };
         let Some(before) = before else {
             return Ok(outlook);
@@ -126,6 +134,12 @@ impl Outlook {
                 let lost = after.schema.lost_fields.get(stored);
                 table.fields(old.as_ref(), new, &place.kept, lost)?;
                 table.indexes(old.as_ref(), new)?;
+                if old.as_ref().map(|it| before.row_types(it)) != Some(after.row_types(new)) {
+                    before.scan_all(place.id, &mut |_, _| {
+                        table.outlook.types_changed = true;
+                        false
+                    })?;
+                }
             }
             table.timers(old.as_ref(), new.as_ref(), now)?;
         }
@@ -148,6 +162,35 @@ impl<P: Pairs> Service<P> {
             .iter()
             .find(|(name, it)| it.stored(name) == stored);
         found.map(|(name, _)| self.table(name)).transpose()
+    }
+
+    /// The version of a table, the schema of its rows, and the types that this schema refers to, without documentation.
+    fn row_types(&self, rows: &Rows<'_>) -> (u32, Value, BTreeMap<String, Value>) {
+        let (mut types, mut unread) = (BTreeMap::new(), Vec::new());
+        let row = undocumented(&rows.table.row, &mut unread);
+        while let Some(name) = unread.pop() {
+            if let Some(schema) = self.schema.types.get(&name) {
+                types
+                    .entry(name)
+                    .or_insert_with(|| undocumented(schema, &mut unread));
+            }
+        }
+        (rows.table.version, row, types)
+    }
+}
+
+/// A schema without its descriptions. Adds the names of the types that it refers to.
+fn undocumented(schema: &Value, referred: &mut Vec<String>) -> Value {
+    let name = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next());
+    referred.extend(name.map(str::to_owned));
+    match schema {
+        Value::Array(items) => items.iter().map(|it| undocumented(it, referred)).collect(),
+        Value::Object(members) => members
+            .iter()
+            .filter(|(keyword, it)| *keyword != "description" || !it.is_string())
+            .map(|(keyword, it)| (keyword.clone(), undocumented(it, referred)))
+            .collect(),
+        other => other.clone(),
     }
 }
 

@@ -51,6 +51,9 @@ pub struct Schema {
     pub(crate) changes: Vec<String>,
     /// Changes of the last activation that may break clients.
     pub(crate) warnings: Vec<String>,
+    /// The changes of the last activation that can block a rollback.
+    #[serde(skip_serializing)]
+    pub(crate) way_back: Vec<String>,
     /// The stored fields that the conversions of the last activation do not read, by the stored name of the table.
     #[serde(skip_serializing)]
     pub(crate) lost_fields: BTreeMap<String, Vec<String>>,

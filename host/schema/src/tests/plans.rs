@@ -181,3 +181,25 @@ fn a_table_that_the_last_activation_has_deleted_comes_back_with_a_warning() {
         "{outlook}"
     );
 }
+
+#[test]
+fn a_change_of_a_nested_type_counts_if_the_table_has_rows() {
+    let outlook = |state: Value, rows: &[(u32, &str, &str)]| {
+        let [before, after] = [json!({ "enum": ["paid"] }), state].map(|state| {
+            let (mut schema, catalog) = version(&["id", "note", "until"], false);
+            schema["tables"]["t"]["row"]["properties"]["note"] =
+                json!({ "$ref": "#/components/schemas/State" });
+            schema["types"] = json!({ "State": state });
+            schema["way_back"] = json!(["a line"]);
+            service(&schema, &catalog.to_string(), rows)
+        });
+        json!(Outlook::between(Some(&before), &after, Time::default()).unwrap())
+    };
+    let wider = json!({ "enum": ["paid", "refunded"] });
+    let documented = json!({ "enum": ["paid"], "description": "Of an order." });
+    assert_eq!(outlook(documented, &ROWS)["types_changed"], false);
+    assert_eq!(outlook(wider.clone(), &[])["types_changed"], false);
+    let changed = outlook(wider, &ROWS);
+    assert_eq!(changed["types_changed"], true);
+    assert_eq!(changed["way_back"], json!(["a line"]));
+}
