@@ -16,6 +16,7 @@ mod limits;
 mod membership;
 mod openapi;
 mod parameters;
+mod previous;
 mod problems;
 mod proxy;
 mod reads;

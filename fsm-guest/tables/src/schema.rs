@@ -70,7 +70,7 @@ impl Generator {
         }
         for (table, info) in outbox::all(definition) {
             let name = table.layout.name;
-            schema["outboxes"][name] = json!({ "attempts": info.attempts, "replies": info.reply.is_some(), "changes": info.changes });
+            schema["outboxes"][name] = json!({ "attempts": info.attempts, "replies": info.reply.is_some(), "changes": info.changes, "stable_ids": true });
             let reply = info
                 .reply
                 .as_ref()

@@ -164,6 +164,18 @@ pub struct Kept {
     pub last_copy: Option<bool>,
 }
 
+/// The effects of a return to the rollback state.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct RollbackPlan {
+    /// The number of commands that the rollback state lacks.
+    pub dropped_commands: u64,
+    /// Human-readable lines about the messages, timers and rows of a service, or about the sizes of another machine.
+    pub effects: Vec<String>,
+    /// Effects that can repeat outside the cluster, and the parts of the state that were not compared.
+    pub warnings: Vec<String>,
+}
+
 impl Client {
     /// The active module, the earlier modules, and the rollback state.
     ///
@@ -312,6 +324,14 @@ impl Client {
             }
         }
         Err(unknown)
+    }
+
+    /// Tells what a return to the rollback state, [`Overview::previous`], would discard. Changes nothing.
+    ///
+    /// # Errors
+    /// See [`Error`]. The status is 409 without a rollback state, and 404 or 405 from an older node.
+    pub async fn rollback_plan(&self) -> Result<RollbackPlan, Error> {
+        self.get_json(&self.route("previous")).await
     }
 
     /// Deletes the rollback state, [`Overview::previous`], on every node.

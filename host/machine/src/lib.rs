@@ -5,6 +5,7 @@
 //! snapshot/            when a snapshot is taken and what it contains; backups
 //! consistency          checks at startup that the files of a node belong together
 //! dry_run/             tries a module on a copy of the state
+//! rollback_plan        compares the state with the rollback state
 //! dispatch/            gives each state machine its entries
 //! handle/              a state machine as the node uses it: its queue, its published view, its status
 //! live/                queries that run again when their keys are written
@@ -35,6 +36,7 @@ mod live;
 mod meta;
 mod raft_state_machine;
 mod registry;
+mod rollback_plan;
 mod snapshot;
 
 pub use apply::{Answers, Quarantine, QueryError, meta_of_map};
@@ -55,6 +57,7 @@ pub use live::{LiveError, LiveQuery, LiveResult, LiveTotals, MAX_LIVE_BYTES, Sou
 pub use meta::{ActiveModule, Header, MAX_KEYS, MachineMeta, Previous};
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
+pub use rollback_plan::RollbackPlan;
 pub use snapshot::{
     Actions, Backup, BackupError, BackupPairs, FirstSnapshot, MainState, Observed, Policy,
     Progress, Provenance, Purpose, SnapshotJob,

@@ -47,6 +47,7 @@ pub use peers::{History, Network};
 pub use serve::serve;
 pub use status::{Check, ServerReport, Status};
 
+pub use rkv_machine::RollbackPlan;
 pub use rkv_machine::{
     ActiveModule, CallTotals, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader,
     Events, EventsGone, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS, MAX_LIVE_BYTES,

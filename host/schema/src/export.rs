@@ -24,7 +24,7 @@ use crate::{Error, Pairs, Service, parse};
 /// The tuple `(0, "id")`, which is followed by the id of the table for a table's own counter.
 const COUNTER_KEY: &[u8] = b"\x14\x02id\0";
 
-fn counter_key(table: u32) -> Vec<u8> {
+pub(crate) fn counter_key(table: u32) -> Vec<u8> {
     [COUNTER_KEY, &numbered(table)].concat()
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The module wrote all of this data, so it is treated as untrusted input.
 
+mod changed_pairs;
 mod columns;
 mod export;
 mod filter;
@@ -11,6 +12,7 @@ mod plan;
 mod rows;
 mod schema;
 mod service;
+mod setback;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -21,6 +23,7 @@ pub use listing::{Page, Selection};
 pub use plan::Outlook;
 pub use schema::{Kind, Schema, is_name, message};
 pub use service::{Pairs, Service, Visit, get};
+pub use setback::Setback;
 pub use status::{Backlog, Catalog, Status, Timers};
 pub use versions::{FailedTimer, Mismatch, Versions, timer_progress};
 

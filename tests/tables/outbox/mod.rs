@@ -2,6 +2,7 @@
 
 mod going_back;
 mod imports;
+mod previous;
 mod proxy;
 mod receiver;
 

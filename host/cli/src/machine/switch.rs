@@ -5,7 +5,7 @@ use std::io;
 use anyhow::{anyhow, bail};
 use rkv_client::machine::Start;
 use rkv_client::machines::MAIN;
-use rkv_client::switch::{Activated, Options, Overview};
+use rkv_client::switch::{Activated, Kept, Options, Overview, RollbackPlan};
 use rkv_client::{Client, Error};
 
 use super::advice::{Advice, with_flags};
@@ -143,8 +143,25 @@ impl Target {
         self.report(done)
     }
 
+    /// Prints what a return to the rollback state discards, and asks on a terminal. That return is the emergency exit, so
+    /// a missing plan neither prevents it nor is retried.
+    async fn review_return(&self, yes: bool) -> anyhow::Result<()> {
+        // Without a rollback state, the cluster refuses the rollback and says why.
+        let Some(kept) = &self.seen.previous else {
+            return Ok(());
+        };
+        let plan = self.client.single_round().rollback_plan().await;
+        for line in plan_lines(plan, kept) {
+            eprintln!("{}", shown(line.as_bytes()));
+        }
+        let question = format!("Return {} to its rollback state?", self.name);
+        ask_on_terminal(&question, yes)
+    }
+
     pub(crate) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
-        if !how.previous && !how.force {
+        if how.previous {
+            self.review_return(how.yes).await?;
+        } else if !how.force {
             self.protect_last_copy(how.yes)?;
         }
         let client = Advice::new(self.output.syntax, &self.name).attach(&self.client);
@@ -167,6 +184,31 @@ impl Target {
             done => Ok(report(self.output, &done?)?),
         }
     }
+}
+
+fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {
+    let (commands, effects, warnings) = match plan {
+        Ok(plan) => (plan.dropped_commands, plan.effects, plan.warnings),
+        Err(error) => {
+            let reason = match error {
+                Error::Refused { node, problem } if matches!(problem.status, 404 | 405) => {
+                    format!("{node} runs an older version of rkvd")
+                }
+                error => error.to_string(),
+            };
+            let warning = format!(
+                "there is no full plan. In a service, timers may run again and messages may be delivered again: {reason}"
+            );
+            (kept.commands_since, Vec::new(), vec![warning])
+        }
+    };
+    let plural = if commands == 1 { "" } else { "s" };
+    let mut lines = vec![format!(
+        "going back discards {commands} command{plural} since the last activation"
+    )];
+    lines.extend(effects.iter().map(|it| format!("  {it}")));
+    lines.extend(warnings.iter().map(|it| format!("warning: {it}")));
+    lines
 }
 
 /// Explains a 404 from a node that is too old to have the route.

@@ -1,6 +1,7 @@
 mod plans;
 mod rows;
 mod versions;
+mod setbacks;
 
 use rkv_map::{Map, View};
 use serde_json::value::RawValue;

@@ -3,6 +3,7 @@
 mod download;
 mod error;
 mod report;
+mod rollback_plan;
 mod status;
 
 use std::sync::Arc;

@@ -29,6 +29,7 @@ mod openapi;
 mod operator;
 mod options;
 mod parameters;
+mod previous;
 mod route;
 mod routes;
 mod rows;

@@ -11,8 +11,8 @@ use axum::routing::{self, MethodFilter};
 use super::route::{Names, Route, RouteTable};
 use super::{
     Api, activation, backup, certificates, commands, console, events, health, history, join, keys,
-    leases, lists, live, machines, members, metrics, modules, openapi, operator, rows, state,
-    status, tables, txn, users, whoami,
+    leases, lists, live, machines, members, metrics, modules, openapi, operator, previous, rows,
+    state, status, tables, txn, users, whoami,
 };
 use crate::access::Needs;
 use crate::request::{Problem, body, wrong_method};
@@ -160,6 +160,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect, by_member: "Describes a module, or returns its bytes";
         DELETE "/fsm/modules/{id}" MODULES, &[] => modules::remove, by_leader: "Removes a module";
         POST "/fsm/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over the state";
+        GET "/fsm/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state would discard";
         DELETE "/fsm/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/fsm/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module";
         POST "/fsm/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module";
@@ -191,6 +192,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/stats" ROOT, &[] => operator::stats: "Returns the calls, refusals, time and fuel of each function of a service";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
+        GET "/machines/{machine}/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state of a state machine would discard";
         DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
         POST "/machines/{machine}/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module of a state machine";

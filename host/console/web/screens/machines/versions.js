@@ -10,6 +10,7 @@ import { link } from "../../lib/route.js";
 import { ask, tell } from "../../ui/dialog.js";
 import { badge, button, loadInto, notice, problem, table } from "../../ui/parts.js";
 import { planOf } from "./plan.js";
+import { planOfPrevious } from "./previous.js";
 
 /** @param {Module} module */
 export const moduleName = ({ description }) =>
@@ -76,6 +77,7 @@ async function rollBack(machine, onDone) {
   const nameOf = (it) => `${it.name} ${it.version}${isAlike ? ` (${it.module.slice(0, 12)})` : ""}`;
   const name = nameOf(before);
   const plan = await planOf(machine, active, before.module);
+  const setback = previous && (await planOfPrevious(machine));
   /** @param {Values} values */
   const confirms = ({ state }) => plan.needsConfirmation && state === "migrate";
   const kept = lastCopy(previous);
@@ -95,7 +97,7 @@ async function rollBack(machine, onDone) {
       { name: "state", label: "It continues with", options, hint, value: kept.isLast ? "previous" : "migrate" },
       ...kept.fields,
     ],
-    preview: ({ state }) => state === "migrate" && plan.content,
+    preview: ({ state }) => (state === "migrate" ? plan.content : setback),
     calls(values) {
       if (values.state === "migrate") kept.expectConsent(values);
       return [calls.rollBack(machine, active.module, values, confirms(values))];
