@@ -62,7 +62,8 @@ impl Advice {
             }
             Action::FromSnapshot => flag_of_activate("--from-snapshot keeps every write"),
             Action::RestoreRollbackState => format!(
-                "A rollback with --previous returns to the state that this module had, without the writes since: {}",
+                "To keep the data, ship a corrected version that reads the present state. As a last resort, {} discards every \
+                 write since the last activation, and can repeat timers and messages. It prints its plan first",
                 self.syntax.restore_rollback_state(machine)
             ),
             Action::ResetState => {
@@ -111,6 +112,14 @@ mod tests {
             "no. Lower --memory-mb, or give the node more. --force skips this check"
         );
         assert_eq!(message(&advice, &["newer"]), None);
+    }
+
+    #[test]
+    fn the_way_that_keeps_the_data_comes_before_previous() {
+        let advice = Advice::new(Syntax::Current, "jobs");
+        let told = message(&advice, &["restore_rollback_state"]).unwrap();
+        assert!(told.starts_with("no. To keep the data, ship"), "{told}");
+        assert!(told.contains("jobs --previous` discards every"), "{told}");
     }
 
     #[test]

@@ -11,7 +11,7 @@ const ADVICE = new Map([
   ["from_snapshot", "To keep every write, activate it with the last snapshot and the commands since."],
   [
     "restore_rollback_state",
-    "You can roll back to the state from before the last switch, which loses the writes since.",
+    "To keep the data, ship a corrected version that reads the present state. A rollback to the state from before the last switch discards every write since, and can repeat timers and messages.",
   ],
   ["reset_state", "You can activate it with an empty state."],
   ["force", "To skip this check, run the rkv command with --force."],

@@ -246,7 +246,8 @@ impl Activations {
             // These messages already contain advice.
             _ if failure.code == 0 && failure.message.contains("from=snapshot") => "",
             StartWith::State if is_kept => {
-                ". A rollback with state=previous returns to the state that this module had, without the writes since"
+                ". To keep the data, activate a corrected module that reads the present state. A rollback with state=previous \
+                 discards every write since the last activation, and can repeat timers and messages"
             }
             // The message of a service names the ways to keep the rows.
             StartWith::State if self.handle.is_next_version(request.module) => "",

@@ -75,7 +75,7 @@ const ADVICE: &[(&str, &[Action])] = &[
     (". A higher fuel=", &[Action::RaiseFuel]),
     (". A higher memory_mb=", &[Action::RaiseMemory]),
     (". After `rkv upgrade finish`", &[Action::FinishUpgrade]),
-    (". A rollback with state=previous", &[Action::RestoreRollbackState]),
+    (". To keep the data, activate", &[Action::RestoreRollbackState]),
     (". state=reset starts", &[Action::ResetState]),
     // `ModuleCallError::Refused::failure`, if the active module traps while its state is read
     (": activate with from=snapshot, which does not", &[Action::FromSnapshot]),
