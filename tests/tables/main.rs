@@ -3,6 +3,7 @@
 mod contest;
 mod life;
 mod live;
+mod openapi;
 mod operator;
 mod outbox;
 mod routes;

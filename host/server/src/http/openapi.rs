@@ -1,4 +1,4 @@
-//! `/openapi.json`: the description of the API, made from the table of routes.
+//! `/openapi.json`: the description of the API, made from the table of routes. It is OpenAPI 3.0.3, like the document of a service.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ fn document() -> Value {
         operations.insert(method, operation(route));
     }
     json!({
-        "openapi": "3.1.0",
+        "openapi": "3.0.3",
         "info": { "title": "rkv", "version": env!("CARGO_PKG_VERSION") },
         "paths": paths,
         "components": { "schemas": { "Problem": problem() } },
@@ -57,8 +57,8 @@ fn operation(route: &Route) -> Value {
         parameters.push(json!({ "name": name, "in": "path", "required": true, "schema": schema }));
     }
     if route.is_conditional {
-        let revision = json!({ "type": "string", "examples": ["\"7\""] });
-        let missing = json!({ "const": "*" });
+        let revision = json!({ "type": "string", "example": "\"7\"" });
+        let missing = json!({ "type": "string", "enum": ["*"] });
         for (name, schema) in [("If-Match", revision), ("If-None-Match", missing)] {
             parameters.push(json!({ "name": name, "in": "header", "schema": schema }));
         }
@@ -139,7 +139,7 @@ fn schema(route: &Route, name: &str) -> Value {
         "scope" => json!({ "enum": ["node", "cluster"] }),
         "ttl" | "wait" => {
             let pattern = "^[1-9][0-9]{0,7}(ms|s|m|h|d)?$";
-            json!({ "type": "string", "pattern": pattern, "examples": ["500ms", "30s", "5m"] })
+            json!({ "type": "string", "pattern": pattern, "example": "30s" })
         }
         _ => json!({ "type": "string" }),
     }
@@ -238,8 +238,8 @@ pub(super) fn problem() -> Value {
 }
 
 fn remedy() -> Value {
-    // Examples, not an enum: generated clients must accept the actions of later versions.
-    let action = json!({ "type": "string", "examples": Action::ALL });
+    // Not an `enum`: generated clients must accept the actions of later versions.
+    let action = json!({ "type": "string", "x-extensible-enum": Action::ALL });
     json!({
         "type": "object",
         "required": ["reason", "actions"],

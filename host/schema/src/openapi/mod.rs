@@ -1,9 +1,12 @@
 //! The OpenAPI document of a service. It uses version 3.0.3, because some generators fail on the nullable types of 3.1.
 
+mod dialect;
+
 use serde_json::{Map, Value, json};
 
 use crate::schema::Function;
 use crate::{Kind, Schema};
+use dialect::Dialect;
 
 /// The dot prevents a collision with the module's Rust type names.
 const PROBLEM: &str = "rkv.Problem";
@@ -11,16 +14,19 @@ const PROBLEM: &str = "rkv.Problem";
 impl Schema {
     /// One operation for each command and query of the state machine `machine`. `problem` is the schema of errors.
     pub fn openapi(&self, machine: &str, version: &str, problem: Value) -> Value {
+        let dialect = Dialect::new(&self.types, PROBLEM);
         let mut paths = Map::new();
         for kind in [Kind::Command, Kind::Query] {
             for (name, function) in self.functions(kind) {
                 let path = format!("/machines/{machine}/{}/{name}", kind.plural());
-                paths.insert(path, json!({ "post": operation(kind, name, function) }));
+                paths.insert(
+                    path,
+                    json!({ "post": operation(&dialect, kind, name, function) }),
+                );
             }
         }
-        let mut types = self.types.clone();
-        types.values_mut().for_each(downgrade);
-        types.insert(PROBLEM.to_owned(), problem);
+        let mut types = dialect.components();
+        types.insert(PROBLEM.to_owned(), dialect.schema(&problem));
         json!({
             "openapi": "3.0.3",
             "info": { "title": machine, "version": version },
@@ -34,53 +40,7 @@ impl Schema {
     }
 }
 
-/// Rewrites the keywords for tuples and for maps with integer keys, which OpenAPI 3.0 does not have.
-fn downgrade(schema: &mut Value) {
-    let Some(keywords) = schema.as_object_mut() else {
-        return;
-    };
-    let one_of = |mut all: Vec<Value>| {
-        all.dedup();
-        match all.len() {
-            1 => all.remove(0),
-            _ => json!({ "anyOf": all }),
-        }
-    };
-    let positions = keywords
-        .remove("prefixItems")
-        .or_else(|| keywords.get("items").cloned());
-    if let Some(Value::Array(positions)) = positions {
-        keywords.insert("items".to_owned(), one_of(positions));
-    }
-    if let Some(Value::Object(patterns)) = keywords.remove("patternProperties") {
-        keywords.insert(
-            "additionalProperties".to_owned(),
-            one_of(patterns.into_iter().map(|it| it.1).collect()),
-        );
-    }
-    for unknown in ["additionalItems", "propertyNames", "unevaluatedProperties"] {
-        keywords.remove(unknown);
-    }
-    if keywords.get("type").is_some_and(|it| it == "array") {
-        keywords.entry("items").or_insert(json!({}));
-    }
-    for (keyword, value) in keywords {
-        match (keyword.as_str(), value) {
-            ("properties", Value::Object(all)) => all.values_mut().for_each(downgrade),
-            ("allOf" | "anyOf" | "oneOf", Value::Array(all)) => all.iter_mut().for_each(downgrade),
-            ("items" | "additionalProperties" | "not", one) => downgrade(one),
-            _ => {}
-        }
-    }
-}
-
-fn downgraded(schema: &Map<String, Value>) -> Value {
-    let mut schema = Value::Object(schema.clone());
-    downgrade(&mut schema);
-    schema
-}
-
-fn operation(kind: Kind, name: &str, function: &Function) -> Value {
+fn operation(dialect: &Dialect<'_>, kind: Kind, name: &str, function: &Function) -> Value {
     let parameters = match kind {
         Kind::Command => json!([{
             "name": "Idempotency-Key",
@@ -103,7 +63,8 @@ fn operation(kind: Kind, name: &str, function: &Function) -> Value {
     let mut done = json!({ "description": "Done" });
     // Client generators have no type for a result that is always null, so omit the body.
     if function.result.get("enum") != Some(&json!([null])) {
-        done["content"] = json!({ "application/json": { "schema": downgraded(&function.result) } });
+        done["content"] =
+            json!({ "application/json": { "schema": dialect.object(&function.result) } });
     }
     let problem = |description: &str| {
         let schema = json!({ "$ref": format!("#/components/schemas/{PROBLEM}") });
@@ -117,7 +78,7 @@ fn operation(kind: Kind, name: &str, function: &Function) -> Value {
         "parameters": parameters,
         "requestBody": {
             "required": true,
-            "content": { "application/json": { "schema": downgraded(&function.arguments) } },
+            "content": { "application/json": { "schema": dialect.object(&function.arguments) } },
         },
         "responses": {
             "200": done,
