@@ -12,6 +12,7 @@ use rkv_client::machines::Limits;
 use rkv_client::switch::Options;
 
 use super::data;
+use super::relay::Relay;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Machine {
@@ -219,24 +220,6 @@ pub(crate) struct Request {
     /// Print the result of a service's query again whenever it changes
     #[arg(long, conflicts_with_all = ["raw", "file"])]
     pub(crate) watch: bool,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Relay {
-    /// The name of the outbox
-    pub(crate) outbox: String,
-    /// The receiver, with http:// or https://. SSL_CERT_FILE names the CAs of a private receiver
-    #[arg(long, env = "RKV_RELAY_URL", hide_env_values = true)]
-    pub(crate) url: String,
-    /// A file with the secret that signs the requests, as Standard Webhooks specifies
-    #[arg(long, env = "RKV_RELAY_SECRET_FILE", value_name = "FILE")]
-    pub(crate) secret_file: Option<PathBuf>,
-    /// How long the receiver may take for one request, up to 10m
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = super::duration)]
-    pub(crate) request_timeout: Duration,
-    /// The most requests at a time
-    #[arg(long, value_name = "NUMBER", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=1_000))]
-    pub(crate) concurrency: u16,
 }
 
 #[derive(Debug, clap::Args)]

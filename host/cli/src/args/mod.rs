@@ -8,6 +8,7 @@ mod help;
 mod keys;
 mod machine;
 mod module;
+mod relay;
 mod users;
 
 use std::ffi::OsString;
@@ -24,10 +25,9 @@ pub(crate) use ca::Ca;
 pub(crate) use cluster::{Node, Upgrade};
 pub(crate) use fsm::{Fsm, RawMessage, WithMachine};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
-pub(crate) use machine::{
-    Add, Call, LimitFlags, Machine, Named, Relay, Replace, Request, Rollback, Ship,
-};
+pub(crate) use machine::{Add, Call, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
 pub(crate) use module::{Module, SharedModule};
+pub(crate) use relay::Relay;
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
 /// Manages the keys, state machines and nodes of an rkv cluster.

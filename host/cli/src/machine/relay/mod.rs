@@ -3,10 +3,15 @@
 //! The relay keeps no state. It takes only as many messages as it can send at once, and each has a lease that outlasts its
 //! request. If the relay dies or loses an acknowledgement, the lease ends and the message is taken again.
 
+mod headers;
 mod outbox;
 mod outcomes;
 mod pace;
 mod receiver;
+mod retry_after;
+mod route;
+mod throttle;
+mod trust;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +29,8 @@ use crate::args::Relay;
 use outbox::{ERROR_PAUSE, Outbox, say, tolerate};
 use outcomes::{Attempt, Outcomes};
 use pace::Pace;
-use receiver::{Receiver, Undelivered};
+use receiver::{Message, Receiver, Undelivered};
+use throttle::Throttle;
 
 /// A lease lasts this much longer than a request: half for taking the message, and half for acknowledging it.
 const LEASE_MARGIN: Duration = Duration::from_secs(10);
@@ -95,10 +101,22 @@ async fn relay(
     let (mut requests, mut ended) = (JoinSet::<Attempt>::new(), Vec::new());
     let (mut pace, mut fatal) = (Pace::new(Instant::now()), None);
     let (mut outcomes, mut has_lost) = (Outcomes::default(), false);
+    let mut throttle = Throttle::new(concurrency, Instant::now());
+    let send = |requests: &mut JoinSet<Attempt>, message: Message| {
+        let receiver = Arc::clone(&receiver);
+        requests.spawn(async move {
+            let outcome = receiver.deliver(&message).await;
+            (message, outcome)
+        });
+    };
     loop {
         let began = Instant::now();
         while let Some(attempt) = requests.try_join_next() {
             ended.push(attempt?);
+        }
+        ended = throttle.after_requests(ended, began);
+        if *stop.borrow() || fatal.is_some() {
+            ended.extend(throttle.release());
         }
         if !ended.is_empty() {
             let succeeded = Vec::from_iter(ended.iter().map(|it| it.1.is_ok()));
@@ -117,8 +135,15 @@ async fn relay(
             continue;
         }
         let is_stopping = *stop.borrow_and_update() || fatal.is_some();
+        if is_stopping && throttle.held() > 0 {
+            continue;
+        }
+        let now = Instant::now();
+        while let Some(message) = throttle.next_repetition(requests.len(), now) {
+            send(&mut requests, message);
+        }
         // A postponed outcome keeps its place, so that the relay stops sending if the service stores none.
-        let busy = requests.len() + outcomes.postponed();
+        let busy = requests.len() + throttle.held() + outcomes.postponed();
         if is_stopping && busy == 0 {
             fatal.map_or(Ok(()), Err)?;
             ensure!(!has_lost, UNSTORED);
@@ -127,13 +152,15 @@ async fn relay(
         let room = if is_stopping || outcomes.is_stalled() {
             0
         } else {
-            concurrency - busy
+            throttle.room(busy, now)
         };
         if room > 0 && pace.due() <= Instant::now() {
             let asked = Instant::now();
             let batch = pace.batch(room, asked);
             is_idle.store(busy == 0, Ordering::Relaxed);
-            let taken = outbox.take(batch, receiver.timeout + LEASE_MARGIN).await;
+            let patience = throttle.patience();
+            let lease = patience + receiver.timeout + LEASE_MARGIN;
+            let taken = outbox.take(batch, lease).await;
             is_idle.store(false, Ordering::Relaxed);
             match taken {
                 Ok(messages) if asked.elapsed() > LEASE_MARGIN / 2 && !messages.is_empty() => {
@@ -141,6 +168,7 @@ async fn relay(
                     let late = || Undelivered {
                         error: "the relay has got the message too late".to_owned(),
                         after_ms: Some(0),
+                        pause: None,
                     };
                     fatal = outcomes
                         .report(
@@ -154,12 +182,9 @@ async fn relay(
                     if messages.is_empty() {
                         pace.after_nothing(*ready.borrow_and_update(), Instant::now());
                     }
-                    for message in messages {
-                        let receiver = Arc::clone(&receiver);
-                        requests.spawn(async move {
-                            let outcome = receiver.deliver(&message).await;
-                            (message, outcome)
-                        });
+                    for mut message in messages {
+                        message.repeat_by = Some(asked + patience + LEASE_MARGIN / 2);
+                        send(&mut requests, message);
                     }
                 }
                 Err(error) if error.code() == Some("trapped") && batch > 1 => {
@@ -175,6 +200,7 @@ async fn relay(
         tokio::select! {
             Some(attempt) = requests.join_next() => ended.push(attempt?),
             () = sleep_until(pace.due()), if room > 0 => {}
+            () = sleep_until(throttle.due(now).unwrap_or(now)), if throttle.due(now).is_some() => {}
             () = sleep_until(outcomes.due().unwrap_or_else(Instant::now)), if outcomes.due().is_some() => {}
             Ok(()) = ready.changed() => pace.expect(*ready.borrow(), Instant::now()),
             Ok(()) = stop.changed() => {}

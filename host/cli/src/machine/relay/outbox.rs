@@ -66,7 +66,8 @@ pub(super) struct Failed {
 
 impl Failed {
     pub(super) fn say(&self) {
-        let id = self.receipt.rsplit('.').next().unwrap_or_default();
+        // The id is the fourth part of a receipt, and can contain dots.
+        let id = self.receipt.splitn(4, '.').last().unwrap_or_default();
         say(&format!("the message {id} has failed: {}", self.error));
     }
 }

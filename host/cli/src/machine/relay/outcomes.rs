@@ -102,7 +102,9 @@ impl Outcomes {
             let receipt = message.receipt;
             match outcome.and_then(|body| message.wants_reply.then(|| body.reply()).transpose()) {
                 Ok(reply) => delivered.push(Pending::new(Delivered { receipt, reply })),
-                Err(Undelivered { error, after_ms }) => failed.push(announced(Failed {
+                Err(Undelivered {
+                    error, after_ms, ..
+                }) => failed.push(announced(Failed {
                     receipt,
                     error,
                     after_ms,

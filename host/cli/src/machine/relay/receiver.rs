@@ -2,24 +2,25 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use http::{Request, StatusCode, Uri, header};
+use http::{HeaderMap, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::hmac;
-use rustls::{ClientConfig, RootCertStore};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 use time::OffsetDateTime;
+use tokio::time::Instant;
 
+use super::route::{Proxy, Route};
+use super::{headers, retry_after, trust};
 use crate::Misuse;
 use crate::args::Relay;
 
@@ -27,9 +28,6 @@ use crate::args::Relay;
 const MAX_REPLY_BYTES: usize = 64 << 10;
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// The longest `Retry-After` that is obeyed, in seconds.
-const MAX_RETRY_AFTER: u32 = 3_600;
 
 /// Shorter than the keep-alive timeout of common servers, so that no request meets a connection that is being closed.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -45,14 +43,19 @@ pub(super) struct Message {
     attempt: u32,
     pub(super) receipt: String,
     pub(super) wants_reply: bool,
+    /// The latest start of a second request within the lease. `None` once that request has started.
+    #[serde(skip)]
+    pub(super) repeat_by: Option<Instant>,
 }
 
 /// Why a message was not delivered.
 #[derive(Debug)]
 pub(super) struct Undelivered {
     pub(super) error: String,
-    /// The receiver's `Retry-After`.
+    /// The time until the next attempt, in place of the outbox's own pause.
     pub(super) after_ms: Option<u32>,
+    /// How long the receiver wants no request at all.
+    pub(super) pause: Option<Duration>,
 }
 
 impl From<String> for Undelivered {
@@ -60,14 +63,17 @@ impl From<String> for Undelivered {
         Self {
             error,
             after_ms: None,
+            pause: None,
         }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Receiver {
-    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    http: Client<HttpsConnector<Route>, Full<Bytes>>,
     url: Uri,
+    proxy: Option<Proxy>,
+    headers: HeaderMap,
     secret: Option<hmac::Key>,
     pub(super) timeout: Duration,
 }
@@ -84,29 +90,23 @@ impl Receiver {
         if args.request_timeout > MAX_TIMEOUT {
             bail!(Misuse("--request-timeout is at most 10m"));
         }
-        let mut roots = RootCertStore::empty();
-        if url.scheme_str() == Some("https") {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            ensure!(
-                !roots.is_empty(),
-                "no CA is known: install ca-certificates, or set SSL_CERT_FILE"
-            );
+        let proxy = Proxy::choose(&url, |name| std::env::var(name).ok())?;
+        let has_tls = [Some(&url), proxy.as_ref().map(Proxy::url)]
+            .into_iter()
+            .flatten()
+            .any(|it| it.scheme_str() == Some("https"));
+        let tls = trust::config(args.receiver_cacert.as_deref(), has_tls)?;
+        let mut headers = match &args.header_file {
+            Some(path) => headers::read(path)?,
+            None => HeaderMap::new(),
+        };
+        // Within a tunnel, the receiver would get the proxy's password.
+        if url.scheme_str() == Some("http")
+            && let Some(credentials) = proxy.as_ref().and_then(Proxy::credentials)
+        {
+            headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
-        #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
-        let tls =
-            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
-        let tls = tls
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.enforce_http(false);
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(connector);
+        let connector = Route::connector(proxy.clone(), tls);
         let mut builder = Client::builder(TokioExecutor::new());
         builder
             .pool_timer(TokioTimer::new())
@@ -114,6 +114,8 @@ impl Receiver {
         Ok(Self {
             http: builder.build(connector),
             url,
+            proxy,
+            headers,
             secret: args.secret_file.as_deref().map(read_secret).transpose()?,
             timeout: args.request_timeout,
         })
@@ -122,14 +124,23 @@ impl Receiver {
     /// Returns the start of the response's body if the receiver has accepted the message. An error never quotes the URL,
     /// which may contain a secret.
     pub(super) async fn deliver(&self, message: &Message) -> Result<Body, Undelivered> {
-        let deadline = tokio::time::Instant::now() + self.timeout;
-        let late = |_| format!("no answer within {:?}", self.timeout);
+        let deadline = Instant::now() + self.timeout;
+        let through = || {
+            self.proxy
+                .as_ref()
+                .map(|it| format!(" (through {it})"))
+                .unwrap_or_default()
+        };
+        let late = |_| format!("no answer within {:?}{}", self.timeout, through());
         let request = self.request(message).map_err(|error| error.to_string())?;
         let response = tokio::time::timeout_at(deadline, self.http.request(request))
             .await
             .map_err(late)?;
         let (head, mut rest) = response
-            .map_err(|error| anyhow::Error::new(error).root_cause().to_string())?
+            .map_err(|error| {
+                trust::explain(anyhow::Error::new(error).root_cause().to_string())
+                    + through().as_str()
+            })?
             .into_parts();
         let mut bytes = Vec::new();
         let read = async {
@@ -143,13 +154,11 @@ impl Receiver {
         if head.status.is_success() {
             return Ok(Body { bytes, is_whole });
         }
-        let seconds = head
-            .headers
-            .get(header::RETRY_AFTER)
-            .and_then(|it| it.to_str().ok()?.parse::<u32>().ok());
+        let wait = retry_after::wait(&head.headers, SystemTime::now());
         Err(Undelivered {
-            error: describe(head.status, &bytes),
-            after_ms: seconds.map(|it| it.clamp(1, MAX_RETRY_AFTER) * 1_000),
+            error: describe(head.status, &bytes) + through().as_str(),
+            after_ms: wait.and_then(|it| retry_after::after_ms(it, message.attempt)),
+            pause: retry_after::pause(head.status, wait),
         })
     }
 
@@ -180,7 +189,9 @@ impl Receiver {
                 signature(secret, &message.id, seconds, body),
             );
         }
-        request.body(Full::from(body.to_owned()))
+        let mut request = request.body(Full::<Bytes>::from(body.to_owned()))?;
+        request.headers_mut().extend(self.headers.clone());
+        Ok(request)
     }
 }
 
@@ -215,10 +226,15 @@ fn describe(status: StatusCode, body: &[u8]) -> String {
         .chars()
         .take(150)
         .collect();
+    let advice = match status {
+        StatusCode::UNAUTHORIZED => " (--header-file sets the credentials)",
+        StatusCode::PROXY_AUTHENTICATION_REQUIRED => " (put USER:PASSWORD@ into the proxy's URL)",
+        _ => "",
+    };
     match status.is_redirection() {
         true => format!("{status}: a relay follows no redirect, so correct its --url"),
-        false if text.is_empty() => status.to_string(),
-        false => format!("{status}: {text}"),
+        false if text.is_empty() => format!("{status}{advice}"),
+        false => format!("{status}{advice}: {text}"),
     }
 }
 
