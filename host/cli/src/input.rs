@@ -26,28 +26,19 @@ pub(crate) const MODULE: Limit = Limit {
     reason: "the highest --max-module-bytes of a node: build a smaller module",
 };
 
-const KEYS_IN_FILE: Limit = Limit {
+const KEYS: Limit = Limit {
     bytes: 4 << 30,
-    reason: "the limit of one import: split the file",
+    reason: "the limit of one import, which needs three times as much memory: split the input",
 };
 
-/// Lower than for a file, because only reading shows whether a pipe ends.
-const KEYS_IN_PIPE: Limit = Limit {
-    bytes: 256 << 20,
-    reason: "the limit of an import from a pipe: save the keys to a file, and import the file",
-};
+/// The limit of `rkv import`, which is lower where the memory would run out first.
+pub(crate) fn keys() -> Limit {
+    let bytes = rkv_memory::limit().map_or(KEYS.bytes, |all| KEYS.bytes.min(all / 2));
+    Limit { bytes, ..KEYS }
+}
 
 /// The content of a file, or of standard input for `-`.
 pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
-    read_either(path, limit, limit)
-}
-
-/// The same for `rkv import`.
-pub(crate) fn read_keys(path: &Path) -> anyhow::Result<Vec<u8>> {
-    read_either(path, KEYS_IN_FILE, KEYS_IN_PIPE)
-}
-
-fn read_either(path: &Path, of_file: Limit, of_pipe: Limit) -> anyhow::Result<Vec<u8>> {
     let is_stdin = path == Path::new("-");
     let content = || -> anyhow::Result<Vec<u8>> {
         let file = match is_stdin {
@@ -55,9 +46,10 @@ fn read_either(path: &Path, of_file: Limit, of_pipe: Limit) -> anyhow::Result<Ve
             false => File::open(path)?,
         };
         let metadata = file.metadata()?;
-        let (size, limit) = match metadata.is_file() {
-            true => (metadata.len(), of_file),
-            false => (0, of_pipe),
+        let size = if metadata.is_file() {
+            metadata.len()
+        } else {
+            0
         };
         match is_stdin {
             // After a password was read, the buffer of `Stdin` has the start of the input.
@@ -118,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_large_file_is_refused_by_its_size() {
-        let told = read_all(&b"x"[..], 5 << 30, KEYS_IN_FILE).unwrap_err();
+        let told = read_all(&b"x"[..], 5 << 30, KEYS).unwrap_err();
         assert!(told.to_string().contains("more than 4096 MiB"), "{told}");
     }
 }

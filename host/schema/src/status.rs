@@ -103,6 +103,9 @@ struct Retry {
     key: Option<Box<RawValue>>,
     attempts: u32,
     message: Option<String>,
+    /// The code of the error. Missing in a module of release 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<u32>,
     /// The timer has not failed, but keeps setting itself to a time that has passed.
     #[serde(skip_serializing)]
     stalled: bool,

@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The code with which a service reports that a function has thrown an exception.
-pub const EXCEPTION: u32 = 2;
-
 /// The calls of the active module on this node, since its activation or since the node has loaded the machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -28,9 +28,10 @@ use rkv_map::{Map, Maps, View};
 use rkv_types::{Failure, Limits, TrapKind};
 use rkv_wasm::{Context, Event, Module};
 
-pub use active_calls::{ActiveCalls, EXCEPTION, Failing};
+pub use active_calls::{ActiveCalls, Failing};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
+pub use rkv_schema::EXCEPTION;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
     Call, CallTotals, Calls, Effects, ROLLBACK_MS, Recording, Step, Stored, Switch, frozen_map,

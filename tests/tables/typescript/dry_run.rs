@@ -69,7 +69,7 @@ impl Shop {
             let backlog = backlog
                 .post("/machines/shop/queries/mail_backlog", "")
                 .await;
-            check(backlog.json::<Value>()["messages"] == 1, || backlog.text())
+            check(backlog.json::<Value>()["messages"] == 1, || backlog.to_string())
         })
         .await;
     }
@@ -122,8 +122,7 @@ async fn a_pending_timer_is_tried_and_calls_outlast_ticks_snapshots_restarts_and
     for number in 0..100 {
         shop.0.client(1).put("other", number.to_string()).await;
     }
-    shop.0.wait_for_log(1, "wrote a snapshot").await;
-    shop.0.node_mut(1).kill9();
+    shop.0.node(1).wait_for_log("wrote a snapshot").await;
     shop.0.restart_with(1, None).await;
 
     let told = shop.ship(("row.cents", "rwo.cents"), &[], 1).await;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::Outcome;
 use crate::connection::Connection;
-use crate::input::read_keys;
+use crate::input;
 use crate::output::Output;
 use fields::Place;
 use source::Keys;
@@ -91,8 +91,8 @@ pub(crate) async fn import(
     output: Output,
     file: &Path,
 ) -> anyhow::Result<Outcome> {
-    let records =
-        file::parse(&read_keys(file).context(write::UNCHANGED)?).context(write::UNCHANGED)?;
+    let records = file::parse(&input::read(file, input::keys()).context(write::UNCHANGED)?)
+        .context(write::UNCHANGED)?;
     write::all(client, output, records).await
 }
 

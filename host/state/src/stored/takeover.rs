@@ -92,6 +92,7 @@ impl Stored {
         let changes = self.map_mut().take_changes();
         if adopted.is_ok() {
             self.record_activation(changes);
+            self.calls.begin_activation();
         } else {
             self.map_mut().undo(mark);
             self.run_with(old);

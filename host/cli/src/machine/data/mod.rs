@@ -1,4 +1,4 @@
-//! The commands with which root reads, changes and checks the rows of a service.
+//! The commands with which root reads and changes the rows of a service.
 
 mod claims;
 mod csv;
@@ -10,22 +10,19 @@ mod lines;
 mod remarks;
 mod source;
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::bail;
 use rkv_client::operator::{Batch, Selection};
-use rkv_client::tables::{Job, Schema};
 use rkv_client::{Client, Error};
 use serde_json::value::RawValue;
 
-use super::tables::{self, print_json};
+use super::tables::print_json;
+use super::verify::wait_for_jobs;
 use crate::Outcome;
 use crate::args::data::{Delete, Put, Rows};
 use crate::input::{REQUEST, read};
-use crate::output::{Output, shown};
+use crate::output::shown;
 pub(super) use export::run as export;
 pub(super) use import::run as import;
 
@@ -35,8 +32,6 @@ const PAGE_ROWS: u64 = 1_000;
 /// The codes with which a service reports a missing row, and a row with another tag.
 const NOT_FOUND: u32 = 7;
 const CHANGED: u32 = 10;
-
-const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pages are read one after another, so they are not one consistent snapshot.
 pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<()> {
@@ -106,95 +101,4 @@ fn outcome(written: Result<(), Error>) -> anyhow::Result<Outcome> {
         });
     }
     Ok(written.map(|()| Outcome::Done)?)
-}
-
-/// Prints each fault as it is found.
-pub(super) async fn verify(
-    client: &Client,
-    output: Output,
-    repair: bool,
-) -> anyhow::Result<Outcome> {
-    let mut found = find_faults(client, output).await?;
-    if repair && !found.indexes.is_empty() {
-        for (table, index) in &found.indexes {
-            eprintln!(
-                "building the index {} again",
-                shown(format!("{table}.{index}").as_bytes())
-            );
-            client.rebuild_index(table, index).await?;
-        }
-        let is_rebuild = |job: &Job| job.kind == "build";
-        wait_for_jobs(client, is_rebuild).await?;
-        found = find_faults(client, output).await?;
-    }
-    let advice = match (found.faults, found.indexes.is_empty()) {
-        (0, _) => "",
-        (_, true) => ": fix the rows with `rkv machine put` or `rkv machine delete`",
-        (_, false) => ": --repair builds the indexes again",
-    };
-    eprintln!(
-        "{} rows checked, {} faults{advice}",
-        found.rows, found.faults
-    );
-    Ok(if found.faults == 0 {
-        Outcome::Done
-    } else {
-        Outcome::NotMet
-    })
-}
-
-#[derive(Default)]
-struct Findings {
-    rows: u64,
-    faults: u64,
-    /// The indexes with faults, each after its table.
-    indexes: BTreeSet<(String, String)>,
-}
-
-async fn find_faults(client: &Client, output: Output) -> anyhow::Result<Findings> {
-    let (schema, mut found): (Schema, _) = (client.schema().await?, Findings::default());
-    for (name, table) in &schema.tables {
-        for index in [None]
-            .into_iter()
-            .chain(table.indexes.keys().map(|it| Some(it.as_str())))
-        {
-            let mut after = None;
-            loop {
-                let step = client.verify_rows(name, index, after.as_deref()).await?;
-                found.rows += if index.is_none() { step.checked } else { 0 };
-                found.faults += step.faults.len() as u64;
-                for fault in step.faults {
-                    output.print(&fault, |it| shown(it.message.as_bytes()))?;
-                    found
-                        .indexes
-                        .extend(fault.index.map(|it| (name.clone(), it)));
-                }
-                after = step.after;
-                if after.is_none() {
-                    break;
-                }
-            }
-        }
-    }
-    for job in &schema.jobs {
-        eprintln!("warning: not finished: {}", tables::job(job));
-    }
-    Ok(found)
-}
-
-/// Waits while the service works on the jobs that `is_awaited` selects. Fails if they cannot make progress.
-async fn wait_for_jobs(client: &Client, is_awaited: impl Fn(&Job) -> bool) -> anyhow::Result<()> {
-    loop {
-        let Schema { jobs, .. } = client.schema().await?;
-        let Some(job) = jobs
-            .iter()
-            .find(|it| is_awaited(it) && it.state != "unused")
-        else {
-            return Ok(());
-        };
-        if jobs.iter().all(|it| it.state != "running") {
-            bail!("{}", tables::job(job));
-        }
-        tokio::time::sleep(JOB_POLL_INTERVAL).await;
-    }
 }
