@@ -1,9 +1,10 @@
 //! The settings of wasmtime that make results equal on all nodes.
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use sha2::{Digest, Sha256};
 use wasmtime::component::{Component, Linker};
@@ -14,6 +15,7 @@ use super::cache::CompiledCache;
 use super::limits::{CHUNK_FUEL, MAX_RESPONSE_BYTES, TABLES};
 use super::messages::Messages;
 use super::module::{Module, ModuleError};
+use super::precompiled;
 use super::stored;
 use super::thread::GUEST_STACK_BYTES;
 use rkv_types::ModuleId;
@@ -28,6 +30,12 @@ const FUEL_COSTS: OperatorCost = OperatorCost::new();
 /// The version of [`FUEL_COSTS`]. Change it with the costs.
 const FUEL_TABLE: u32 = 1;
 
+/// The number of interpreters that stay loaded. Each version of `rkv` has its own, with about 13 MB of native code.
+const INTERPRETERS: usize = 4;
+
+/// The native code of an interpreter. Locked while the interpreter is compiled.
+type Interpreter = Arc<Mutex<Option<Component>>>;
+
 /// Compiles modules. Clones share one engine.
 #[derive(Clone)]
 pub struct Engine {
@@ -39,6 +47,8 @@ struct Shared {
     wasmtime: wasmtime::Engine,
     linker: Linker<StoreData>,
     cache: Option<CompiledCache>,
+    /// The most recently used comes first.
+    interpreters: Mutex<VecDeque<(ModuleId, Interpreter)>>,
     compilations: AtomicU64,
 }
 
@@ -91,6 +101,7 @@ impl Engine {
             wasmtime,
             linker,
             cache,
+            interpreters: Mutex::default(),
             compilations: AtomicU64::new(0),
         };
         Ok(Self {
@@ -125,7 +136,7 @@ impl Engine {
         &self.messages
     }
 
-    /// The number of modules that were compiled, not read from the cache.
+    /// The number of modules that were compiled, not read from the cache or from the program.
     pub fn compilations(&self) -> u64 {
         self.shared.compilations.load(Ordering::Relaxed)
     }
@@ -138,7 +149,34 @@ impl Engine {
         &self.shared.linker
     }
 
-    /// Compiles `wasm`, whose sha256 is `id`, or reads it from the cache.
+    /// Like [`Self::compile`], but all scripts share one copy of the native code, even if they are loaded at the same time.
+    pub(super) fn compile_interpreter(
+        &self,
+        id: ModuleId,
+        wasm: &[u8],
+    ) -> wasmtime::Result<Component> {
+        let interpreter = self.interpreter(id);
+        let mut loaded = interpreter.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(component) = &*loaded {
+            return Ok(component.clone());
+        }
+        let component = self.compile(id, wasm)?;
+        *loaded = Some(component.clone());
+        Ok(component)
+    }
+
+    fn interpreter(&self, id: ModuleId) -> Interpreter {
+        let all = self.shared.interpreters.lock();
+        let mut all = all.unwrap_or_else(PoisonError::into_inner);
+        let position = all.iter().position(|(known, _)| *known == id);
+        let known = position.and_then(|position| all.remove(position));
+        let interpreter = known.map(|(_, it)| it).unwrap_or_default();
+        all.push_front((id, Arc::clone(&interpreter)));
+        all.truncate(INTERPRETERS);
+        interpreter
+    }
+
+    /// Compiles `wasm`, whose sha256 is `id`, or reads it from the cache or from the program.
     pub(super) fn compile(&self, id: ModuleId, wasm: &[u8]) -> wasmtime::Result<Component> {
         let shared = &*self.shared;
         let cached = shared
@@ -148,20 +186,29 @@ impl Engine {
         if let Some(component) = cached {
             return Ok(component);
         }
+        let component = match precompiled::load(&shared.wasmtime, id) {
+            Some(component) => component,
+            None => self.run_compiler(id, wasm)?,
+        };
+        // Precompiled code is stored, too: the next release may bring along other modules.
+        if let Some(cache) = &shared.cache {
+            cache.store(id, &component);
+        }
+        Ok(component)
+    }
+
+    fn run_compiler(&self, id: ModuleId, wasm: &[u8]) -> wasmtime::Result<Component> {
+        let shared = &*self.shared;
         shared.compilations.fetch_add(1, Ordering::Relaxed);
         // This can take a minute on a busy host, and a machine that needs the module waits for it.
         tracing::info!(module = %id, bytes = wasm.len(), "compiling a module");
         // A panic of the compiler on an uploaded module must not end the node.
         let compile = || Component::from_binary(&shared.wasmtime, wasm);
-        let component = catch_unwind(AssertUnwindSafe(compile)).unwrap_or_else(|_| {
+        catch_unwind(AssertUnwindSafe(compile)).unwrap_or_else(|_| {
             Err(wasmtime::Error::msg(
                 "the compiler failed on it, which is a fault of the compiler",
             ))
-        })?;
-        if let Some(cache) = &shared.cache {
-            cache.store(id, &component);
-        }
-        Ok(component)
+        })
     }
 }
 
@@ -179,7 +226,7 @@ fn setup_error(error: wasmtime::Error) -> EngineError {
 
 /// Threads, GC, exceptions and component-model async are not compiled into this wasmtime
 /// (`default-features = false`).
-fn config() -> Config {
+pub(super) fn config() -> Config {
     let mut config = Config::new();
     config
         // The bits of a NaN differ between processors otherwise, and a guest can read them.

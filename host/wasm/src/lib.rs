@@ -19,6 +19,7 @@ mod instance;
 mod limits;
 mod messages;
 mod module;
+mod precompiled;
 mod script;
 mod stored;
 mod thread;
@@ -33,6 +34,7 @@ pub use instance::{Allowance, Instance, Restore, Snapshot};
 pub use limits::MAX_RESPONSE_BYTES;
 pub use messages::{Message, Messages};
 pub use module::{MAX_MODULE_BYTES, Module, ModuleError};
+pub use precompiled::Precompiled;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
 pub use thread::{
     THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,

@@ -158,16 +158,14 @@ impl Module {
             names(wasm, Side::Exports).any(|name| name.starts_with("rkv:stored/machine@"));
         check_imports(wasm, is_stored)?;
         let id = ModuleId(Sha256::digest(wasm).into());
-        // Compiling an interpreter takes seconds, so all its scripts share one entry of the cache.
+        // Compiling an interpreter takes seconds, so all its scripts share its native code.
         let (code, script) = script::split_script(wasm);
-        let of_code = if code.len() == wasm.len() {
-            id
+        let component = if code.len() == wasm.len() {
+            engine.compile(id, code)
         } else {
-            ModuleId(Sha256::digest(code).into())
+            engine.compile_interpreter(ModuleId(Sha256::digest(code).into()), code)
         };
-        let component = engine
-            .compile(of_code, code)
-            .map_err(|error| ModuleError::Invalid(explain(&error)))?;
+        let component = component.map_err(|error| ModuleError::Invalid(explain(&error)))?;
         check_resources(&component)?;
         let pre = engine.linker().instantiate_pre(&component);
         let pre = if is_stored {

@@ -1,10 +1,11 @@
-//! The folder of compiled modules.
+//! The folder of compiled modules, and the other ways in which an engine avoids compiling.
 
-use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs, thread};
 
-use rkv_wasm::{Engine, EngineError, MAX_MODULE_BYTES};
+use rkv_wasm::{Engine, EngineError, MAX_MODULE_BYTES, ModuleError, Precompiled};
 use tempfile::TempDir;
 
 use crate::kit::guest;
@@ -42,6 +43,57 @@ fn a_module_is_compiled_once() {
         "another module is another entry"
     );
     assert_eq!(entries(dir.path()).len(), 2);
+}
+
+#[test]
+fn scripts_that_are_loaded_at_the_same_time_compile_their_interpreter_once() {
+    let engine = &Engine::new(None).expect("an engine");
+    let interpreter = guest(&[]);
+    thread::scope(|threads| {
+        for script in [b"a", b"b", b"c"] {
+            let wasm = [&interpreter[..], &b"\0\x0c\x0arkv:script"[..], &script[..]].concat();
+            threads.spawn(move || {
+                // The guest is no real interpreter, which shows only after it is compiled.
+                let loaded = engine.load(&wasm, MAX_MODULE_BYTES);
+                assert!(matches!(loaded, Err(ModuleError::BadDescription(_))));
+            });
+        }
+    });
+    assert_eq!(engine.compilations(), 1);
+}
+
+/// Runs itself again, in a stripped copy of this program that has the native code.
+#[test]
+fn a_module_that_the_program_brings_along_is_not_compiled() {
+    const IN_COPY: &str = "PRECOMPILED_COPY";
+    #[cfg(target_arch = "x86_64")]
+    let fits = std::arch::is_x86_feature_detected!("avx2");
+    #[cfg(not(target_arch = "x86_64"))]
+    let fits = true;
+    let dir = TempDir::new().expect("a folder");
+    let wasm = guest(&[]);
+    if env::var_os(IN_COPY).is_some() {
+        assert_eq!(compiles(dir.path(), &wasm), !fits);
+        assert_eq!(entries(dir.path()).len(), 1, "kept for the next release");
+        assert!(compiles(dir.path(), &guest(&[("apply", "unreachable")])));
+        return;
+    }
+    let Precompiled { section, code } = Precompiled::of(&wasm).expect("the module is good");
+    let (file, copy) = (dir.path().join("code"), dir.path().join("copy"));
+    fs::write(&file, code).expect("a file");
+    let run = |command: &mut Command| {
+        let output = command.output().expect("the program starts");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    run(Command::new("objcopy")
+        .arg(format!("--add-section={section}={}", file.display()))
+        .arg(env::current_exe().expect("this program"))
+        .arg(&copy));
+    run(Command::new("strip").arg(&copy));
+    let name = "a_module_that_the_program_brings_along_is_not_compiled";
+    let report = run(Command::new(&copy).arg(name).env(IN_COPY, "1"));
+    assert!(report.contains("1 passed"), "{report}");
 }
 
 #[test]
