@@ -8,6 +8,7 @@ use anyhow::{Context, anyhow};
 use tempfile::TempDir;
 
 use crate::keys::read;
+use crate::progress::Step;
 use crate::{author, script};
 
 /// A component in a file.
@@ -27,11 +28,13 @@ impl Component {
             })
         };
         if let Some(entry) = script::entry_of(source) {
+            let _step = Step::begin("building");
             let name = entry.with_extension("wasm");
             return Self::temporary(name.file_name().unwrap_or_default(), &script::pack(&entry)?);
         }
         let is_stdin = source == Path::new("-");
         if !is_stdin && source.is_dir() {
+            let _step = Step::begin("building");
             return in_place(author::build(source)?);
         }
         let mut bytes = read(source)?;

@@ -3,9 +3,11 @@
 use std::env;
 use std::io::{self, Write};
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
 
 use anyhow::{Context, bail};
+
+use crate::progress::Step;
 
 /// The `rkvd` next to this program, or else the one in PATH. Removes the `RKV_*` variables, which are meant for other nodes.
 pub(crate) fn daemon() -> Command {
@@ -38,10 +40,10 @@ pub(crate) fn check(component: &Path, options: &[String]) -> anyhow::Result<u8> 
 
 /// Checks a component before `ship`, and fails if the check finds a problem.
 pub(crate) fn require_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
-    // Standard output is reserved for the result of `ship`.
-    let status = check_command(component, options)
-        .stdout(io::stderr())
-        .status();
+    let status = report_of_check(component, options).map(|report| {
+        print_report(&report);
+        report.status
+    });
     if has_found_problem(status, options)? {
         bail!("the module has not passed the check: --unchecked ships it all the same");
     }
@@ -50,9 +52,9 @@ pub(crate) fn require_check(component: &Path, options: &[String]) -> anyhow::Res
 
 /// Checks a component before `add`. Prints the report and a warning if the check finds a problem, and nothing if it passes.
 pub(crate) fn warn_of_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
-    let status = check_command(component, options).output().map(|report| {
+    let status = report_of_check(component, options).map(|report| {
         if !report.status.success() {
-            let _ = io::stderr().write_all(&[report.stdout, report.stderr].concat());
+            print_report(&report);
         }
         report.status
     });
@@ -62,6 +64,16 @@ pub(crate) fn warn_of_check(component: &Path, options: &[String]) -> anyhow::Res
         );
     }
     Ok(())
+}
+
+fn report_of_check(component: &Path, options: &[String]) -> io::Result<Output> {
+    let _step = Step::begin("checking");
+    check_command(component, options).output()
+}
+
+/// Standard output is reserved for the result of the command.
+fn print_report(report: &Output) {
+    let _ = io::stderr().write_all(&[&report.stdout[..], &report.stderr[..]].concat());
 }
 
 /// Interprets how the check ended. A module that cannot be checked counts as passed: the cluster validates the upload.

@@ -31,6 +31,7 @@ mod machine;
 mod module;
 mod output;
 mod password;
+mod progress;
 mod roles;
 mod script;
 mod sdk;

@@ -1,9 +1,6 @@
 //! Uploaded modules and their ids.
 
-use std::io::{IsTerminal, stderr};
 use std::path::Path;
-use std::pin::pin;
-use std::time::Duration;
 
 use anyhow::bail;
 use rkv_client::machine::Module;
@@ -11,6 +8,7 @@ use rkv_client::{Client, Error};
 
 use crate::keys::read;
 use crate::output::Output;
+use crate::progress::during;
 use crate::syntax::Syntax;
 
 /// A module's id is its sha256 in hex.
@@ -18,8 +16,6 @@ const ID_DIGITS: usize = 64;
 
 /// The shortest accepted abbreviation of an id.
 const MIN_DIGITS: usize = 6;
-
-const NOTICEABLE_DELAY: Duration = Duration::from_secs(5);
 
 pub(crate) fn describe(module: &Module) -> String {
     let description = module.description.clone().unwrap_or_default();
@@ -38,20 +34,18 @@ pub(crate) struct Uploaded {
 
 /// Uploads a component. Also returns whether the module is new.
 pub(crate) async fn send(client: &Client, file: &Path) -> anyhow::Result<(Module, bool)> {
-    let sent = noting_delay(client.upload_if_missing(read(file)?)).await;
+    let request = client.upload_if_missing(read(file)?);
+    let sent = during("uploading and compiling", request).await;
     sent.map_err(advise_repeating)
 }
 
-/// Awaits a request that may have to compile a module, and explains a long wait on a terminal.
+/// Awaits a request that may have to compile a module, and shows a long wait.
 pub(crate) async fn noting_delay<T>(request: impl Future<Output = T>) -> T {
-    let mut request = pin!(request);
-    if let Ok(done) = tokio::time::timeout(NOTICEABLE_DELAY, &mut request).await {
-        return done;
-    }
-    if stderr().is_terminal() {
-        eprintln!("waiting for the cluster, which may still be compiling the module");
-    }
-    request.await
+    during(
+        "waiting for the nodes to compile and run the module",
+        request,
+    )
+    .await
 }
 
 /// Names the way out of an unknown outcome, for a request that is idempotent.
