@@ -22,6 +22,7 @@ use crate::held::signals::is_ignored;
 use crate::keys::read;
 use crate::machine::{dry_run, streams, switch};
 use crate::output::{Output, shown};
+use crate::progress::Step;
 use crate::{Outcome, script};
 
 /// How often the files are polled for changes.
@@ -132,6 +133,7 @@ async fn start(
     let mut child = daemon.spawn().context("cannot run rkvd")?;
     let stderr = child.stderr.take().context("rkvd has no stderr")?;
     *node = Some(child);
+    let _step = Step::begin("starting a node");
     let mut log = BufReader::new(stderr).lines();
     while let Some(line) = log.next_line().await? {
         match serde_json::from_str::<Line>(&line) {
