@@ -23,6 +23,11 @@ const FUEL_OF_ENTRIES: u64 = 4;
 
 const QUERIES: usize = 200;
 
+/// A new instance of a script takes as long as a hundred calls, so after the first calls only some get one. State in the
+/// module's memory still shows, because the first call of a new instance lacks that state.
+const FIRST_CALLS: usize = 48;
+const CALLS_PER_INSTANCE: usize = 24;
+
 /// A map with the module's answers so far.
 struct Run {
     state: Stored,
@@ -76,8 +81,14 @@ impl<'a> Check<'a> {
         self.entries.last().map(|it| it.context).unwrap_or_default()
     }
 
-    /// Applies the history to an empty map. With a `baseline`, each entry runs on a new instance,
-    /// and its answer is compared with the baseline's.
+    fn needs_new_instance(&self, call: usize) -> bool {
+        !self.setup.module.description().has_script()
+            || call < FIRST_CALLS
+            || call.is_multiple_of(CALLS_PER_INSTANCE)
+    }
+
+    /// Applies the history to an empty map. With a `baseline`, the entries run on new instances,
+    /// and each answer is compared with the baseline's.
     fn run(&self, baseline: Option<&[Answer]>) -> Result<Run, Finding> {
         let state = self.open(None, Context::default());
         let (mut state, mut answers) =
@@ -85,7 +96,9 @@ impl<'a> Check<'a> {
         let failed = failed("applying entries");
         for (position, entry) in self.entries.iter().enumerate() {
             if baseline.is_some() {
-                state.add_flush_point(None).map_err(&failed)?;
+                if self.needs_new_instance(position) {
+                    state.add_flush_point(None).map_err(&failed)?;
+                }
             } else if state.usage().fuel_burnt > FUEL_OF_ENTRIES * LIMITS.fuel_per_entry {
                 break;
             }
@@ -110,8 +123,7 @@ impl<'a> Check<'a> {
         self.answers_alike(&mut baseline.state, &mut again.state)
     }
 
-    /// Compares the answers to queries. `left` keeps its instance, and `right` gets a new instance
-    /// for each query.
+    /// Compares the answers to queries. `left` keeps its instance, and `right` gets new instances.
     fn answers_alike(&self, left: &mut Stored, right: &mut Stored) -> Result<(), Finding> {
         let entries: Vec<&Entry> = self.entries.iter().collect();
         let (description, rng) = (
@@ -120,8 +132,11 @@ impl<'a> Check<'a> {
         );
         let failed = failed("answering queries");
         let most = left.usage().fuel_burnt + FUEL_OF_ENTRIES * LIMITS.fuel_per_entry;
-        for query in queries_for(description, &entries, QUERIES, rng) {
-            right.add_flush_point(None).map_err(&failed)?;
+        let queries = queries_for(description, &entries, QUERIES, rng);
+        for (position, query) in queries.into_iter().enumerate() {
+            if self.needs_new_instance(position) {
+                right.add_flush_point(None).map_err(&failed)?;
+            }
             let ask = |state: &mut Stored| {
                 let answers = state.query(self.last(), None, &[&query]);
                 Ok(Answer::of_query(answers.map_err(&failed)?.remove(0)))
