@@ -1,5 +1,6 @@
 //! Services with tables on real nodes: what the host derives, and how they meet a node's life.
 
+mod bugs;
 mod contest;
 mod life;
 mod live;
