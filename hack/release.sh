@@ -69,6 +69,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 [[ -n $programs ]] || build
 split_programs
+hack/release/precompile.sh "$work/$name"
 mkdir -p "$out"
 hack/release/licences.py | tee "$out/THIRD-PARTY-LICENCES.txt" >"$work/$name/THIRD-PARTY-LICENCES.txt"
 git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,INTERNALS,BENCHMARKS}.md docs wit fsm-guest/examples hack/{systemd,prometheus,grafana} |

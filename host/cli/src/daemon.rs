@@ -50,11 +50,12 @@ pub(crate) fn require_check(component: &Path, options: &[String]) -> anyhow::Res
     Ok(())
 }
 
-/// Checks a component before `add`. Prints the report and a warning if the check finds a problem, and nothing if it passes.
+/// Checks a component before `add`. Prints the report and a warning if the check finds a problem, and otherwise only its doubts.
 pub(crate) fn warn_of_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
     let status = report_of_check(component, options).map(|report| {
-        if !report.status.success() {
-            print_report(&report);
+        match report.status.success() {
+            true => eprint!("{}", doubts(&String::from_utf8_lossy(&report.stdout))),
+            false => print_report(&report),
         }
         report.status
     });
@@ -64,6 +65,17 @@ pub(crate) fn warn_of_check(component: &Path, options: &[String]) -> anyhow::Res
         );
     }
     Ok(())
+}
+
+/// The warnings of a report and the parts that were not tried, each with its indented details.
+fn doubts(report: &str) -> String {
+    let mut is_doubt = false;
+    let lines = report.split_inclusive('\n').filter(|line| {
+        let begins = ["WARNING", "UNTRIED"].iter().any(|it| line.starts_with(it));
+        is_doubt = begins || is_doubt && line.starts_with(' ');
+        is_doubt
+    });
+    lines.collect()
 }
 
 fn report_of_check(component: &Path, options: &[String]) -> io::Result<Output> {
@@ -84,7 +96,12 @@ fn has_found_problem(status: io::Result<ExitStatus>, options: &[String]) -> anyh
         Ok(status) if !status.success() && !options.is_empty() => {
             bail!("the module could not be checked with these options")
         }
-        Ok(_) => Ok(false),
+        Ok(status) => {
+            if !status.success() {
+                eprintln!("not checked: the check has ended early ({status})");
+            }
+            Ok(false)
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             eprintln!("not checked: there is no rkvd on this machine");
             Ok(false)

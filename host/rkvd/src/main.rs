@@ -1,6 +1,8 @@
 //! The rkv daemon: runs a node until a signal, or one of the offline tools.
 
+use std::fs;
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -52,6 +54,9 @@ fn main() -> ExitCode {
         Invocation::Tool(Tool::Health(probe)) => (health(&probe), 1),
         Invocation::Tool(Tool::Fsm(FsmTool::Check { options, log })) => {
             (check(&options, &log), NOT_DONE)
+        }
+        Invocation::Tool(Tool::Fsm(FsmTool::Precompile { folder, module })) => {
+            (precompile(&folder, &module), NOT_DONE)
         }
         Invocation::Tool(Tool::Restore(options)) => {
             recovered(for_owner(&options.data_dir, |out| {
@@ -115,6 +120,15 @@ fn check(options: &check::Options, log: &str) -> anyhow::Result<ExitCode> {
         Verdict::Good => Ok(ExitCode::SUCCESS),
         Verdict::Bad => Ok(ExitCode::FAILURE),
     }
+}
+
+fn precompile(folder: &Path, module: &Path) -> anyhow::Result<ExitCode> {
+    let module = fs::read(module)?;
+    for wasm in [rkv_bundled::KV, &module[..]] {
+        let native = rkv_wasm::Precompiled::of(wasm)?;
+        fs::write(folder.join(native.section), native.code)?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn health(probe: &Probe) -> anyhow::Result<ExitCode> {

@@ -18,8 +18,9 @@ use crate::args::Ship;
 use crate::component::Component;
 use crate::daemon;
 use crate::output::{Output, ask_on_terminal, shown};
+use crate::progress::during;
 use crate::syntax::Syntax;
-use crate::uploads::{noting_delay, undo_upload, upload};
+use crate::uploads::{undo_upload, upload};
 
 /// Further faults of rows are only counted.
 const SHOWN_FAULTS: usize = 10;
@@ -162,9 +163,12 @@ async fn replace(
     // A reset has no state to take over, and a start from a snapshot must not call the old module.
     let is_confirmed = match ship.how.start() {
         Start::State => {
-            let tried = noting_delay(target.client.trial(module, ship.commands))
-                .await
-                .map_err(in_dry_run)?;
+            let tried = during(
+                "running the dry run",
+                target.client.trial(module, ship.commands),
+            )
+            .await
+            .map_err(in_dry_run)?;
             match &tried.dry_run.reason {
                 None => confirm_findings(&tried, ship)?,
                 Some(reason) => handle_rejection(target, output, &tried, reason, ship)?,

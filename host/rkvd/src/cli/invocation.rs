@@ -147,6 +147,14 @@ pub enum FsmTool {
         #[arg(long, value_name = "FILTER", default_value = "off", value_parser = telemetry::filter)]
         log: String,
     },
+    /// Write native code for the store and for a module, for hack/release/precompile.sh
+    #[command(hide = true)]
+    Precompile {
+        /// The folder that gets a file for each section of the program
+        folder: PathBuf,
+        /// The module
+        module: PathBuf,
+    },
 }
 
 /// Why the command line could not be used.

@@ -154,6 +154,7 @@ impl Receiver {
         if head.status.is_success() {
             return Ok(Body { bytes, is_whole });
         }
+        #[allow(clippy::disallowed_methods, reason = "the relay is no state machine")]
         let wait = retry_after::wait(&head.headers, SystemTime::now());
         Err(Undelivered {
             error: describe(head.status, &bytes) + through().as_str(),
