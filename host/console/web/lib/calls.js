@@ -208,6 +208,8 @@ export const dryRun = (machine, module, commands) =>
     ),
     isRead: true,
   });
+/** @param {string} machine */
+export const previousPlan = (machine) => patient(call("GET", ["machines", machine, "previous"]));
 
 // A switch is shown as `rkv api`. The subcommands expect the module that is active when they run, so a repeated
 // `rkv machine rollback` would undo the first one.

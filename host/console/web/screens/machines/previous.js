@@ -1,6 +1,7 @@
 // The plan of a return to the rollback state.
 
 import { send } from "../../lib/api.js";
+import * as calls from "../../lib/calls.js";
 import { h } from "../../lib/dom.js";
 import { counted } from "../../lib/formats.js";
 import { notice } from "../../ui/parts.js";
@@ -12,7 +13,7 @@ import { notice } from "../../ui/parts.js";
 export async function planOfPrevious(machine) {
   try {
     /** @type {{ dropped_commands: number, effects: string[], warnings: string[] }} */
-    const plan = await send({ method: "GET", path: ["machines", machine, "previous"] });
+    const plan = await send(calls.previousPlan(machine));
     const lines = [`discards ${counted(plan.dropped_commands, "command")}`, ...plan.effects];
     const items = lines.map((it) => h("li", "", it));
     return [
