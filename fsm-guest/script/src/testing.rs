@@ -117,7 +117,10 @@ fn advance(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thr
     running
         .test
         .advance(Duration::from_millis(arguments.number()?));
-    Ok(Data::Null)
+    // A test of retries throws other errors on purpose.
+    let is_mistake = |it: &String| it.contains("TypeError: ") || it.contains("ReferenceError: ");
+    let thrown = running.test.timer_exceptions().into_iter().find(is_mistake);
+    thrown.map_or(Ok(Data::Null), mistake)
 }
 
 fn set_timestamp(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {

@@ -104,6 +104,12 @@ impl<S: Service> Test<S> {
         self.check();
     }
 
+    /// The exceptions of the first timers that wait for a retry, for a front end whose language has exceptions.
+    #[doc(hidden)]
+    pub fn timer_exceptions(&self) -> Vec<String> {
+        self.read(crate::timers::exceptions)
+    }
+
     /// Sets the wall clock and leaves the steady clock alone, as an outage does. Only set it back before the first timer.
     pub fn set_timestamp(&mut self, time: Timestamp) -> &mut Self {
         self.now.time_ms = time.unix_ms().max(0).unsigned_abs();

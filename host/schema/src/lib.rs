@@ -16,8 +16,8 @@ mod setback;
 mod status;
 #[cfg(test)]
 mod tests;
-mod versions;
 mod timer_warning;
+mod versions;
 
 pub use listing::{Page, Selection};
 pub use plan::Outlook;
@@ -39,6 +39,9 @@ pub const OPERATOR: &str = "\0operator";
 /// The code with which a service refuses a wrong name or argument.
 pub const MALFORMED: u32 = 1;
 
+/// An outbox `mail` has a generated function for each of these, such as `mail_take`.
+pub const OUTBOX_VERBS: [&str; 7] = ["take", "ack", "fail", "retry", "discard", "dead", "backlog"];
+
 /// The code of an exception in TypeScript.
 pub const EXCEPTION: u32 = 2;
 
@@ -56,6 +59,17 @@ pub const CATALOG_KEY: &[u8] = b"\x14\x02catalog\0";
 pub const TIMERS_KEY: &[u8] = b"\x14\x02timers\0";
 /// The tuple `(0, "outboxes")`.
 pub const OUTBOXES_KEY: &[u8] = b"\x14\x02outboxes\0";
+
+/// The first exception of a reply function, if `answer` is from the `ack` of an outbox. That command succeeds all the same.
+pub fn reply_exception(answer: &[u8]) -> Option<String> {
+    if !answer.starts_with(br#"{"refused":[{"receipt":"#) {
+        return None;
+    }
+    let answer: serde_json::Value = serde_json::from_slice(answer).ok()?;
+    let mut refused = answer["refused"].as_array()?.iter();
+    let thrown = refused.find(|it| it["code"] == EXCEPTION)?;
+    thrown["error"].as_str().map(str::to_owned)
+}
 
 /// Whether a key belongs to a table or an index. The library's own keys begin with the number 0.
 pub fn is_row_or_entry(key: &[u8]) -> bool {

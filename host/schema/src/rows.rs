@@ -11,7 +11,7 @@ use crate::schema::Table;
 use crate::status::Place;
 
 /// The field with the version of a row.
-const VERSION: &str = "$v";
+pub(crate) const VERSION: &str = "$v";
 
 /// The field with the text of a row that is not a JSON object.
 const DAMAGED: &str = "$damaged";

@@ -68,6 +68,12 @@ impl Setback {
                  first, and check the outboxes before you start them again"
                     .to_owned(),
             );
+        } else if overdue > 0 && states.iter().all(|it| !it.schema.outboxes.is_empty()) {
+            setback.effects.push(
+                "a timer that runs again repeats the ids of its messages only if both versions send these in the same order, and \
+                 choose the same ids. Otherwise stop the relays first"
+                    .to_owned(),
+            );
         }
         if plan.skipped > 0 {
             setback.warnings.push(format!(
@@ -81,7 +87,7 @@ impl Setback {
 }
 
 /// Whether both modules send messages, and one of them does not derive the ids of a timer's messages from the timer.
-fn can_change_ids<P>(states: [&Service<P>; 2]) -> bool {
+pub(crate) fn can_change_ids<P>(states: [&Service<P>; 2]) -> bool {
     let mut outboxes = states
         .into_iter()
         .flat_map(|it| it.schema.outboxes.values());

@@ -6,7 +6,7 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use super::*;
 
 const SHOP: &str = r#"import { command, event, outbox, query, refuse, service, t, table } from "rkv";
-const mail = outbox("mail", { data: t.object({ cents: t.u32 }) });
+const mail = outbox("mail", { data: t.object({ cents: t.u32 }), reply: { type: t.u32, run() { /* reply */ } } });
 const paid = event("paid", t.u32);
 const orders = table("orders", {
   row: { id: t.u32, cents: t.u32, due: t.optional(t.steady) },
@@ -69,7 +69,9 @@ impl Shop {
             let backlog = backlog
                 .post("/machines/shop/queries/mail_backlog", "")
                 .await;
-            check(backlog.json::<Value>()["messages"] == 1, || backlog.to_string())
+            check(backlog.json::<Value>()["messages"] == 1, || {
+                backlog.to_string()
+            })
         })
         .await;
     }
@@ -91,6 +93,11 @@ async fn each_kind_of_difference_is_shown_under_its_function_only() {
             ("row.cents", "row.id"),
             "orders.due: 1 call, 1 differs\n",
             "messages mail [1].data.cents: 7 instead of 100\n",
+        ),
+        (
+            ("row.cents }", "row.cents }, { id: 'mine' }"),
+            "orders.due: 1 call, 1 differs\n",
+            "stop the relays before you go back",
         ),
         (
             ("tx.require(orders, id).cents", "id"),
@@ -160,4 +167,29 @@ async fn a_new_index_is_kept_right_while_the_calls_are_replayed() {
         "10 earlier commands again: no difference",
         "pay: 5 calls, no difference"
     );
+}
+
+#[tokio::test]
+async fn a_reply_function_that_throws_stops_ship_and_counts_as_an_exception() {
+    let shop = Shop::start(&[]).await;
+    let client = shop.0.client(1);
+    let deliver = async |id: u32| {
+        shop.call("place", json!({ "id": id, "ms": 1 })).await;
+        shop.wait_for_mail().await;
+        let taken = client
+            .post_ok("/machines/shop/commands/mail_take", "")
+            .await;
+        let receipt = &taken.json::<Value>()["messages"][0]["receipt"];
+        let messages = json!([{ "receipt": receipt, "reply": 1 }]);
+        shop.call("mail_ack", json!({ "messages": messages })).await;
+    };
+    deliver(1).await;
+    let edit = ("/* reply */", "missing();");
+    let told = shop.ship(edit, &[], 1).await;
+    assert_contains!(told, "mail_ack: 1 call, 1 differs, 1 now throws");
+    shop.ship(edit, &["--yes"], 0).await;
+    deliver(2).await;
+    let stats: Value = client.get("/stats").await.expect(200).json();
+    let failing = &stats["machines"]["shop"]["active_calls"]["failing"];
+    assert_eq!(failing["mail_ack"]["failures"], 1, "{stats}");
 }

@@ -37,10 +37,16 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
         "FAILED  half",
         "ReferenceError"
     );
+    let source = fs::read_to_string(&undefined).unwrap();
+    let as_query = source
+        .replace("commands", "queries")
+        .replace("command", "query");
+    fs::write(&undefined, as_query).unwrap();
+    assert_contains!(ship(&undefined, &[], 1).await, "FAILED  half");
     ship(&good, &["--unchecked"], 0).await;
     assert_contains!(
         ship(&picky, &["--unchecked", "--strict"], 1).await,
-        "replayed no call"
+        "replayed no command"
     );
     said(&nodes, &call, 0).await;
     assert_contains!(ship(&picky, &["--unchecked"], 1).await, "--yes ships it");

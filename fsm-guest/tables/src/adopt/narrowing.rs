@@ -204,8 +204,15 @@ impl Adoption<'_> {
                 1 => "that row".to_owned(),
                 count => format!("the {count} such rows"),
             };
+            // A write stores a renamed variant under its new name again.
+            let advice = match is_renamed(check) {
+                true => {
+                    "if that variant was renamed, ship this code with a rename back to its name here. Otherwise correct"
+                }
+                false => "correct",
+            };
             self.reasons.push(format!(
-                "the row {key} of {table} {cause}, which the new type does not allow: correct {rows} (`rkv machine put` or \
+                "the row {key} of {table} {cause}, which the new type does not allow: {advice} {rows} (`rkv machine put` or \
                  `import`) or delete {rows}, and switch again"
             ));
         }

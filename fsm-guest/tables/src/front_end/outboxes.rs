@@ -102,7 +102,7 @@ impl Tx<'_> {
     ///
     /// # Errors
     ///
-    /// Those of both methods.
+    /// As [`send_in_order`](Self::send_in_order) and [`send_with_id`](Self::send_with_id).
     pub fn send_in_order_with_id<T: Serialize + DeserializeOwned + JsonSchema>(
         &mut self,
         outbox: Outbox<T>,

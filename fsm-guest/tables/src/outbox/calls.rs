@@ -150,6 +150,8 @@ output! {
     pub(super) struct Refused {
         pub(super) receipt: String,
         pub(super) error: String,
+        /// The code of the error. 2 for an exception.
+        pub(super) code: u32,
     }
 
     pub(super) struct Handled {

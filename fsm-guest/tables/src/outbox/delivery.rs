@@ -196,6 +196,7 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
             refused.push(Refused {
                 receipt: delivered.receipt,
                 error,
+                code: failure.code,
             });
         }
     }

@@ -194,7 +194,7 @@ impl Tx<'_> {
     ///
     /// # Errors
     ///
-    /// Those of both methods.
+    /// As [`send_in_order`](Self::send_in_order) and [`send_with_id`](Self::send_with_id).
     pub fn send_json_with_id(
         &mut self,
         outbox: &str,

@@ -32,7 +32,7 @@ pub(super) struct Armed {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Late {
     pub(super) by_ms: u64,
-    /// The number of consecutive runs without progress.
+    /// The number of runs without progress since the timer was last set to the present or the future.
     pub(super) stalls: u32,
 }
 

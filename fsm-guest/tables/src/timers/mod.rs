@@ -23,6 +23,8 @@ use crate::{Cursor, Db, Failure, Result, Tx, refuse, row};
 use armed::{Armed, Late, Slot};
 pub(crate) use due::Due;
 pub(crate) use retries::cancel as cancel_retry;
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) use retries::exceptions;
 
 /// A timer is stopped after it has trapped on this many rows. Each trap costs several log entries, and every wake reads
 /// the list of these rows.

@@ -183,6 +183,20 @@ pub(super) fn release(tx: &mut Tx<'_>, due: &Due) {
     tx.write(key_of(&retry.mark, &due.entry), None);
 }
 
+/// The exceptions of the first timers that wait for a retry, each with the name of its timer.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn exceptions(db: &Db<'_>) -> Vec<String> {
+    let failed = summary(db).into_iter().flat_map(|it| it.next);
+    let thrown = failed.filter(|it| it.code == crate::failure::EXCEPTION);
+    let text = |it: Failed| {
+        format!(
+            "the timer {}.{} has thrown: {}",
+            it.table, it.timer, it.message
+        )
+    };
+    thrown.map(text).collect()
+}
+
 pub(super) fn summary(db: &Db<'_>) -> Option<Summary> {
     let count = db.map().count(&Span::prefix(RETRY), MAX_COUNTED);
     (count > 0).then(|| {

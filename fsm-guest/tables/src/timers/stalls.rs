@@ -7,7 +7,7 @@ use crate::key::entry;
 use crate::tx::DueTime;
 use crate::{Timestamp, Tx};
 
-/// This many consecutive runs without progress are followed by no pause.
+/// This many runs without progress are followed by no pause.
 const FREE_STALLS: u32 = 2;
 
 /// Looks at the time that a successful run has given its own timer. `before` is from the run before it.
@@ -30,15 +30,14 @@ pub(super) fn check(tx: &mut Tx<'_>, (due, timer): (&Due, Timer), round: u64, be
         return;
     }
     // The entries differ only in their times. A constant distance means that the time is counted back from the present.
-    let stalls = match next <= due.entry || by_ms == before.by_ms {
-        true => before.stalls.saturating_add(1),
-        false => 0,
-    };
+    let has_stalled = next <= due.entry || by_ms == before.by_ms;
+    // Progress does not reset the count: a time that is derived from the present advances during each pause.
+    let stalls = before.stalls.saturating_add(has_stalled.into());
     let slot = (table, timer.index(), key);
     let mut armed = Armed::of(tx, slot, time);
     armed.late = Some(Late { by_ms, stalls });
     armed.save(tx, slot);
-    if let Some(earlier) = stalls.checked_sub(FREE_STALLS + 1) {
+    if let Some(earlier) = stalls.checked_sub(FREE_STALLS + 1).filter(|_| has_stalled) {
         retries::hold_back(tx, (due, timer), round, &next, earlier);
     }
 }

@@ -33,6 +33,7 @@ impl Biller {
             "from due" => Some(due + SECOND),
             "same" => Some(due),
             "behind" => Some(Steady(now.0 - 5)),
+            "in seconds" => Some(Steady(now.0 / 1_000)),
             "batch" => (tx.next_id() < 20).then_some(now),
             _ => None,
         };
@@ -145,6 +146,7 @@ fn only_a_timer_without_progress_backs_off() {
     for (next, runs, is_stalled) in [
         ("same", 6, true),
         ("behind", 7, true),
+        ("in seconds", 10, true),
         ("from due", 71, false),
         ("batch", 20, false),
     ] {

@@ -17,7 +17,7 @@ const STATE_DIFFERS: &str = "the same commands lead to another state, under the 
 const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its state, and that is not undone. Check a \
                                      command before the first change";
 
-const NOT_LOOKED: &str = "warning: no command of the log was run again, so a changed meaning of the state would not show";
+const NOT_LOOKED: &str = "warning: no command of the log was run again, so a fault in a command would not show. This node has none since the last change of tables or state";
 
 pub(crate) fn summary(tried: &Trial) -> String {
     let result = match &tried.dry_run.reason {
@@ -135,7 +135,10 @@ fn example(example: &Example) -> Vec<String> {
     } = example;
     let call = (!call.is_empty()).then(|| format!("  call: {call}"));
     let place = format!("{what} {place}");
-    let result = format!("  {}: {new} instead of {old}", place.trim_end());
+    let result = match what.as_str() {
+        "exception" | "trap" => format!("  {}, instead of {old}: {new}", place.trim_end()),
+        _ => format!("  {}: {new} instead of {old}", place.trim_end()),
+    };
     let lines = call.into_iter().chain([result]);
     // The node has escaped the texts already.
     lines
@@ -239,7 +242,7 @@ mod tests {
         let text = super::summary(&serde_json::from_value(json).unwrap());
         let expected = [
             "lots.ends: 2 calls, 1 differs, 1 now throws or traps",
-            "  exception: TypeError instead of accepted",
+            "  exception, instead of accepted: TypeError",
             "bid: 412 calls, 3 differ",
             "  call: {\"bid\":{}}",
             "  rows lots [7].price: 1 instead of 100",

@@ -234,7 +234,7 @@ fn confirm_findings(tried: &Trial, ship: &Ship) -> anyhow::Result<()> {
                 tried.failures > 0 || tried.has_differences(),
                 "found differences",
             ),
-            (!tried.has_looked(), "replayed no call"),
+            (!tried.has_looked(), "replayed no command"),
             (replay.is_some_and(|it| it.reason.is_some()), "ended early"),
         ];
         if let Some((_, doubt)) = doubts.iter().find(|(applies, _)| *applies) {

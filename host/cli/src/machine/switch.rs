@@ -154,6 +154,15 @@ impl Target {
         for line in plan_lines(plan, kept) {
             eprintln!("{}", shown(line.as_bytes()));
         }
+        // After a plain rollback, the rollback state is that of the module which was rolled back.
+        if let [.., earlier, _] = &self.seen.history[..]
+            && let Some(active) = &self.seen.active
+            && active.module == earlier.module
+            && active.module != kept.module
+        {
+            let module = shown(kept.module.as_bytes());
+            eprintln!("warning: the last switch was a rollback, so this activates {module} again");
+        }
         let question = format!("Return {} to its rollback state?", self.name);
         ask_on_terminal(&question, yes)
     }

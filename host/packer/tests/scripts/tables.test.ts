@@ -141,3 +141,25 @@ test("mistakes that only a call finds", () => {
   ];
   for (const [body, expected] of mistakes) assert.ok(assert.refused(2, filled(body).commands.run).includes(expected));
 });
+
+test("a mistake in a timer fails the test", () => {
+  const holds = table("holds", {
+    row: { id: t.u8, until: t.optional(t.steady) },
+    key: ["id"],
+    timers: {
+      until() {
+        throw new TypeError("no such field");
+      },
+    },
+  });
+  const hold = command({}, (tx) => tx.insert(holds, { id: 1, until: tx.now + 5 }));
+  const app = start(service({ name: "a", tables: [holds], commands: { hold } }));
+  app.commands.hold();
+  let thrown = "";
+  try {
+    app.advance(5);
+  } catch (error) {
+    thrown = String(error);
+  }
+  assert.ok(thrown.includes("the timer holds.until has thrown"), thrown);
+});

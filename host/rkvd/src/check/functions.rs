@@ -43,10 +43,16 @@ impl Tally {
     }
 
     /// A correct function can throw on all made-up arguments, for example if it parses a string. No argument explains
-    /// an undefined name.
+    /// an undefined name, but a function that also succeeds may be in use with that fault.
     fn is_broken(&self) -> bool {
-        self.calls > 0 && self.reference_errors == self.calls
+        self.reference_errors > 0 && self.accepted == 0
     }
+}
+
+/// The function that an entry calls.
+pub(super) fn name_of(entry: &Entry) -> Option<String> {
+    let call: BTreeMap<String, Value> = serde_json::from_slice(&entry.command).ok()?;
+    call.into_keys().next()
 }
 
 /// Groups the answers by the functions in `schema`.
@@ -55,13 +61,17 @@ pub(super) fn tally(
     entries: &[Entry],
     answers: &[Answer],
 ) -> BTreeMap<String, Tally> {
+    // The functions of an outbox need receipts, which cannot be made up.
+    let is_own = |name: &str| {
+        let (outbox, verb) = name.rsplit_once('_').unwrap_or_default();
+        schema["outboxes"].get(outbox).is_none() || !rkv_schema::OUTBOX_VERBS.contains(&verb)
+    };
     let mut tallies: BTreeMap<String, Tally> = samples::functions(schema)
+        .filter(|(name, _)| is_own(name))
         .map(|(name, _)| (name.clone(), Tally::default()))
         .collect();
     for (entry, answer) in entries.iter().zip(answers) {
-        let call: BTreeMap<String, Value> =
-            serde_json::from_slice(&entry.command).unwrap_or_default();
-        if let Some(tally) = call.keys().next().and_then(|it| tallies.get_mut(it)) {
+        if let Some(tally) = name_of(entry).and_then(|it| tallies.get_mut(&it)) {
             tally.add(answer);
         }
     }
@@ -130,14 +140,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_reference_error_in_every_valid_call_fails_the_check() {
+    fn only_a_reference_error_without_any_success_fails_the_check() {
         let undefined = (2, "a.ts:1:1: ReferenceError: x is not defined");
-        let (verdict, text) = reported(&[undefined, (1, "malformed")], false);
+        let (verdict, text) = reported(&[undefined, (1, "malformed"), (10, "no")], false);
         assert_eq!(verdict, Verdict::Bad);
-        assert!(text.starts_with("FAILED  bid threw or trapped in 1 of 1 calls"));
+        assert!(text.starts_with("FAILED  bid threw or trapped in 1 of 2 calls"));
         for (refusals, allowed, start) in [
             (vec![undefined], true, "WARNING bid"),
-            (vec![undefined, (10, "no")], false, "WARNING bid"),
             (vec![(2, "SyntaxError: no JSON")], false, "WARNING bid"),
             (vec![(10, "no")], false, "UNTRIED no call of bid"),
             (vec![], false, "UNTRIED no call of bid"),

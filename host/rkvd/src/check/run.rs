@@ -44,7 +44,7 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
 
-    /// Only warn of a function of a service that always throws a ReferenceError
+    /// Only warn of a function of a service that throws a ReferenceError and never succeeds
     #[arg(long)]
     pub allow_exceptions: bool,
 }

@@ -115,6 +115,28 @@ impl<'a> Check<'a> {
         Ok(Run { state, answers })
     }
 
+    /// The answers of the baseline. The history has sent the calls of queries as commands, so the first of these calls are
+    /// repeated as queries.
+    fn with_queries(&self, schema: &serde_json::Value, baseline: &mut Run) -> Vec<Answer> {
+        let (mut answers, state) = (baseline.answers.clone(), &mut baseline.state);
+        let most = state.usage().fuel_burnt + FUEL_OF_ENTRIES * LIMITS.fuel_per_entry;
+        let calls = self.entries.iter().zip(&mut answers);
+        let is_query = |entry: &Entry| {
+            functions::name_of(entry).is_some_and(|it| schema["queries"].get(it).is_some())
+        };
+        for (entry, answer) in calls.filter(|it| is_query(it.0)).take(2 * QUERIES) {
+            match state.query(self.last(), None, &[&entry.command]) {
+                Ok(mut found) => *answer = Answer::of_query(found.remove(0)),
+                // The next step reports the error.
+                Err(_) => break,
+            }
+            if state.usage().fuel_burnt > most {
+                break;
+            }
+        }
+        answers
+    }
+
     fn hides_nothing(&self, baseline: &mut Run) -> Result<(), Finding> {
         let mut again = self.run(Some(&baseline.answers))?;
         if again.state.map().stats() != baseline.state.map().stats() {
@@ -219,7 +241,7 @@ pub(super) fn check(
 
     let mut verdict = Verdict::Good;
     if let Some(schema) = schema {
-        let tallies = functions::tally(schema, entries, &baseline.answers);
+        let tallies = functions::tally(schema, entries, &check.with_queries(schema, &mut baseline));
         verdict = functions::report(&tallies, options.allow_exceptions, out)?;
     }
     let hides_nothing = check.hides_nothing(&mut baseline);

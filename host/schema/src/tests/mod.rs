@@ -1,7 +1,7 @@
 mod plans;
 mod rows;
-mod versions;
 mod setbacks;
+mod versions;
 
 use rkv_map::{Map, View};
 use serde_json::value::RawValue;

@@ -62,6 +62,8 @@ fn rows_timers_and_messages_are_counted() {
         "table orders: removes 2 rows",
         "table orders: brings back 1 row",
         "table orders: reverts 1 row",
+        "a timer that runs again repeats the ids of its messages only if both versions send these in the same order, and \
+         choose the same ids. Otherwise stop the relays first",
     ];
     assert_eq!(plan.effects, expected);
     assert!(plan.warnings.is_empty(), "{plan:?}");

@@ -104,7 +104,7 @@ fn a_difference_of_rows_has_the_table_the_key_the_field_and_both_values() {
             r#"goods [4]: no row instead of {"count":100,"note":"x"}"#,
         ),
     ] {
-        let found = versions.compare_rows(&old, &new);
+        let found = versions.compare_rows(&old, &new, true);
         assert_eq!(line(found.map(|it| it.0)), expected);
     }
 }
@@ -120,7 +120,7 @@ fn timers_and_queries_are_found_in_the_state() {
     assert!(versions.timers_run(&fired, at(899)).is_empty());
     assert_eq!(
         versions.timers_run(&fired, at(900)),
-        ["goods.until".to_owned()].into()
+        [("goods.until".to_owned(), 1)].into()
     );
 
     let commands = [(
@@ -135,4 +135,26 @@ fn timers_and_queries_are_found_in_the_state() {
         )
     };
     assert_eq!(queries, [query(4), query(9)]);
+}
+
+#[test]
+fn of_a_converted_table_the_fields_that_the_conversion_keeps_are_compared() {
+    let (mut next, row) = (first(), |json| [(1, r#"[4,"nut"]"#, json)]);
+    next["tables"]["stock"]["version"] = json!(2);
+    let old = service(&first(), CATALOG, &row(r#"{"count":3,"note":"a"}"#));
+    let new = service(&next, CATALOG, &row(r#"{"$v":2,"count":300,"note":"a"}"#));
+    let versions = Versions::new(old.pairs, new.pairs).unwrap();
+    let warning = r#"stock.count was not compared, because the conversion changes it: 3 becomes 300 in the row [4,"nut"]"#;
+    assert!(versions.warnings().eq([warning]));
+    let old = written(1, 4, None, Some(r#"{"count":1,"note":"b"}"#));
+    for (new, expected) in [
+        (r#"{"$v":2,"count":100,"note":"b"}"#, ""),
+        (
+            r#"{"$v":2,"count":100,"note":""}"#,
+            r#"stock [4].note: "" instead of "b""#,
+        ),
+    ] {
+        let found = versions.compare_rows(&old, &written(1, 4, None, Some(new)), true);
+        assert_eq!(line(found.map(|it| it.0)), expected);
+    }
 }

@@ -1,5 +1,6 @@
 //! Compares the results of one call in two versions of a service, for a dry run.
 
+mod conversion;
 mod declared;
 mod queries;
 mod timers;
@@ -12,12 +13,11 @@ use rkv_tuple::{Element, skip};
 use serde_json::Value;
 
 use crate::rows::Rows;
-use crate::{Error, Kind, Service};
+use crate::setback::can_change_ids;
+use crate::{Error, Kind, OUTBOX_VERBS, Service};
+use conversion::Conversion;
 use declared::Declared;
 pub use timers::{FailedTimer, timer_progress};
-
-/// The generated functions of an outbox that run no code of the author.
-const OUTBOX_VERBS: [&str; 6] = ["take", "fail", "retry", "discard", "dead", "backlog"];
 
 /// Where two results differ, and the value of each there.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Mismatch {
 struct Shared {
     old_name: String,
     name: String,
-    is_converted: bool,
+    conversion: Option<Conversion>,
 }
 
 /// A service with the active module, and after a new module has taken over its rows.
@@ -99,7 +99,8 @@ impl Versions {
             let shared = Shared {
                 old_name: before.name.to_owned(),
                 name: after.name.to_owned(),
-                is_converted,
+                conversion: (is_converted.then(|| Conversion::of((&old, before), (&new, &after))))
+                    .transpose()?,
             };
             tables.insert(after.place.id, shared);
         }
@@ -129,15 +130,15 @@ impl Versions {
 
     fn is_generated(&self, function: &str) -> bool {
         let (outbox, verb) = function.rsplit_once('_').unwrap_or_default();
-        (self.new.schema.outboxes.get(outbox)).is_some_and(|it| {
-            OUTBOX_VERBS.contains(&verb) || verb == "ack" && it["replies"] != true
-        })
+        let runs_replies = |outbox: &Value| verb == "ack" && outbox["replies"] == true;
+        (self.new.schema.outboxes.get(outbox))
+            .is_some_and(|it| OUTBOX_VERBS.contains(&verb) && !runs_replies(it))
     }
 
-    /// The tables of which only the keys are compared, because the new version converts their rows.
-    pub fn converted(&self) -> impl Iterator<Item = &str> {
-        let converted = self.tables.values().filter(|it| it.is_converted);
-        converted.map(|it| it.name.as_str())
+    /// Says which fields are not compared, because the new version converts them.
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        let conversions = self.tables.values().flat_map(|it| &it.conversion);
+        conversions.flat_map(|it| &it.warnings)
     }
 
     /// Whether the versions store this row or entry differently, so that a write of one is not valid for the other.
@@ -166,7 +167,13 @@ impl Versions {
     }
 
     /// Compares the rows that two calls on the same state have written. Also returns whether the row that differs is a message.
-    pub fn compare_rows(&self, old: &Changes, new: &Changes) -> Option<(Mismatch, bool)> {
+    /// `with_ids` includes the ids of messages, if both modules derive them.
+    pub fn compare_rows(
+        &self,
+        old: &Changes,
+        new: &Changes,
+        with_ids: bool,
+    ) -> Option<(Mismatch, bool)> {
         let keys: BTreeSet<&Data> = old.iter().chain(new.iter()).map(|it| it.0).collect();
         keys.into_iter().find_map(|key| {
             let table = self.tables.get(&id_of(key))?;
@@ -175,12 +182,12 @@ impl Versions {
                 None => other.get(key)?.old.clone(),
             };
             let is_outbox = self.new.schema.outboxes.contains_key(&table.name);
+            let skips_id = is_outbox && (!with_ids || can_change_ids([&self.old, &self.new]));
             let key = skip(key, 1);
             let found = match (after(old, new), after(new, old)) {
                 (old, new) if old == new => return None,
-                (Some(_), Some(_)) if table.is_converted => return None,
                 (Some(old), Some(new)) => {
-                    self.compare_fields(table, key, [&old, &new], is_outbox)?
+                    self.compare_fields(table, key, [&old, &new], skips_id)?
                 }
                 (old, new) => {
                     let shown = |row: Option<Data>| match row {
@@ -201,18 +208,27 @@ impl Versions {
         table: &Shared,
         key: &[u8],
         stored: [&[u8]; 2],
-        is_outbox: bool,
+        skips_id: bool,
     ) -> Option<Mismatch> {
         let before = self.old.table(&table.old_name).ok()?;
         let rows = self.new.table(&table.name).ok()?;
+        if let Some(conversion) = &table.conversion {
+            let (old, new) = (before.present(key, stored[0]), rows.present(key, stored[1]));
+            return conversion.kept.iter().find_map(|name| {
+                let (old, new) = (before.field(&old, name), rows.field(&new, name));
+                Some(
+                    self.compare_json(old.as_bytes(), new.as_bytes())?
+                        .within(format_args!(".{name}")),
+                )
+            });
+        }
         let [old, new] = stored.map(|row| rows.present(key, row));
         let is_known = |name: &&str| {
             let mut known = before.columns.iter();
             known.any(|it| before.table.stored_field(it.name) == rows.table.stored_field(name))
         };
-        // The id of a message depends on the release of the SDK.
         let names = rows.columns.iter().map(|it| it.name).filter(is_known);
-        let mut names = names.filter(|name| !is_outbox || *name != "id");
+        let mut names = names.filter(|name| !skips_id || *name != "id");
         names.find_map(|name| {
             let [old, new] = [&old, &new].map(|row| rows.field(row, name).as_bytes());
             Some(self.compare_json(old, new)?.within(format_args!(".{name}")))

@@ -1,6 +1,6 @@
 //! Finds out from the writes of a call which timers it has run or set. The host runs all due timers in one call.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use rkv_map::{Changes, View};
@@ -18,8 +18,8 @@ use crate::{Pairs, TIMERS_KEY};
 const PASSED: &[u8] = b"\x14\x02passed\0";
 const RETRY: &[u8] = b"\x14\x02retry\0";
 
-/// The entries of a timer among which the next one is sought. Earlier entries have failed or are set aside.
-const MAX_OVERDUE: usize = 1_000;
+/// The first entries of a timer that are tried before they are due.
+const MAX_WAITING: usize = 200;
 
 /// A timer whose function has returned an error or thrown an exception.
 #[derive(Debug, Default, Deserialize)]
@@ -93,14 +93,17 @@ pub fn timer_progress(view: &View) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
 }
 
 impl Versions {
-    /// The names of the timers that a call at the time `now` has run.
-    pub fn timers_run(&self, changes: &Changes, now: Time) -> BTreeSet<String> {
-        let left = changes.iter().filter(|it| it.1.old.is_some());
-        let timers = left.filter_map(|(entry, _)| {
-            let (table, field) = self.timers.get(&id_of(entry))?;
-            (ahead_ms(entry, now) == Some(0)).then(|| format!("{table}.{field}"))
-        });
-        timers.collect()
+    /// The number of rows for which a call at the time `now` has run each timer, by the name of the timer.
+    pub fn timers_run(&self, changes: &Changes, now: Time) -> BTreeMap<String, u64> {
+        let mut runs = BTreeMap::new();
+        for (entry, _) in changes.iter().filter(|it| it.1.old.is_some()) {
+            if let Some((table, field)) = self.timers.get(&id_of(entry))
+                && ahead_ms(entry, now) == Some(0)
+            {
+                *runs.entry(format!("{table}.{field}")).or_default() += 1;
+            }
+        }
+        runs
     }
 
     /// A timer that has failed only in the new version.
@@ -123,19 +126,19 @@ impl Versions {
         })
     }
 
-    /// For each timer of the active version, the time from `now` until it is due next, in ms.
+    /// For each timer of the active version, the time from `now` until its first waiting rows are all due, in ms.
     ///
     /// # Errors
     /// If the entries cannot be read.
     pub fn next_timers(&self, now: Time) -> io::Result<BTreeSet<u64>> {
         let mut times = BTreeSet::new();
         for id in self.timers.keys() {
-            let (mut next, mut left) = (None, MAX_OVERDUE);
+            let (mut last, mut left) = (None, MAX_WAITING);
             self.old.scan_all(*id, &mut |entry, _| {
-                (next, left) = (ahead_ms(entry, now).filter(|ms| *ms > 0), left - 1);
-                next.is_none() && left > 0
+                (last, left) = (ahead_ms(entry, now), left - 1);
+                left > 0
             })?;
-            times.extend(next);
+            times.extend(last.filter(|ms| *ms > 0));
         }
         Ok(times)
     }

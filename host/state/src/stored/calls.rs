@@ -91,6 +91,14 @@ impl Calls {
         totals.at_activation = totals.now.clone();
     }
 
+    /// Counts a recorded call as an exception after all.
+    pub(super) fn add_exception(&self, function: &str) {
+        if let Some(totals) = self.0.lock().now.get_mut(function) {
+            totals.refusals += 1;
+            totals.exceptions += 1;
+        }
+    }
+
     pub(super) fn record<T>(&self, function: &str, done: &Done<T>, time: Duration, fuel: u64) {
         let (Ok(result), mut guard) = (done, self.0.lock()) else {
             return;

@@ -262,6 +262,9 @@ impl Stored {
         };
         let response = done.map(|(response, mut own)| {
             events.append(&mut own);
+            if rkv_schema::reply_exception(&response).is_some() {
+                self.calls.add_exception(calls::function_of(now.1, bytes));
+            }
             response
         });
         Ok(Outcome { response, events })

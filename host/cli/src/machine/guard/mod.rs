@@ -312,9 +312,7 @@ impl Guard {
                 self.name
             ),
             Err(error) => format!(
-                "the new version stays active and nothing was discarded, because the guard cannot switch back: {error}. \
-                 Ship a corrected version, or see the plan of `rkv machine rollback {}`",
-                self.name
+                "the new version stays active and nothing was discarded, because the guard cannot switch back: {error}"
             ),
         };
         let stack = stack.unwrap_or_else(|| "the module has logged none".to_owned());

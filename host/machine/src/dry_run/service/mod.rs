@@ -41,7 +41,7 @@ struct Replay<'a> {
 }
 
 /// Replays up to `commands` of the commands and timers that lead to the map `view`, and the queries between them. Also tries
-/// made-up queries, and the next run of each timer.
+/// made-up queries, and the timers that are set.
 pub(super) fn compare(
     source: &Source,
     (view, recording): &(View, Recording),
@@ -52,11 +52,9 @@ pub(super) fn compare(
     for (kind, name) in copies.versions.functions() {
         comparison.function(kind, &name);
     }
-    for table in copies.versions.converted() {
-        let note =
-            format!("only the keys of {table} were compared, because its rows are converted");
-        comparison.warnings.insert(note);
-    }
+    comparison
+        .warnings
+        .extend(copies.versions.warnings().cloned());
     let mut replay = Replay {
         source,
         candidate,
@@ -173,8 +171,10 @@ impl Replay<'_> {
             effects
         };
         let old = run(&mut self.copies.old, &mut self.took[0])?;
-        // A made-up call that fails, for example for a missing row, shows nothing.
-        if !is_recorded && old.response.is_err() {
+        // A made-up call that fails shows nothing, and neither does a call that only an earlier version understood.
+        let is_unknown =
+            matches!(&old.response, Err(Failed::Refused(it)) if it.code == rkv_schema::MALFORMED);
+        if is_unknown || !is_recorded && old.response.is_err() {
             return Ok(None);
         }
         let new = run(&mut self.copies.new, &mut self.took[1])?;
@@ -193,8 +193,8 @@ impl Replay<'_> {
         if is_recorded && !call.is_query() && !verdict.functions.is_empty() {
             self.comparison.count_command(call.context.index);
         }
-        for name in &verdict.functions {
-            self.comparison.function(call.kind, name).calls += 1;
+        for (name, calls) in &verdict.functions {
+            self.comparison.function(call.kind, name).calls += calls;
         }
         self.comparison.warnings.append(&mut verdict.warnings);
         let Some((name, mut difference)) = verdict.difference else {

@@ -1,9 +1,9 @@
 //! Compares the effects of one call in two versions of a service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rkv_map::Changes;
-use rkv_schema::{EXCEPTION, FIRST_OWN_CODE, Mismatch, Versions};
+use rkv_schema::{EXCEPTION, FIRST_OWN_CODE, Mismatch, Versions, reply_exception};
 use rkv_state::{Call, Effects, Failed, Response};
 use rkv_wasm::Event;
 
@@ -11,8 +11,8 @@ use crate::dry_run::comparison::{Difference, Differing};
 use crate::dry_run::excerpt::excerpt;
 
 pub(super) struct Verdict {
-    /// The function that was called, or the timers that have run.
-    pub(super) functions: BTreeSet<String>,
+    /// The function that was called, or the timers that have run, each with its number of calls.
+    pub(super) functions: BTreeMap<String, u64>,
     /// The first difference, with its function.
     pub(super) difference: Option<(String, Difference)>,
     pub(super) warnings: BTreeSet<String>,
@@ -27,6 +27,8 @@ pub(super) fn of(
 ) -> Option<Verdict> {
     let writes = [old.changes.as_ref()?, new.changes.as_ref()?];
     let failed_timer = versions.newly_failed(writes[0], writes[1]);
+    // A command draws random ids. Only timers and replies run again after a rollback, and must repeat their ids.
+    let can_run_again = call.kind.is_none() || call.function().ends_with("_ack");
     let found = match &failed_timer {
         Some(timer) => {
             let (what, text) = refusal(timer.code, &timer.message);
@@ -34,7 +36,7 @@ pub(super) fn of(
             Some((what, mismatch.within(timer.row())))
         }
         None => responses(versions, &old.response, &new.response)
-            .or_else(|| rows(versions, writes))
+            .or_else(|| rows(versions, writes, can_run_again))
             .or_else(|| {
                 Some((
                     Differing::Events,
@@ -42,9 +44,9 @@ pub(super) fn of(
                 ))
             }),
     };
-    let mut functions = BTreeSet::new();
+    let mut functions = BTreeMap::new();
     match call.kind {
-        Some(_) => functions.extend([call.function().to_owned()]),
+        Some(_) => functions.extend([(call.function().to_owned(), 1)]),
         None => functions.extend(
             writes
                 .iter()
@@ -54,9 +56,9 @@ pub(super) fn of(
     let difference = found.map(|(what, mismatch)| {
         // Of several timers in one call, the likeliest is that of the table which differs.
         let table = format!("{}.", mismatch.place.split(' ').next().unwrap_or_default());
-        let likeliest = functions.iter().find(|it| it.starts_with(&table));
+        let likeliest = functions.keys().find(|it| it.starts_with(&table));
         let name = (failed_timer.map(|it| it.name()))
-            .or_else(|| likeliest.or(functions.first()).cloned())
+            .or_else(|| likeliest.or(functions.keys().next()).cloned())
             .unwrap_or_else(|| call.function().to_owned());
         let is_fault = match what {
             Differing::Exception => true,
@@ -74,11 +76,20 @@ pub(super) fn of(
         };
         (name, difference)
     });
-    functions.extend(difference.as_ref().map(|it| it.0.clone()));
+    let mut warnings: BTreeSet<String> = versions.timer_warnings(writes[1]).collect();
+    if let Some((name, difference)) = &difference {
+        functions.entry(name.clone()).or_insert(1);
+        if can_run_again && difference.what == Differing::Messages {
+            warnings.insert(format!(
+                "{name} sends other messages than before. If their number, order or chosen ids have changed, a run after \
+                 `rollback --previous` does not repeat their ids: stop the relays before you go back"
+            ));
+        }
+    }
     Some(Verdict {
         functions,
         difference,
-        warnings: versions.timer_warnings(writes[1]).collect(),
+        warnings,
     })
 }
 
@@ -105,7 +116,13 @@ fn responses(versions: &Versions, old: &Response, new: &Response) -> Option<(Dif
         Err(Failed::Trapped(kind)) => (Differing::Trap, kind.to_string()),
     };
     match (old, new) {
-        (Ok(old), Ok(new)) => Some((Differing::Answer, versions.compare_json(old, new)?)),
+        (Ok(old), Ok(new)) => match (reply_exception(old), reply_exception(new)) {
+            (None, Some(thrown)) => Some((
+                Differing::Exception,
+                Mismatch::of("accepted".to_owned(), thrown),
+            )),
+            _ => Some((Differing::Answer, versions.compare_json(old, new)?)),
+        },
         // The library's own messages name tables, fields and lines, which may change.
         (Err(Failed::Refused(old)), Err(Failed::Refused(new)))
             if old == new || old.code == new.code && old.code < FIRST_OWN_CODE =>
@@ -120,8 +137,12 @@ fn responses(versions: &Versions, old: &Response, new: &Response) -> Option<(Dif
     }
 }
 
-fn rows(versions: &Versions, [old, new]: [&Changes; 2]) -> Option<(Differing, Mismatch)> {
-    Some(match versions.compare_rows(old, new)? {
+fn rows(
+    versions: &Versions,
+    [old, new]: [&Changes; 2],
+    with_ids: bool,
+) -> Option<(Differing, Mismatch)> {
+    Some(match versions.compare_rows(old, new, with_ids)? {
         (mismatch, true) => (Differing::Messages, mismatch),
         (mismatch, false) => (Differing::Rows, mismatch),
     })

@@ -43,7 +43,6 @@ fn a_cell_has_the_value_that_its_writer_meant() {
     for (field, cell, value) in [
         // PostgreSQL 15
         ("s", "\"\"", json!("")),
-        ("s", "", json!(null)),
         ("s", " a ", json!(" a ")),
         ("b", "t", json!(true)),
         ("b", "f", json!(false)),
@@ -149,6 +148,8 @@ fn the_rest_of_a_file_shows_whether_a_cell_is_ambiguous() {
         json!(""),
         &["null in other columns"],
     );
+    assert_imports("id,s\n1,\n", "s", json!(null), &["pandas"]);
+    assert_imports("id,s\n1,\n2,\"\"\n", "s", json!(null), &[]);
     assert_imports("id\ts\n1\ta\\nb\n", "s", json!("a\\nb"), &["backslash"]);
     assert_imports("id,s\n1,a\\nb\n", "s", json!("a\\nb"), &[]);
 }

@@ -15,8 +15,8 @@ pub(super) enum Sign {
     BareNull,
     /// Nothing, as empty text in a field that cannot be null.
     BareEmpty,
-    /// `True` or `False`.
-    Python,
+    /// `""` as empty text in a field that cannot be null.
+    QuotedText,
     /// `\N`, or tabs as separators.
     MayEscape,
     Backslash,
@@ -44,6 +44,11 @@ impl Signs {
         self.0.keys().any(|it| it.0 == sign)
     }
 
+    /// Whether the writer of the file tells empty text from null.
+    fn quotes_empty_text(&self) -> bool {
+        self.has(Sign::QuotedEmpty) || self.has(Sign::QuotedText)
+    }
+
     pub(super) fn warnings(&self, header: &[String]) -> Vec<String> {
         let warning = |(&(sign, column), line): (&(Sign, usize), &u64)| {
             let doubt = self.doubt(sign)?;
@@ -63,10 +68,10 @@ impl Signs {
             Sign::AllQuoted => {
                 "\"\" is read as null, because the header has quotes too. For empty text, remove the quotes of the header"
             }
-            Sign::BareNull if self.has(Sign::Index) || self.has(Sign::Python) => {
-                "an empty cell is read as null, but pandas writes empty text in the same way. For empty text, write \"\""
+            Sign::BareNull if !self.quotes_empty_text() => {
+                "an empty cell is read as null, but pandas and `psql --csv` write empty text in the same way. For empty text, write \"\""
             }
-            Sign::BareEmpty if self.has(Sign::QuotedEmpty) => {
+            Sign::BareEmpty if self.quotes_empty_text() => {
                 "an empty cell is read as empty text, because the field cannot be null"
             }
             Sign::Backslash if self.has(Sign::MayEscape) => {

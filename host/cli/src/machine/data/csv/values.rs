@@ -67,14 +67,11 @@ pub(super) fn json_of(
         "integer" | "steady" => {
             integer(plain, signs).ok_or_else(|| wrong("a whole number without separators"))?
         }
-        "boolean" => {
-            signs.extend(matches!(plain, "True" | "False").then_some(Sign::Python));
-            match plain.to_lowercase().as_str() {
-                "true" | "t" | "yes" | "y" | "1" | "1.0" => "true".to_owned(),
-                "false" | "f" | "no" | "n" | "0" | "0.0" => "false".to_owned(),
-                _ => return Err(wrong("true or false")),
-            }
-        }
+        "boolean" => match plain.to_lowercase().as_str() {
+            "true" | "t" | "yes" | "y" | "1" | "1.0" => "true".to_owned(),
+            "false" | "f" | "no" | "n" | "0" | "0.0" => "false".to_owned(),
+            _ => return Err(wrong("true or false")),
+        },
         "number" => {
             let number = plain.parse().ok().and_then(serde_json::Number::from_f64);
             number
@@ -103,13 +100,13 @@ fn empty(
         };
     }
     let (json, sign) = match (column.nullable, is_quoted) {
-        (true, true) if quotes_all => ("null", Some(Sign::AllQuoted)),
-        (true, true) => ("\"\"", Some(Sign::QuotedEmpty)),
-        (true, false) => ("null", Some(Sign::BareNull)),
-        (false, true) => ("\"\"", None),
-        (false, false) => ("\"\"", Some(Sign::BareEmpty)),
+        (true, true) if quotes_all => ("null", Sign::AllQuoted),
+        (true, true) => ("\"\"", Sign::QuotedEmpty),
+        (true, false) => ("null", Sign::BareNull),
+        (false, true) => ("\"\"", Sign::QuotedText),
+        (false, false) => ("\"\"", Sign::BareEmpty),
     };
-    signs.extend(sign);
+    signs.push(sign);
     Ok(Some(json.to_owned()))
 }
 
