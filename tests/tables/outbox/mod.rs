@@ -1,7 +1,7 @@
 //! Outboxes and relays on nodes. `fsm-guest/tables/tests` has the rules that need no node.
 
-mod going_back;
 mod demands;
+mod going_back;
 mod imports;
 mod previous;
 mod proxy;

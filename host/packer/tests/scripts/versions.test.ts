@@ -29,7 +29,11 @@ test("a refusal shows TypeScript", () => {
 });
 
 test("a new value of an enum blocks a rollback only while a row has it", () => {
-  const wider = table("items", { row: { id: t.u8, size: t.enum("s", "m", "l"), cents: t.u32 }, key: ["id"], index: ["size"] });
+  const wider = table("items", {
+    row: { id: t.u8, size: t.enum("s", "m", "l"), cents: t.u32 },
+    key: ["id"],
+    index: ["size"],
+  });
   const found = running()
     .activate(version(wider))
     .activate(version(first))
