@@ -170,7 +170,11 @@ class Servers:
         self.agents = {}
         for name in MEMBERS:
             self.start(name)
-        until("all servers run", lambda: len(self.running()) == len(MEMBERS))
+        try:
+            until("all servers run", lambda: len(self.running()) == len(MEMBERS))
+        except BaseException:
+            self.stop()
+            raise
 
     def config(self, name):
         users = {"username": "postgres", "password": "p"}

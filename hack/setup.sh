@@ -174,8 +174,9 @@ install_etcd() {
 }
 
 install_patroni() {
-  if ! has patroni || [[ ! -d /usr/lib/postgresql/15/bin ]]; then
-    install_stopped "PostgreSQL and Patroni" postgresql patroni postgresql-15 python3-psycopg2
+  # Patroni needs idna for https, but does not depend on its package.
+  if ! has patroni || [[ ! -d /usr/lib/postgresql/15/bin || ! -d /usr/lib/python3/dist-packages/idna ]]; then
+    install_stopped "PostgreSQL and Patroni" postgresql patroni postgresql-15 python3-psycopg2 python3-idna
   fi
 }
 
