@@ -14,7 +14,7 @@ struct Mutation {
     /// The fault that reveals the bug, or a mild one if the bug needs none.
     fault: Fault,
     /// The violation that the bug should cause contains one of these texts.
-    violations: &'static [&'static str],
+    violations: &'static [&'static [&'static str]],
 }
 
 /// A client has missed an acknowledged write: of a key, a counter or a lease, or by its revision.
@@ -32,61 +32,62 @@ const MUTATIONS: [Mutation; 9] = [
         bug: "a leader reads without asking whether it still leads",
         failpoints: "read-not-confirmed=return",
         fault: Fault::IsolateLeader,
-        violations: MISSED_WRITE,
+        violations: &[MISSED_WRITE],
     },
     Mutation {
         bug: "entries are acknowledged before they are on disk (a slow one)",
         // The disk must be slower than a request on a busy machine. Otherwise each entry is written before its response arrives.
         failpoints: "append-not-awaited=return;log-before-commit=sleep(200)",
         fault: Fault::KillAll,
-        violations: MISSED_WRITE,
+        violations: &[MISSED_WRITE],
     },
     Mutation {
         bug: "a leader acknowledges before a quorum has the entry",
         failpoints: "quorum-not-awaited=return",
         fault: Fault::IsolateLeader,
-        violations: MISSED_WRITE,
+        // The isolated leader applies entries that the others never get, so the digests may differ before a client notices.
+        violations: &[MISSED_WRITE, &["has the digest"]],
     },
     Mutation {
         bug: "votes are not saved",
         failpoints: "vote-not-saved=return",
         fault: Fault::KillLeader,
         // The node or openraft may notice the loss first, and the node then exits.
-        violations: &[
+        violations: &[&[
             "the term of node",
             "or votes that the node had confirmed",
             "must be greater than the leader id",
-        ],
+        ]],
     },
     Mutation {
         bug: "a node applies one command in two hundred wrongly",
         failpoints: "command-garbled=0.5%return",
         fault: Fault::Reset,
-        violations: &["has the digest", "without a cause"],
+        violations: &[&["has the digest", "without a cause"]],
     },
     Mutation {
         bug: "the leader's steady clock runs twice as fast",
         failpoints: "lease-ends-early=return",
         fault: Fault::Reset,
-        violations: &[": Gone {"],
+        violations: &[&[": Gone {"]],
     },
     Mutation {
         bug: "a watch that continues loses a revision",
         failpoints: "watch-skips=10%return",
         fault: Fault::Reset,
-        violations: &["except revision"],
+        violations: &[&["except revision"]],
     },
     Mutation {
         bug: "a transaction is applied as two commands",
         failpoints: "txn-torn=return",
         fault: Fault::Reset,
-        violations: &["the total of all accounts", "in one batch"],
+        violations: &[&["the total of all accounts", "in one batch"]],
     },
     Mutation {
         bug: "an idempotency key answers another command, too",
         failpoints: "replays-for-another-body=return",
         fault: Fault::Reset,
-        violations: &["the sum should be", "two additions made"],
+        violations: &[&["the sum should be", "two additions made"]],
     },
 ];
 
@@ -109,6 +110,7 @@ pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
         let is_expected = |it: &&Violation| {
             mutation
                 .violations
+                .concat()
                 .iter()
                 .any(|text| it.what.contains(text))
         };
