@@ -18,8 +18,8 @@ fn update(file: &Path, text: &str) {
     }
 }
 
-/// Builds the example with a change as the package `name`, and returns the component's file. The flags and dependencies are
-/// those of `tests/prepare/versions.rs`, so that cargo reuses the compiled dependencies.
+/// Builds the example with a change as the package `name`, and returns the component's file. The build has the same flags and
+/// dependencies as `tests/prepare/versions.rs`, so that cargo reuses the compiled dependencies.
 fn build(name: &str, service: &str, change: &Change) -> PathBuf {
     let folder = target_folder().join("bugs");
     let package = folder.join(name);

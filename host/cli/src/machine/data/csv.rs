@@ -1,8 +1,8 @@
 //! Converts between CSV and rows.
 //!
 //! An empty cell is null, and `""` is empty text. A spreadsheet would run text such as `=1+1` as a formula, so an
-//! export puts an apostrophe before such text, and before empty text in a column that can be null. An import removes exactly
-//! those apostrophes.
+//! export puts an apostrophe before such text, and before empty text in a column that can be null. An import removes an
+//! apostrophe only where an export would have added one.
 //!
 //! The reader is stricter than common ones: an open quote or a missing cell is an error, never a guess.
 
