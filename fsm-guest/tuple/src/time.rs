@@ -6,6 +6,9 @@ pub const DAY_MS: i64 = 86_400_000;
 /// The first and the last millisecond of the years 0 to 9999, which RFC 3339 can express.
 pub const RANGE: std::ops::RangeInclusive<i64> = -62_167_219_200_000..=253_402_300_799_999;
 
+/// The years 2017 to 2103. A steady time in this range was probably taken from the wall clock, and a larger time means "never".
+pub const WALL_MS: std::ops::Range<u64> = 1_500_000_000_000..4_200_000_000_000;
+
 /// The number of days in a month, which is from 1 to 12.
 #[must_use]
 pub fn days_in_month(year: i64, month: u32) -> u32 {

@@ -16,7 +16,7 @@ mod setback;
 mod status;
 #[cfg(test)]
 mod tests;
-mod timer_warning;
+mod timers;
 mod versions;
 
 pub use listing::{Page, Selection};

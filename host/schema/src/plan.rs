@@ -156,12 +156,8 @@ impl Outlook {
 impl<P: Pairs> Service<P> {
     /// The table of the active module whose rows are stored under this name.
     fn stored_as(&self, stored: &str) -> Result<Option<Rows<'_>>, Error> {
-        let found = self
-            .schema
-            .tables
-            .iter()
-            .find(|(name, it)| it.stored(name) == stored);
-        found.map(|(name, _)| self.table(name)).transpose()
+        let name = self.declared_name(stored);
+        name.map(|it| self.table(it)).transpose()
     }
 
     /// The version of a table, the schema of its rows, and the types that this schema refers to, without documentation.

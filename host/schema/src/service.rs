@@ -65,6 +65,13 @@ impl<P: Pairs> Service<P> {
         })
     }
 
+    /// The name of the table whose rows are stored under this name.
+    pub(crate) fn declared_name(&self, stored: &str) -> Option<&str> {
+        let mut tables = self.schema.tables.iter();
+        let found = tables.find(|(name, it)| it.stored(name) == stored);
+        found.map(|(name, _)| name.as_str())
+    }
+
     pub(crate) fn table(&self, name: &str) -> Result<Rows<'_>, Error> {
         let (name, table) =
             self.schema

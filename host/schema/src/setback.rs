@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use rkv_tuple::Element;
 use rkv_types::clock::Time;
 use serde::Serialize;
 
 use crate::changed_pairs::{VisitChange, compare};
 use crate::export::counter_key;
+use crate::timers::{ahead_ms, timers_of};
 use crate::{Error, Pairs, Service, get, parse, rows};
 
 /// The work of one plan, in the units of [`compare`]: at most 512 MiB or four million pairs.
@@ -96,12 +96,6 @@ pub(crate) fn can_change_ids<P>(states: [&Service<P>; 2]) -> bool {
 }
 
 impl<P: Pairs> Service<P> {
-    fn declared_name(&self, stored: &str) -> Option<&str> {
-        let mut tables = self.schema.tables.iter();
-        let found = tables.find(|(name, it)| it.stored(name) == stored);
-        found.map(|(name, _)| name.as_str())
-    }
-
     fn is_outbox(&self, stored: &str) -> bool {
         let name = self.declared_name(stored);
         name.is_some_and(|it| self.schema.outboxes.contains_key(it))
@@ -111,19 +105,11 @@ impl<P: Pairs> Service<P> {
         self.catalog.tables.get(stored).map(|it| it.id)
     }
 
-    /// The stored name, the declared name and the index id of each timer of a table.
     fn timers_of(&self, stored: &str) -> Vec<(&str, &str, u32)> {
         let name = self.declared_name(stored);
         let table = name.and_then(|it| self.schema.tables.get(it));
-        let (Some(table), Some(place)) = (table, self.catalog.tables.get(stored)) else {
-            return Vec::new();
-        };
-        let timers = table.indexes.iter().filter(|(_, it)| it.timer);
-        let timers = timers.filter_map(|(name, index)| {
-            let stored = index.stored.as_deref().unwrap_or(name);
-            Some((stored, name.as_str(), *place.indexes.get(stored)?))
-        });
-        timers.collect()
+        let found = table.zip(self.catalog.tables.get(stored));
+        found.map_or_else(Vec::new, |(table, place)| timers_of(table, place))
     }
 
     /// The number of the last message that was sent to an outbox.
@@ -190,20 +176,13 @@ impl<P: Pairs> Plan<'_, P> {
     fn timers(&mut self, stored: &str, now: Time) -> Result<u64, Error> {
         let timers = self.states.map(|it| it.timers_of(stored));
         let names: BTreeSet<&str> = timers.iter().flatten().map(|it| it.0).collect();
-        let wall = rkv_tuple::time::format(now.wall_ms.cast_signed());
-        let has_come = |mut entry: &[u8]| match Element::take(&mut entry) {
-            Some(Element::Text(time)) => time <= wall,
-            time => time
-                .and_then(|it| it.as_u64())
-                .is_some_and(|ms| ms <= now.steady_ms),
-        };
         let mut all_overdue = 0;
         for timer in names {
             let found = [0, 1].map(|side| timers[side].iter().find(|it| it.0 == timer));
             let (mut overdue, mut later, mut lost) = (0, 0, 0);
             let ids = found.map(|it| it.map(|it| it.2));
             self.compare(ids, &mut |entry, values| match values {
-                [None, _] if has_come(entry) => overdue += 1,
+                [None, _] if ahead_ms(entry, now) == Some(0) => overdue += 1,
                 [None, _] => later += 1,
                 [Some(_), None] => lost += 1,
                 // Only the time of a retry differs.

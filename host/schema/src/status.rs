@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::timer_warning::WALL_CLOCK;
+use crate::timers::WALL_CLOCK;
 use crate::{Broken, Schema, parse};
 
 /// The id of each table in the map, and the background jobs.

@@ -1,15 +1,11 @@
 //! Finds steady timers that were set to a time of the wall clock, and would be due only after decades.
 
-use std::ops::Range;
-
+use rkv_tuple::time::WALL_MS;
 use rkv_tuple::{Element, numbered, skip};
 
 use super::due::Timer;
 use crate::key::{span_of, within};
 use crate::{Db, KeyPart};
-
-/// The years 2017 to 2103 in ms since 1970. A larger time is probably meant as "never". The host has the same range.
-const WALL_MS: Range<u64> = 1_500_000_000_000..4_200_000_000_000;
 
 /// Whether a tuple begins with such a time.
 pub(super) fn is_mistaken(mut time: &[u8]) -> bool {

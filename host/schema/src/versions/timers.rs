@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use rkv_map::{Changes, View};
-use rkv_tuple::{Element, end_of, skip};
+use rkv_tuple::{end_of, skip};
 use rkv_types::clock::Time;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Versions, id_of};
 use crate::rows::Rows;
-use crate::timer_warning::timer_warning;
+use crate::timers::{ahead_ms, timer_warning, timers_of};
 use crate::{Pairs, TIMERS_KEY};
 
 /// The tuples `(0, "passed")` and `(0, "retry")`.
@@ -50,26 +50,11 @@ impl FailedTimer {
 pub(super) fn of(tables: &[Rows<'_>]) -> std::vec::IntoIter<(u32, (String, String))> {
     let mut timers = Vec::new();
     for rows in tables {
-        for (name, index) in rows.table.indexes.iter().filter(|it| it.1.timer) {
-            let id = rows
-                .place
-                .indexes
-                .get(index.stored.as_ref().unwrap_or(name));
-            timers.extend(id.map(|id| (*id, (rows.name.to_owned(), name.clone()))));
+        for (_, name, id) in timers_of(rows.table, rows.place) {
+            timers.push((id, (rows.name.to_owned(), name.to_owned())));
         }
     }
     timers.into_iter()
-}
-
-/// The time from `now` until the entry of a timer is due, in ms.
-fn ahead_ms(entry: &[u8], now: Time) -> Option<u64> {
-    Some(match Element::take(&mut skip(entry, 1))? {
-        Element::Text(time) => {
-            let ms = u64::try_from(rkv_tuple::time::parse(&time)?);
-            ms.unwrap_or_default().saturating_sub(now.wall_ms)
-        }
-        steady => steady.as_u64()?.saturating_sub(now.steady_ms),
-    })
 }
 
 fn failures(changes: &Changes) -> impl Iterator<Item = FailedTimer> {
@@ -98,7 +83,7 @@ impl Versions {
         let mut runs = BTreeMap::new();
         for (entry, _) in changes.iter().filter(|it| it.1.old.is_some()) {
             if let Some((table, field)) = self.timers.get(&id_of(entry))
-                && ahead_ms(entry, now) == Some(0)
+                && ahead_ms(skip(entry, 1), now) == Some(0)
             {
                 *runs.entry(format!("{table}.{field}")).or_default() += 1;
             }
@@ -135,7 +120,7 @@ impl Versions {
         for id in self.timers.keys() {
             let (mut last, mut left) = (None, MAX_WAITING);
             self.old.scan_all(*id, &mut |entry, _| {
-                (last, left) = (ahead_ms(entry, now), left - 1);
+                (last, left) = (ahead_ms(skip(entry, 1), now), left - 1);
                 left > 0
             })?;
             times.extend(last.filter(|ms| *ms > 0));

@@ -1,15 +1,36 @@
-//! Recognises a steady timer that was set to a time of the wall clock.
+//! Reads the timers of a table, and the times in the entries of their indexes.
 
-use std::ops::Range;
-
+use rkv_tuple::time::WALL_MS;
 use rkv_tuple::{Element, skip};
+use rkv_types::clock::Time;
 
-/// The years 2017 to 2103 in ms since 1970. A larger time is probably meant as "never". The tables library has the same range.
-const WALL_MS: Range<u64> = 1_500_000_000_000..4_200_000_000_000;
+use crate::schema::Table;
+use crate::status::Place;
 
 /// The part of the warning that follows the name of the timer.
 pub(crate) const WALL_CLOCK: &str = "is set to a time of the wall clock, and is due only in decades: count from `tx.now` \
                                      (in Rust, `tx.now()`), or make the field a timestamp";
+
+/// The stored name, the declared name and the index id of each timer of a table.
+pub(crate) fn timers_of<'a>(table: &'a Table, place: &Place) -> Vec<(&'a str, &'a str, u32)> {
+    let timers = table.indexes.iter().filter(|(_, it)| it.timer);
+    let timers = timers.filter_map(|(name, index)| {
+        let stored = index.stored.as_deref().unwrap_or(name);
+        Some((stored, name.as_str(), *place.indexes.get(stored)?))
+    });
+    timers.collect()
+}
+
+/// The time from `now` until a timer is due, in ms. `entry` is a key of the timer's index, without the id of the index.
+pub(crate) fn ahead_ms(mut entry: &[u8], now: Time) -> Option<u64> {
+    Some(match Element::take(&mut entry)? {
+        Element::Text(time) => {
+            let ms = u64::try_from(rkv_tuple::time::parse(&time)?);
+            ms.unwrap_or_default().saturating_sub(now.wall_ms)
+        }
+        steady => steady.as_u64()?.saturating_sub(now.steady_ms),
+    })
+}
 
 /// A warning if `entry`, a key of a timer's index, has an implausible time.
 pub(crate) fn timer_warning(table: &str, timer: &str, entry: &[u8]) -> Option<String> {
