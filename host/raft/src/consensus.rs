@@ -66,11 +66,14 @@ impl Consensus {
             removals: Arc::default(),
         };
         let main = Arc::new(RaftMachine::new(&shared, node.machines.main().clone()));
+        let members = Members {
+            node: node.clone(),
+            leadership: leadership.clone(),
+        };
+        node.tasks
+            .spawn("formation", members.clone().watch_formation());
         Self {
-            members: Members {
-                node: node.clone(),
-                leadership: leadership.clone(),
-            },
+            members,
             elections: Elections {
                 node: node.clone(),
                 leadership: leadership.clone(),

@@ -62,6 +62,8 @@ pub struct NodeInfo {
     pub name: Box<str>,
     /// Whether the node stays a learner until an operator promotes it.
     pub awaits_promotion: bool,
+    /// Whether the cluster is new, and accepts no writes until all nodes of `--initial-cluster` vote.
+    pub is_forming: bool,
     /// Fields that this build does not know.
     pub unknown: UnknownFields,
 }

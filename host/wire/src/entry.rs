@@ -145,6 +145,7 @@ impl Wire for NodeInfo {
             instance: Bytes::copy_from_slice(&self.instance.0),
             name: self.name.to_string(),
             awaits_promotion: self.awaits_promotion,
+            is_forming: self.is_forming,
         };
         // Do not use `put`: `unknown` already contains the simulated next
         // release's field, which `put` would add again.
@@ -160,6 +161,7 @@ impl Wire for NodeInfo {
             instance: InstanceId(array(&node.instance, "an instance id")?),
             name: node.name.into(),
             awaits_promotion: node.awaits_promotion,
+            is_forming: node.is_forming,
             unknown: unknown_fields(bytes, schema::Node::LAST_FIELD)?,
         })
     }

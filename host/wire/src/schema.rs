@@ -95,10 +95,12 @@ pub struct Node {
     pub name: String,
     #[prost(bool, tag = "5")]
     pub awaits_promotion: bool,
+    #[prost(bool, tag = "6")]
+    pub is_forming: bool,
 }
 
 impl Node {
-    pub const LAST_FIELD: u32 = 5;
+    pub const LAST_FIELD: u32 = 6;
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -173,6 +173,7 @@ impl Local {
             instance: self.instance,
             name: self.name().into(),
             awaits_promotion: false,
+            is_forming: false,
             unknown: if versions::is_next() {
                 UnknownFields(next_field())
             } else {

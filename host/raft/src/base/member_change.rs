@@ -3,7 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::{MembershipError, ProposeError};
+use rkv_types::config::InitialCluster;
 use rkv_types::{InstanceId, NodeId};
+
+/// Half of the first frame of a connection.
+const MAX_LISTED_BYTES: usize = 2 << 10;
 
 /// A change that concerns one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +20,7 @@ pub enum MemberChange {
         /// See [`NodeInfo::awaits_promotion`](rkv_types::NodeInfo::awaits_promotion).
         awaits_promotion: bool,
     },
-    /// Adds an empty node as a learner, in place of the member with its name.
+    /// Adds an empty node as a learner, in place of the member with its name or its address.
     Enrol(Newcomer),
     /// Records the addresses and the name that a member reports, and makes it a voter once it has caught up.
     Announce {
@@ -56,6 +60,26 @@ pub struct Newcomer {
     pub raft_addr: String,
     /// Where clients reach the node.
     pub http_addr: String,
+    /// See [`Self::names_of`]. Older builds send none.
+    #[serde(default)]
+    pub listed: Vec<String>,
+}
+
+impl Newcomer {
+    /// The names in a node's `--initial-cluster`, or none if they would not fit into an inquiry.
+    pub fn names_of(listed: &InitialCluster) -> Vec<String> {
+        let names = listed.nodes.keys();
+        let bytes: usize = names.clone().map(|name| name.len() + r#""","#.len()).sum();
+        match bytes <= MAX_LISTED_BYTES {
+            true => names.cloned().collect(),
+            false => Vec::new(),
+        }
+    }
+
+    /// Whether the node's list may have a member with this name.
+    pub(crate) fn lists(&self, name: &str) -> bool {
+        !name.is_empty() && (self.listed.is_empty() || self.listed.iter().any(|it| it == name))
+    }
 }
 
 /// Why a [`MemberChange`] was not acknowledged.

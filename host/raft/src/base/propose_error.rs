@@ -20,6 +20,9 @@ pub enum ProposeError {
     /// This leader has not heard from a majority lately. Nothing was proposed.
     #[error("the leader has lost its quorum")]
     NoQuorum,
+    /// The cluster is new, and some of its listed nodes do not vote yet. Nothing was proposed.
+    #[error("{0}")]
+    Forming(String),
     /// Too many proposals are in flight on this node. Nothing was proposed.
     #[error("{limit} proposals are in flight on this node already")]
     Overloaded {

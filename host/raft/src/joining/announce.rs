@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Complaints, RETRY_PAUSE};
+use super::{BEGIN_AGAIN, Complaints, RETRY_PAUSE};
 use crate::base::{ChangeError, Declined, MemberChange};
 use crate::members::{CHANGE_DEADLINE, Members};
 use crate::peers::inquiry::{Inquiry, Response, inquire};
@@ -21,7 +21,12 @@ impl Members {
                     return Err(self.node.local.removal_advice());
                 }
                 Err(error) => {
-                    complaints.log("the leader has not admitted this node yet", &error.reason)
+                    let mut reason = error.reason;
+                    let is_new = self.node.is_forming() || self.node.view().voters().is_empty();
+                    if is_new && error.kind == Declined::NoLeader {
+                        reason = format!("{reason}: start the other nodes. {BEGIN_AGAIN}");
+                    }
+                    complaints.log("the leader has not admitted this node yet", &reason);
                 }
             }
             tokio::time::sleep(RETRY_PAUSE).await;

@@ -38,6 +38,10 @@ const MAX_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The most connections that an empty node serves at once.
 const MAX_CALLERS: usize = 128;
 
+/// The way out if the founder has lost its disk: the other nodes may have too little data for `rkvd recover`.
+const BEGIN_AGAIN: &str = "If the cluster is new, has never accepted a write, and a node has lost its disk, stop all nodes, \
+                           delete their data, and repeat the first start or the restore";
+
 /// How an empty node enters its cluster.
 #[derive(Debug)]
 pub enum Entrance {
@@ -131,9 +135,10 @@ impl Search<'_> {
     /// Asks each of these members for an id, until one succeeds. The error is the most telling reason.
     async fn enrol(&self, members: &[String]) -> Result<Entrance, ChangeError> {
         let inquiry = Inquiry::Enrol(self.newcomer.clone());
-        let mut reason = "the cluster has no leader: start its other nodes. If a majority of them has lost its data, stop \
-                          the node with the newest data, and run `rkvd recover` there"
-            .to_owned();
+        let mut reason = format!(
+            "the cluster has no leader: start its other nodes. If a majority of them has lost its data, stop the node with \
+             the newest data, and run `rkvd recover` there. {BEGIN_AGAIN}"
+        );
         for addr in members {
             match inquire(self.tls, addr, &inquiry, CHANGE_DEADLINE).await {
                 Ok(Response::Enrolled {

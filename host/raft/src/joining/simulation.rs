@@ -2,6 +2,8 @@
 //!
 //! A member admits a node whether or not it has a majority, so data spreads more freely than in a real cluster.
 
+mod hosts;
+
 use fastrand::Rng;
 
 use super::rule::{Rule, Step};

@@ -132,6 +132,7 @@ impl Commands {
         self.node
             .expect_no_rival()
             .map_err(ProposeError::Rejected)?;
+        self.node.wait_formed(command.timeout()).await?;
         self.expect_current_caller(command).await?;
         let mut disk_limit = None;
         let (proposal, admitted) = match &command.change {

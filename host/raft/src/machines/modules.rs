@@ -248,6 +248,7 @@ impl Modules {
 
 /// Proposes an entry about modules. Returns how many commands an activation dropped.
 pub(crate) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<u64, ModuleCallError> {
+    node.wait_formed(node.request_timeout).await?;
     match node.propose(proposal).await? {
         Reply::Refused(failure) => Err(ModuleCallError::Refused {
             failure,

@@ -127,6 +127,10 @@ impl Commands {
             if self.node.expect_leader().is_err() || self.handle.is_loading() {
                 continue;
             }
+            // The leases of a restored cluster must not expire while no client can renew them.
+            if self.node.is_forming() {
+                continue;
+            }
             let view = self.handle.view();
             let now_ms = self.steady_ms(view.steady_ms);
             let Some(wake_ms) = wake_ms(&view) else {

@@ -70,6 +70,7 @@ impl RaftNode {
             _ => return Ok(()),
         };
         let after = present.steps;
+        self.wait_formed(self.request_timeout).await?;
         self.change_authorities(Kind::Rotate(Rotation { after, next }))
             .await
     }

@@ -7,8 +7,7 @@ use openraft::ChangeMembers;
 use tokio::time::Instant;
 
 use super::Members;
-use crate::base::{ChangeError, Declined, MemberChange, MembershipError, Newcomer, ProposeError};
-use crate::peers::inquiry::{Report, report_of};
+use crate::base::{ChangeError, Declined, MemberChange, MembershipError, ProposeError};
 use crate::peers::{CallError, ControlRequest, ControlResponse};
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{Proposal, Reply, StoredMembership};
@@ -106,6 +105,7 @@ impl Members {
             }
             MemberChange::Alarm { member, is_raised } => {
                 self.node.expect_leader()?;
+                self.node.wait_formed(self.node.request_timeout).await?;
                 match self
                     .node
                     .propose(Proposal::Alarm { member, is_raised })
@@ -139,7 +139,7 @@ impl Members {
         self.add_with_new_id(&before, node).await
     }
 
-    async fn add_with_new_id(
+    pub(super) async fn add_with_new_id(
         &self,
         before: &StoredMembership,
         node: NodeInfo,
@@ -158,97 +158,14 @@ impl Members {
         Ok(id)
     }
 
-    /// Gives an empty node an id. Repeating the request gives the same id.
-    async fn enrol(&self, newcomer: Newcomer) -> Result<NodeId, ChangeError> {
-        let members = self.settled_membership().await?;
-        let former = former_self(&members, &newcomer);
-        if let Some((id, former)) = former {
-            self.expect_gone(id, former, &newcomer.name).await?;
-        }
-        self.expect_at_its_address(&newcomer).await?;
-        if let Some((id, former)) = former {
-            self.remove(id, &former.raft_addr, false).await?;
-            let name = &newcomer.name;
-            tracing::warn!(
-                id,
-                name,
-                "removed a member that has returned without its data"
-            );
-        }
-        let awaits_promotion = former.is_some_and(|(id, it)| {
-            it.awaits_promotion && members.voter_ids().all(|voter| voter != id)
-        });
-        self.add_newcomer(newcomer, awaits_promotion).await
-    }
-
-    /// Adds a learner, or gives it the place that was reserved for its address.
-    async fn add_newcomer(
-        &self,
-        newcomer: Newcomer,
-        awaits_promotion: bool,
-    ) -> Result<NodeId, ChangeError> {
-        let _guard = self.node.begin_change().await?;
-        let before = self.settled_membership().await?;
-        if let Some((id, _)) = before
-            .nodes()
-            .find(|(_, it)| it.instance == newcomer.instance)
-        {
-            return Ok(*id);
-        }
-        if former_self(&before, &newcomer).is_some() {
-            return Err(MembershipError::Busy.into());
-        }
-        let mut node = NodeInfo {
-            raft_addr: newcomer.raft_addr,
-            http_addr: newcomer.http_addr,
-            instance: newcomer.instance,
-            name: newcomer.name.into(),
-            awaits_promotion,
-            ..NodeInfo::default()
-        };
-        let is_reserved = |it: &NodeInfo| it.is_unstarted() && it.raft_addr == node.raft_addr;
-        let Some((id, reserved)) = before.nodes().find(|(_, it)| is_reserved(it)) else {
-            return self.add_with_new_id(&before, node).await;
-        };
-        node.awaits_promotion = reserved.awaits_promotion;
-        let nodes = BTreeMap::from([(*id, node)]);
-        self.change(&before, ChangeMembers::SetNodes(nodes)).await?;
-        Ok(*id)
-    }
-
-    /// Fails while the member that a newcomer would replace still runs.
-    async fn expect_gone(
-        &self,
-        id: NodeId,
-        former: &NodeInfo,
-        name: &str,
-    ) -> Result<(), ChangeError> {
-        if id == self.node.local.id || self.node.peer_status(id, former).await.is_ok() {
-            return Err(Declined::NameInUse.because(format!(
-                "{name} is node {id}, which still answers: stop that node, or give this one another --name"
-            )));
-        }
-        match self.node.view().is_reachable(id) {
-            true => Err(Declined::Later.because(format!("node {id} has answered a moment ago"))),
-            false => Ok(()),
-        }
-    }
-
-    /// Fails unless the newcomer itself answers at its address. A copy of another node's configuration must not replace
-    /// that node while it restarts.
-    async fn expect_at_its_address(&self, newcomer: &Newcomer) -> Result<(), ChangeError> {
-        let reason = match report_of(&self.node.local.tls, &newcomer.raft_addr).await {
-            Ok(Report::Enrolling(instance)) if instance == newcomer.instance => return Ok(()),
-            Ok(_) => format!("another node answers at {}", newcomer.raft_addr),
-            Err(reason) => reason,
-        };
-        Err(Declined::Later.because(format!("the leader cannot call this node: {reason}")))
-    }
-
     async fn move_to(&self, id: NodeId, raft_addr: String) -> Result<(), ChangeError> {
         let _guard = self.node.begin_change().await?;
         let before = self.settled_membership().await?;
         let known = before.get_node(&id).ok_or(MembershipError::Unknown(id))?;
+        // When peers change to TLS, only the scheme of a URL changes.
+        if known.raft_addr == raft_addr {
+            return Ok(());
+        }
         expect_free(&before, &raft_addr, Some(id))?;
         let mut voters: BTreeSet<NodeId> = before.voter_ids().collect();
         // The leader uses the new address at once, so it may have to commit the change without this voter.
@@ -265,21 +182,6 @@ impl Members {
         let nodes = BTreeMap::from([(id, node)]);
         Ok(self.change(&before, ChangeMembers::SetNodes(nodes)).await?)
     }
-}
-
-/// The member that had the newcomer's place before its data was lost. An address identifies only a member without a
-/// name, because an orchestrator may give the address of one node to another.
-fn former_self<'a>(
-    members: &'a StoredMembership,
-    newcomer: &Newcomer,
-) -> Option<(NodeId, &'a NodeInfo)> {
-    let is_former = |it: &NodeInfo| match &*it.name {
-        _ if it.instance == newcomer.instance || it.is_unstarted() => false,
-        "" => it.raft_addr == newcomer.raft_addr,
-        name => name == newcomer.name,
-    };
-    let former = members.nodes().find(|(_, it)| is_former(it));
-    former.map(|(id, node)| (*id, node))
 }
 
 /// Fails if a member other than `own` has this address.

@@ -3,7 +3,10 @@
 mod certificates;
 mod changes;
 mod elections;
+mod enrolment;
+pub(crate) mod formation;
 mod leadership;
+pub(crate) mod placement;
 pub(crate) mod promotion;
 mod removal;
 
@@ -19,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::base::{MembershipError, ProposeError};
 use crate::node::RaftNode;
+use crate::node::formation::is_forming;
 use crate::peers::{DialError, HandshakeError, Lane, Refusal, Target, dial};
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{StoredMembership, TypeConfig};
@@ -79,17 +83,12 @@ impl Members {
         let known = before.get_node(&id);
         let info = NodeInfo {
             awaits_promotion: known.is_some_and(|known| known.awaits_promotion),
+            // A restored node without a list has nobody to wait for.
+            is_forming: self.node.local.listed.is_some() && is_forming(before.membership()),
             ..self.probe(id, raft_addr).await?
         };
-        let mut others = before.nodes().filter(|(other, _)| **other != id);
-        if let Some((other, _)) = others.find(|(_, it)| it.name == info.name && !it.name.is_empty())
-        {
-            return Err(MembershipError::Conflict(format!(
-                "node {other} has the name {}: remove that node, or give node {id} another name",
-                info.name
-            )));
-        }
-        let nodes = BTreeMap::from([(id, info.clone())]);
+        let mut nodes = BTreeMap::from([(id, info.clone())]);
+        nodes.extend(self.free_name(&before, id, &info.name).await?);
         match known {
             Some(known) if known.instance != info.instance && !known.is_unstarted() => {
                 return Err(MembershipError::Conflict(format!(
@@ -98,10 +97,38 @@ impl Members {
                 )));
             }
             Some(known) if *known == info => {}
-            Some(_) => self.change(&before, ChangeMembers::SetNodes(nodes)).await?,
-            None => self.change(&before, ChangeMembers::AddNodes(nodes)).await?,
+            _ => self.change(&before, ChangeMembers::SetNodes(nodes)).await?,
         }
         Ok(before.voter_ids().any(|voter| voter == id))
+    }
+
+    /// Takes `name` from a member other than `id` that was renamed too, as when two nodes swap their names. That member then
+    /// announces its new name. Fails if the member may still use the name.
+    async fn free_name(
+        &self,
+        members: &StoredMembership,
+        id: NodeId,
+        name: &str,
+    ) -> Result<Option<(NodeId, NodeInfo)>, MembershipError> {
+        let has_name = |it: &NodeInfo| !name.is_empty() && *it.name == *name;
+        let holder = members
+            .nodes()
+            .find(|(other, it)| **other != id && has_name(it));
+        let Some((&other, known)) = holder else {
+            return Ok(None);
+        };
+        let reported = self.probe(other, known.raft_addr.clone()).await;
+        if reported.ok().is_none_or(|it| has_name(&it)) {
+            return Err(MembershipError::Conflict(format!(
+                "node {other} has the name {name}: restart node {id} or node {other} with another --name, and with \
+                 its present --data-dir. If node {other} is gone for good, run `rkv node rm {other}`"
+            )));
+        }
+        let nameless = NodeInfo {
+            name: Box::default(),
+            ..known.clone()
+        };
+        Ok(Some((other, nameless)))
     }
 
     /// Only the founder activates the first module, and only while it leads. With a second voter, the founder could lose

@@ -9,6 +9,7 @@ mod disk;
 mod disk_space;
 mod flush_room;
 mod foreign_cluster;
+pub(crate) mod formation;
 mod log_version;
 mod proposals;
 mod proposer;

@@ -267,6 +267,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let inquiries = [
         Inquiry::Report,
         Inquiry::Enrol(Newcomer {
+            listed: vec!["a".to_owned()],
             name: "rkv-1".to_owned(),
             instance: InstanceId([2; 16]),
             raft_addr: "a.example:1".to_owned(),

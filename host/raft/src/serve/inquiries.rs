@@ -90,9 +90,8 @@ async fn expect_welcome(
     }
     // The data goes only to the newcomer's address, so it is enough that an operator has approved that address.
     let is_listed = node.local.listed_addr(&newcomer.name) == Some(&newcomer.raft_addr);
-    let is_reserved = (node.view().membership().nodes()).any(|(_, it)| {
-        it.raft_addr == newcomer.raft_addr && (it.is_unstarted() || *it.name == *newcomer.name)
-    });
+    let is_reserved =
+        (node.view().membership().nodes()).any(|(_, it)| it.raft_addr == newcomer.raft_addr);
     match !auth.enabled || is_listed || is_reserved {
         true => Ok(()),
         false => refuse(

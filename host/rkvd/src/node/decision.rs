@@ -50,8 +50,11 @@ pub(super) fn decide(facts: &Facts) -> Result<Plan, StartError> {
     let Some(member) = &facts.member else {
         return Ok(Plan::default());
     };
+    // A member may be renamed. But if the list expects it at another address, the directory was mixed up or copied.
     if let (Some(known), Some(given)) = (&member.name, &facts.name)
         && known != given
+        && member.has_moved
+        && facts.listed.contains(known)
     {
         return Err(StartError::OtherName(known.clone()));
     }
@@ -88,11 +91,14 @@ mod tests {
             origin: Origin::Join,
             cluster: Some(ClusterId([1; 16])),
             name: None,
+            has_moved: false,
             standing: Standing::Voter,
         };
         for word in words.split_whitespace() {
             match word {
                 "--name=a" => facts.name = Some("a".into()),
+                "lists-b" => facts.listed = vec!["b".into()],
+                "moved" => member.has_moved = true,
                 "--join" => facts.joins = true,
                 "second" => facts.recorded.second_cluster = Some("was called".into()),
                 "set-back" => facts.recorded.set_back = Some((SetBack::Node, ClusterId([1; 16]))),
@@ -130,6 +136,18 @@ mod tests {
             ("new --name=a", None, false, Some(Joining::NewByName)),
             ("pending", None, false, again_by_id()),
             ("pending --name=a", None, false, Some(Joining::AgainByName)),
+            (
+                "pending --name=a b lists-b",
+                None,
+                false,
+                Some(Joining::AgainByName),
+            ),
+            (
+                "pending --name=a b moved",
+                None,
+                false,
+                Some(Joining::AgainByName),
+            ),
             ("set-back", Some(SetBack::Node), false, None),
             ("set-back recovered", None, false, None),
             ("etcd@1 log@2", None, false, None),
@@ -150,7 +168,10 @@ mod tests {
             ("unopened etcd@? --join", "wal: denied"),
             ("unopened etcd@? log@2", "wal: denied"),
             ("unopened etcd@3 log@2", "newer than the log"),
-            ("--name=a b set-back", "belongs to the member b"),
+            (
+                "--name=a b moved lists-b set-back",
+                "belongs to the member b",
+            ),
         ] {
             let error = decide(&facts(words)).unwrap_err().to_string();
             assert!(error.contains(cause), "{words}: {error}");

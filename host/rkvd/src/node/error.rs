@@ -99,7 +99,9 @@ pub enum StartError {
     NameInUse(rkv_raft::ChangeError),
     /// The data directory belongs to a node with another name.
     #[error(
-        "the data directory belongs to the member {0}: start the node with that --name, or with its own or an empty --data-dir"
+        "the data directory belongs to the member {0}, which --initial-cluster expects at another address: start the node \
+         with its own --data-dir, or with that --name. To rename the member, remove {0} from --initial-cluster. Delete this \
+         directory only if it is a copy, and {0} runs with the original"
     )]
     OtherName(String),
     /// The data directory was set back to an earlier copy.

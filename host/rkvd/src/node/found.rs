@@ -9,9 +9,9 @@ use openraft::errors::{InitializeError, RaftError};
 
 use super::error::StartError;
 use super::secure::{Founder, SecureError};
-use rkv_raft::{ActivateRequest, Consensus, ModuleCallError, ReadError, StartWith};
+use rkv_raft::{ActivateRequest, Consensus, ModuleCallError, RaftNode, ReadError, StartWith};
 use rkv_types::config::Config;
-use rkv_types::failpoint;
+use rkv_types::{NodeInfo, failpoint};
 use rkv_wire::versions;
 
 /// Pause between two checks whether this node is the leader.
@@ -30,6 +30,7 @@ pub(super) async fn found(
     initialize(consensus).await?;
     let founder = Founder::of(config, consensus, root_password);
     let activate = activate_first(Arc::clone(consensus), module, founder);
+    let activate = RaftNode::as_founder(activate);
     consensus.node.tasks.spawn("first-module", activate);
     Ok(())
 }
@@ -37,7 +38,11 @@ pub(super) async fn found(
 /// Makes this node the only member of a new cluster, unless its log has members.
 async fn initialize(consensus: &Consensus) -> Result<(), StartError> {
     let local = &consensus.node.local;
-    let members = BTreeMap::from([(local.id, local.info())]);
+    let founder = NodeInfo {
+        is_forming: local.listed.as_ref().is_some_and(|it| it.nodes.len() > 1),
+        ..local.info()
+    };
+    let members = BTreeMap::from([(local.id, founder)]);
     match consensus.node.raft.initialize(members).await {
         Ok(()) => {
             let cluster = local.cluster().map(|cluster| cluster.to_string());

@@ -59,6 +59,7 @@ pub(super) async fn search(
             instance: InstanceId(random_bytes()?),
             raft_addr: addresses.raft_addr.clone(),
             http_addr: addresses.http_addr.clone(),
+            listed: Newcomer::names_of(listed),
         },
         listed,
         tls,

@@ -14,6 +14,8 @@ pub(super) struct Facts {
     pub(super) dir: String,
     /// From `--name`, for a node with `--initial-cluster`.
     pub(super) name: Option<String>,
+    /// The names in `--initial-cluster`.
+    pub(super) listed: Vec<String>,
     /// Whether the flags name a cluster to join.
     pub(super) joins: bool,
     pub(super) recorded: Recorded,
@@ -31,6 +33,8 @@ pub(super) struct Member {
     pub(super) cluster: Option<ClusterId>,
     /// The name that the membership has for the node's id.
     pub(super) name: Option<String>,
+    /// Whether the membership has another Raft address for the node's id.
+    pub(super) has_moved: bool,
     pub(super) standing: Standing,
 }
 
@@ -48,6 +52,11 @@ pub(super) fn directory(config: &Config, dir: &DataDir) -> Result<Facts, Storage
     Ok(Facts {
         dir: dir.path().display().to_string(),
         name: config.initial_cluster.as_ref().map(|it| it.name.clone()),
+        listed: config
+            .initial_cluster
+            .iter()
+            .flat_map(|it| it.nodes.keys().cloned())
+            .collect(),
         joins: config.joins(),
         recorded: dir.markers().read()?,
         etcd: etcd_folder::find(dir.path()).map(|it| etcd_folder::last_write(&it)),
@@ -77,6 +86,7 @@ pub(super) fn member(node: &RaftNode) -> Member {
         name: own
             .map(|it| it.name.to_string())
             .filter(|it| !it.is_empty()),
+        has_moved: own.is_some_and(|it| it.raft_addr != local.raft_addr),
         standing,
     }
 }

@@ -32,6 +32,7 @@ impl NewCluster {
             raft_addr: config::RAFT_ADDR.to_owned(),
             http_addr: config::SERVER_ADDR.to_owned(),
             instance: identity.instance,
+            is_forming: true,
             ..NodeInfo::default()
         };
         (identity.node_id, node)

@@ -123,7 +123,12 @@ impl Plan {
         let terms = terms.map(|id| **id.committed_leader_id());
         let voted = self.log.vote.map_or(0, |vote| vote.leader_id().term);
         let term = terms.fold(voted, u64::max) + 1;
-        let nodes = BTreeMap::from([(id, self.info.clone())]);
+        // The operator has given up the other nodes, so the cluster must not wait for them.
+        let node = NodeInfo {
+            is_forming: false,
+            ..self.info.clone()
+        };
+        let nodes = BTreeMap::from([(id, node)]);
         let log_id = LogId::new_term_index(term, index);
         let alone = Entry::new_membership(log_id, Membership::from(nodes));
         (Vote::new(term, id), alone)

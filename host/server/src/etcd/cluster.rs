@@ -14,18 +14,21 @@ use super::Etcd;
 use super::errors::{admin_status, change_status};
 use crate::request::tls::Tls;
 
-/// The Raft address in a member's list of peer URLs.
+/// The Raft address in a member's list of peer URLs. The URLs may differ in their scheme.
 fn raft_addr(urls: &[String]) -> Result<String, Status> {
-    let is_url = |url: &&String| url.contains("://");
-    let addr = match urls {
-        [] | [_] => urls
-            .first()
-            .filter(is_url)
-            .and_then(|url| peer_address(url)),
-        _ => return Err(Status::invalid_argument("rkv: a member has one peer URL")),
-    };
     let invalid = || Status::invalid_argument("etcdserver: given member URLs are invalid");
-    addr.map(str::to_owned).ok_or_else(invalid)
+    let addrs = urls
+        .iter()
+        .map(|url| peer_address(url).filter(|_| url.contains("://")));
+    let mut addrs = addrs.collect::<Option<Vec<_>>>().ok_or_else(invalid)?;
+    addrs.dedup();
+    match addrs[..] {
+        [] => Err(invalid()),
+        [addr] => Ok(addr.to_owned()),
+        _ => Err(Status::invalid_argument(
+            "rkv: a member has one peer address: give only the URL at which the other nodes reach it",
+        )),
+    }
 }
 
 impl Etcd {

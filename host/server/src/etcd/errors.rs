@@ -151,6 +151,7 @@ fn write(error: ProposeError) -> Status {
         ProposeError::NotLeader { .. } | ProposeError::NoLeader | ProposeError::NoQuorum => {
             Status::unavailable(NO_LEADER)
         }
+        ProposeError::Forming(_) => Status::unavailable(text),
         // The write may have been applied.
         ProposeError::Unknown(_) => Status::unavailable(TIMED_OUT),
         ProposeError::Overloaded { .. } | ProposeError::TooManyKeys => {

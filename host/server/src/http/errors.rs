@@ -226,7 +226,9 @@ impl From<ProposeError> for Problem {
         let problem = match error {
             ProposeError::NotLeader { node, .. } => Self::not_leader(node, detail),
             ProposeError::NoLeader => Self::unavailable("no_leader", "No leader", detail),
-            ProposeError::NoQuorum => Self::unavailable("no_quorum", "No quorum", detail),
+            ProposeError::NoQuorum | ProposeError::Forming(_) => {
+                Self::unavailable("no_quorum", "No quorum", detail)
+            }
             ProposeError::Overloaded { limit } => Self::overloaded(detail, limit),
             ProposeError::TooManyKeys => Self::overloaded(detail, rkv_raft::MAX_KEYS),
             ProposeError::Loading => loading(detail),

@@ -34,6 +34,9 @@ struct OutcomeMessage {
     /// older builds understand.
     #[prost(bool, tag = "19")]
     is_loading: bool,
+    /// The text of `ProposeError::Forming`. The outcome is then `NoQuorum`.
+    #[prost(string, optional, tag = "21")]
+    forming: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -98,6 +101,10 @@ struct MemoryMessage {
 impl From<&ForwardedOutcome> for OutcomeMessage {
     fn from(outcome: &ForwardedOutcome) -> Self {
         let is_loading = outcome.0 == Err(ProposeError::Loading);
+        let forming = match &outcome.0 {
+            Err(ProposeError::Forming(reason)) => Some(reason.clone()),
+            _ => None,
+        };
         let outcome = match &outcome.0 {
             Ok(response) => Outcome::Response(response.clone()),
             Err(ProposeError::Refused(failure)) => Outcome::Refused(FailureMessage {
@@ -113,7 +120,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
                 node: node.to_wire().into(),
             }),
             Err(ProposeError::NoLeader) => Outcome::NoLeader(Nothing {}),
-            Err(ProposeError::NoQuorum) => Outcome::NoQuorum(Nothing {}),
+            Err(ProposeError::NoQuorum | ProposeError::Forming(_)) => Outcome::NoQuorum(Nothing {}),
             Err(ProposeError::Overloaded { limit }) => Outcome::Overloaded(*limit as u64),
             Err(ProposeError::Full { used, limit }) => Outcome::Full(MemoryMessage {
                 used: *used,
@@ -133,6 +140,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
         Self {
             outcome: Some(outcome),
             is_loading,
+            forming,
         }
     }
 }
@@ -157,7 +165,9 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
                 node: NodeInfo::read(node)?,
             },
             Outcome::NoLeader(Nothing {}) => ProposeError::NoLeader,
-            Outcome::NoQuorum(Nothing {}) => ProposeError::NoQuorum,
+            Outcome::NoQuorum(Nothing {}) => message
+                .forming
+                .map_or(ProposeError::NoQuorum, ProposeError::Forming),
             Outcome::Overloaded(limit) => ProposeError::Overloaded {
                 limit: usize::try_from(limit).unwrap_or(usize::MAX),
             },
@@ -196,6 +206,7 @@ mod tests {
             },
             ProposeError::NoLeader,
             ProposeError::NoQuorum,
+            ProposeError::Forming(text()),
             ProposeError::Overloaded { limit: 7 },
             ProposeError::Full { used: 2, limit: 1 },
             ProposeError::NoRoom("quota".to_owned()),

@@ -1,0 +1,127 @@
+//! A new cluster of listed nodes acknowledges no write before all of them vote.
+
+use reqwest::Method;
+use rkv_tests::command_line::said;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{NamedNodes, NodeSpec, run_program};
+
+const FLAGS: &[&str] = &["--request-timeout-ms", "2000"];
+
+/// Three listed nodes, of which the third crashes when it has got its id.
+async fn without_the_third() -> NamedNodes {
+    let mut nodes = NamedNodes::new(3, FLAGS);
+    nodes.node(3).spec_mut().failpoints = Some("enrolled-before-identity=return".to_owned());
+    (1..=3).for_each(|position| nodes.start_node(position));
+    nodes.node(3).exit(TIMEOUT).await;
+    nodes.node(3).spec_mut().failpoints = None;
+    nodes
+}
+
+/// Repeats a write until its refusal has this text. Panics if a write is acknowledged.
+async fn is_refused(nodes: &NamedNodes, position: u64, text: &str) {
+    let client = nodes.client(position);
+    until("the write is refused", TIMEOUT, async || {
+        let put = client
+            .try_send(Method::POST, "/v3/kv/put", r#"{"key":"YQ=="}"#)
+            .await?;
+        assert_ne!(put.status, 200, "{put:?}");
+        check(put.text().contains(text), || put.text().to_owned())
+    })
+    .await;
+}
+
+async fn is_accepted(nodes: &NamedNodes, position: u64) {
+    let client = nodes.client(position);
+    until("the write is acknowledged", TIMEOUT, async || {
+        // The key `a` with the value `b`.
+        let put = client
+            .try_send(
+                Method::POST,
+                "/v3/kv/put",
+                r#"{"key":"YQ==","value":"Yg=="}"#,
+            )
+            .await?;
+        check(put.status == 200, || put.text().to_owned())
+    })
+    .await;
+}
+
+/// The founder used to acknowledge writes while it was the only voter.
+#[tokio::test]
+async fn the_first_write_survives_the_loss_of_the_founder() {
+    let mut nodes = NamedNodes::new(3, &[]);
+    (1..=3).for_each(|position| nodes.start_node(position));
+    is_accepted(&nodes, 1).await;
+    nodes.wipe(1);
+    let client = nodes.client(2);
+    until("the others serve the write", TIMEOUT, async || {
+        let read = client
+            .try_send(Method::POST, "/v3/kv/range", r#"{"key":"YQ=="}"#)
+            .await?;
+        check(read.text().contains("Yg=="), || read.text().to_owned())
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn the_wait_outlasts_a_restart_and_an_election_and_ends_with_the_last_vote() {
+    let mut nodes = without_the_third().await;
+    is_refused(&nodes, 2, "It waits for n3:").await;
+    nodes.node(1).kill9();
+    nodes.start_node(1);
+    is_refused(&nodes, 1, "It waits for n3:").await;
+    let first = [nodes.node(1).spec().http_addr];
+    let members = nodes.client(1).servers().await;
+    let second = members.iter().find(|it| it.name.as_deref() == Some("n2"));
+    let second = second.expect("a member").id.to_string();
+    said(&first, &["leader", &second], 0).await;
+    is_refused(&nodes, 1, "It waits for n3:").await;
+    nodes.start_node(3);
+    is_accepted(&nodes, 1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn a_shorter_list_ends_the_wait_for_good() {
+    let mut nodes = without_the_third().await;
+    is_refused(&nodes, 1, "It waits for n3:").await;
+    for position in 1..=2 {
+        let node = nodes.node(position);
+        node.kill9();
+        let list = node.spec_mut().flags.last_mut().expect("the list");
+        list.truncate(list.find(",n3=").expect("the third node"));
+        node.start();
+    }
+    is_accepted(&nodes, 1).await;
+    for position in 1..=2 {
+        nodes.node(position).kill9();
+        nodes.start_node(position);
+    }
+    is_accepted(&nodes, 1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn a_cluster_of_one_grows_without_a_wait_but_a_restored_node_waits() {
+    let mut nodes = NamedNodes::new(1, FLAGS);
+    nodes.start_node(1);
+    is_accepted(&nodes, 1).await;
+    let second = nodes.prepare();
+    nodes.node(1).kill9();
+    nodes.start_node(1);
+    is_accepted(&nodes, 1).await;
+
+    let backup = nodes.cluster.folder().join("backup.rkv");
+    let first = [nodes.node(1).spec().http_addr];
+    said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
+    nodes.wipe(1);
+    let mut restore = NodeSpec::bare_command();
+    restore.arg("restore").arg(&backup).arg("--data-dir");
+    restore.arg(nodes.cluster.data_dir(1));
+    run_program(restore).await;
+    nodes.start_node(1);
+    is_refused(&nodes, 1, "It waits for n2:").await;
+    nodes.start_node(second);
+    is_accepted(&nodes, 1).await;
+}
