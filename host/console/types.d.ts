@@ -96,6 +96,8 @@ type Stats = {
 
 type NodeStats = { id: number; stats: Stats | null };
 
+type Outage = { summary: string; steps: { text: string; command: string | null }[] };
+
 type Activation = {
   module: string;
   since: number;

@@ -8,3 +8,4 @@ mod page;
 mod probes;
 mod prometheus;
 mod requests;
+mod signals;

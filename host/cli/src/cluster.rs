@@ -15,7 +15,7 @@ use crate::args::{LimitFlags, Node};
 use crate::machine::switch::{Target, older_node};
 use crate::output::{Output, ask_on_terminal};
 use crate::secret::{SecretFile, is_stdout};
-use crate::stats::{Cluster, Usage, warning_line};
+use crate::stats::{Cluster, Outage, Usage, warning_line};
 
 const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
                     then `rkv auth on`";
@@ -37,10 +37,9 @@ async fn list(client: &Client) -> anyhow::Result<Vec<Member>> {
 }
 
 pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Outcome> {
-    let members = list(client).await?;
+    let mut members = list(client).await?;
     // Send both concurrently, because each request waits for unreachable nodes.
     let (fsm, stats) = tokio::join!(client.get_json::<Value>("/fsm"), Cluster::ask(client));
-    let fsm = fsm?;
     // Older nodes do not have this route.
     let auth: Value = client.get_json("/auth").await.unwrap_or_default();
     let is_remote = (members.iter().map(|member| &member.node.http_addr))
@@ -56,16 +55,30 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
             (Cluster::default(), [warning].into())
         }
     };
+    let outage = stats.no_majority.as_ref().map(Outage::lines);
+    let fsm = match (fsm, &outage) {
+        (Err(error), Some(lines)) => bail!("{}\n{error}", lines.join("\n")),
+        (fsm, _) => fsm?,
+    };
+    if outage.is_some() {
+        // `/servers` still counts a node that has just failed.
+        for Member { node, .. } in &mut members {
+            node.leader = false;
+            node.reachable = stats.answering().any(|(id, _)| id == node.id);
+        }
+    }
     warnings.extend(open.then(|| OPEN.to_owned()));
     let usage = stats.usage();
     let status = json!({
         "nodes": members, "state_machine": fsm["active"], "open": open,
         "machines": usage, "warnings": warnings, "upgrade_unfinished": stats.awaits_finish(),
+        "no_majority": stats.no_majority,
     });
     output.print(&status, |_| {
         let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
         let active = &fsm["active"];
-        let mut lines = table(&members);
+        let mut lines = outage.clone().unwrap_or_default();
+        lines.extend(table(&members));
         lines.push(format!(
             "state machine: {} {}",
             text(&active["name"]),
@@ -116,10 +129,12 @@ fn is_loopback(addr: &str) -> bool {
 
 /// One tab-separated line per node.
 fn table(members: &[Member]) -> Vec<String> {
+    let has_leader = members.iter().any(|member| member.node.leader);
     let line = |Member { node, name }: &Member| {
         let state = match (node.leader, node.reachable) {
             (true, _) => "leader",
-            (false, true) => "follows",
+            (false, true) if has_leader => "follows",
+            (false, true) => "waits",
             (false, false) => "silent",
         };
         let tab = if name.is_empty() { "" } else { "\t" };

@@ -13,9 +13,43 @@ use crate::output::shown;
 /// The first log version that needs `rkv upgrade finish`. Nodes raise the log version to earlier ones automatically.
 const FIRST_FINISHED_BY_HAND: u32 = 6;
 
+/// The most memory that a module of 32-bit WebAssembly can have.
+const MAX_MEMORY_MIB: u64 = 4096;
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) no_majority: Option<Outage>,
+}
+
+/// Fewer than a majority of the voters answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Outage {
+    summary: String,
+    steps: Vec<Step>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Step {
+    text: String,
+    command: Option<String>,
+}
+
+impl Outage {
+    /// The finding, then each step with its command on a line of its own.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        // `shown` would double the backslashes of a quoted word.
+        let safe = |text: &str| text.replace(char::is_control, " ");
+        let summary = safe(&self.summary);
+        let mut lines = vec![format!("no majority: {summary}. Writes are refused")];
+        for Step { text, command } in &self.steps {
+            let end = if command.is_some() { ':' } else { '.' };
+            lines.push(format!("  {}{end}", safe(text)));
+            lines.extend(command.iter().map(|it| format!("    {}", safe(it))));
+        }
+        lines
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,6 +69,8 @@ pub(crate) struct Stats {
     machines: BTreeMap<String, Fsm>,
     warnings: Vec<String>,
     #[serde(skip_serializing)]
+    checks: BTreeMap<String, Option<String>>,
+    #[serde(skip_serializing)]
     time_ms: Option<i64>,
     #[serde(skip_serializing)]
     receiving: Option<Receiving>,
@@ -45,6 +81,8 @@ pub(crate) struct Stats {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Fsm {
+    #[serde(skip_serializing)]
+    module: Option<String>,
     pub(crate) commands: u64,
     pub(crate) queries: u64,
     pub(crate) memory_bytes: u64,
@@ -96,7 +134,42 @@ pub(crate) fn memory(bytes: u64, limit: Option<u64>) -> String {
     }
 }
 
+impl Fsm {
+    /// Adds the command that doubles the limit to the warning of a full machine.
+    fn with_advice(&self, name: &str, warning: &str) -> String {
+        let doubled = |bytes: u64| 2 * bytes.div_ceil(1 << 20);
+        let flags = match (self.map, self.memory_limit_bytes) {
+            (Some(map), _) if warning.starts_with("quota: ") => {
+                Some(format!("--quota-mb {}", doubled(map.quota_bytes)))
+            }
+            (None, Some(limit)) if warning.starts_with("memory: ") => {
+                let mib = doubled(limit).min(MAX_MEMORY_MIB);
+                ((mib << 20) > limit).then(|| format!("--memory-mb {mib} --from-snapshot"))
+            }
+            _ => None,
+        };
+        match (&self.module, flags) {
+            (Some(id), Some(flags)) => {
+                format!("{warning}: `rkv machine activate {name} {id} {flags}`")
+            }
+            _ => warning.to_owned(),
+        }
+    }
+}
+
 impl Stats {
+    /// The failed checks that the rest of the status does not show, and that do not pass by waiting for a moment.
+    fn failures(&self) -> impl Iterator<Item = &String> {
+        let is_shown = move |name: &str| match name {
+            "applied" | "module" | "digest" | "leader" => true,
+            "voter" => self.state == "Learner",
+            _ => false,
+        };
+        let checks = self.checks.iter().filter(move |(name, _)| !is_shown(name));
+        let reasons = checks.filter_map(|(_, reason)| reason.as_ref());
+        reasons.filter(move |reason| !self.warnings.iter().any(|it| it.ends_with(reason.as_str())))
+    }
+
     fn machines(&self) -> impl Iterator<Item = (&str, &Fsm)> {
         let others = self.machines.iter().map(|(name, fsm)| (name.as_str(), fsm));
         iter::once((MAIN, &self.fsm)).chain(others)
@@ -153,8 +226,9 @@ impl Cluster {
         let mut all: BTreeSet<String> = self.wrong_clocks().collect();
         for (id, stats) in self.answering() {
             for (name, fsm) in stats.machines() {
-                all.extend(fsm.warnings.iter().map(|warning| match name {
-                    MAIN => warning.clone(),
+                let warnings = fsm.warnings.iter().map(|it| fsm.with_advice(name, it));
+                all.extend(warnings.map(|warning| match name {
+                    MAIN => warning,
                     name => format!("machine {name}: {warning}"),
                 }));
                 if let Some(reason) = &fsm.quarantine {
@@ -170,6 +244,11 @@ impl Cluster {
                 let arrived = memory(bytes, Some(total_bytes));
                 all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
             }
+            all.extend(
+                stats
+                    .failures()
+                    .map(|it| format!("node {id} is not ready: {it}")),
+            );
             for warning in &stats.warnings {
                 // The text names the member, and several nodes may report it, so omit the reporting node.
                 if warning.starts_with("members: ") {
@@ -218,6 +297,33 @@ mod tests {
         }
         assert!(!cluster(&[node(1, 5)]).awaits_finish());
         assert!(!cluster(&[]).awaits_finish());
+    }
+
+    #[test]
+    fn the_advice_for_a_full_machine_is_a_command() {
+        let map = json!({ "used_bytes": 15 << 20, "quota_bytes": 16 << 20 });
+        let main =
+            json!({ "module": "abc", "map": map, "warnings": ["quota: full", "timers: late"] });
+        let jobs =
+            json!({ "module": "def", "memory_limit_bytes": 8 << 20, "warnings": ["memory: full"] });
+        let cluster = cluster(&[json!({ "fsm": main, "machines": { "jobs": jobs } })]);
+        let expected = [
+            "machine jobs: memory: full: `rkv machine activate jobs def --memory-mb 16 --from-snapshot`",
+            "quota: full: `rkv machine activate main abc --quota-mb 32`",
+            "timers: late",
+        ];
+        assert_eq!(Vec::from_iter(cluster.warnings()), expected);
+    }
+
+    #[test]
+    fn a_failed_check_is_a_warning() {
+        let cluster = cluster(&[
+            json!({ "state": "Leader", "checks": { "disk": "stalled", "quorum": null } }),
+            json!({ "state": "Learner", "checks": { "voter": "not promoted", "applied": "behind" } }),
+            json!({ "checks": { "voter": "a rival" }, "warnings": ["members: a rival"] }),
+        ]);
+        let expected = ["members: a rival", "node 1 is not ready: stalled"];
+        assert_eq!(Vec::from_iter(cluster.warnings()), expected);
     }
 
     #[test]

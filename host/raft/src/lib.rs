@@ -45,7 +45,7 @@ pub use node::{Checkpoints, NodeParts, RaftNode, ReadError, start};
 pub use peers::fuzz;
 pub use peers::{History, Network};
 pub use serve::serve;
-pub use status::{Check, ServerReport, Status};
+pub use status::{Check, Condition, Outage, ServerReport, Status};
 
 pub use rkv_machine::RollbackPlan;
 pub use rkv_machine::{

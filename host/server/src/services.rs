@@ -37,6 +37,7 @@ impl Services {
         let admin = Arc::new(admin::Service::new(
             Arc::clone(consensus),
             limits.body_timeout,
+            settings.has_etcd_health,
         ));
         let machines = machines::Service::new(Arc::clone(consensus), limits, listeners.clone());
         Self {

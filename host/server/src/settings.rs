@@ -15,6 +15,8 @@ pub(crate) type Files = &'static [(&'static str, &'static [u8])];
 pub struct Settings {
     /// The files of the web console. `None` to serve none.
     pub console: Option<Files>,
+    /// Whether health checks have the meaning and the format of etcd's.
+    pub has_etcd_health: bool,
     /// Limits for requests.
     pub limits: RequestLimits,
     /// Additional host names that browsers may use for this node.

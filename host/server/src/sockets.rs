@@ -61,7 +61,11 @@ impl Sockets {
     pub async fn serve_while_waiting(&self, reason: &watch::Receiver<String>) -> Infallible {
         let answer = |request: Request<hyper::body::Incoming>| {
             let (status, text) = match request.uri().path() {
-                "/livez" => (StatusCode::OK, "ok\n".to_owned()),
+                "/livez" | "/livez/serializable_read" => (StatusCode::OK, "ok\n".to_owned()),
+                "/health" => (
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    serde_json::json!({"health": "false", "reason": *reason.borrow()}).to_string(),
+                ),
                 _ => (
                     StatusCode::SERVICE_UNAVAILABLE,
                     format!(

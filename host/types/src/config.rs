@@ -160,6 +160,8 @@ pub struct Config {
     pub allowed_hosts: Vec<String>,
     /// Whether the node serves the web console.
     pub has_console: bool,
+    /// Whether health checks have the meaning and the format of etcd's.
+    pub has_etcd_health: bool,
     /// HTTP addresses of members to join, with `https://` in front if they use TLS. Empty to bootstrap a new cluster.
     pub join: Vec<String>,
     /// The invitation with which this node joins a secure cluster.

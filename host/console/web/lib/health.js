@@ -5,8 +5,7 @@ import { answering, machinesOf, monitor } from "./monitor.js";
 
 /** @typedef {{ tone: Tone, nodes: number[], what: string, remedy?: string }} Finding */
 
-const MAJORITY =
-  "Start the missing nodes, or repair the network between them. If they are lost for good, use rkvd recover.";
+const MAJORITY = "Start the missing nodes, or repair the network between them.";
 
 /**
  * For each check of `/readyz`.
@@ -33,6 +32,7 @@ export const failedChecks = (stats) => Object.entries(stats.checks ?? {}).filter
 
 /** The node that leads and has a majority. */
 export function leader() {
+  if (monitor.outage) return undefined;
   const leaders = answering().filter((it) => it.state === "Leader" && !it.checks?.quorum);
   return leaders.sort((a, b) => b.term - a.term)[0];
 }
@@ -40,14 +40,12 @@ export function leader() {
 function attendance() {
   const voters = (leader() ?? answering().find((it) => it.id === monitor.own) ?? answering()[0])?.voters ?? [];
   const present = answering().filter((it) => voters.includes(it.id));
-  return { voters, present, majority: Math.floor(voters.length / 2) + 1 };
+  return { present, majority: Math.floor(voters.length / 2) + 1 };
 }
 
 /** Says how many nodes answer, if they are known to be too few to elect a leader. */
 export function missingMajority() {
-  const { voters, present, majority } = attendance();
-  if (monitor.error || !monitor.time || leader() || present.length >= majority) return null;
-  return `No majority: ${present.length} of ${counted(voters.length, "node")} answering, ${majority} needed`;
+  return monitor.outage && !monitor.error ? `No majority: ${monitor.outage.summary}` : null;
 }
 
 /** @param {Stats} stats @returns {Omit<Finding, "nodes">[]} */

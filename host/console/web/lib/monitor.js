@@ -23,6 +23,8 @@ export const monitor = Object.assign(new EventTarget(), {
   nodes: [],
   /** @type {Member[]} */
   members: [],
+  /** @type {Outage | null} */
+  outage: null,
   /** When `nodes` was last known, in ms since 1970. */
   time: 0,
   /**
@@ -95,6 +97,7 @@ export async function look(signal) {
     ]);
     const [before, seconds] = [monitor.nodes, (Date.now() - monitor.time) / 1000];
     Object.assign(monitor, { own: own.id, nodes: cluster.nodes, members, time: Date.now(), error: null });
+    monitor.outage = cluster.no_majority ?? null;
     monitor.samples = monitor.samples.filter((it) => it.time > monitor.time - KEPT_MS);
     if (before.length && seconds > 0) monitor.samples.push(sample(before, seconds));
   } catch (error) {

@@ -146,6 +146,16 @@ const findingBox = ({ tone, nodes, what, remedy }) =>
     remedy && h("p", "", remedy),
   );
 
+/** @param {Outage} outage */
+const outageBox = ({ steps }) =>
+  notice(
+    "bad",
+    steps.map(({ text, command }) => [
+      h("p", "", text, command ? ":" : "."),
+      command && copyable(command, "the command"),
+    ]),
+  );
+
 export const clusterScreen = () =>
   view("page", (signal) => {
     const [sentence, summary, found] = [h("div", { role: "status" }), h("p", "hint"), h("div", "stack")];
@@ -159,7 +169,8 @@ export const clusterScreen = () =>
         monitor.nodes.length > 0 && counted(monitor.nodes.length, "node"),
         head && ` · node ${head.id} leads in term ${head.term}`,
       );
-      patch(found, monitor.error ? problem(monitor.error) : findings().map(findingBox));
+      const boxes = [monitor.outage && outageBox(monitor.outage), findings().map(findingBox)];
+      patch(found, monitor.error ? problem(monitor.error) : boxes);
       patch(
         nodes,
         table(

@@ -56,6 +56,12 @@ impl ClusterView {
         Some((id, self.membership().get_node(&id)?))
     }
 
+    /// The leader that reports name. A leader without a quorum refuses requests, and steps down only later.
+    pub(crate) fn leader_with_quorum(&self) -> Option<NodeId> {
+        let (id, _) = self.leader()?;
+        self.has_quorum().then_some(id)
+    }
+
     /// The leader and its term.
     pub fn leadership(&self) -> Option<Leadership> {
         let (leader, _) = self.leader()?;

@@ -66,7 +66,7 @@ pub struct NodeStatus {
     pub state: Role,
     /// The node's current term.
     pub term: u64,
-    /// The leader, as far as the node knows.
+    /// The leader, as far as the node knows. `None` on a leader that no majority answers.
     pub leader: Option<NodeId>,
     /// The last entry in the node's log.
     pub last_log_index: Option<LogIndex>,
@@ -98,6 +98,9 @@ pub struct NodeStatus {
     pub log: LogStatus,
     /// Each check of `/readyz`, with the reason if it fails.
     pub checks: BTreeMap<String, Option<String>>,
+    /// The absolute path of the node's data directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<String>,
     /// The size of the newest snapshot.
     pub snapshot_bytes: Option<u64>,
     /// The progress of the snapshot that the node is receiving from a peer, if any.

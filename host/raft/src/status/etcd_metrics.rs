@@ -7,7 +7,9 @@ use rkv_metrics::Page;
 use rkv_types::NodeId;
 
 /// Metrics of rkv, and the names of etcd's metrics with the same meaning.
-const SAME: [(&str, &str); 5] = [
+const SAME: [(&str, &str); 7] = [
+    ("rkv_raft_has_leader", "etcd_server_has_leader"),
+    ("rkv_raft_is_leader", "etcd_server_is_leader"),
     (
         "rkv_raft_leader_changes_total",
         "etcd_server_leader_changes_seen_total",
@@ -69,18 +71,6 @@ pub(super) fn write(node: &RaftNode, main: &MachineHandle, status: &NodeStatus, 
         view.soft_limit() as f64,
     );
     let view = node.view();
-    // A leader of etcd steps down when it loses its majority. A leader of rkv may only refuse requests.
-    let has_leader = view.leader().is_some() && view.has_quorum();
-    page.flag(
-        "etcd_server_has_leader",
-        "Whether there is a leader.",
-        has_leader,
-    );
-    page.flag(
-        "etcd_server_is_leader",
-        "Whether this node leads.",
-        has_leader && view.is_leader(),
-    );
     let peers = view.membership().nodes().map(|(id, _)| *id);
     let peers: Vec<NodeId> = peers.filter(|id| *id != node.local.id).collect();
     node.local.traffic.write(&peers, page);

@@ -1,4 +1,4 @@
-//! The conditions behind `/livez` and `/readyz`.
+//! The checks that make up the condition of a node.
 
 /// A condition of a healthy node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +44,9 @@ impl Check {
         Self::Digest,
         Self::Voter,
     ];
+
+    /// Conditions for having a leader that can commit.
+    pub const LED: &'static [Self] = &[Self::Leader, Self::Quorum];
 
     /// The name in requests and answers.
     pub fn name(self) -> &'static str {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 
-use crate::base::{ClusterView, NodeStatus, Role};
+use crate::base::{ClusterView, NodeStatus};
 use crate::node::RaftNode;
 use rkv_machine::{MachineHandle, MachineStatus, MapStatus};
 use rkv_metrics::Page;
@@ -22,6 +22,11 @@ struct Follower {
 
 /// Writes the metrics of a node.
 pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
+    page.flag(
+        "rkv_ready",
+        "Whether this node passes all checks of /readyz.",
+        status.checks.values().all(Option::is_none),
+    );
     write_raft(node, status, page);
     write_log(&node.log, page);
     write_machines(handle, status, page);
@@ -33,12 +38,12 @@ fn write_raft(node: &RaftNode, status: &NodeStatus, page: &mut Page) {
     page.gauge("rkv_raft_term", "The term.", status.term as f64);
     page.flag(
         "rkv_raft_is_leader",
-        "Whether this node leads.",
-        status.state == Role::Leader,
+        "Whether this node leads, and a majority answers it.",
+        status.leader == Some(status.id),
     );
     page.flag(
         "rkv_raft_has_leader",
-        "Whether this node knows a leader.",
+        "Whether this node knows a leader that can commit.",
         status.leader.is_some(),
     );
     page.flag(

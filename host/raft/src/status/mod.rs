@@ -1,9 +1,11 @@
 //! The status and health of this node and of the cluster.
 
+mod condition;
 mod contacts;
 mod etcd_metrics;
 mod health;
 mod metrics;
+mod outage;
 mod service_metrics;
 
 use std::fmt::Debug;
@@ -21,9 +23,11 @@ use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
 use rkv_wire::versions;
 
+pub use condition::Condition;
 use contacts::Contacts;
 pub use health::Check;
 use metrics::lag;
+pub use outage::Outage;
 
 /// Committed entries that may wait to be applied. etcd refuses requests above the same number.
 const MAX_APPLY_LAG: u64 = 5_000;
@@ -75,7 +79,7 @@ impl Status {
             newest_log_version: versions::newest_log(),
             state: view.role(),
             term: metrics.current_term,
-            leader: view.leader().map(|(id, _)| id),
+            leader: view.leader_with_quorum(),
             last_log_index: metrics.last_log_index,
             committed_index: index(&metrics.local_committed),
             applied_index: self.main().applied(),
@@ -91,10 +95,8 @@ impl Status {
             ca_steps,
             warnings: self.warnings(),
             log: self.node.log.stats().into(),
-            checks: Check::READY
-                .iter()
-                .map(|it| (it.name().to_owned(), self.check(*it).err()))
-                .collect(),
+            checks: self.condition().by_name(),
+            data_dir: self.data_dir(),
             snapshot_bytes: self.node.snapshots.sizes().pop(),
             receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
@@ -104,6 +106,11 @@ impl Status {
             ),
             server: self.server.get().map(|server| server.report()),
         }
+    }
+
+    fn data_dir(&self) -> Option<String> {
+        let dir = std::path::absolute(self.node.snapshots.path().parent()?).ok()?;
+        Some(dir.display().to_string())
     }
 
     fn main(&self) -> &MachineHandle {
@@ -188,6 +195,14 @@ impl Status {
         join_all(ask).await
     }
 
+    /// The loss of the majority, if the result of [`Self::cluster`] shows one.
+    pub fn outage(&self, nodes: &[ClusterStatus]) -> Option<Outage> {
+        let view = self.node.view();
+        let members = view.membership().nodes();
+        let addrs = members.map(|(id, node)| (*id, node.http_addr.clone()));
+        Outage::of(self.node.local.id, nodes, &addrs.collect())
+    }
+
     /// The time that the wall clocks of a majority of the voters have reached, in ms since 1970.
     /// `None` if too few voters answer.
     pub async fn time_of_majority(&self) -> Option<u64> {
@@ -214,7 +229,7 @@ impl Status {
         let view = self.node.view();
         let contacts = self.contacts.get(&self.node, &view).await;
         let voters = view.voters();
-        let leader = view.leader().map(|(id, _)| id);
+        let leader = view.leader_with_quorum();
         let server = |(id, node): (&NodeId, &NodeInfo)| {
             let contact = contacts.get(id);
             let is_voter = voters.contains(id);
@@ -240,6 +255,30 @@ impl Status {
         let status = self.node();
         metrics::write(&self.node, self.main(), &status, page);
         etcd_metrics::write(&self.node, self.main(), &status, page);
+    }
+
+    /// Runs all checks.
+    pub fn condition(&self) -> Condition {
+        let failure = |check: &Check| Some((*check, self.check(*check).err()?));
+        let (view, id) = (self.node.view(), self.node.local.id);
+        let member = view.membership().get_node(&id);
+        Condition {
+            failures: Check::READY.iter().filter_map(failure).collect(),
+            refuses_puts: self.is_full() || !self.node.cluster().alarms.is_empty(),
+            awaits_promotion: member.is_some_and(|it| it.awaits_promotion)
+                && !view.voters().contains(&id)
+                && self.node.removal().is_none(),
+        }
+    }
+
+    /// Whether writes that grow the store are refused, because the store or a disk is full.
+    pub fn is_full(&self) -> bool {
+        self.main().view().is_full() || self.node.is_disk_short()
+    }
+
+    /// Whether there is a leader that can commit.
+    pub fn has_leader(&self) -> bool {
+        self.node.view().leader_with_quorum().is_some()
     }
 
     /// Checks a condition. It uses only what this node knows already, neither the disk nor a peer, because

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
 
+use super::health_flags::HealthFlags;
 use super::name_flags::NameFlags;
 use crate::memory;
 use crate::telemetry::{self, LogFormat};
@@ -91,6 +92,9 @@ pub struct Flags {
         default_missing_value = "true"
     )]
     no_console: bool,
+
+    #[command(flatten)]
+    health: HealthFlags,
 
     /// Use TLS between nodes and for clients, with certificates that the cluster issues itself. A new cluster also gets
     /// the user root, whose certificate files are written to `client` in the data directory
@@ -386,6 +390,7 @@ impl Flags {
             server_advertise_addr: self.server_advertise_addr.or(listed_server_addr),
             allowed_hosts: self.allowed_hosts,
             has_console: !self.no_console,
+            has_etcd_health: self.health.etcd_health,
             join,
             invitation,
             join_token_file: self.join_token_file,

@@ -7,6 +7,7 @@
 mod config_file;
 mod etcd_flags;
 mod flags;
+mod health_flags;
 mod invocation;
 mod name_flags;
 mod settings;

@@ -34,6 +34,7 @@ pub(super) fn settings(config: &Config) -> Result<Settings, StartError> {
         .map(|path| Audit::open(path.clone()).map_err(|source| StartError::Audit { path, source }));
     Ok(Settings {
         console: config.has_console.then_some(rkv_console::FILES),
+        has_etcd_health: config.has_etcd_health,
         limits: config.limits.clone(),
         hosts: config.browser_hosts(),
         max_connections,

@@ -44,16 +44,22 @@ pub(crate) struct Service {
     cluster_requests: Semaphore,
     /// How long a client may pause while it reads a backup.
     body_timeout: Duration,
+    has_etcd_health: bool,
 }
 
 impl Service {
-    pub(crate) fn new(consensus: Arc<Consensus>, body_timeout: Duration) -> Self {
+    pub(crate) fn new(
+        consensus: Arc<Consensus>,
+        body_timeout: Duration,
+        has_etcd_health: bool,
+    ) -> Self {
         Self {
             consensus,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
             cluster_requests: Semaphore::new(MAX_CLUSTER_REQUESTS),
             body_timeout,
+            has_etcd_health,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The status of this node and of its cluster.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -8,7 +9,8 @@ use rkv_metrics::Page;
 use rkv_types::{NodeId, NodeInfo};
 
 use rkv_raft::{
-    Check, ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
+    Check, ClusterStatus, Condition, MachineHandle, NodeStatus, Outage, ProposeError, ReadError,
+    Role, ServerStatus,
 };
 
 use super::{Error, MAX_CLUSTER_REQUESTS, Service};
@@ -93,6 +95,11 @@ impl Service {
         Ok(self.consensus.status.cluster().await)
     }
 
+    /// The loss of the majority, if the result of [`Self::cluster`] shows one.
+    pub(crate) fn outage(&self, nodes: &[ClusterStatus]) -> Option<Outage> {
+        self.consensus.status.outage(nodes)
+    }
+
     /// The members, as this node sees them.
     pub(crate) async fn servers(&self) -> Vec<ServerStatus> {
         self.consensus.status.servers().await
@@ -145,12 +152,12 @@ impl Service {
 
     /// Whether there is a leader that can commit.
     pub(crate) fn has_leader(&self) -> bool {
-        self.check(Check::Leader).is_ok() && self.check(Check::Quorum).is_ok()
+        self.consensus.status.has_leader()
     }
 
     /// Whether writes that grow the store are refused, because the store or a disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.consensus.main.handle.view().is_full() || self.consensus.node.is_disk_short()
+        self.consensus.status.is_full()
     }
 
     /// The size of the store above which writes that grow it are refused, in bytes.
@@ -166,6 +173,24 @@ impl Service {
     /// Fails with the reason if a condition does not hold.
     pub(crate) fn check(&self, check: Check) -> Result<(), String> {
         self.consensus.status.check(check)
+    }
+
+    /// The result of every check.
+    pub(crate) fn condition(&self) -> Condition {
+        self.consensus.status.condition()
+    }
+
+    /// Fails unless a linearizable read of the store is possible within `limit`. The checks notice a lost majority
+    /// only after an election timeout.
+    pub(crate) async fn try_read(&self, limit: Duration) -> Result<(), String> {
+        let read = tokio::time::timeout(limit, self.consensus.main.reads.catch_up()).await;
+        let read = read.unwrap_or(Err(ReadError::Deadline(limit)));
+        read.map_err(|error| error.to_string())
+    }
+
+    /// Whether health checks have the meaning and the format of etcd's.
+    pub(crate) fn has_etcd_health(&self) -> bool {
+        self.has_etcd_health
     }
 
     /// Adds the metrics of consensus and all layers below it.

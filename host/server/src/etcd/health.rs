@@ -1,10 +1,12 @@
-//! gRPC's own services: health and reflection.
+//! The health checks of etcd's API, and gRPC's own services: health and reflection.
 
 use std::time::Duration;
 
 use axum::Router;
 use futures::stream::{self, BoxStream};
 use rkv_etcd_api::DESCRIPTORS;
+use rkv_etcd_api::store::RangeRequest;
+use rkv_raft::Check;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
@@ -16,12 +18,49 @@ use super::{Etcd, ended};
 /// How often the health is checked for clients that watch it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The key that `etcdctl endpoint health` reads.
+const PROBED_KEY: &[u8] = b"health";
+
 impl Etcd {
+    /// As in etcd, does not depend on a leader.
     fn health(&self) -> ServingStatus {
-        match self.shared.admin.health() {
-            Ok(()) => ServingStatus::Serving,
-            Err(_) => ServingStatus::NotServing,
+        match self.shared.admin.health().is_ok() && self.expect_voter().is_ok() {
+            true => ServingStatus::Serving,
+            false => ServingStatus::NotServing,
         }
+    }
+
+    /// With `--etcd-health`, fails unless this node votes.
+    fn expect_voter(&self) -> Result<(), Status> {
+        let admin = &self.shared.admin;
+        if !admin.has_etcd_health() {
+            return Ok(());
+        }
+        let condition = admin.condition();
+        match condition.expect(&[Check::Voter]) {
+            Ok(()) => Ok(()),
+            Err(_) if condition.awaits_promotion() => Err(Status::failed_precondition(
+                "etcdserver: rpc not supported for learner",
+            )),
+            // etcd's client repeats the call until its deadline.
+            Err(reason) => Err(Status::unavailable(format!("rkv: {reason}"))),
+        }
+    }
+
+    /// Fails the read of `etcdctl endpoint health` on a node that does not vote. Such a node serves all other reads.
+    pub(super) fn answer_probe(&self, range: &RangeRequest) -> Result<(), Status> {
+        match range.key[..] == *PROBED_KEY && range.range_end.is_empty() && !range.serializable {
+            true => self.expect_voter(),
+            false => Ok(()),
+        }
+    }
+
+    /// The error that `Status` reports with `--etcd-health` on a node that should vote and does not.
+    pub(super) fn missing_vote(&self) -> Option<String> {
+        let admin = &self.shared.admin;
+        let condition = admin.has_etcd_health().then(|| admin.condition())?;
+        let reason = condition.expect_due_vote().err()?;
+        Some(format!("rkv: {reason}"))
     }
 }
 

@@ -20,6 +20,7 @@ impl Kv for Etcd {
     ) -> Result<Response<RangeResponse>, Status> {
         let client = self.client(&request)?;
         let request = request.into_inner();
+        self.answer_probe(&request)?;
         let consistency = self.consistency(request.serializable, &client);
         let range = self.kv.range(request, consistency).await;
         let (revision, mut response, reserved) = range.map_err(status)?;

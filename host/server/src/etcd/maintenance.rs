@@ -103,12 +103,13 @@ impl Maintenance for Etcd {
         let sizes = sizes.unwrap_or([node.fsm.memory_bytes; 2]);
         let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         let [db_size, db_size_in_use] = sizes.map(signed);
-        let no_leader = (!self.shared.admin.has_leader()).then(|| NO_LEADER.to_owned());
-        // A leader of etcd steps down when it loses its majority.
-        let leader = node
-            .leader
-            .filter(|id| *id != node.id || no_leader.is_none());
-        let errors = [no_leader, node.stopped, node.fsm.quarantine];
+        let no_leader = node.leader.is_none().then(|| NO_LEADER.to_owned());
+        let errors = [
+            no_leader,
+            node.stopped,
+            node.fsm.quarantine,
+            self.missing_vote(),
+        ];
         let alarms = self.alarms().into_iter();
         let alarms = alarms.map(|it| {
             format!(
@@ -122,7 +123,7 @@ impl Maintenance for Etcd {
             version: ETCD_VERSION.to_owned(),
             db_size,
             db_size_in_use,
-            leader: leader.unwrap_or_default(),
+            leader: node.leader.unwrap_or_default(),
             raft_index: node.committed_index.unwrap_or_default(),
             raft_term: node.term,
             raft_applied_index: node.applied_index.unwrap_or_default(),

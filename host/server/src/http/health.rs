@@ -8,17 +8,23 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-use super::Api;
 use super::parameters::Parameters;
+use super::{Api, etcd_health};
 use crate::request::Problem;
 use rkv_raft::Check;
 
 pub(super) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+    if api.admin.has_etcd_health() {
+        return etcd_health::probe(&api, etcd_health::LIVE, &parameters).await;
+    }
     let probe = Probe::parse(Check::LIVE, &parameters)?;
     Ok(probe.answer("livez", |check| api.admin.check(check)))
 }
 
 pub(super) async fn ready(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+    if api.admin.has_etcd_health() {
+        return etcd_health::probe(&api, etcd_health::READY, &parameters).await;
+    }
     let mut probe = Probe::parse(Check::READY, &parameters)?;
     probe.warnings = api.admin.warnings();
     if probe.verbose {
@@ -27,12 +33,26 @@ pub(super) async fn ready(api: Api, parameters: Parameters) -> Result<Response, 
     Ok(probe.answer("readyz", |check| api.admin.check(check)))
 }
 
-pub(super) async fn live_check(api: Api, Path(name): Path<String>) -> Result<Response, Problem> {
+pub(super) async fn live_check(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    if let Some(group) = etcd_health::named(&api, etcd_health::LIVE, &name) {
+        return etcd_health::probe(&api, &[group], &parameters).await;
+    }
     let probe = Probe::one(Check::LIVE, &name)?;
     Ok(probe.answer("livez", |check| api.admin.check(check)))
 }
 
-pub(super) async fn ready_check(api: Api, Path(name): Path<String>) -> Result<Response, Problem> {
+pub(super) async fn ready_check(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    if let Some(group) = etcd_health::named(&api, etcd_health::READY, &name) {
+        return etcd_health::probe(&api, &[group], &parameters).await;
+    }
     let probe = Probe::one(Check::READY, &name)?;
     Ok(probe.answer("readyz", |check| api.admin.check(check)))
 }

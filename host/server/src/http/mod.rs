@@ -8,6 +8,7 @@ mod certificates;
 mod commands;
 mod console;
 mod errors;
+mod etcd_health;
 mod events;
 #[doc(hidden)]
 pub mod fuzz;

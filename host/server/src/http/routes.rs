@@ -202,8 +202,8 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/state" NOTHING, &[] => status::state: "Returns the role of the node";
         GET "/livez" NOTHING, &["verbose", "exclude"] => health::live: "Tells whether a restart would help";
         GET "/readyz" NOTHING, &["verbose", "exclude"] => health::ready: "Tells whether the node can serve requests";
-        GET "/livez/{check}" NOTHING, &[] => health::live_check: "Answers one check of /livez";
-        GET "/readyz/{check}" NOTHING, &[] => health::ready_check: "Answers one check of /readyz";
+        GET "/livez/{check}" NOTHING, &["verbose"] => health::live_check: "Answers one check of /livez";
+        GET "/readyz/{check}" NOTHING, &["verbose"] => health::ready_check: "Answers one check of /readyz";
         GET "/metrics" USER, &[] => metrics::scrape: "Returns metrics for Prometheus";
         GET "/backup" ROOT, &["consistency"] => backup::backup: "Returns a backup of the cluster";
         POST "/login" NOTHING, &[] => users::log_in: "Returns a token for a user and its password";

@@ -1,25 +1,28 @@
 //! `/health`, `/servers`, `/stats` and `/state`.
 
 use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use serde::Serialize;
 use serde_json::json;
 
-use super::Api;
 use super::parameters::Parameters;
+use super::{Api, etcd_health};
 use crate::request::{Monitoring, Problem};
-use rkv_raft::{Check, ClusterStatus, ServerStatus};
+use rkv_raft::{ClusterStatus, Outage, ServerStatus};
 
-/// Responds in etcd's format if the request asks for JSON or has etcd's parameters, as kubeadm's probes do, and on an
-/// address for metrics.
+/// Without `--etcd-health`, ignores alarms, and asks for a leader only if the request asks for JSON or has etcd's
+/// parameters, or on an address for metrics.
 pub(super) async fn health(
     api: Api,
     parameters: Parameters,
     headers: HeaderMap,
     monitoring: Option<Extension<Monitoring>>,
 ) -> Result<Response, Problem> {
+    if api.admin.has_etcd_health() {
+        return etcd_health::health(&api, &parameters).await;
+    }
     let is_serializable = parameters.text("serializable")?;
     let accepts = headers.get(ACCEPT).map_or(&b""[..], HeaderValue::as_bytes);
     if is_serializable.is_none()
@@ -30,18 +33,13 @@ pub(super) async fn health(
         api.admin.health()?;
         return Ok("health".into_response());
     }
-    let status = &api.admin;
-    let health = status.health().map_err(|error| error.to_string());
-    let health = health.and_then(|()| match is_serializable.as_deref() {
-        Some("true") => Ok(()),
-        _ => status.check(Check::Leader).and(status.check(Check::Quorum)),
-    });
+    let mut health = api.admin.health().map_err(|error| error.to_string());
+    if health.is_ok() && is_serializable.as_deref() != Some("true") {
+        health = etcd_health::expect_reads(&api, false).await;
+    }
     Ok(match health {
         Ok(()) => Json(json!({"health": "true"})).into_response(),
-        Err(reason) => {
-            let body = json!({"health": "false", "reason": reason});
-            (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
-        }
+        Err(reason) => etcd_health::unhealthy(&reason),
     })
 }
 
@@ -56,6 +54,8 @@ pub(super) async fn state(api: Api) -> &'static str {
 #[derive(Serialize)]
 struct Cluster {
     nodes: Vec<ClusterStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    no_majority: Option<Outage>,
 }
 
 pub(super) async fn stats(api: Api, parameters: Parameters) -> Result<Response, Problem> {
@@ -64,7 +64,8 @@ pub(super) async fn stats(api: Api, parameters: Parameters) -> Result<Response, 
         None | Some("node") => Ok(Json(status.node()).into_response()),
         Some("cluster") => {
             let nodes = status.cluster().await?;
-            Ok(Json(Cluster { nodes }).into_response())
+            let no_majority = status.outage(&nodes);
+            Ok(Json(Cluster { nodes, no_majority }).into_response())
         }
         Some(scope) => Err(Problem::bad_request(format!(
             "`{scope}` is not a scope: node (the default) or cluster"

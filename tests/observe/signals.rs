@@ -1,0 +1,162 @@
+//! `--etcd-health`, and the signals of a cluster without a majority.
+
+use std::collections::BTreeSet;
+
+use rkv_tests::command_line::said;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Answer, Client, Cluster, Links, NamedNodes, Traffic, assert_contains};
+use serde_json::{Value, json};
+
+use crate::page::Page;
+
+const ETCD_HEALTH: &[&str] = &["--etcd-health"];
+const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
+
+/// The request of `etcdctl endpoint health`.
+async fn read_health_key(node: &Client) -> Answer {
+    node.post("/v3/kv/range", r#"{"key":"aGVhbHRo"}"#).await
+}
+
+async fn wait_for_pass(node: &Client, path: &str) {
+    until("the check passes", TIMEOUT, async || {
+        node.passes(path).await
+    })
+    .await;
+}
+
+async fn wait_for_failure(node: &Client, path: &str, reason: &str) {
+    until("the check fails", TIMEOUT, async || {
+        let answer = node.try_send(reqwest::Method::GET, path, "").await?;
+        let has_failed = answer.status == 503 && answer.text().contains(reason);
+        check(has_failed, || answer.to_string())
+    })
+    .await;
+}
+
+/// A balancer kept such a follower in its pool.
+#[tokio::test]
+async fn a_follower_that_is_cut_off_is_unhealthy_and_alive() {
+    let links = Links::default();
+    let mut cluster = Cluster::with_links(links.clone(), ETCD_HEALTH);
+    cluster.grow_to(3).await;
+    let id = cluster.follower().await;
+    let node = cluster.client(id);
+    let others = BTreeSet::from_iter(cluster.others(id));
+    links.partition(&BTreeSet::from([id]), &others, Traffic::Drop);
+    // Already before the node has missed its leader.
+    node.get("/health").await.expect(503);
+    let no_leader = r#"{"health":"false","reason":"RAFT NO LEADER"}"#;
+    wait_for_failure(&node, "/health", no_leader).await;
+    wait_for_failure(&node, "/readyz", "[-]linearizable_read failed: ").await;
+    let local = node.get("/health?serializable=true").await.expect(200);
+    assert_eq!(local.text(), HEALTHY);
+    let live = node.get("/livez?verbose").await.expect(200);
+    assert_eq!(live.text(), "[+]serializable_read ok\nok\n");
+    for path in ["/readyz?exclude=linearizable_read", "/readyz/non_learner"] {
+        assert_eq!(node.get(path).await.expect(200).text(), "ok\n");
+    }
+    links.heal();
+    wait_for_pass(&node, "/health").await;
+}
+
+#[tokio::test]
+async fn an_alarm_fails_health_unless_it_is_excluded() {
+    let cluster = Cluster::start_with(1, ETCD_HEALTH).await;
+    let node = cluster.client(1);
+    assert_eq!(node.get("/health").await.expect(200).text(), HEALTHY);
+    let raise = r#"{"action":"ACTIVATE","memberID":1,"alarm":"NOSPACE"}"#;
+    node.post("/v3/maintenance/alarm", raise).await.expect(200);
+    wait_for_failure(&node, "/health?serializable=true", "ALARM NOSPACE").await;
+    for path in ["/health?exclude=NOSPACE", "/livez", "/readyz"] {
+        node.get(path).await.expect(200);
+    }
+}
+
+/// A script that rebuilt the hosts in turn lost the majority, because a learner was healthy.
+#[tokio::test]
+async fn a_rebuilt_node_is_healthy_only_once_it_votes() {
+    let mut nodes = NamedNodes::new(3, ETCD_HEALTH);
+    (1..=3).for_each(|position| nodes.start_node(position));
+    nodes.voters(3).await;
+    nodes.wipe(3);
+    nodes.start_node(3);
+    let node = nodes.client(3);
+    wait_for_pass(&node, "/health?serializable=true").await;
+    let stats = node.stats().await;
+    assert!(stats.voters.contains(&stats.id), "{stats:?}");
+    wait_for_pass(&node, "/health").await;
+    read_health_key(&node).await.expect(200);
+}
+
+#[tokio::test]
+async fn a_node_that_waits_to_join_is_unhealthy() {
+    let mut named = NamedNodes::new(3, ETCD_HEALTH);
+    named.start_node(1);
+    let path = "/health?serializable=true";
+    wait_for_failure(&named.client(1), path, r#""health":"false""#).await;
+
+    let mut cluster = Cluster::empty(ETCD_HEALTH);
+    let id = cluster.prepare();
+    let unreachable = cluster.node(id).spec().raft_addr;
+    cluster.node_mut(id).spec_mut().join = vec![unreachable];
+    cluster.node_mut(id).start();
+    let node = cluster.client(id);
+    wait_for_failure(&node, path, "does not vote").await;
+    assert_contains!(read_health_key(&node).await.text(), "does not vote");
+    node.get("/livez").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_learner_by_choice_answers_health_checks_as_a_learner_of_etcd() {
+    let mut nodes = NamedNodes::new(1, ETCD_HEALTH);
+    nodes.start_node(1);
+    nodes.voters(1).await;
+    let second = nodes.prepare();
+    let url = format!("http://{}", nodes.node(second).spec().raft_addr);
+    let add = json!({ "peerURLs": [url], "isLearner": true }).to_string();
+    let first = nodes.client(1);
+    first.post("/v3/cluster/member/add", add).await.expect(200);
+    nodes.start_node(second);
+    let learner = nodes.client(second);
+    wait_for_pass(&learner, "/health").await;
+    wait_for_failure(&learner, "/readyz", "[-]non_learner failed: ").await;
+    let probed = read_health_key(&learner).await;
+    assert_contains!(probed.text(), "rpc not supported for learner");
+    let other_key = r#"{"key":"YQ=="}"#;
+    learner.post("/v3/kv/range", other_key).await.expect(200);
+}
+
+/// `rkv status` called the survivor the leader, without a warning.
+#[tokio::test]
+async fn the_status_begins_with_a_lost_majority() {
+    let mut cluster = Cluster::start(3).await;
+    let survivor = cluster.leader().await;
+    let others = cluster.others(survivor);
+    cluster.kill_together(&others);
+    let nodes = [cluster.node(survivor).spec().http_addr];
+    let status = said(&nodes, &["status"], 0).await;
+    let first = "no majority: 1 of 3 nodes answering, 2 needed";
+    assert!(status.starts_with(first), "{status}");
+    assert!(!status.contains("\tleader"), "{status}");
+    assert_eq!(status.matches("\tsilent").count(), 2, "{status}");
+    let dir = cluster.data_dir(survivor);
+    let recover = format!("rkvd recover --data-dir {} --yes\n", dir.display());
+    assert!(status.contains(&recover), "{status}");
+
+    let node = cluster.client(survivor);
+    wait_for_failure(&node, "/readyz", "[-]quorum failed: ").await;
+    let page = Page::of(&node).await;
+    for name in [
+        "rkv_ready",
+        "rkv_raft_has_leader",
+        "rkv_raft_is_leader",
+        "etcd_server_has_leader",
+        "etcd_server_is_leader",
+    ] {
+        assert_eq!(page.value(name), Some(0.0), "{name}");
+    }
+    assert!(node.servers().await.iter().all(|it| !it.leader));
+    let of_etcd: Value = node.post("/v3/maintenance/status", "{}").await.json();
+    assert_eq!(of_etcd["errors"], json!(["etcdserver: no leader"]));
+    assert_eq!(node.get("/health").await.expect(200).text(), "health");
+}
