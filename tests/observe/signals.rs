@@ -77,6 +77,9 @@ async fn an_alarm_fails_health_unless_it_is_excluded() {
 async fn a_rebuilt_node_is_healthy_only_once_it_votes() {
     let mut nodes = NamedNodes::new(3, ETCD_HEALTH);
     (1..=3).for_each(|position| nodes.start_node(position));
+    // The founder is not ready while it has the only vote.
+    wait_for_pass(&nodes.client(1), "/readyz").await;
+    assert_eq!(nodes.client(1).stats().await.voters.len(), 3);
     nodes.voters(3).await;
     nodes.wipe(3);
     nodes.start_node(3);

@@ -23,7 +23,7 @@ pub enum Check {
     Module,
     /// The machine `main` is not quarantined: its state matches that of the majority.
     Digest,
-    /// The node votes.
+    /// The node votes, in a cluster that does not wait for further voters.
     Voter,
 }
 

@@ -398,7 +398,8 @@ impl Status {
             return Err(SetBack::Node.reason(self.node.local.id));
         }
         if view.voters().contains(&self.node.local.id) {
-            return self.node.expect_no_rival();
+            self.node.expect_no_rival()?;
+            return self.node.why_forming().map_or(Ok(()), Err);
         }
         Err("this node does not vote: it was not promoted yet, or is no member".to_owned())
     }
