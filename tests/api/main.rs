@@ -27,5 +27,6 @@ mod routes;
 mod status;
 mod store;
 mod tls;
+mod tls_settings;
 mod users;
 mod watches;

@@ -14,6 +14,7 @@ mod leadership;
 mod learners;
 mod names;
 mod partition;
+mod peer_tls;
 mod quorum;
 mod removal;
 mod renames;

@@ -3,6 +3,7 @@
 pub mod authority;
 pub mod limiter;
 pub mod node_tls;
+mod rules;
 pub mod stream;
 pub mod tasks;
 pub mod tls;

@@ -3,11 +3,13 @@
 //! A certificate names the node and its cluster instead of a host, so it stays valid after an address change or behind
 //! NAT.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 use rkv_auth::Authorities;
+use rkv_types::config::TlsProtocols;
 use rkv_types::{ClusterId, NodeId};
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject;
@@ -18,17 +20,18 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
-use tokio_util::either::Either;
 
 use crate::authority::{Contents, Purpose, issue};
-use crate::stream::{NetStream, Secured, Verifier};
+use crate::rules::{Guard, Party, Rules};
+use crate::stream::NetStream;
 use crate::tls::{JoinTls, provider, starts_handshake};
 
 /// This node's current TLS configuration for peer connections, if the cluster has an authority.
 #[derive(Debug, Default)]
 pub struct NodeTls {
     present: RwLock<Option<Arc<Present>>>,
-    verifiers: watch::Sender<Verifier>,
+    rules: watch::Sender<Rules>,
+    protocols: TlsProtocols,
     join: Option<Arc<JoinTls>>,
 }
 
@@ -83,12 +86,13 @@ pub(crate) fn mutual_configs(
     (chain, key): (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>),
     roots: Arc<RootCertStore>,
     verifier: Arc<dyn ClientCertVerifier>,
+    protocols: &TlsProtocols,
 ) -> Result<(ServerConfig, ClientConfig), rustls::Error> {
-    let mut server = ServerConfig::builder_with_provider(provider())
+    let mut server = ServerConfig::builder_with_provider(provider(protocols))
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain.clone(), key.clone_key())?;
-    let mut client = ClientConfig::builder_with_provider(provider())
+    let mut client = ClientConfig::builder_with_provider(provider(protocols))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)?;
@@ -101,9 +105,10 @@ pub(crate) fn mutual_configs(
 
 impl NodeTls {
     /// A node that has no certificate of its cluster yet. With `join`, it authenticates joining nodes.
-    pub fn new(join: Option<Arc<JoinTls>>) -> Self {
+    pub fn new(join: Option<Arc<JoinTls>>, protocols: TlsProtocols) -> Self {
         Self {
             join,
+            protocols,
             ..Self::default()
         }
     }
@@ -113,7 +118,7 @@ impl NodeTls {
         self.join.as_deref()
     }
 
-    /// Issues a new certificate for this node, and closes the connections that `authorities` do not trust.
+    /// Issues a new certificate for this node, and closes the connections that `authorities` do not allow.
     ///
     /// # Errors
     /// If the authority cannot be parsed.
@@ -137,10 +142,13 @@ impl NodeTls {
         }
         let issuer = Contents::of(&chain[0]).unwrap_or_default().issuer;
         let roots = Arc::new(roots);
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build();
+        let verifier = WebPkiClientVerifier::builder_with_provider(
+            Arc::clone(&roots),
+            provider(&self.protocols),
+        )
+        .build();
         let verifier = verifier.map_err(io::Error::other)?;
-        let configs = mutual_configs((chain, key), roots, Arc::clone(&verifier));
+        let configs = mutual_configs((chain, key), roots, Arc::clone(&verifier), &self.protocols);
         let (server, client) = configs.map_err(io::Error::other)?;
         *self.present.write() = Some(Arc::new(Present {
             server: Arc::new(server),
@@ -148,8 +156,32 @@ impl NodeTls {
             is_required: authorities.are_required,
             issuer,
         }));
-        self.verifiers.send_replace(Some(verifier));
+        self.rules.send_modify(|rules| {
+            rules.verifier = Some(verifier);
+            rules.needs_certificate = authorities.are_required;
+        });
         Ok(())
+    }
+
+    /// Closes the connections with these former members.
+    pub fn shut_out(&self, removed: BTreeSet<NodeId>) {
+        if self.rules.borrow().removed != removed {
+            self.rules.send_modify(|rules| rules.removed = removed);
+        }
+    }
+
+    /// Makes a connection with `node` fail as soon as that node is removed, its certificate is no longer trusted, or it
+    /// lacks a certificate of the cluster that has become required.
+    pub fn guard(&self, stream: &mut NetStream, node: NodeId) {
+        let chain = match stream.own_issuer {
+            Some(_) => stream.chain().to_vec(),
+            None => Vec::new(),
+        };
+        let mut rules = self.rules.subscribe();
+        // The rules may have changed since the handshake.
+        rules.mark_changed();
+        let node = Some(node);
+        stream.guard = Some(Guard::new(Party { chain, node }, rules));
     }
 
     fn present(&self) -> Option<Arc<Present>> {
@@ -169,14 +201,13 @@ impl NodeTls {
             .is_some_and(|present| present.is_required)
     }
 
-    /// Whether finishing the rotation will close this connection, because one of its two certificates is not from the
-    /// signing authority.
+    /// Whether the next change of the authorities may close this connection, because it does not have two certificates
+    /// from the signing authority.
     pub fn is_outdated(&self, stream: &NetStream) -> bool {
-        let (Either::Left(secured), Some(present)) = (stream, &*self.present.read()) else {
-            return false;
-        };
-        let peer = secured.peer.as_ref().map(|peer| &peer.issuer);
-        secured.own_issuer != present.issuer || peer != Some(&present.issuer)
+        self.present.read().as_ref().is_some_and(|present| {
+            let issuer = Some(&present.issuer);
+            stream.own_issuer.as_ref() != issuer || stream.peer().map(|peer| &peer.issuer) != issuer
+        })
     }
 
     /// Performs the client side of the handshake with `node`.
@@ -189,16 +220,15 @@ impl NodeTls {
         node: NodeId,
         cluster: ClusterId,
     ) -> io::Result<NetStream> {
-        let verifiers = self.verifiers.subscribe();
         let present = self
             .present()
             .ok_or_else(|| io::Error::other("this node has no certificate"))?;
         let name = ServerName::try_from(name_of(node, cluster)).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&present.client));
         let stream = connector.connect(name, stream).await?;
-        let mut secured = Secured::new(stream.into(), verifiers);
-        secured.own_issuer.clone_from(&present.issuer);
-        Ok(Either::Left(Box::new(secured)))
+        let mut stream = NetStream::secured(stream.into());
+        stream.own_issuer = Some(present.issuer.clone());
+        Ok(stream)
     }
 
     /// Performs the server side of the handshake, if the peer starts one, and returns how the peer authenticated.
@@ -213,14 +243,13 @@ impl NodeTls {
         stream: TcpStream,
         asked_for: impl FnOnce(NodeId, ClusterId),
     ) -> io::Result<(NetStream, Proof)> {
-        let verifiers = self.verifiers.subscribe();
         let present = self.present();
         if !starts_handshake(&stream).await? {
             let proof = match present.is_some_and(|present| present.is_required) {
                 true => Proof::Missing,
                 false => Proof::Unneeded,
             };
-            return Ok((Either::Right(stream), proof));
+            return Ok((NetStream::plain(stream), proof));
         }
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let is_join = (begun.client_hello().alpn())
@@ -230,7 +259,9 @@ impl NodeTls {
                 "a node wants to join with a secret or a certificate, and this one has neither";
             let join = self.join().ok_or_else(|| io::Error::other(reason))?;
             let stream = begun.into_stream(join.server()).await?;
-            return Ok((Secured::brief(stream.into()), Proof::Joiner));
+            let stream = NetStream::secured(stream.into());
+            join.expect_allowed(&stream)?;
+            return Ok((stream, Proof::Joiner));
         }
         if let Some((node, cluster)) = begun.client_hello().server_name().and_then(parts_of) {
             asked_for(node, cluster);
@@ -238,129 +269,12 @@ impl NodeTls {
         let present = present
             .ok_or_else(|| io::Error::other("a node wants TLS, and this one has no certificate"))?;
         let stream = begun.into_stream(Arc::clone(&present.server)).await?;
-        let secured = Secured::new(stream.into(), verifiers);
-        let names = secured.peer.clone().unwrap_or_default().hosts;
-        Ok((Either::Left(Box::new(secured)), Proof::Names(names)))
+        let mut stream = NetStream::secured(stream.into());
+        stream.own_issuer = Some(present.issuer.clone());
+        let names = stream.peer().cloned().unwrap_or_default().hosts;
+        Ok((stream, Proof::Names(names)))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use rkv_auth::{Authority, AuthorityPair};
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
-
-    use super::*;
-    use crate::authority::found;
-
-    const CLUSTER: ClusterId = ClusterId([7; 16]);
-
-    fn authorities(signer: &Authority, other: Option<&Authority>) -> Authorities {
-        Authorities {
-            nodes: signer.clone(),
-            others: other.map(|other| AuthorityPair {
-                nodes: other.clone(),
-                ..AuthorityPair::default()
-            }),
-            ..Authorities::default()
-        }
-    }
-
-    fn node(authority: &Authority, id: NodeId, are_required: bool) -> NodeTls {
-        let (tls, mut authorities) = (NodeTls::default(), authorities(authority, None));
-        authorities.are_required = are_required;
-        tls.renew(&authorities, (id, CLUSTER)).unwrap();
-        tls
-    }
-
-    /// Connects `from` to `to`, which is expected to be node 2. Returns both ends.
-    async fn meet(
-        from: &NodeTls,
-        to: &NodeTls,
-    ) -> (io::Result<NetStream>, io::Result<(NetStream, Proof)>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap());
-        let (stream, accepted) = tokio::join!(stream, listener.accept());
-        tokio::join!(
-            from.connect(stream.unwrap(), 2, CLUSTER),
-            to.accept(accepted.unwrap().0, |node, cluster| assert_eq!(
-                (node, cluster),
-                (2, CLUSTER)
-            ))
-        )
-    }
-
-    #[tokio::test]
-    async fn nodes_know_each_other_by_name() {
-        let authority = found("nodes").unwrap();
-        let (one, two) = (node(&authority, 1, true), node(&authority, 2, true));
-        let (dialled, accepted) = meet(&one, &two).await;
-        let (mut dialled, (mut accepted, proof)) = (dialled.unwrap(), accepted.unwrap());
-        assert!(proof.allows(1, CLUSTER));
-        assert!(!proof.allows(2, CLUSTER) && !proof.allows(1, ClusterId([8; 16])));
-        dialled.write_all(b"vote").await.unwrap();
-        dialled.flush().await.unwrap();
-        let mut read = [0; 4];
-        accepted.read_exact(&mut read).await.unwrap();
-        assert_eq!(&read, b"vote");
-    }
-
-    #[tokio::test]
-    async fn another_node_and_another_authority_are_refused() {
-        let authority = found("nodes").unwrap();
-        let one = node(&authority, 1, true);
-        let three = node(&authority, 3, true);
-        assert!(meet(&one, &three).await.0.is_err());
-        // A different authority, such as the one for clients.
-        let foreign = found("nodes").unwrap();
-        let (dialled, accepted) = meet(&node(&foreign, 1, true), &node(&authority, 2, true)).await;
-        assert!(dialled.is_err() && accepted.is_err());
-        assert!(meet(&one, &NodeTls::default()).await.1.is_err());
-    }
-
-    #[tokio::test]
-    async fn a_connection_lasts_for_as_long_as_its_authority_is_trusted() {
-        let (old, new) = (found("old").unwrap(), found("new").unwrap());
-        let (one, two) = (node(&old, 1, true), node(&old, 2, true));
-        let (dialled, accepted) = meet(&one, &two).await;
-        let (mut dialled, (mut accepted, _)) = (dialled.unwrap(), accepted.unwrap());
-        assert!(!one.is_outdated(&dialled));
-
-        // Nodes that are one rotation step apart still trust each other.
-        one.renew(&authorities(&new, Some(&old)), (1, CLUSTER))
-            .unwrap();
-        two.renew(&authorities(&old, Some(&new)), (2, CLUSTER))
-            .unwrap();
-        assert!(one.is_outdated(&dialled));
-        let (between, other_end) = meet(&one, &two).await;
-        assert!(other_end.is_ok() && one.is_outdated(&between.unwrap()));
-        dialled.write_all(b"ab").await.unwrap();
-        dialled.flush().await.unwrap();
-        assert_eq!(accepted.read_u8().await.unwrap(), b'a');
-
-        two.renew(&authorities(&new, None), (2, CLUSTER)).unwrap();
-        let broken = accepted.read_u8().await.unwrap_err();
-        assert_eq!(broken.kind(), io::ErrorKind::ConnectionAborted);
-        assert!(meet(&node(&old, 1, true), &two).await.1.is_err());
-        assert!(!one.is_outdated(&meet(&one, &two).await.0.unwrap()));
-    }
-
-    #[tokio::test]
-    async fn a_connection_without_tls_proves_nothing() {
-        let authority = found("nodes").unwrap();
-        for (is_required, expected) in [(true, Proof::Missing), (false, Proof::Unneeded)] {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let mut stream = TcpStream::connect(listener.local_addr().unwrap())
-                .await
-                .unwrap();
-            stream.write_all(&[0]).await.unwrap();
-            let accepted = listener.accept().await.unwrap().0;
-            let (_, proof) = node(&authority, 2, is_required)
-                .accept(accepted, |_, _| {})
-                .await
-                .unwrap();
-            assert_eq!(proof, expected);
-            assert_eq!(proof.allows(1, CLUSTER), !is_required);
-        }
-    }
-}
+mod tests;

@@ -15,16 +15,17 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rkv_auth::{Authorities, Stage};
-use rkv_types::config::{ClientTls, TlsClients, TlsFiles};
-use rustls::ServerConfig;
+use rkv_types::config::{ClientTls, TlsClients, TlsFiles, TlsProtocols, TlsVersion};
 use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::{ProtocolVersion, ServerConfig};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use crate::authority::{Contents, DAY, Purpose, issue, now};
-use crate::stream::{NetStream, Secured, Verifier};
+use crate::authority::{Contents, DAY, Purpose, found, issue, now};
+use crate::rules::{Guard, Party, Rules};
+use crate::stream::NetStream;
 pub use error::TlsError;
 use files::Texts;
 pub use files::{read_secret, without_marks};
@@ -51,8 +52,8 @@ pub(crate) async fn starts_handshake(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.peek(&mut first).await? > 0 && first[0] == HANDSHAKE)
 }
 
-/// The crypto provider for all connections.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+/// The crypto provider for all connections. rustls offers only the versions for which its provider has a suite.
+pub(crate) fn provider(protocols: &TlsProtocols) -> Arc<CryptoProvider> {
     #[allow(
         deprecated,
         reason = "aws-lc-rs adds post-quantum algorithms, and a minute to the build"
@@ -60,6 +61,13 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     // The default list begins with P-384, for which ring has no optimised code.
     provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
+    let listed = protocols.suites_of_1_2();
+    provider
+        .cipher_suites
+        .retain(|suite| match suite.version().version {
+            ProtocolVersion::TLSv1_3 => protocols.max == TlsVersion::V1_3,
+            _ => listed.contains(&suite.suite().as_str().unwrap_or_default()),
+        });
     Arc::new(provider)
 }
 
@@ -73,7 +81,7 @@ pub struct Certificate {
     /// `None` until there is an authority or a file.
     present: watch::Sender<Option<Arc<Present>>>,
     /// Always updated after `present`.
-    verifiers: watch::Sender<Verifier>,
+    rules: watch::Sender<Rules>,
     /// A hash of the inputs of the current configuration. The lock is held while the configuration is replaced.
     seen: Mutex<u64>,
     users: Users,
@@ -113,7 +121,7 @@ impl Certificate {
             authorities: Mutex::default(),
             present: watch::Sender::new(None),
             seen: Mutex::new(0),
-            verifiers: watch::Sender::default(),
+            rules: watch::Sender::default(),
             users: Users::default(),
             last_line: Mutex::default(),
         };
@@ -177,11 +185,12 @@ impl Certificate {
     /// If either side rejects the other's certificate, or the client aborts the handshake.
     pub async fn accept(&self, stream: TcpStream, is_lenient: bool) -> io::Result<Accepted> {
         if !starts_handshake(&stream).await? {
-            let stream = NetStream::Right(stream);
+            let stream = NetStream::plain(stream);
             return Ok(Accepted { stream, user: None });
         }
         let peer = stream.peer_addr()?;
-        let (verifiers, mut changes) = (self.verifiers.subscribe(), self.present.subscribe());
+        // Before the configuration is read, or a change during the handshake would be missed.
+        let (rules, mut changes) = (self.rules.subscribe(), self.present.subscribe());
         let present = changes
             .wait_for(Option::is_some)
             .await
@@ -201,15 +210,13 @@ impl Certificate {
         {
             tracing::warn!(%peer, %error, "a TLS handshake failed");
         }
-        let secured = Secured::new(accepted?.into(), verifiers);
-        let user = secured
-            .peer
-            .as_ref()
-            .map(|peer| self.users.note(peer, &present.own_issuers));
-        Ok(Accepted {
-            stream: NetStream::Left(Box::new(secured)),
-            user,
-        })
+        let mut stream = NetStream::secured(accepted?.into());
+        let user = (stream.peer()).map(|peer| self.users.note(peer, &present.own_issuers));
+        if user.is_some() {
+            let chain = stream.chain().to_vec();
+            stream.guard = Some(Guard::new(Party { chain, node: None }, rules));
+        }
+        Ok(Accepted { stream, user })
     }
 
     /// Rate-limits log lines about failed handshakes, which any client can cause.
@@ -256,11 +263,15 @@ impl Certificate {
             return Ok(false);
         }
         let texts = texts?;
+        let subject = self.names.first().map_or("rkv", String::as_str);
         let (chain, key) = match (texts.pair(&self.settings)?, &authorities) {
             (Some(pair), _) => pair,
             (None, Some(authorities)) => {
-                let subject = self.names.first().map_or("rkv", String::as_str);
                 issue(&authorities.clients, Purpose::Server, subject, &self.names)?.into_der()
+            }
+            (None, None) if self.settings.is_self_signed => {
+                let authority = found("rkv self-signed")?;
+                issue(&authority, Purpose::Server, subject, &self.names)?.into_der()
             }
             (None, None) => return Ok(false),
         };
@@ -271,7 +282,11 @@ impl Certificate {
         let trusted = texts.trusted(&self.settings, &own_roots)?;
         let configure = |needs_certificate| {
             let verifier = verifier(&trusted, needs_certificate)?;
-            let config = config((chain.clone(), key.clone_key()), verifier.clone())?;
+            let config = config(
+                (chain.clone(), key.clone_key()),
+                verifier.clone(),
+                &self.settings.protocols,
+            )?;
             Ok((Arc::new(config), verifier))
         };
         let unusable = |source| self.unusable(source);
@@ -284,7 +299,7 @@ impl Certificate {
             own_issuers: Contents::all_of(&own_roots).map(|it| it.subject).collect(),
             authorities,
         })));
-        self.verifiers.send_replace(verifier);
+        self.rules.send_modify(|rules| rules.verifier = verifier);
         Ok(true)
     }
 
@@ -328,6 +343,8 @@ mod tests {
             files: Some(files.clone()),
             client_ca: None,
             clients: TlsClients::Required,
+            is_self_signed: false,
+            protocols: TlsProtocols::default(),
         };
         Certificate::open(settings, Vec::new())
     }

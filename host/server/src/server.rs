@@ -25,7 +25,7 @@ use crate::http::{self, Api};
 use crate::request::{Monitoring, Relayed, tls};
 use crate::services::Services;
 use crate::settings::Settings;
-use crate::sockets::{ACCEPT_PAUSE, Sockets};
+use crate::sockets::{ACCEPT_PAUSE, Entrance, Sockets};
 use rkv_metrics::HttpMetrics;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
 use rkv_net::stream::{NetStream, socket};
@@ -122,13 +122,13 @@ impl Server {
             let accepted = tokio::select! {
                 () = self.stop.cancelled() => break,
                 accepted = sockets.accept() => {
-                    accepted.map(|(stream, peer, monitoring)| (NetStream::Right(stream), peer, (None, monitoring)))
+                    accepted.map(|(stream, peer, entrance)| (NetStream::plain(stream), peer, entrance))
                 }
                 Some(stream) = relayed.recv() => {
-                    socket(&stream).peer_addr().map(|peer| (stream, peer, (Some(Relayed), None)))
+                    socket(&stream).peer_addr().map(|peer| (stream, peer, Entrance::Relay))
                 }
             };
-            let (stream, peer, marks) = match accepted {
+            let (stream, peer, entrance) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept an HTTP connection");
@@ -151,7 +151,7 @@ impl Server {
             let connection = self.serve_connection(
                 Arc::clone(&builder),
                 stream,
-                marks,
+                (entrance, sockets.advertises_plain),
                 slot,
                 connections.watcher(),
                 self.is_audited.then_some(peer),
@@ -200,7 +200,7 @@ impl Server {
         &self,
         builder: Arc<auto::Builder<TokioExecutor>>,
         stream: NetStream,
-        (relayed, monitoring): (Option<Relayed>, Option<Monitoring>),
+        (entrance, advertises_plain): (Entrance, bool),
         slot: Slot,
         watcher: Watcher,
         peer: Option<SocketAddr>,
@@ -208,23 +208,28 @@ impl Server {
         let open = self.metrics.connect();
         let slot = Arc::new(slot);
         let router = TowerToHyperService::new(self.router.clone());
-        let certificate = self
-            .certificate
-            .clone()
-            .filter(|_| relayed.is_none() && monitoring.is_none());
+        let certificate = self.certificate.clone();
+        let relayed = (entrance == Entrance::Relay).then_some(Relayed);
+        let monitoring = (entrance == Entrance::Metrics).then_some(Monitoring);
         let (stop, access) = (self.stop.clone(), Arc::clone(&self.access));
         let first_request = first_request_timeout(Arc::clone(&slot), self.head_timeout);
         let established = Arc::clone(&slot);
         let connection = async move {
-            let (stream, tls, user) = match (certificate, stream) {
-                (Some(certificate), NetStream::Right(stream)) => {
+            let (stream, tls, user) = match (certificate, entrance) {
+                (Some(certificate), Entrance::Clients) => {
+                    let stream = stream.into_socket();
                     let accepted = tokio::select! {
                         () = stop.cancelled() => return Ok(()),
-                        accepted = tls::accept(stream, &certificate, access.expects_node()) => accepted?,
+                        accepted = tls::accept(stream, &certificate, access.expects_node(), advertises_plain) => accepted?,
                     };
                     (accepted.stream, Some(accepted.tls), accepted.user)
                 }
-                (_, stream) => (stream, None, None),
+                (Some(certificate), Entrance::Plain) => (
+                    stream,
+                    Some(tls::exempt(&certificate, advertises_plain)),
+                    None,
+                ),
+                _ => (stream, None, None),
             };
             let service = service_fn(move |mut request: Request<Incoming>| {
                 established.establish();

@@ -15,8 +15,6 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::request::Monitoring;
-
 /// The most connections that a node without a cluster serves at once, and how long each may last.
 const MAX_EARLY_CONNECTIONS: usize = 128;
 const EARLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,16 +27,32 @@ pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Sockets {
     /// These serve all routes.
     pub clients: Vec<TcpListener>,
+    /// These serve all routes, and never use TLS.
+    pub plain: Vec<TcpListener>,
+    /// Whether the address that clients are told belongs to `plain`.
+    pub advertises_plain: bool,
     /// These serve only metrics and probes, without TLS and authentication.
     pub metrics: Vec<TcpListener>,
 }
 
+/// Where a connection has arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Entrance {
+    Clients,
+    Plain,
+    Metrics,
+    /// The Raft address, on which another node forwards requests.
+    Relay,
+}
+
 impl Sockets {
     /// Accepts a connection on any socket. Cancel safe.
-    pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, Option<Monitoring>)> {
-        let clients = self.clients.iter().map(|it| (it, None));
-        let all = clients.chain(self.metrics.iter().map(|it| (it, Some(Monitoring))));
-        let count = self.clients.len() + self.metrics.len();
+    pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, Entrance)> {
+        let clients = self.clients.iter().map(|it| (it, Entrance::Clients));
+        let all = clients
+            .chain(self.plain.iter().map(|it| (it, Entrance::Plain)))
+            .chain(self.metrics.iter().map(|it| (it, Entrance::Metrics)));
+        let count = self.clients.len() + self.plain.len() + self.metrics.len();
         poll_fn(|context| {
             // Begin anywhere, so that a busy socket cannot starve the others.
             for (socket, kind) in all

@@ -3,6 +3,8 @@
 mod error;
 mod initial_cluster;
 mod invitation;
+mod tls;
+mod tls_protocols;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,8 +12,10 @@ use std::time::Duration;
 
 use crate::NodeId;
 pub use error::ConfigError;
-pub use initial_cluster::{InitialCluster, JoinProof, is_node_name, peer_address};
+pub use initial_cluster::{AllowedNames, InitialCluster, JoinProof, is_node_name, peer_address};
 pub use invitation::Invitation;
+pub use tls::{ClientTls, TlsClients, TlsFiles};
+pub use tls_protocols::{TlsProtocols, TlsVersion, cipher_suite};
 
 /// Where a node listens for other nodes, if nothing else is set.
 pub const RAFT_ADDR: &str = "127.0.0.1:10001";
@@ -99,38 +103,6 @@ pub struct RequestLimits {
     pub body_timeout: Duration,
 }
 
-/// How a node serves its clients by TLS.
-#[derive(Debug, Clone)]
-pub struct ClientTls {
-    /// The certificate. `None` for one that the cluster's own authority signs.
-    pub files: Option<TlsFiles>,
-    /// A file with CA certificates, for verifying the members that this node joins and, in addition
-    /// to the cluster's own CA, for verifying client certificates.
-    pub client_ca: Option<PathBuf>,
-    /// Whether clients must use TLS or present a certificate.
-    pub clients: TlsClients,
-}
-
-/// The certificate with which a node answers its clients.
-#[derive(Debug, Clone)]
-pub struct TlsFiles {
-    /// A file with the certificate and any intermediate certificates.
-    pub certificate: PathBuf,
-    /// A file with the certificate's private key.
-    pub key: PathBuf,
-}
-
-/// What clients have to do on a node that has a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TlsClients {
-    /// Clients may use TLS.
-    Optional,
-    /// Clients must use TLS.
-    Required,
-    /// Clients must use TLS and present a certificate.
-    Certified,
-}
-
 /// The configuration of a node.
 #[derive(Debug, Clone)]
 pub struct Config {
@@ -150,6 +122,8 @@ pub struct Config {
     pub server_addr: String,
     /// Further addresses that serve the same as `server_addr`.
     pub extra_server_addrs: Vec<String>,
+    /// Further addresses for clients, which never use TLS.
+    pub plain_server_addrs: Vec<String>,
     /// Addresses that serve only metrics and probes, without TLS and authentication.
     pub metrics_addrs: Vec<String>,
     /// The address that other nodes connect to, `host:port`. `None` for `raft_addr`.
@@ -225,6 +199,7 @@ impl Config {
     pub fn browser_hosts(&self) -> Vec<String> {
         let addresses = self.server_advertise_addr.iter().chain([&self.server_addr]);
         let addresses = addresses.chain(&self.extra_server_addrs);
+        let addresses = addresses.chain(&self.plain_server_addrs);
         let known = addresses.filter_map(|addr| Some(addr.rsplit_once(':')?.0.to_owned()));
         known.chain(self.allowed_hosts.iter().cloned()).collect()
     }
@@ -236,7 +211,7 @@ impl Config {
 
     /// Whether the settings alone give this node a certificate for clients.
     pub fn has_certificate(&self) -> bool {
-        self.secure || self.tls.files.is_some()
+        self.secure || self.tls.files.is_some() || self.tls.is_self_signed
     }
 
     /// The host names and addresses that this node's certificate for clients must list.
@@ -306,11 +281,7 @@ impl Config {
                 return Err(ConfigError::Zero(flag));
             }
         }
-        let demands_certificates =
-            self.has_certificate() && self.tls.clients == TlsClients::Certified;
-        if demands_certificates && self.tls.client_ca.is_none() && !self.secure {
-            return Err(ConfigError::NoClientCa);
-        }
+        self.validate_tls()?;
         self.validate_membership()?;
         self.validate_addresses()?;
         Ok(self)
@@ -330,7 +301,10 @@ impl Config {
             ),
             (
                 has_proof && !has_name,
-                Needs("--cluster-secret-file or --join-cert", "--name"),
+                Needs(
+                    "--cluster-secret-file, --join-cert or --join-self-signed",
+                    "--name",
+                ),
             ),
             (
                 has_name && self.secure && !has_proof,
@@ -360,6 +334,7 @@ impl Config {
         }
         for (flag, addrs) in [
             ("--extra-server-addr", &self.extra_server_addrs),
+            ("--plain-server-addr", &self.plain_server_addrs),
             ("--metrics-addr", &self.metrics_addrs),
         ] {
             if let Some(addr) = addrs.iter().find(|addr| !is_host_port(addr)) {

@@ -140,7 +140,7 @@ fn all<T: PemObject>(text: &str) -> Result<Vec<T>, pem::Error> {
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, date_time_ymd};
-    use rkv_types::config::TlsClients;
+    use rkv_types::config::{TlsClients, TlsProtocols};
 
     use super::*;
     use crate::authority::found;
@@ -166,6 +166,8 @@ mod tests {
             files: None,
             client_ca: Some(file.path().to_owned()),
             clients: TlsClients::Required,
+            is_self_signed: false,
+            protocols: TlsProtocols::default(),
         };
         for lists in [[&old, &new], [&new, &old]] {
             let lists = lists.map(|list| list.pem().unwrap()).concat();

@@ -1,27 +1,30 @@
-//! TLS between nodes that are not in one cluster yet.
+//! TLS between nodes that do not have the certificates of one cluster yet.
 //!
 //! Both sides present a certificate. It is either the operator's, or from a CA that each node derives from the shared
-//! secret. The secret itself is never sent.
+//! secret. The secret itself is never sent. Without authentication, the nodes derive that CA from a public text.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use rkv_types::config::{ClientTls, JoinProof, TlsClients};
+use rkv_types::config::{AllowedNames, ClientTls, JoinProof, TlsClients, TlsProtocols};
+use rustls::client::verify_server_name;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject;
+use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::files::{Texts, Trusted, read_secret};
+use super::files::{Pair, Texts, Trusted, read_secret};
 use super::settings::verifier;
 use super::{INTERVAL, TlsError};
 use crate::authority::{Purpose, derive, issue};
 use crate::node_tls::mutual_configs;
-use crate::stream::{NetStream, Secured};
+use crate::stream::NetStream;
 
 /// The host name in the certificates that are derived from a secret.
 const NAME: &str = "join.rkv.internal";
@@ -33,6 +36,7 @@ const MIN_SECRET_BYTES: usize = 32;
 #[derive(Debug)]
 pub struct JoinTls {
     proof: JoinProof,
+    protocols: TlsProtocols,
     /// With the time at which the files were read.
     configs: Mutex<(Instant, Configs)>,
 }
@@ -47,16 +51,50 @@ impl JoinTls {
     ///
     /// # Errors
     /// If a file cannot be used.
-    pub fn open(proof: JoinProof) -> Result<Self, TlsError> {
-        let configs = Mutex::new((Instant::now(), load(&proof)?));
-        Ok(Self { proof, configs })
+    pub fn open(proof: JoinProof, protocols: TlsProtocols) -> Result<Self, TlsError> {
+        let configs = Mutex::new((Instant::now(), load(&proof, &protocols)?));
+        Ok(Self {
+            proof,
+            protocols,
+            configs,
+        })
+    }
+
+    /// Whether a node that completes the handshake has proved that it may join.
+    pub fn authenticates(&self) -> bool {
+        !matches!(self.proof, JoinProof::SelfSigned)
+    }
+
+    /// Fails unless the certificate of the other node has an allowed name.
+    pub(crate) fn expect_allowed(&self, stream: &NetStream) -> io::Result<()> {
+        let JoinProof::Certificate { allowed, .. } = &self.proof else {
+            return Ok(());
+        };
+        let name = stream.peer().cloned().unwrap_or_default().common_name;
+        let is_valid_for = |host: &String| {
+            let parsed = stream.chain().first().map(ParsedCertificate::try_from);
+            match (parsed, ServerName::try_from(host.as_str())) {
+                (Some(Ok(parsed)), Ok(host)) => verify_server_name(&parsed, &host).is_ok(),
+                _ => false,
+            }
+        };
+        let flag = match allowed {
+            AllowedNames::Common(names) if !names.contains(&name) => "--join-allowed-cn",
+            AllowedNames::Hosts(hosts) if !hosts.iter().any(is_valid_for) => {
+                "--join-allowed-hostname"
+            }
+            _ => return Ok(()),
+        };
+        Err(io::Error::other(format!(
+            "the certificate of the other node, with the common name {name:?}, has none of the names in {flag}"
+        )))
     }
 
     fn configs(&self) -> Configs {
         let (read_at, configs) = &mut *self.configs.lock();
         if read_at.elapsed() >= INTERVAL {
             *read_at = Instant::now();
-            match load(&self.proof) {
+            match load(&self.proof, &self.protocols) {
                 Ok(newer) => *configs = newer,
                 Err(error) => tracing::warn!(%error, "joins still use the earlier files"),
             }
@@ -75,6 +113,7 @@ impl JoinTls {
     pub async fn connect(&self, stream: TcpStream, addr: &str) -> io::Result<NetStream> {
         let (host, advice) = match self.proof {
             JoinProof::Secret(_) => (NAME, "the same --cluster-secret-file"),
+            JoinProof::SelfSigned => (NAME, "--join-self-signed"),
             JoinProof::Certificate { .. } => (
                 addr.rsplit_once(':').map_or(addr, |(host, _)| host),
                 "a --join-cert for its address, from a CA in --join-ca",
@@ -86,7 +125,10 @@ impl JoinTls {
             .connect(name.map_err(io::Error::other)?, stream)
             .await
         {
-            Ok(stream) => Ok(Secured::brief(stream.into())),
+            Ok(stream) => {
+                let stream = NetStream::secured(stream.into());
+                self.expect_allowed(&stream).map(|()| stream)
+            }
             Err(error) => Err(io::Error::other(format!(
                 "{error}; every node must run rkvd, and needs {advice}"
             ))),
@@ -94,27 +136,37 @@ impl JoinTls {
     }
 }
 
-fn load(proof: &JoinProof) -> Result<Configs, TlsError> {
-    let (JoinProof::Secret(path) | JoinProof::Certificate { ca: path, .. }) = proof;
+/// A certificate from the CA that belongs to `secret`, and that CA.
+fn derived(secret: &str) -> Result<(Option<Pair>, Trusted), TlsError> {
+    let authority = derive(secret.as_bytes())?;
+    let issued = issue(&authority, Purpose::Node, NAME, &[NAME.to_owned()])?;
+    let mut roots = RootCertStore::empty();
+    let root = CertificateDer::from_pem_slice(authority.certificate.as_bytes());
+    roots.add_parsable_certificates(root);
+    let (roots, revoked) = (Arc::new(roots), Vec::new());
+    Ok((Some(issued.into_der()), Trusted { roots, revoked }))
+}
+
+fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Configs, TlsError> {
+    let path = match proof {
+        JoinProof::Secret(path) | JoinProof::Certificate { ca: path, .. } => path.clone(),
+        JoinProof::SelfSigned => PathBuf::new(),
+    };
     let unusable = |reason: String| TlsError::Authorities {
         path: path.clone(),
         reason,
     };
     let (pair, trusted) = match proof {
-        JoinProof::Secret(path) => {
-            let authority = derive(read_secret(path, MIN_SECRET_BYTES)?.as_bytes())?;
-            let issued = issue(&authority, Purpose::Node, NAME, &[NAME.to_owned()])?;
-            let mut roots = RootCertStore::empty();
-            let root = CertificateDer::from_pem_slice(authority.certificate.as_bytes());
-            roots.add_parsable_certificates(root);
-            let (roots, revoked) = (Arc::new(roots), Vec::new());
-            (Some(issued.into_der()), Trusted { roots, revoked })
-        }
-        JoinProof::Certificate { files, ca } => {
+        JoinProof::Secret(path) => derived(&read_secret(path, MIN_SECRET_BYTES)?)?,
+        // Too short to be the secret of any cluster.
+        JoinProof::SelfSigned => derived(NAME)?,
+        JoinProof::Certificate { files, ca, .. } => {
             let settings = ClientTls {
                 files: Some(files.clone()),
                 client_ca: Some(ca.clone()),
                 clients: TlsClients::Certified,
+                is_self_signed: false,
+                protocols: protocols.clone(),
             };
             let texts = Texts::read(&settings)?;
             (texts.pair(&settings)?, texts.trusted(&settings, "")?)
@@ -124,9 +176,9 @@ fn load(proof: &JoinProof) -> Result<Configs, TlsError> {
     let Some((pair, verifier)) = pair.zip(verifier) else {
         return Err(unusable("there are none".to_owned()));
     };
-    let (mut server, mut client) =
-        mutual_configs(pair, trusted.roots, verifier).map_err(|source| match proof {
-            JoinProof::Secret(_) => unusable(source.to_string()),
+    let (mut server, mut client) = mutual_configs(pair, trusted.roots, verifier, protocols)
+        .map_err(|source| match proof {
+            JoinProof::Secret(_) | JoinProof::SelfSigned => unusable(source.to_string()),
             JoinProof::Certificate { files, .. } => TlsError::Unusable {
                 certificate: files.certificate.clone(),
                 key: files.key.clone(),
@@ -141,9 +193,11 @@ fn load(proof: &JoinProof) -> Result<Configs, TlsError> {
 #[cfg(test)]
 mod tests {
     use rkv_types::ClusterId;
+    use rkv_types::config::TlsFiles;
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::authority::found;
     use crate::node_tls::{NodeTls, Proof};
 
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
@@ -151,13 +205,17 @@ mod tests {
     fn with_secret(text: impl AsRef<[u8]>) -> Result<JoinTls, TlsError> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
-        JoinTls::open(JoinProof::Secret(file.path().to_owned()))
+        JoinTls::open(
+            JoinProof::Secret(file.path().to_owned()),
+            TlsProtocols::default(),
+        )
     }
 
     /// The proof that the accepting node sees, if both sides complete the handshake.
     async fn meet(from: &str, to: Option<&str>) -> Option<Proof> {
         let from = with_secret(from).unwrap();
-        let to = NodeTls::new(to.map(|secret| Arc::new(with_secret(secret).unwrap())));
+        let to = to.map(|secret| Arc::new(with_secret(secret).unwrap()));
+        let to = NodeTls::new(to, TlsProtocols::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap());
         let (stream, accepted) = tokio::join!(stream, listener.accept());
@@ -177,6 +235,50 @@ mod tests {
         assert!(!proof.allows(1, ClusterId([0; 16])));
         assert_eq!(meet(SECRET, Some(&SECRET.to_uppercase())).await, None);
         assert_eq!(meet(SECRET, None).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_certificate_needs_an_allowed_name() {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, text).unwrap();
+            path
+        };
+        let authority = found("peers").unwrap();
+        let hosts = ["127.0.0.1", "*.peers.example"].map(str::to_owned);
+        let issued = issue(&authority, Purpose::Node, "peer", &hosts).unwrap();
+        let open = |allowed| {
+            let files = TlsFiles {
+                certificate: write("peer.crt", &issued.certificate()),
+                key: write("peer.key", &issued.key()),
+            };
+            let ca = write("ca.crt", &authority.certificate);
+            let proof = JoinProof::Certificate { files, ca, allowed };
+            JoinTls::open(proof, TlsProtocols::default()).unwrap()
+        };
+        let or_other = |name: &str| vec!["other".to_owned(), name.to_owned()];
+        for (allowed, is_accepted) in [
+            (AllowedNames::Common(or_other("peer")), true),
+            (AllowedNames::Common(or_other("127.0.0.1")), false),
+            (AllowedNames::Hosts(or_other("127.0.0.1")), true),
+            (AllowedNames::Hosts(or_other("a.peers.example")), true),
+            (AllowedNames::Hosts(or_other("peer")), false),
+        ] {
+            let from = open(AllowedNames::Any);
+            let to = NodeTls::new(
+                Some(Arc::new(open(allowed.clone()))),
+                TlsProtocols::default(),
+            );
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let stream = TcpStream::connect(listener.local_addr().unwrap());
+            let (stream, accepted) = tokio::join!(stream, listener.accept());
+            let (_dialled, accepted) = tokio::join!(
+                from.connect(stream.unwrap(), "127.0.0.1:1"),
+                to.accept(accepted.unwrap().0, |_, _| {})
+            );
+            assert_eq!(accepted.is_ok(), is_accepted, "{allowed:?}");
+        }
     }
 
     #[test]

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use rkv_types::config::TlsProtocols;
 use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 
 use super::files::{Pair, Trusted};
 use super::provider;
-use crate::stream::Verifier;
+use crate::rules::Verifier;
 
 /// The HTTP versions offered by ALPN. gRPC clients require `h2`.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -20,8 +21,10 @@ pub(super) fn verifier(
     if trusted.roots.is_empty() {
         return Ok(None);
     }
+    // A verifier uses only the provider's algorithms for signatures.
+    let provider = provider(&TlsProtocols::default());
     let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(&trusted.roots), provider())
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(&trusted.roots), provider)
             .with_crls(trusted.revoked.clone())
             .only_check_end_entity_revocation()
             // Not every authority has a revocation list.
@@ -37,8 +40,9 @@ pub(super) fn verifier(
 pub(super) fn config(
     (chain, key): Pair,
     verifier: Verifier,
+    protocols: &TlsProtocols,
 ) -> Result<ServerConfig, rustls::Error> {
-    let builder = ServerConfig::builder_with_provider(provider());
+    let builder = ServerConfig::builder_with_provider(provider(protocols));
     let builder = builder.with_safe_default_protocol_versions()?;
     let knows_clients = verifier.is_some();
     let builder = match verifier {

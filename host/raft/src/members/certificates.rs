@@ -1,8 +1,9 @@
 //! How the nodes of a cluster get certificates for each other.
 //!
 //! The certificate authorities are replicated state, and each node uses them to issue its own
-//! certificate. Until all nodes have one, a peer without a certificate is called without TLS. Then
-//! a log entry makes TLS mandatory, permanently.
+//! certificate. Until all nodes have one, a peer without a certificate is called with the proof for
+//! joins, or else without TLS. Then a log entry makes the certificates mandatory, permanently, which
+//! closes all other connections.
 //!
 //! A rotation replaces the authorities in steps. Nodes that are one step apart still accept each other, so a step that
 //! changes the signing CA or the trusted CAs waits until every member has taken the previous step.
@@ -17,8 +18,8 @@ use rkv_wire::{Proposal, Reply};
 
 use crate::base::{MembershipError, ProposeError};
 use crate::node::RaftNode;
-use crate::peers::Target;
-use crate::peers::dial::open_secure;
+use crate::peers::dial::{Protection, dial_with};
+use crate::peers::{Lane, Target};
 
 /// How long members that answer may take for a step of a rotation.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -112,18 +113,37 @@ impl RaftNode {
         }
     }
 
-    /// Whether every other member answers by TLS, with a certificate of this cluster.
-    pub async fn members_have_certificates(&self) -> bool {
-        let Some(cluster) = self.local.cluster() else {
-            return false;
-        };
+    /// Whether the cluster has other members than this node.
+    pub fn has_peers(&self) -> bool {
+        let view = self.view();
+        view.membership()
+            .nodes()
+            .any(|(id, _)| *id != self.local.id)
+    }
+
+    /// The reason for each other member that does not answer with a certificate of this cluster.
+    pub async fn members_without_certificates(&self) -> Vec<String> {
+        self.members_without(Protection::Cluster).await
+    }
+
+    /// If this node has a proof for joins, the reason for each other member that does not answer with such a proof.
+    pub async fn members_without_join_proof(&self) -> Vec<String> {
+        match self.local.tls.join() {
+            Some(_) => self.members_without(Protection::Join).await,
+            None => Vec::new(),
+        }
+    }
+
+    async fn members_without(&self, protection: Protection) -> Vec<String> {
         let view = self.view();
         let members = view.membership().nodes();
-        let others = members.filter(|(id, _)| **id != self.local.id);
-        let opened = others.map(async |(id, node)| {
-            let opened = open_secure(&self.local, &Target::of(*id, node), cluster).await;
-            opened.is_ok()
+        // A member that has not started gets the authorities when it joins.
+        let others = members.filter(|(id, node)| **id != self.local.id && !node.is_unstarted());
+        let failures = others.map(async |(id, node)| {
+            let target = Target::of(*id, node);
+            let dialled = dial_with(&self.local, &target, Lane::Control, protection).await;
+            dialled.err().map(|error| format!("node {id}: {error}"))
         });
-        join_all(opened).await.into_iter().all(|is_open| is_open)
+        join_all(failures).await.into_iter().flatten().collect()
     }
 }

@@ -262,7 +262,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (left, right) = tokio::join!(TcpStream::connect(address), listener.accept());
         let follower = frame::connection(right.unwrap().0);
-        let leader = AppendConnection::new(frame::connection(NetStream::Right(left.unwrap())));
+        let leader = AppendConnection::new(frame::connection(NetStream::plain(left.unwrap())));
         (leader, follower)
     }
 

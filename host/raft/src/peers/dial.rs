@@ -71,6 +71,18 @@ pub(crate) enum DialError {
     NoCluster,
 }
 
+impl DialError {
+    /// Whether a handshake took too long. A node that starts or is busy causes that, so it is no reason for less
+    /// protection.
+    fn is_timeout(&self) -> bool {
+        match self {
+            Self::Tls { source, .. } => source.kind() == io::ErrorKind::TimedOut,
+            Self::Handshake(HandshakeError::Deadline { .. }) => true,
+            _ => false,
+        }
+    }
+}
+
 /// Connects to `target` on `lane` and does the handshake.
 ///
 /// If that fails, and `--initial-cluster` has another address for the node, tries that address. When most nodes return
@@ -98,13 +110,52 @@ pub(crate) async fn dial(
     }
 }
 
+/// How a connection is protected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protection {
+    /// TLS with the certificates of the cluster.
+    Cluster,
+    /// TLS with the secret or the certificates for joins.
+    Join,
+    /// No TLS.
+    Plain,
+}
+
+/// Uses the best protection that both nodes have, until the cluster requires its certificates.
 async fn dial_once(
     local: &Arc<Local>,
     target: &Target,
     lane: Lane,
 ) -> Result<(Connection<NetStream>, Welcome), DialError> {
+    if local.tls.is_ready() {
+        match dial_with(local, target, lane, Protection::Cluster).await {
+            Err(error @ DialError::Tls { .. })
+                if !error.is_timeout() && !local.tls.is_required() => {}
+            dialled => return dialled,
+        }
+    }
+    if local.tls.join().is_some() {
+        match dial_with(local, target, lane, Protection::Join).await {
+            // With TLS 1.3, a refused certificate shows only in the first read. An older build refuses the hello.
+            Err(error @ (DialError::Tls { .. } | DialError::Handshake(_)))
+                if !error.is_timeout() => {}
+            dialled => return dialled,
+        }
+    }
+    dial_with(local, target, lane, Protection::Plain).await
+}
+
+/// Connects to `target` with exactly this protection. Every lane is opened here, so every lane is guarded.
+pub(crate) async fn dial_with(
+    local: &Local,
+    target: &Target,
+    lane: Lane,
+    protection: Protection,
+) -> Result<(Connection<NetStream>, Welcome), DialError> {
     let cluster = local.cluster().ok_or(DialError::NoCluster)?;
-    let mut connection = connection(open(local, target, cluster).await?);
+    let mut stream = open(local, target, cluster, protection).await?;
+    local.tls.guard(&mut stream, target.id);
+    let mut connection = connection(stream);
     let hello = Hello {
         support: Support::own(),
         cluster,
@@ -119,28 +170,23 @@ async fn dial_once(
     Ok((connection, welcome))
 }
 
-/// Connects to `target`, by TLS if this node has a certificate.
-async fn open(local: &Local, target: &Target, cluster: ClusterId) -> Result<NetStream, DialError> {
-    if !local.tls.is_ready() {
-        return Ok(NetStream::Right(open_plain(&target.addr).await?));
-    }
-    match open_secure(local, target, cluster).await {
-        // The peer may have no certificate yet.
-        Err(DialError::Tls { .. }) if !local.tls.is_required() => {
-            Ok(NetStream::Right(open_plain(&target.addr).await?))
-        }
-        opened => opened,
-    }
-}
-
-/// Connects to `target` by TLS.
-pub(crate) async fn open_secure(
+async fn open(
     local: &Local,
     target: &Target,
     cluster: ClusterId,
+    protection: Protection,
 ) -> Result<NetStream, DialError> {
     let stream = open_plain(&target.addr).await?;
-    let secured = timeout(TLS_DEADLINE, local.tls.connect(stream, target.id, cluster)).await;
+    let secured = async {
+        match (protection, local.tls.join()) {
+            (Protection::Cluster, _) => local.tls.connect(stream, target.id, cluster).await,
+            (Protection::Join, Some(join)) => join.connect(stream, &target.addr).await,
+            (Protection::Join, None) => Err(io::Error::other("this node has no --join-cert")),
+            (Protection::Plain, _) => Ok(NetStream::plain(stream)),
+        }
+    };
+    // Boxed, because the state of a handshake would enlarge the future of every forwarded command.
+    let secured = timeout(TLS_DEADLINE, Box::pin(secured)).await;
     let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     secured.map_err(|source| DialError::Tls {
         addr: target.addr.clone(),

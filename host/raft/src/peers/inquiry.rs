@@ -127,7 +127,7 @@ pub(crate) async fn inquire(
         let stream = open_plain(addr).await.map_err(io::Error::other)?;
         let mut connection = connection(match tls.join() {
             Some(join) => join.connect(stream, addr).await?,
-            None => NetStream::Right(stream),
+            None => NetStream::plain(stream),
         });
         connection.send(encode(inquiry)).await?;
         connection.codec_mut().set_max_bytes(MAX_RESPONSE_BYTES);

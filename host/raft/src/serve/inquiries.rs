@@ -6,6 +6,7 @@ use crate::base::{ChangeError, Declined, MemberChange, Newcomer};
 use crate::consensus::Consensus;
 use crate::peers::inquiry::{Inquiry, Report, Response, expect_proof};
 use rkv_net::node_tls::Proof;
+use rkv_net::tls::JoinTls;
 use rkv_types::InstanceId;
 use rkv_types::config::{is_host_port, is_node_name};
 
@@ -79,14 +80,14 @@ async fn expect_welcome(
     caught_up.map_err(|error| Declined::NoLeader.because(error))?;
     let (auth, node) = (consensus.auth(), &consensus.node);
     match (*proof == Proof::Joiner, auth.authorities.is_some()) {
-        (true, true) => return Ok(()),
+        (true, true) if node.local.tls.join().is_some_and(JoinTls::authenticates) => return Ok(()),
         (true, false) => return Err(Declined::Later.because("the cluster has no CAs yet")),
         (false, true) => {
             return refuse(
                 "the cluster uses TLS between nodes: start all nodes with --name and the same --cluster-secret-file",
             );
         }
-        (false, false) => {}
+        (true, true) | (false, false) => {}
     }
     // The data goes only to the newcomer's address, so it is enough that an operator has approved that address.
     let is_listed = node.local.listed_addr(&newcomer.name) == Some(&newcomer.raft_addr);

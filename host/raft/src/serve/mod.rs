@@ -46,6 +46,9 @@ const TLS_DEADLINE: Duration = Duration::from_secs(2);
 /// The most connections that may be in their handshake at the same time.
 const MAX_HANDSHAKES: usize = 128;
 
+/// How long a removed member keeps its connections at least. It may wait for the answer to its own removal.
+const REMOVAL_GRACE: Duration = Duration::from_secs(3);
+
 /// Serves the Raft protocol on `listener` until the tasks are cancelled. Connections on which other
 /// nodes relay client requests are sent to `http`.
 pub async fn serve(
@@ -55,6 +58,7 @@ pub async fn serve(
     tasks: Tasks,
 ) {
     let handshakes = ConnectionLimiter::new(MAX_HANDSHAKES);
+    tasks.spawn("removed-peers", shut_out_removed(Arc::clone(&consensus)));
     let server = Arc::new(PeerServer {
         consensus,
         http,
@@ -82,6 +86,16 @@ pub async fn serve(
                 server.log.note(peer.ip(), &error);
             }
         });
+    }
+}
+
+/// Closes the connections with removed members. Never returns.
+async fn shut_out_removed(consensus: Arc<Consensus>) {
+    let node = &consensus.node;
+    loop {
+        let removed = node.cluster().retired.iter().copied().collect();
+        tokio::time::sleep(REMOVAL_GRACE).await;
+        node.local.tls.shut_out(removed);
     }
 }
 
@@ -131,11 +145,17 @@ impl PeerServer {
                 if hello.lane != Lane::Invite {
                     node.note_call(hello.to, hello.cluster, true);
                 }
-                // A cluster requires certificates a moment after its founder has started, which may have restored data.
-                let is_early = proof == Proof::Unneeded
-                    && node.local.tls.join().is_some()
-                    && node.view().membership().nodes().count() == 1;
-                expect_proof(if is_early { &Proof::Missing } else { &proof }, hello)?;
+                let tls = &node.local.tls;
+                let is_alone = node.view().membership().nodes().count() == 1;
+                let proof = match &proof {
+                    // A cluster requires certificates a moment after its founder has started, which may have restored data.
+                    Proof::Unneeded if tls.join().is_some() && is_alone => Proof::Missing,
+                    // While a cluster changes over to TLS, its members use their proof for joins.
+                    Proof::Joiner if tls.is_required() => Proof::Missing,
+                    Proof::Joiner => Proof::Unneeded,
+                    proof => proof.clone(),
+                };
+                expect_proof(&proof, hello)?;
                 let welcome = admit(hello, &self.consensus).await?;
                 slot = Some(self.slot_for(hello)?);
                 Ok(welcome)
@@ -162,6 +182,9 @@ impl PeerServer {
             }
         };
         let consensus = &self.consensus;
+        // Before the lanes part, so that each of them follows later changes of the rules.
+        let tls = &consensus.node.local.tls;
+        tls.guard(connection.get_mut(), hello.from);
         let counters = consensus.node.local.traffic.of(hello.from);
         connection.codec_mut().count_in(counters);
         match hello.lane {

@@ -7,6 +7,7 @@ use clap::{ArgAction, Parser, ValueEnum};
 
 use super::health_flags::HealthFlags;
 use super::name_flags::NameFlags;
+use super::tls_flags::TlsFlags;
 use crate::memory;
 use crate::telemetry::{self, LogFormat};
 use rkv_types::NodeId;
@@ -152,6 +153,9 @@ pub struct Flags {
     /// member that this node joins [default for members: the system's certificates]
     #[arg(long, env = "RKV_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
+
+    #[command(flatten)]
+    tls: TlsFlags,
 
     /// File for the audit log: changes, logins and refused requests, each with its user, as lines of JSON
     #[arg(long, env = "RKV_AUDIT_LOG", value_name = "FILE")]
@@ -362,6 +366,8 @@ impl Flags {
         let tls = ClientTls {
             files,
             client_ca: self.tls_ca,
+            is_self_signed: self.tls.tls_self_signed,
+            protocols: self.tls.protocols(),
             clients: match self.tls_clients {
                 Clients::Optional => TlsClients::Optional,
                 Clients::Required => TlsClients::Required,
@@ -385,6 +391,7 @@ impl Flags {
             raft_addr: raft_addr.unwrap_or_else(|| config::RAFT_ADDR.to_owned()),
             server_addr: self.server_addr,
             extra_server_addrs: self.extra_server_addr,
+            plain_server_addrs: self.tls.plain_server_addr,
             metrics_addrs: self.metrics_addr,
             raft_advertise_addr: self.raft_advertise_addr.or(listed_addr),
             server_advertise_addr: self.server_advertise_addr.or(listed_server_addr),

@@ -11,6 +11,7 @@ mod health_flags;
 mod invocation;
 mod name_flags;
 mod settings;
+mod tls_flags;
 
 pub use config_file::FileError;
 pub use etcd_flags::EtcdFlagError;

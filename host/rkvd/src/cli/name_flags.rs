@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
-use rkv_types::config::{ConfigError, InitialCluster, JoinProof, TlsFiles};
+use clap::{ArgAction, Args, ValueEnum};
+use rkv_types::config::{AllowedNames, ConfigError, InitialCluster, JoinProof, TlsFiles};
 
 // Not a doc comment, which clap would use as the description of the program.
 #[derive(Debug, Clone, Args)]
@@ -49,6 +49,37 @@ pub(super) struct NameFlags {
     /// File with the CA certificates for verifying the --join-cert of other nodes
     #[arg(long, env = "RKV_JOIN_CA", value_name = "FILE")]
     join_ca: Option<PathBuf>,
+
+    /// Common names of which the --join-cert of another node needs one, separated by commas
+    #[arg(
+        long,
+        env = "RKV_JOIN_ALLOWED_CN",
+        value_name = "NAME",
+        value_delimiter = ','
+    )]
+    join_allowed_cn: Vec<String>,
+
+    /// Host names or IP addresses, separated by commas. The --join-cert of another node must be valid for one of them
+    #[arg(
+        long,
+        env = "RKV_JOIN_ALLOWED_HOSTNAME",
+        value_name = "HOST",
+        value_delimiter = ','
+    )]
+    join_allowed_hostname: Vec<String>,
+
+    /// Without a secret or --join-cert, use TLS between nodes and for clients, but do not authenticate joins
+    #[arg(
+        long,
+        env = "RKV_JOIN_SELF_SIGNED",
+        value_name = "BOOL",
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value = "false",
+        default_missing_value = "true"
+    )]
+    join_self_signed: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -65,7 +96,8 @@ impl NameFlags {
             &self.initial_cluster,
             self.initial_cluster_state == State::Existing,
         );
-        let has_proof = self.cluster_secret_file.is_some() || self.join_cert.is_some();
+        let has_proof =
+            self.cluster_secret_file.is_some() || self.join_cert.is_some() || self.join_self_signed;
         let wants_tls = entries.iter().any(|entry| entry.contains("=https://"));
         match (&self.name, entries.is_empty()) {
             (None, true) if !exists => Ok(None),
@@ -73,19 +105,36 @@ impl NameFlags {
             (Some(_), true) => Err(ConfigError::Needs("--name", "--initial-cluster")),
             (Some(_), false) if wants_tls && !has_proof => Err(ConfigError::Needs(
                 "https:// in --initial-cluster",
-                "--cluster-secret-file or --join-cert",
+                "--cluster-secret-file, --join-cert or --join-self-signed",
             )),
             (Some(name), false) => InitialCluster::parse(name.clone(), entries, exists).map(Some),
         }
     }
 
     pub(super) fn join_proof(self) -> Result<Option<JoinProof>, ConfigError> {
+        let (common, hosts) = (self.join_allowed_cn, self.join_allowed_hostname);
+        let allowed = match (common.is_empty(), hosts.is_empty()) {
+            (true, true) => AllowedNames::Any,
+            (false, true) => AllowedNames::Common(common),
+            (true, false) => AllowedNames::Hosts(hosts),
+            (false, false) => {
+                return Err(ConfigError::Excludes(
+                    "--join-allowed-cn",
+                    "--join-allowed-hostname",
+                ));
+            }
+        };
+        if allowed != AllowedNames::Any && self.join_cert.is_none() {
+            let flags = "--join-allowed-cn or --join-allowed-hostname";
+            return Err(ConfigError::Needs(flags, "--join-cert"));
+        }
         match (
             self.cluster_secret_file,
             self.join_cert,
             self.join_key,
             self.join_ca,
         ) {
+            (None, None, None, None) if self.join_self_signed => Ok(Some(JoinProof::SelfSigned)),
             (secret, None, None, None) => Ok(secret.map(JoinProof::Secret)),
             (Some(_), ..) => Err(ConfigError::Excludes(
                 "--cluster-secret-file",
@@ -93,7 +142,7 @@ impl NameFlags {
             )),
             (None, Some(certificate), Some(key), Some(ca)) => {
                 let files = TlsFiles { certificate, key };
-                Ok(Some(JoinProof::Certificate { files, ca }))
+                Ok(Some(JoinProof::Certificate { files, ca, allowed }))
             }
             _ => Err(ConfigError::Needs(
                 "each of --join-cert, --join-key and --join-ca",

@@ -41,7 +41,7 @@ pub(super) async fn open(
     }
     let addresses = listen(config).await?;
 
-    let tls = NodeTls::new(secrets.join.clone());
+    let tls = NodeTls::new(secrets.join.clone(), config.tls.protocols.clone());
     let search = |listed| identity::search(listed, &addresses, &tls);
     // A node that waits creates no database, so `rkvd restore` can still use its directory.
     let entrance = match &config.initial_cluster {
@@ -152,6 +152,12 @@ async fn listen(config: &Config) -> Result<Addresses, StartError> {
             .clients
             .push(bind("--extra-server-addr", addr).await?.0);
     }
+    for addr in &config.plain_server_addrs {
+        sockets
+            .plain
+            .push(bind("--plain-server-addr", addr).await?.0);
+    }
+    sockets.advertises_plain = config.advertises_plain_addr();
     for addr in &config.metrics_addrs {
         sockets.metrics.push(bind("--metrics-addr", addr).await?.0);
     }

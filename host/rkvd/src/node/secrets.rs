@@ -18,7 +18,8 @@ impl Secrets {
     /// # Errors
     /// If a file cannot be used.
     pub fn read(config: &Config) -> Result<Self, TlsError> {
-        let join = config.join_proof.clone().map(JoinTls::open).transpose()?;
+        let open = |proof| JoinTls::open(proof, config.tls.protocols.clone());
+        let join = config.join_proof.clone().map(open).transpose()?;
         let password = config.root_password_file.as_deref();
         Ok(Self {
             join: join.map(Arc::new),

@@ -21,6 +21,13 @@ use super::warnings;
 /// towards requiring them.
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long forwarded commands get to leave the connections that required certificates will close.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// The warning of a node that should use TLS with other nodes, until the cluster requires certificates.
+const NOT_REQUIRED: &str = "tls: connections between nodes may still lack TLS. That ends when all members run, with the \
+    same settings for TLS. The leader's log names the missing members";
+
 /// Why the cluster has no certificates yet.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecureError {
@@ -205,6 +212,7 @@ impl Keeper {
         consensus: &Arc<Consensus>,
         certificate: Option<Arc<Certificate>>,
     ) -> Self {
+        warnings::log_settings(config);
         Self {
             consensus: Arc::clone(consensus),
             certificate,
@@ -229,8 +237,17 @@ impl Keeper {
             .local
             .use_authorities(newest.clone())
             .await?;
+        if newest.are_required && !self.requires_certificates() {
+            tracing::info!(
+                "all connections of this node with other nodes need the cluster's certificates now"
+            );
+        }
         self.used = Some(newest);
         Ok(())
+    }
+
+    fn requires_certificates(&self) -> bool {
+        self.used.as_ref().is_some_and(|used| used.are_required)
     }
 
     /// Follows the cluster's authorities and keeps root's files valid. While this node leads, also
@@ -252,11 +269,16 @@ impl Keeper {
             if let Err(error) = block_in_place(|| self.files.refresh(&auth)) {
                 fail("certificate: the files of root cannot be renewed", &error);
             }
-            if self.consensus.node.view().is_leader()
-                && let Err(error) =
-                    advance(&self.consensus, auth.authorities.as_ref(), self.is_wanted).await
-            {
-                fail("certificate: the nodes do not use them yet", &error);
+            let mut missing = Vec::new();
+            if self.consensus.node.view().is_leader() {
+                match advance(&self.consensus, auth.authorities.as_ref(), self.is_wanted).await {
+                    Ok(members) => missing = members,
+                    Err(error) => fail("certificate: the nodes do not use them yet", &error),
+                }
+            }
+            let expects_tls = self.is_wanted || self.used.is_some();
+            if expects_tls && !self.requires_certificates() && self.consensus.node.has_peers() {
+                failures.push((NOT_REQUIRED.to_owned(), missing.join("; ")));
             }
             let id = self.consensus.node.local.id;
             failures.extend(warnings::of(id, &auth, self.certificate.as_deref()));
@@ -291,31 +313,40 @@ impl Keeper {
 }
 
 /// Takes the next step in securing a running cluster: first creates the authorities, then requires
-/// certificates between nodes.
+/// certificates between nodes. Returns the members that prevent the step, with the reasons.
 async fn advance(
     consensus: &Consensus,
     authorities: Option<&Authorities>,
     is_wanted: bool,
-) -> Result<(), SecureError> {
-    match authorities {
+) -> Result<Vec<String>, SecureError> {
+    let node = &consensus.node;
+    let step = match authorities {
         // Only a cluster that already has a module: a new cluster gets its authorities from its
         // founder, with the user root.
         None if is_wanted && consensus.main.handle.active().is_some() => {
-            let founding = Founding {
+            // The keys of the authorities are replicated, so they wait for encrypted connections if those are possible.
+            let missing = node.members_without_join_proof().await;
+            if !missing.is_empty() {
+                return Ok(missing);
+            }
+            Kind::Found(Founding {
                 authorities: new_authorities(consensus)?,
                 root_password: None,
-            };
-            let found = Kind::Found(founding);
-            consensus.node.change_authorities(found).await?;
+            })
         }
-        Some(authorities)
-            if !authorities.are_required && consensus.node.members_have_certificates().await =>
-        {
-            let require = Kind::RequireCertificates(true);
-            consensus.node.change_authorities(require).await?;
-            tracing::info!("all nodes have certificates, and accept each other only by them now");
+        Some(authorities) if !authorities.are_required => {
+            let mut missing = node.members_without_certificates().await;
+            if missing.is_empty() && node.has_peers() {
+                tokio::time::sleep(GRACE).await;
+                missing = node.members_without_certificates().await;
+            }
+            if !missing.is_empty() {
+                return Ok(missing);
+            }
+            Kind::RequireCertificates(true)
         }
-        _ => {}
-    }
-    Ok(())
+        _ => return Ok(Vec::new()),
+    };
+    node.change_authorities(step).await?;
+    Ok(Vec::new())
 }

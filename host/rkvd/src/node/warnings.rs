@@ -4,11 +4,31 @@ use rkv_auth::{Auth, Stage};
 use rkv_net::authority::{Contents, DAY, now};
 use rkv_net::tls::{Certificate, Trouble};
 use rkv_types::NodeId;
-use rkv_types::config::TlsClients;
+use rkv_types::config::{Config, JoinProof, TlsClients, TlsVersion, is_loopback};
 
 /// How long before a CA expires the warning appears, in seconds. Only older versions created CAs
 /// that expire.
 const WARNED_FOR: i64 = 365 * DAY;
+
+/// Logs the settings of TLS that do less than an operator may expect.
+pub(super) fn log_settings(config: &Config) {
+    let protocols = &config.tls.protocols;
+    if protocols.min == TlsVersion::V1_2 && protocols.suites_of_1_2().is_empty() {
+        tracing::warn!(
+            "only TLS 1.3 is offered: --tls-cipher-suites has no suite of TLS 1.2 that rkv has"
+        );
+    }
+    if matches!(config.join_proof, Some(JoinProof::SelfSigned)) {
+        tracing::warn!(
+            "--join-self-signed encrypts, but authenticates no node: let only the other nodes reach the Raft address"
+        );
+    }
+    for addr in &config.plain_server_addrs {
+        if config.has_certificate() && !is_loopback(addr) {
+            tracing::warn!(%addr, "other hosts can use --plain-server-addr, without TLS and without a certificate");
+        }
+    }
+}
 
 /// Returns pairs of a warning and its details. The details are only logged, because anybody can
 /// read the warnings.

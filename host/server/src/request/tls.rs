@@ -16,7 +16,15 @@ const OPEN: [&str; 4] = ["/livez", "/readyz", "/health", "/ca.crt"];
 
 /// Whether a request used TLS, on a node that has a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tls {
+pub(crate) struct Tls {
+    usage: Usage,
+    /// Whether the client should use TLS at the advertised addresses of the nodes. Other nodes are assumed to be
+    /// configured like this node.
+    advertises_tls: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Usage {
     Used,
     /// TLS without the required client certificate. The client may be an invited node.
     Uncertified,
@@ -29,12 +37,12 @@ pub(crate) enum Tls {
 impl Tls {
     /// Whether a request for this route may be answered.
     pub(crate) fn check(self, path: &str) -> Result<(), Problem> {
-        let detail = match self {
-            Self::Used | Self::Optional => return Ok(()),
+        let detail = match self.usage {
+            Usage::Used | Usage::Optional => return Ok(()),
             _ if OPEN.contains(&path) => return Ok(()),
-            Self::Uncertified if path == "/join" => return Ok(()),
-            Self::Uncertified => "this node serves only clients that show a certificate",
-            Self::Missing => "this node serves clients with TLS only: use https://",
+            Usage::Uncertified if path == "/join" => return Ok(()),
+            Usage::Uncertified => "this node serves only clients that show a certificate",
+            Usage::Missing => "this node serves clients with TLS only: use https://",
         };
         let problem = Problem::new(
             StatusCode::BAD_REQUEST,
@@ -46,19 +54,19 @@ impl Tls {
     }
 
     pub(crate) fn is_used(self) -> bool {
-        matches!(self, Self::Used | Self::Uncertified)
+        matches!(self.usage, Usage::Used | Usage::Uncertified)
     }
 
     /// The scheme for node URLs in responses to this client.
     pub(crate) fn scheme(self) -> &'static str {
-        if self.is_used() { "https" } else { "http" }
+        if self.advertises_tls { "https" } else { "http" }
     }
 
-    /// Rewrites a redirect to `https` if the request used TLS.
+    /// Rewrites a redirect to `https` if the client should use TLS there.
     pub(crate) fn redirect(self, headers: &mut HeaderMap) {
         let location = headers.get(header::LOCATION);
         let location = location.and_then(|location| location.to_str().ok());
-        if self.is_used()
+        if self.advertises_tls
             && let Some(rest) = location.and_then(|location| location.strip_prefix("http://"))
             && let Ok(location) = HeaderValue::try_from(format!("https://{rest}"))
         {
@@ -75,22 +83,35 @@ pub(crate) struct Connected {
 }
 
 /// Performs the TLS handshake if the client starts one. With `expects_node`, a client certificate is optional, so that
-/// an invited node can join.
+/// an invited node can join. `advertises_plain` is set if the node's advertised address has no TLS.
 pub(crate) async fn accept(
     stream: TcpStream,
     certificate: &Certificate,
     expects_node: bool,
+    advertises_plain: bool,
 ) -> io::Result<Connected> {
     let accepted = certificate.accept(stream, expects_node).await?;
-    let tls = match (&accepted.stream, certificate.clients()) {
-        (NetStream::Left(_), TlsClients::Certified) if accepted.user.is_none() => Tls::Uncertified,
-        (NetStream::Left(_), _) => Tls::Used,
-        (NetStream::Right(_), TlsClients::Optional) => Tls::Optional,
-        (NetStream::Right(_), _) => Tls::Missing,
+    let has_tls = accepted.stream.has_tls();
+    let usage = match (has_tls, certificate.clients()) {
+        (true, TlsClients::Certified) if accepted.user.is_none() => Usage::Uncertified,
+        (true, _) => Usage::Used,
+        (false, TlsClients::Optional) => Usage::Optional,
+        (false, _) => Usage::Missing,
     };
     Ok(Connected {
         stream: accepted.stream,
-        tls,
+        tls: Tls {
+            usage,
+            advertises_tls: has_tls && !advertises_plain,
+        },
         user: accepted.user,
     })
+}
+
+/// The state of a client at an address that never uses TLS.
+pub(crate) fn exempt(certificate: &Certificate, advertises_plain: bool) -> Tls {
+    Tls {
+        usage: Usage::Optional,
+        advertises_tls: certificate.clients() != TlsClients::Optional && !advertises_plain,
+    }
 }

@@ -33,7 +33,22 @@ pub enum JoinProof {
         files: TlsFiles,
         /// A file with the CAs of all nodes' certificates.
         ca: PathBuf,
+        /// The names that the certificates of other nodes need.
+        allowed: AllowedNames,
     },
+    /// No proof: connections are encrypted, but any node is accepted.
+    SelfSigned,
+}
+
+/// The names of which a certificate needs one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AllowedNames {
+    /// Any certificate of the CAs is accepted.
+    Any,
+    /// Common names.
+    Common(Vec<String>),
+    /// Host names or IP addresses for which the certificate must be valid.
+    Hosts(Vec<String>),
 }
 
 /// Whether a text can be the name of a node. A name is also the default name of a folder.
