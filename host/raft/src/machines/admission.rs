@@ -101,7 +101,7 @@ pub(super) fn decide(class: Class, room: Option<&Room>) -> Verdict {
         // Even deletes grow the store's history at first. Other stored machines enforce their quota as they apply a command.
         (Class::Growing, _) if used > limit => format!(
             "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
-             the quota by activating the module again with a higher quota_mb (`rkv machine activate main ID --quota-mb N`)"
+             the quota"
         ),
         (_, None) => return Verdict::Admit,
         (Class::Growing, Some(shortage)) => shortage.reason.clone(),

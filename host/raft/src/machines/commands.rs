@@ -166,7 +166,7 @@ impl Commands {
             (Reply::Trapped(TrapKind::OverQuota), Some(room)) if self.is_within_quota(room) => {
                 Err(self.node.no_room_for_growth(room))
             }
-            (reply, _) => response(reply),
+            (reply, _) => response(reply).map_err(|error| self.with_command(error)),
         }
     }
 
@@ -184,7 +184,7 @@ impl Commands {
         loop {
             let waits = match decide(class, room.as_ref()) {
                 Verdict::Admit => return Ok((gate, in_flight)),
-                Verdict::Refuse(error) => return Err(error),
+                Verdict::Refuse(error) => return Err(self.with_command(error)),
                 Verdict::Wait(waits) => waits,
             };
             for wait in waits {
@@ -259,6 +259,20 @@ impl Commands {
         Arc::clone(&self.gate).write_owned().await
     }
 
+    /// Completes the advice to raise the quota with a command that doubles the quota.
+    fn with_command(&self, error: ProposeError) -> ProposeError {
+        match (error, self.handle.active()) {
+            (ProposeError::NoRoom(reason), Some(active)) if reason.ends_with("raise the quota") => {
+                let (name, module) = (self.handle.name(), active.module);
+                let mb = 2 * active.limits.quota_bytes.div_ceil(1 << 20);
+                ProposeError::NoRoom(format!(
+                    "{reason} with `rkv machine activate {name} {module} --quota-mb {mb}`"
+                ))
+            }
+            (error, _) => error,
+        }
+    }
+
     /// Whether the state can grow by so many bytes without exceeding its quota.
     fn is_within_quota(&self, bytes: u64) -> bool {
         let (used, quota) = self.handle.view().room();
@@ -310,7 +324,7 @@ fn response(reply: Reply) -> Result<Bytes, ProposeError> {
         Reply::Response(response) => Ok(response),
         Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
         Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::NoRoom(format!(
-            "{kind}: delete data (for keys, then run `rkv compact`), or activate the module again with a higher quota_mb"
+            "{kind}: delete data (for keys, then run `rkv compact`), or raise the quota"
         ))),
         Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
         Reply::NoModule => Err(ProposeError::NoModule),
