@@ -7,6 +7,7 @@ mod members;
 mod requests;
 mod side_by_side;
 mod snapshots;
+mod store_flags;
 mod strangers;
 mod streams;
 mod tls;

@@ -36,7 +36,7 @@ pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};
 pub use machines::{
     ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
-    RaftMachine, Reads, StartWith, Switched, quota_for_memory,
+    QUOTA_FLAG, RaftMachine, Reads, StartWith, Switched, largest_quota, quota_for_memory,
 };
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;

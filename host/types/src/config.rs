@@ -3,6 +3,7 @@
 mod error;
 mod initial_cluster;
 mod invitation;
+mod store_flags;
 mod tls;
 mod tls_protocols;
 
@@ -14,6 +15,7 @@ use crate::NodeId;
 pub use error::ConfigError;
 pub use initial_cluster::{AllowedNames, InitialCluster, JoinProof, is_node_name, peer_address};
 pub use invitation::Invitation;
+pub use store_flags::{Retention, StoreFlags};
 pub use tls::{ClientTls, TlsClients, TlsFiles};
 pub use tls_protocols::{TlsProtocols, TlsVersion, cipher_suite};
 
@@ -30,7 +32,13 @@ pub const MAX_BATCH_KEYS: usize = 100;
 pub const MAX_HTTP_CONNECTIONS: usize = 16_384;
 
 /// The maximum request body, in bytes. It must fit into a message between nodes.
-const MAX_BODY_BYTES: usize = 32 << 20;
+pub const MAX_BODY_BYTES: usize = 32 << 20;
+
+/// The default limit on the size of a request body.
+pub const DEFAULT_BODY_BYTES: usize = 8 << 20;
+
+/// The room for keys and framing that etcd adds to its limit of requests, in bytes.
+const REQUEST_OVERHEAD_BYTES: usize = 512 << 10;
 
 /// The default limit on the size of a key.
 pub const MAX_KEY_BYTES: usize = 4 << 10;
@@ -82,6 +90,8 @@ pub struct RequestLimits {
     pub max_value_bytes: usize,
     /// The maximum size of a body in bytes. Otherwise 413.
     pub max_body_bytes: usize,
+    /// `--max-request-bytes` as it was given, which may be above [`MAX_BODY_BYTES`].
+    pub max_request_bytes: usize,
     /// The maximum size of an uploaded module in bytes. Otherwise 413.
     pub max_module_bytes: usize,
     /// The maximum number of concurrent proposals on this node. Otherwise 429.
@@ -101,6 +111,22 @@ pub struct RequestLimits {
     /// The timeout for a body. Then 408. Also the timeout for a client to read a response, after
     /// which the connection is closed.
     pub body_timeout: Duration,
+}
+
+impl RequestLimits {
+    /// The maximum size of a request of etcd's API, in bytes.
+    pub fn max_grpc_bytes(&self) -> usize {
+        let carried = self.max_request_bytes;
+        carried.clamp(MAX_VALUE_BYTES, MAX_BODY_BYTES) + REQUEST_OVERHEAD_BYTES
+    }
+
+    /// The same for a request in JSON, whose values are in base64.
+    pub fn max_json_bytes(&self) -> usize {
+        match self.max_request_bytes.min(MAX_BODY_BYTES) {
+            ..=MAX_VALUE_BYTES => self.max_grpc_bytes(),
+            bytes => bytes.div_ceil(3) * 4 + REQUEST_OVERHEAD_BYTES,
+        }
+    }
 }
 
 /// The configuration of a node.
@@ -160,6 +186,8 @@ pub struct Config {
     pub snapshots: SnapshotPolicy,
     /// Limits for requests.
     pub limits: RequestLimits,
+    /// The quota and the retention of the store.
+    pub store_flags: StoreFlags,
 }
 
 /// Whether a text is `host:port`. The host can be a name or an address.

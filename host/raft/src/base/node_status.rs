@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use rkv_machine::{MachineStatus, Space};
 use rkv_metrics::{Resources, Traffic};
 use rkv_storage::WriterStats;
+use rkv_types::config::StoreFlags;
 use rkv_types::{LogIndex, MachineName, NodeId};
 
 /// The role of a node in its cluster.
@@ -114,6 +115,9 @@ pub struct NodeStatus {
     /// The disk space that the node would gain by replacing its state with a snapshot, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaceable_bytes: Option<u64>,
+    /// The node's flags for the store, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store_flags: Option<StoreFlags>,
     /// The status of the HTTP server.
     pub server: Option<Serving>,
 }

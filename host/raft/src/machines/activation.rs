@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use tokio::sync::RwLock;
 
+use super::activation_limits::QUOTA_FLAG;
 use super::commands::Commands;
 use super::modules::{ModuleCallError, carry_out};
 use crate::base::{NodeStatus, ProposeError};
@@ -116,6 +117,8 @@ impl Activations {
         let limits = self.limits_for(&request).await?;
         if limits.quota_bytes == 0 {
             self.expect_readable(&request, &limits).await?;
+        } else if self.first_quota(&request).is_some() {
+            request.user = Some(QUOTA_FLAG.to_owned());
         }
         if request.start == StartWith::State
             && let Some(keeping) = self.node.machines.keeping_rollback_state(handle)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rkv_machine::Space;
 use rkv_types::Limits;
 
-use super::activation::{ActivateRequest, Activations};
+use super::activation::{ActivateRequest, Activations, StartWith};
 use super::modules::ModuleCallError;
 use crate::base::NodeStatus;
 use crate::node::EARLIER_DISK_SHARE;
@@ -18,7 +18,17 @@ const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
 /// available for a module, the default quota is at most half of what is available.
 const MAP_MEMORY_BYTES: u64 = 256 << 20;
 
+/// Stands for the user in an activation whose quota comes from that flag.
+pub const QUOTA_FLAG: &str = "--quota-bytes";
+
 impl Activations {
+    /// This node's `--quota-bytes`, if the request is for the first module of a new cluster.
+    pub(super) fn first_quota(&self, request: &ActivateRequest) -> Option<u64> {
+        let is_first = request.start == StartWith::First && self.handle.name().is_main();
+        let flag = self.node.store_flags.quota_bytes;
+        flag.filter(|_| is_first && request.quota_bytes.is_none())
+    }
+
     /// The limits for an activation. Unless forced, the memory limit is at most what every member
     /// can provide. A machine other than `main` starts with an eighth of that, so that several
     /// machines fit on a node.
@@ -87,7 +97,9 @@ impl Activations {
             (true, Some(wanted)) => Ok(wanted),
             (true, None) => {
                 let in_memory = self.handle.view().usage.memory_bytes;
-                Ok(last.unwrap_or_else(|| default_quota(members, in_memory)))
+                let first = self.first_quota(request);
+                let chosen = last.or(first.map(|bytes| bytes.min(largest_quota(members))));
+                Ok(chosen.unwrap_or_else(|| default_quota(members, in_memory)))
             }
         }
     }
@@ -109,6 +121,13 @@ fn default_quota(members: &[NodeStatus], in_memory: u64) -> u64 {
     let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
     let quotas = memories.filter_map(quota_for_memory);
     quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min)
+}
+
+/// The highest quota that `--quota-bytes` can set: above it, nodes warn that their disks are too small.
+pub fn largest_quota(members: &[NodeStatus]) -> u64 {
+    let disks = members.iter().filter_map(NodeStatus::disk);
+    let quotas = disks.map(|disk| disk.total / EARLIER_DISK_SHARE);
+    quotas.min().unwrap_or(u64::MAX)
 }
 
 /// The highest default quota on a node that can give a module `available` bytes of memory. `None` if that is enough for any

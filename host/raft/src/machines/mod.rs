@@ -26,7 +26,7 @@ use rkv_machine::MachineHandle;
 use tokio::sync::{Mutex, RwLock};
 
 pub use activation::{ActivateRequest, Activations, StartWith, Switched};
-pub use activation_limits::quota_for_memory;
+pub use activation_limits::{QUOTA_FLAG, largest_quota, quota_for_memory};
 pub use commands::Commands;
 pub use digest_checker::DigestChecker;
 pub(crate) use modules::carry_out;

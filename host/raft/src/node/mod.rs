@@ -37,7 +37,7 @@ use rkv_machine::{Cluster, MachineHandle, Machines, StateMachine};
 use rkv_metrics::ConsensusMetrics;
 use rkv_net::tasks::Tasks;
 use rkv_storage::{LogStore, SnapshotStore};
-use rkv_types::config::RequestLimits;
+use rkv_types::config::{RequestLimits, StoreFlags};
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{LogId, TypeConfig};
 
@@ -77,6 +77,8 @@ pub struct NodeParts {
     pub snapshots: SnapshotStore,
     /// Limits of requests.
     pub limits: RequestLimits,
+    /// This node's flags for the store.
+    pub store_flags: StoreFlags,
     /// A leader that has not heard from a majority for this long refuses proposals.
     pub quorum_deadline: Duration,
     /// Runs background work.
@@ -86,6 +88,8 @@ pub struct NodeParts {
 /// This node as a member of the Raft cluster.
 #[derive(Debug)]
 pub struct RaftNode {
+    /// This node's flags for the store.
+    pub store_flags: StoreFlags,
     /// openraft's handle.
     pub raft: openraft::Raft<TypeConfig, StateMachine>,
     /// The identity and addresses of this node.
@@ -134,6 +138,7 @@ impl RaftNode {
         let limit = parts.limits.max_in_flight;
         let proposer = Proposer::start(parts.raft.clone(), limit, &parts.tasks);
         Self {
+            store_flags: parts.store_flags,
             raft: parts.raft,
             local: parts.local,
             network: parts.network,

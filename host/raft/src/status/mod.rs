@@ -104,6 +104,7 @@ impl Status {
             replaceable_bytes: Some(
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
             ),
+            store_flags: Some(self.node.store_flags).filter(|it| *it != Default::default()),
             server: self.server.get().map(|server| server.report()),
         }
     }

@@ -7,6 +7,7 @@ use clap::{ArgAction, Parser, ValueEnum};
 
 use super::health_flags::HealthFlags;
 use super::name_flags::NameFlags;
+use super::store_flags::StoreArgs;
 use super::tls_flags::TlsFlags;
 use crate::memory;
 use crate::telemetry::{self, LogFormat};
@@ -236,6 +237,9 @@ pub struct Flags {
     )]
     keep_entries: u64,
 
+    #[command(flatten)]
+    store: StoreArgs,
+
     /// Size limit of a key
     #[arg(long, env = "RKV_MAX_KEY_BYTES", value_name = "BYTES", default_value_t = MAX_KEY_BYTES)]
     max_key_bytes: usize,
@@ -245,7 +249,7 @@ pub struct Flags {
     max_value_bytes: usize,
 
     /// Size limit of a request body
-    #[arg(long, env = "RKV_MAX_BODY_BYTES", value_name = "BYTES", default_value_t = 8 << 20)]
+    #[arg(long, env = "RKV_MAX_BODY_BYTES", value_name = "BYTES", default_value_t = config::DEFAULT_BODY_BYTES)]
     max_body_bytes: usize,
 
     /// Size limit of an uploaded module
@@ -417,10 +421,12 @@ impl Flags {
                 bytes: self.snapshot_bytes,
                 keep_entries: self.keep_entries,
             },
-            limits: RequestLimits {
+            store_flags: self.store.flags(),
+            limits: self.store.adjust(RequestLimits {
                 max_key_bytes: self.max_key_bytes,
                 max_value_bytes: self.max_value_bytes,
                 max_body_bytes: self.max_body_bytes,
+                max_request_bytes: MAX_VALUE_BYTES,
                 max_module_bytes: self.max_module_bytes,
                 max_in_flight: self.max_in_flight,
                 max_event_listeners: self.max_event_listeners,
@@ -429,7 +435,7 @@ impl Flags {
                 request_timeout: ms(self.request_timeout_ms),
                 head_timeout: ms(self.head_timeout_ms),
                 body_timeout: ms(self.body_timeout_ms),
-            },
+            }),
         }
         .validate()
     }

@@ -24,6 +24,7 @@ mod secrets;
 mod secure;
 mod serve;
 mod stay_out;
+mod store_flags;
 mod upkeep;
 mod warnings;
 

@@ -102,6 +102,7 @@ pub(super) async fn open(
         log,
         snapshots,
         limits: config.limits.clone(),
+        store_flags: config.store_flags,
         quorum_deadline: config.timing.election_timeout_max,
         tasks: tasks.clone(),
     };

@@ -10,11 +10,12 @@ use tokio_util::sync::CancellationToken;
 use super::error::{Failed, StartError};
 use super::identity::Addresses;
 use super::secure::{self, Keeper};
-use super::{descriptors, stay_out, upkeep};
+use super::{descriptors, stay_out, store_flags, upkeep};
 use rkv_net::tls::{Certificate, TlsError};
 use rkv_raft::{Consensus, watch_for_removal, watch_for_rivals};
 use rkv_server::{Audit, Server, Settings};
 use rkv_storage::Markers;
+use rkv_types::clock;
 use rkv_types::config::Config;
 
 /// The most relayed connections from other nodes that may wait for the HTTP server.
@@ -93,6 +94,8 @@ pub(super) async fn serve(
     let snapshots = upkeep::take_snapshots(shared(), config.snapshots.clone());
     tasks.spawn("snapshots", snapshots);
     tasks.spawn("maps", upkeep::delete_unused_maps(shared()));
+    store_flags::check_request_size(&config.limits);
+    tasks.spawn("store-flags", store_flags::apply(shared(), clock::now_ms()));
     let machines = shared().follow_machines(config.checkpoint_interval);
     tasks.spawn("machines", machines);
     let timeouts = config.timing.election_timeout_min..config.timing.election_timeout_max;

@@ -290,7 +290,7 @@ fn report(checked: &Checked, counts: Counts, quota: u64, out: &mut impl Write) -
         if longest > limit {
             let note = format!(
                 "a {what} has {longest} bytes: to write such a {what}, raise --max-{what}-bytes. Requests of etcd's API \
-                 are limited to 2 MiB in any case"
+                 above 2 MiB also need --max-request-bytes"
             );
             line(out, "note", note)?;
         }

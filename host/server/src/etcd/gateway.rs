@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use super::{ETCD_SERIES, ETCD_VERSION, Etcd, MAX_REQUEST_BYTES};
+use super::{ETCD_SERIES, ETCD_VERSION, Etcd};
 use crate::request::content::{UNBUFFERED, without_mark};
 use routes::ROUTES;
 
@@ -94,7 +94,8 @@ impl Call {
     async fn run(self, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
         let bodies = &self.etcd.shared.bodies;
-        let body = bodies.read(body, "the request", MAX_REQUEST_BYTES);
+        let limit = self.etcd.shared.limits.max_json_bytes();
+        let body = bodies.read(body, "the request", limit);
         let body = body.await.map_err(|problem| {
             Status::invalid_argument(format!("the body was not read: {}", problem.detail()))
         })?;

@@ -60,9 +60,6 @@ const ETCD_VERSION: &str = "3.5.13";
 /// The first version of that series, which etcd reports for its cluster and its storage.
 const ETCD_SERIES: &str = "3.5.0";
 
-/// The maximum size of a request, as in etcd.
-const MAX_REQUEST_BYTES: usize = 2 << 20;
-
 /// The maximum size of a client's message in a stream. It fits a watch on a range with two long keys.
 const MAX_STREAMED_BYTES: usize = 64 << 10;
 
@@ -120,7 +117,8 @@ impl Etcd {
     fn grpc(&self) -> Router {
         let unary = Router::new();
         let unary = self.add(unary, |etcd| {
-            KvServer::new(etcd).max_decoding_message_size(MAX_REQUEST_BYTES)
+            let limit = etcd.shared.limits.max_grpc_bytes();
+            KvServer::new(etcd).max_decoding_message_size(limit)
         });
         let unary = self.add(unary, ClusterServer::new);
         let unary = self.add(unary, MaintenanceServer::new);
@@ -277,7 +275,7 @@ async fn read_body(State(etcd): State<Etcd>, request: Request, next: Next) -> Re
     let read = etcd
         .shared
         .bodies
-        .read(body, "the request", MAX_REQUEST_BYTES);
+        .read(body, "the request", etcd.shared.limits.max_grpc_bytes());
     match read.await {
         Ok(body) => {
             let request = Request::from_parts(parts, Body::from(body.bytes.clone()));

@@ -13,7 +13,6 @@ use futures::{SinkExt, pin_mut};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::super::MAX_REQUEST_BYTES;
 use super::{Call, StreamError, decode, line, lines};
 use crate::request::wrong_method;
 
@@ -33,7 +32,7 @@ pub(super) async fn open(State(call): State<Call>, request: Request) -> Response
     let Ok(permit) = Arc::clone(&call.sockets).try_acquire_owned() else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
-    let upgrade = upgrade.max_message_size(MAX_REQUEST_BYTES);
+    let upgrade = upgrade.max_message_size(call.etcd.shared.limits.max_json_bytes());
     upgrade.on_upgrade(async move |socket| {
         call.converse(socket, parts.extensions).await;
         drop(permit);
