@@ -498,6 +498,26 @@ tests:
               summary: The state cannot be written, because the disk is full.
               description: 'Cluster rkv: free some space on the disk of b. The node then goes on by itself.'
 
+  # Little room on a disk of 6 GB, and enough on one of 1 TB.
+  - interval: 1m
+    input_series:
+      - series: 'rkv_disk_room_bytes{job="rkv",instance="a"}'
+        values: '130000000+0x20'
+      - series: 'rkv_disk_size_bytes{job="rkv",instance="a"}'
+        values: '6000000000+0x20'
+      - series: 'rkv_disk_room_bytes{job="rkv",instance="b"}'
+        values: '2000000000+0x20'
+      - series: 'rkv_disk_size_bytes{job="rkv",instance="b"}'
+        values: '1000000000000+0x20'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RkvDiskRoomLow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: rkv, instance: a }
+            exp_annotations:
+              summary: A disk has little room for more writes.
+              description: 'Cluster rkv: free some space on the disk of a. Writes are refused once a majority has no room.'
+
   # A warning that lasts, and one that ends.
   - interval: 1m
     input_series:

@@ -182,6 +182,15 @@ groups:
           summary: A stored machine is near its quota.
           description: 'Cluster {{ $labels.job }}: {{ $value | humanizePercentage }} of the quota is in use on {{ $labels.instance }}. Puts of keys are refused from 90% on.'
 
+      - alert: RkvDiskRoomLow
+        expr: rkv_disk_room_bytes < clamp_max(rkv_disk_size_bytes / 32, 1024 * 1024 * 1024)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk has little room for more writes.
+          description: 'Cluster {{ $labels.job }}: free some space on the disk of {{ $labels.instance }}. Writes are refused once a majority has no room.'
+
       - alert: RkvFlushWaitsForDisk
         expr: rkv_map_waiting_for_disk == 1
         for: 1m

@@ -1,10 +1,11 @@
-//! A node whose disk is full stops, and recovers when there is space again. The other nodes
+//! A node whose disk is full waits, and continues when there is space again. The other nodes
 //! continue.
 //!
 //! Mounts a tmpfs, which needs root.
 
 mod beyond_budget;
 mod budget;
+mod shared;
 
 use std::path::{Path, PathBuf};
 
@@ -18,10 +19,9 @@ const DISK_MIB: u32 = 64;
 /// Size of each write. A few dozen fill the space that the storage engine has reserved.
 const VALUE_BYTES: usize = 256 << 10;
 
-async fn is_healthy(node: &Client) -> bool {
-    node.try_send(Method::GET, "/health", "")
-        .await
-        .is_ok_and(|answer| answer.status == 200)
+async fn is_waiting(node: &Client) -> bool {
+    let warnings = budget::stats(node).await["warnings"].to_string();
+    warnings.contains("cannot write to its full disk")
 }
 
 /// Starts three nodes, fills the disk of `node`, and waits until it is out of service. Returns the
@@ -45,41 +45,30 @@ async fn with_a_full_disk(disk: &SmallDisk, mut cluster: Cluster, node: u64) -> 
             let _ = through
                 .try_follow(Method::POST, &path, vec![b'x'; VALUE_BYTES])
                 .await;
-            check(!is_healthy(&victim).await, || {
-                format!("healthy after {number} writes")
+            check(is_waiting(&victim).await, || {
+                format!("in service after {number} writes")
             })
         },
     )
     .await;
     until("the others serve on", TIMEOUT, async || {
         let through = cluster.client(others[0]);
+        let stats = through.stats().await;
+        let is_replaced = stats.leader.is_some_and(|leader| others.contains(&leader));
+        check(is_replaced, || format!("{stats:?}"))?;
         let answer = through
             .try_follow(Method::POST, "/keys/during?val=x", "")
-            .await?;
-        answer.has_status(200)
+            .await
+            .map_err(|error| error.to_string())?;
+        check(answer.status == 200, || answer.to_string())
     })
     .await;
-    let stats = cluster.client(others[0]).stats().await;
-    assert!(
-        stats.leader.is_some_and(|leader| others.contains(&leader)),
-        "{stats:?}"
-    );
-    // It must not acknowledge a write.
-    if let Ok(answer) = victim
-        .try_send(Method::POST, "/keys/on-full-disk?val=x", "")
-        .await
-    {
-        assert_ne!(answer.status, 200, "{answer}");
-    }
     (cluster, filler)
 }
 
 async fn recovers(mut cluster: Cluster, node: u64, filler: &Path) {
-    // Its supervisor starts it again.
-    let exit = cluster.node_mut(node).exit(TIMEOUT).await;
-    assert_eq!(exit.status.code(), Some(1), "{}", exit.log);
     std::fs::remove_file(filler).expect("the filler is there");
-    cluster.restart(node).await;
+    cluster.ready().await;
     let during = cluster.client(node).value("during").await;
     assert_eq!(during.expect("caught up"), "x");
     cluster.assert_same_state().await;

@@ -2,7 +2,7 @@
 //! machine's queue.
 
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
@@ -19,9 +19,33 @@ use crate::snapshot::Purpose;
 const APPLY_BATCH_ENTRIES: usize = 1_024;
 const APPLY_BATCH_BYTES: usize = 4 << 20;
 
+/// The first and the longest pause before a snapshot is tried again on a full disk. Each attempt takes all free space for
+/// a moment.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+
 /// Implements openraft's state machine.
 #[derive(Debug, Clone)]
 pub struct StateMachine(pub Machines);
+
+impl StateMachine {
+    /// Writes a snapshot as soon as the disk has room. A failed attempt leaves nothing behind.
+    async fn write_when_possible(&self) -> Result<SnapshotFile, MachineError> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            match self.0.write_snapshot(Purpose::Keep).await {
+                Err(MachineError::Storage(error)) if error.is_out_of_space() => {
+                    if pause == FIRST_PAUSE {
+                        tracing::error!(%error, "the disk is full: a snapshot is postponed");
+                    }
+                }
+                written => return written,
+            }
+            tokio::time::sleep(pause).await;
+            pause = (2 * pause).min(LONGEST_PAUSE);
+        }
+    }
+}
 
 /// openraft stops the node after any error of its state machine.
 fn stop(error: MachineError) -> io::Error {
@@ -98,7 +122,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, Self::SnapshotData>> {
         let started = Instant::now();
-        match self.0.write_snapshot(Purpose::Keep).await {
+        match self.write_when_possible().await {
             Ok(file) => {
                 self.0.main().metrics().wrote_snapshot(started);
                 tracing::info!(snapshot = %file.id(), elapsed = ?started.elapsed(), "wrote a snapshot");

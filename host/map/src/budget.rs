@@ -8,13 +8,17 @@
 //! work      WORK_FACTOR times the data, for the largest operation
 //! ```
 //!
+//! On a disk that other programs use too, the reserve and the log follow the node's [share](Space::share) of the disk.
+//!
 //! The default quota is the amount of data for which all five fit. `docs/operating/sizing.md` has a table of the results.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::own_files::OwnFiles;
 use crate::{Folder, MapId, Space};
 
 const MIB: u64 = 1 << 20;
@@ -34,7 +38,7 @@ const WORK_FACTOR: u64 = FILL_FACTOR;
 /// grows while the next snapshot is written.
 const LOG_FACTOR: u64 = 4;
 
-/// A snapshot is due at the latest when the log has grown by the disk's size divided by this.
+/// A snapshot is due at the latest when the log has grown by the node's share of the disk divided by this.
 const SNAPSHOT_SHARE: u64 = 16;
 
 /// The same limit in bytes, for large disks.
@@ -218,6 +222,7 @@ impl Space {
     pub const UNLIMITED: Self = Self {
         total: 1 << 60,
         free: 1 << 60,
+        foreign: 0,
     };
 
     /// Checks that an operation fits this disk.
@@ -238,7 +243,7 @@ impl Space {
 
     /// The growth of the log after which a snapshot is due at the latest, in bytes.
     pub fn snapshot_interval(self) -> u64 {
-        (self.total / SNAPSHOT_SHARE).min(MAX_SNAPSHOT_INTERVAL)
+        (self.share() / SNAPSHOT_SHARE).min(MAX_SNAPSHOT_INTERVAL)
     }
 
     /// The log's part of the budget, in bytes.
@@ -258,9 +263,10 @@ impl Space {
         allowed.saturating_sub(log_bytes)
     }
 
-    /// The amount of data for which the whole budget fits this disk, in bytes.
+    /// The amount of data for which the whole budget fits this disk, in bytes. A quota lasts, so it ignores other programs.
     pub fn default_quota(self) -> u64 {
-        let taken = self.reserve() + self.log_budget() + FIXED_BYTES;
+        let whole = Self { foreign: 0, ..self };
+        let taken = whole.reserve() + whole.log_budget() + FIXED_BYTES;
         (self.total.saturating_sub(taken) / (FILE_FACTOR + WORK_FACTOR)).max(MIN_QUOTA)
     }
 
@@ -305,6 +311,8 @@ impl Space {
 #[derive(Debug, Clone)]
 pub struct Budget {
     folder: Arc<dyn Folder>,
+    /// `None` if the node is assumed to have the disk to itself.
+    own: Option<Arc<OwnFiles>>,
     reserved: Arc<Mutex<u64>>,
 }
 
@@ -319,8 +327,22 @@ pub struct Reservation {
 impl Budget {
     /// Creates the budget of the disk that contains `folder`.
     pub fn new(folder: Arc<dyn Folder>) -> Self {
-        let reserved = Arc::default();
-        Self { folder, reserved }
+        Self {
+            folder,
+            own: None,
+            reserved: Arc::default(),
+        }
+    }
+
+    /// This budget for a node whose files are at `paths`.
+    pub(crate) fn owning(self, paths: Vec<PathBuf>) -> Self {
+        let own = Some(Arc::new(OwnFiles::new(paths)));
+        Self { own, ..self }
+    }
+
+    /// Whether a running operation has reserved space.
+    pub fn has_reservations(&self) -> bool {
+        *self.reserved.lock() > 0
     }
 
     /// The disk space that the file of a map takes, in bytes. 0 if there is no such file.
@@ -330,9 +352,12 @@ impl Budget {
 
     /// The total and free space of the disk, ignoring reservations.
     pub fn disk(&self) -> Space {
-        let disk = self.folder.space().ok();
-        disk.filter(|disk| disk.total > 0)
-            .unwrap_or(Space::UNLIMITED)
+        let disk = self.folder.space().ok().filter(|disk| disk.total > 0);
+        match (disk, &self.own) {
+            (Some(disk), Some(own)) => disk.with_own(own.bytes()),
+            (Some(disk), None) => disk,
+            (None, _) => Space::UNLIMITED,
+        }
     }
 
     /// Reserves the space for an operation.

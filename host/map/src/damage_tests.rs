@@ -319,6 +319,7 @@ impl Folder for SmallDisk {
         let mut disk = Space {
             total: 1 << 30,
             free: self.room,
+            foreign: 0,
         };
         disk.free += disk.floor();
         for copy in self

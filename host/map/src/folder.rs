@@ -6,19 +6,22 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use redb::StorageBackend;
 
 use crate::home::Home;
+use crate::room_wait::{FULL_PAUSE, is_out_of_space};
 
 /// The bytes written between two syncs. Otherwise the OS would write back a whole flush at once,
 /// and delay commits of the log.
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// The pause before a full disk is tried again.
-const FULL_PAUSE: Duration = Duration::from_millis(200);
+/// The least that a node counts on, however much of its disk other programs take, in bytes.
+const MIN_SHARE: u64 = 32 << 20;
+
+/// Other programs do not bring the reserve below this many bytes: the log grows in steps of several MiB.
+const MIN_RESERVE: u64 = 16 << 20;
 
 /// The size and free space of a disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,16 +30,37 @@ pub struct Space {
     pub total: u64,
     /// The free space.
     pub free: u64,
+    /// The space that other programs use. 0 if unknown.
+    pub foreign: u64,
 }
 
 impl Space {
+    /// This disk, on which the node's files take `own` bytes and all other files belong to other programs.
+    #[must_use]
+    pub fn with_own(self, own: u64) -> Self {
+        let foreign = self.total.saturating_sub(self.free).saturating_sub(own);
+        Self { foreign, ..self }
+    }
+
+    /// The node's part of the disk, in bytes: its own files and the free space. A little foreign use is ignored, because
+    /// it includes the overhead of the file system and the node's anonymous files.
+    pub fn share(&self) -> u64 {
+        let rest = self.total.saturating_sub(self.foreign);
+        match self.foreign <= self.total / 4 {
+            true => self.total,
+            false => rest.max(MIN_SHARE).min(self.total),
+        }
+    }
+
     /// The free space below which only the log should grow, in bytes.
     pub fn reserve(&self) -> u64 {
-        (self.total / 8).min(512 << 20)
+        (self.share() / 8)
+            .clamp(MIN_RESERVE, 512 << 20)
+            .min(self.total / 8)
     }
 
     /// The free space that a flush leaves for the log and the snapshots, in bytes.
-    pub(crate) fn floor(&self) -> u64 {
+    pub fn floor(&self) -> u64 {
         self.reserve() / 4
     }
 }
@@ -133,6 +157,7 @@ impl Folder for OsFolder {
         Ok(Space {
             total: disk.f_blocks.saturating_mul(disk.f_frsize),
             free: disk.f_bavail.saturating_mul(disk.f_frsize),
+            foreign: 0,
         })
     }
 }
@@ -213,10 +238,7 @@ impl WaitingFile {
             &self.home.wait_for_space,
             &self.home.wait_for_space.is_waiting,
         );
-        let is_full = |error: &io::Error| {
-            use io::ErrorKind::{QuotaExceeded, StorageFull};
-            matches!(error.kind(), StorageFull | QuotaExceeded) && wait_for_space.may_wait()
-        };
+        let is_full = |error: &io::Error| is_out_of_space(error) && wait_for_space.may_wait();
         let mut result = attempt();
         if result.as_ref().is_err_and(is_full) {
             tracing::error!(
@@ -233,14 +255,14 @@ impl WaitingFile {
         result
     }
 
-    /// If the file has grown, waits until enough space is free for the log. The node would stop if
-    /// it could not write its log.
+    /// If the file has grown, waits until enough space is free for the log. A node that cannot write
+    /// its log takes no part in its cluster.
     fn leave_room(&self) -> io::Result<()> {
         let allocated = self.home.allocated_by_writer();
         if self.allocated.swap(allocated, Ordering::Relaxed) >= allocated {
             return Ok(());
         }
-        self.with_room(|| match self.home.folder.space()? {
+        self.with_room(|| match self.home.budget.disk() {
             space if space.free < space.floor() => Err(io::ErrorKind::StorageFull.into()),
             _ => Ok(()),
         })

@@ -13,6 +13,8 @@
 //! pages     verifies each page that redb reads
 //! damage    remembers that a file is damaged
 //! folder    files, on a disk that may be full
+//! own_files the disk space of a node's files
+//! room_wait lets the writes of a node wait on a full disk
 //! key       a key in memory
 //! stats     size and hash, and the layout of the key space
 //! ```
@@ -33,7 +35,9 @@ mod home;
 mod key;
 mod map;
 mod maps;
+mod own_files;
 mod pages;
+mod room_wait;
 mod stats;
 mod stream;
 #[cfg(test)]
@@ -51,6 +55,7 @@ pub use folder::{Folder, OsFolder, Space};
 pub use home::MapId;
 pub use map::{Map, Mark};
 pub use maps::{Flushing, Maps, inspect};
+pub use room_wait::{RoomWait, is_out_of_space};
 pub use stats::{MAX_ROLLBACK_BYTES, PAIR_BYTES, RollbackState, Stats, Tally};
 pub use stream::{Export, Import, ImportCheck};
 pub use tree::is_catching_panics;

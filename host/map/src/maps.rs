@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use crate::file::view_of;
 use crate::folder::{OsFile, Untouched, WaitingFile};
 use crate::home::Home;
+use crate::room_wait::{RoomWait, is_out_of_space};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
 use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, Turn, View};
@@ -57,6 +58,7 @@ pub struct Maps {
     open: Arc<Mutex<BTreeMap<MapId, Opened>>>,
     budget: Budget,
     turn: Turn,
+    room_wait: RoomWait,
 }
 
 /// A file stays open until [`Maps::retain`] deletes it: views outlive their map, and redb must not have it open twice.
@@ -71,7 +73,22 @@ impl Maps {
             flushing,
             open: Arc::default(),
             turn: Turn::default(),
+            room_wait: RoomWait::default(),
         }
+    }
+
+    /// These maps in a data directory. `own` are the node's files and folders: the rest of the disk is free, or belongs to
+    /// other programs. Call this before any map is opened.
+    #[must_use]
+    pub fn of_node(mut self, own: Vec<PathBuf>, room_wait: RoomWait) -> Self {
+        self.budget = self.budget.owning(own);
+        self.room_wait = room_wait;
+        self
+    }
+
+    /// Whether a write of the node other than a flush waits for disk space.
+    pub fn is_node_waiting(&self) -> bool {
+        self.room_wait.is_waiting()
     }
 
     /// This node's place in the order in which the nodes flush.
@@ -111,7 +128,15 @@ impl Maps {
         self.start(id, false)?.settled()
     }
 
+    /// Waits for disk space outside of the lock, which the readers of the maps' sizes need.
     fn start(&self, id: MapId, is_new: bool) -> Result<Arc<MapFile>, MapError> {
+        let is_full =
+            |error: &MapError| matches!(error, MapError::Unwritable(it) if is_out_of_space(it));
+        let start = || self.try_start(id, is_new);
+        self.room_wait.retry(&id.file_name(), is_full, start)
+    }
+
+    fn try_start(&self, id: MapId, is_new: bool) -> Result<Arc<MapFile>, MapError> {
         let mut open = self.open.lock();
         if let Some(file) = open.get(&id) {
             return Ok(Arc::clone(file));

@@ -5,6 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rkv_map::RoomWait;
+
+use super::error::SYNC_DIRECTORY;
 use super::files::{Files, OsFiles};
 use super::own_files::Place;
 use super::{Markers, StorageError};
@@ -38,6 +41,7 @@ pub(super) const CRASHES: &str = "crashes";
 pub struct DataDir {
     path: PathBuf,
     pub(super) files: Arc<dyn Files>,
+    room_wait: RoomWait,
     /// The system releases the locks when the process ends.
     _locks: Vec<File>,
 }
@@ -76,6 +80,7 @@ impl DataDir {
             _locks: lock_dir(path, has(LOCK).then_some(&*options.read(true)))?,
             path: path.to_path_buf(),
             files: Arc::new(OsFiles),
+            room_wait: RoomWait::default(),
         })
     }
 
@@ -88,6 +93,7 @@ impl DataDir {
             _locks: lock_dir(path, Some(options))?,
             path: path.to_path_buf(),
             files,
+            room_wait: RoomWait::default(),
         })
     }
 
@@ -119,6 +125,23 @@ impl DataDir {
             return Err(StorageError::damaged(database.display(), reason));
         }
         Ok(())
+    }
+
+    /// Decides whether the log, the database and the modules wait on a full disk. Dropping the directory ends all waits.
+    pub fn room_wait(&self) -> RoomWait {
+        self.room_wait.clone()
+    }
+
+    /// The files and folders that take the node's disk space.
+    pub fn contents(&self) -> Vec<PathBuf> {
+        vec![
+            self.log(),
+            self.database(),
+            self.maps(),
+            self.snapshots(),
+            self.modules(),
+            self.cache(),
+        ]
     }
 
     /// The directory itself.
@@ -177,6 +200,12 @@ impl DataDir {
     }
 }
 
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        self.room_wait.set_enabled(false);
+    }
+}
+
 /// Locks the directory `path` itself, since its file `LOCK` may have been deleted. With `options`,
 /// also opens and locks that file, because earlier releases and some network file systems support
 /// only that lock.
@@ -219,7 +248,7 @@ pub(super) fn create_private(files: &dyn Files, path: &Path) -> Result<(), Stora
     match files.sync_dir(parent) {
         // Another user created the directory, and made it durable.
         Err(error) if found && error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        synced => synced.map_err(StorageError::io("sync directory", parent)),
+        synced => synced.map_err(StorageError::io(SYNC_DIRECTORY, parent)),
     }
 }
 

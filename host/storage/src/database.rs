@@ -1,6 +1,7 @@
 //! The redb database of a node, with its identity.
 
 use std::fmt;
+use std::fs::OpenOptions;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use super::schema::{
     AUTHORITIES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION,
     TERM_CHANGES, decode_value, encode_value,
 };
-use super::{Identity, Origin, StorageError, TermChanges, compat};
+use super::waiting_file::DatabaseFile;
+use super::{DataDir, Identity, Origin, StorageError, TermChanges, compat};
 use rkv_auth::{Authorities, NewUser};
 use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wal::FileId;
@@ -38,7 +40,28 @@ impl Database {
         Self::open_in(&OsFiles, path.as_ref())
     }
 
+    /// As [`Self::open`], for a node that has to start and keep running on a full disk.
+    pub fn open_for_node(dir: &DataDir) -> Result<Self, StorageError> {
+        let path = &dir.database();
+        Self::find(&*dir.files, path)?;
+        let file = OpenOptions::new().read(true).write(true).open(path);
+        let file = file.map_err(StorageError::io("open", path))?;
+        let redb = builder()
+            .create_with_backend(DatabaseFile::new(file, dir.room_wait()))
+            .map_err(|error| StorageError::io("open", path)(std::io::Error::other(error)))?;
+        Self::prepare(redb)
+    }
+
     pub(super) fn open_in(files: &dyn Files, path: &Path) -> Result<Self, StorageError> {
+        Self::find(files, path)?;
+        let redb = builder()
+            .open(path)
+            .map_err(|error| StorageError::io("open", path)(std::io::Error::other(error)))?;
+        Self::prepare(redb)
+    }
+
+    /// Creates the file if there is none, and fails if it is empty.
+    fn find(files: &dyn Files, path: &Path) -> Result<(), StorageError> {
         if !path.try_exists().map_err(StorageError::io("find", path))? {
             let (new, _) = NewDatabase::create(files, path)?;
             new.publish(files)?;
@@ -50,10 +73,7 @@ impl Database {
             let reason = format!("it is empty, and {LOST_VOTES}");
             return Err(StorageError::damaged(path.display(), reason));
         }
-        let redb = builder()
-            .open(path)
-            .map_err(|error| StorageError::io("open", path)(std::io::Error::other(error)))?;
-        Self::prepare(redb)
+        Ok(())
     }
 
     /// Opens a copy in memory. The file is not changed.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use rkv_types::{ClusterId, NodeId};
 
+pub(super) const SYNC_DIRECTORY: &str = "sync directory";
+
 /// Why an operation on the data directory failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -143,6 +145,12 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// Whether a new file could not be written for lack of space, so that it can be written again later. Not so after a
+    /// failed sync of a directory: the file may or may not be durable then.
+    pub fn is_out_of_space(&self) -> bool {
+        matches!(self, Self::Io { verb, source, .. } if *verb != SYNC_DIRECTORY && rkv_map::is_out_of_space(source))
+    }
+
     pub(super) fn damaged(what: impl fmt::Display, reason: impl fmt::Display) -> Self {
         Self::Damaged {
             what: what.to_string(),

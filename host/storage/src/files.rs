@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use super::StorageError;
+use super::error::SYNC_DIRECTORY;
 
 /// The file operations of the stores.
 pub(super) trait Files: fmt::Debug + Send + Sync {
@@ -108,7 +109,7 @@ pub(super) fn sync_parent(files: &dyn Files, path: &Path) -> Result<(), StorageE
 pub(super) fn sync_dir(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     files
         .sync_dir(dir)
-        .map_err(StorageError::io("sync directory", dir))
+        .map_err(StorageError::io(SYNC_DIRECTORY, dir))
 }
 
 /// Deletes a file if it exists.

@@ -41,6 +41,7 @@ mod term_changes;
 #[cfg(any(test, feature = "testing"))]
 mod testing;
 mod trap_ledger;
+mod waiting_file;
 
 pub use crash_record::{CrashRecord, Suspects};
 pub use data_dir::DataDir;

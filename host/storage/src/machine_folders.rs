@@ -12,6 +12,7 @@ use super::files::{Files, remove};
 use super::own_files::Place;
 use super::snapshot::PREVIOUS_EXTENSION;
 use super::{CrashRecord, DataDir, StorageError};
+use rkv_map::RoomWait;
 use rkv_types::LogIndex;
 
 /// The folders of the machines. Each is named by the log index at which its machine was added,
@@ -22,6 +23,7 @@ pub struct MachineFolders {
     /// The crash record of `main`, which has no folder.
     of_main: PathBuf,
     files: Arc<dyn Files>,
+    room_wait: RoomWait,
     /// The last entry in the log when the process started.
     last: Option<LogIndex>,
 }
@@ -33,6 +35,7 @@ impl MachineFolders {
             path: dir.machines(),
             of_main: dir.crash_record(),
             files: dir.files.clone(),
+            room_wait: dir.room_wait(),
             last,
         }
     }
@@ -43,6 +46,12 @@ impl MachineFolders {
     /// # Errors
     /// If the disk fails.
     pub fn crash_record(&self, since: LogIndex) -> Result<CrashRecord, StorageError> {
+        let open = || self.open_crash_record(since);
+        self.room_wait
+            .retry(CRASHES, StorageError::is_out_of_space, open)
+    }
+
+    fn open_crash_record(&self, since: LogIndex) -> Result<CrashRecord, StorageError> {
         if since == 0 {
             return CrashRecord::open_at(self.of_main.clone(), self.last);
         }

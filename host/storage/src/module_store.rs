@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use super::files::{Files, create, publish, remove, sync_dir};
 use super::own_files::Place;
 use super::{DataDir, StorageError};
+use rkv_map::RoomWait;
 use rkv_types::ModuleId;
 
 const EXTENSION: &str = "wasm";
@@ -21,6 +22,7 @@ const TEMP_EXTENSION: &str = "tmp";
 pub struct ModuleStore {
     folder: PathBuf,
     files: Arc<dyn Files>,
+    room_wait: RoomWait,
     /// Makes the temporary names of concurrent writes unique.
     writes: AtomicU64,
 }
@@ -36,6 +38,7 @@ impl ModuleStore {
         let store = Self {
             folder: dir.modules(),
             files: dir.files.clone(),
+            room_wait: dir.room_wait(),
             writes: AtomicU64::new(0),
         };
         // An earlier process may have been killed between a rename and this sync.
@@ -53,6 +56,12 @@ impl ModuleStore {
 
     /// Stores a module, durably. Does nothing if it is already there.
     pub fn put(&self, bytes: &[u8]) -> Result<ModuleId, StorageError> {
+        let put = || self.try_put(bytes);
+        self.room_wait
+            .retry("modules", StorageError::is_out_of_space, put)
+    }
+
+    fn try_put(&self, bytes: &[u8]) -> Result<ModuleId, StorageError> {
         let id = module_id(bytes);
         let dest = self.path(id);
         if matches!(self.get(id), Ok(Some(_))) {

@@ -20,7 +20,7 @@ async fn raise_quota(cluster: &Cluster) {
     command_line::said(&nodes, &["upgrade", "store", "--quota-mb", "1000"], 0).await;
 }
 
-async fn wait_until_a_put_is_accepted(client: &Client) {
+pub(super) async fn wait_until_a_put_is_accepted(client: &Client) {
     until("a put is accepted", TIMEOUT, async || {
         let is_put = Writer::send(client, Method::PUT, "probe", "x").await;
         check(is_put, || "it is answered 507".to_owned())

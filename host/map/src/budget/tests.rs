@@ -5,6 +5,31 @@ fn disk(total_mib: u64, free_mib: u64) -> Space {
     Space {
         total: total_mib * MIB,
         free: free_mib * MIB,
+        foreign: 0,
+    }
+}
+
+#[test]
+fn on_a_shared_disk_the_reserve_and_the_log_follow_the_nodes_share() {
+    for (total_mib, free_mib, own_mib, reserve_mib, log_mib, has_room) in [
+        (6 << 10, 449, 7, 57, 114, true),
+        (100 << 10, 1 << 10, 8, 129, 258, true),
+        (100 << 10, 150, 10, 20, 40, true),
+        (100 << 10, 40, 8, 16, 12, true),
+        (100 << 10, 0, 8, 16, 8, false),
+        (100 << 10, 449, 20_000, 512, 1_024, false),
+        (1 << 10, 800, 8, 128, 256, true),
+        (64, 20, 8, 8, 8, true),
+    ] {
+        let whole = disk(total_mib, free_mib);
+        let shared = whole.with_own(own_mib * MIB);
+        let case = format!("{free_mib} of {total_mib} MiB");
+        let parts = [shared.reserve(), shared.log_budget()].map(|bytes| bytes / MIB);
+        assert_eq!(parts, [reserve_mib, log_mib], "{case}");
+        assert_eq!(shared.room_to_grow([]) > 0, has_room, "{case}");
+        let backup = shared.check(Operation::Backup { size: 10 * MIB });
+        assert_eq!(backup.is_ok(), has_room, "{case}");
+        assert_eq!(shared.default_quota(), whole.default_quota(), "{case}");
     }
 }
 

@@ -112,6 +112,9 @@ pub struct NodeStatus {
     /// How many more bytes of commands the disk has room for. Negative if the reserve is in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_room_bytes: Option<i64>,
+    /// The disk space that other programs use, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_foreign_bytes: Option<u64>,
     /// The disk space that the node would gain by replacing its state with a snapshot, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaceable_bytes: Option<u64>,
@@ -148,6 +151,7 @@ impl NodeStatus {
         Some(Space {
             total: resources.disk_bytes,
             free: resources.disk_free_bytes,
+            foreign: self.disk_foreign_bytes.unwrap_or_default(),
         })
     }
 

@@ -283,7 +283,9 @@ impl Commands {
     fn entry(&self, command: &ClientCommand, class: Class) -> Command {
         let view = self.handle.view();
         let is_honoured = view.is_stored() && self.node.knows_disk_shortages();
-        let disk_room = is_honoured.then(|| self.node.room_for_copies()).flatten();
+        let disk_room = is_honoured
+            .then(|| self.node.room_for_copies(class.can_grow()))
+            .flatten();
         let is_id_stored = command.is_id_from_client;
         Command {
             wall_ms: clock::now_ms(),

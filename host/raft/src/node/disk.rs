@@ -1,6 +1,7 @@
 //! The disk of one member, and the warnings about it.
 
 use rkv_machine::{Operation, Space};
+use rkv_metrics::Page;
 use rkv_types::NodeId;
 
 use super::RaftNode;
@@ -68,6 +69,33 @@ impl RaftNode {
         sizes.reduce(u64::saturating_add)
     }
 
+    /// The voter that should lead instead, because this leader's disk is full while a majority has room. A leader without
+    /// snapshots cannot purge its log, and would soon refuse all commands.
+    pub fn successor_with_room(&self) -> Option<NodeId> {
+        self.disks.successor.lock().take()
+    }
+
+    /// Whether this node cannot flush, or write its log, for lack of space.
+    pub(super) fn is_out_of_space(&self) -> bool {
+        let disk = self.own_disk();
+        disk.free < disk.floor() || self.machines.maps().is_node_waiting()
+    }
+
+    /// The other voter with the most room.
+    pub(super) fn roomiest_voter(&self, others: &[Disk]) -> Option<NodeId> {
+        let voters = self.view().voters();
+        let disks = others.iter().filter(|disk| voters.contains(&disk.id));
+        disks.max_by_key(|disk| disk.room).map(|disk| disk.id)
+    }
+
+    pub(crate) fn write_disk_metrics(&self, page: &mut Page) {
+        let disk = self.measure_disk();
+        let help = "Bytes of commands that the disk has room for. Below 0 on a majority, writes are refused.";
+        page.gauge("rkv_disk_room_bytes", help, disk.room as f64);
+        let help = "Size of the disk of the data directory.";
+        page.gauge("rkv_disk_size_bytes", help, disk.space.total as f64);
+    }
+
     /// The warnings about the disk of this node, one line each.
     pub(crate) fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let of_disk = |disk: Disk| {
@@ -80,6 +108,13 @@ impl RaftNode {
         };
         let warnings = self.disk().map(of_disk).into_iter().flatten();
         let warnings = warnings.chain(self.network.copies.refusal());
+        let waiting = self.machines.maps().is_node_waiting().then(|| {
+            format!(
+                "node {} cannot write to its full disk: free some space, and the node continues by itself",
+                self.local.id
+            )
+        });
+        let warnings = warnings.chain(waiting);
         warnings.map(|warning| format!("disk: {warning}"))
     }
 

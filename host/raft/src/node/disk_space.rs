@@ -1,4 +1,4 @@
-//! Tracks the free space on the members' disks. All disks fill up together, and a node stops if its
+//! Tracks the free space on the members' disks. All disks fill up together, and a node stalls if its
 //! log finds no room. So the leader lets machines grow only while a majority of the voters
 //! still have their reserve free. One full disk does not stop the other nodes.
 //!
@@ -23,6 +23,7 @@ use super::allowance::Allowance;
 use super::checkpoints::Checkpoints;
 use super::disk::Disk;
 use super::flush_room::FlushRoom;
+use super::limiting_disk::{Silences, limiting_disk};
 use crate::base::ProposeError;
 
 /// The pause between two measurements, and the pause while a disk is about to be full.
@@ -69,6 +70,11 @@ pub(crate) struct Disks {
     shortage: Mutex<Option<Shortage>>,
     /// While the disks are nearly full: the limiting disk, and the room of the leader's own disk at the same time.
     close: Mutex<Option<(Disk, i64)>>,
+    /// While the limiting disk is only short because a voter is briefly away: the disk that limits once the voter is back.
+    /// Growth is refused meanwhile, but no history or rollback state is given up, because that cannot be undone.
+    expected: Mutex<Option<Disk>>,
+    /// See [`RaftNode::successor_with_room`].
+    pub(super) successor: Mutex<Option<NodeId>>,
     /// The last report of each other member. A member that is down still has to store the log when it returns.
     others: Mutex<BTreeMap<NodeId, Space>>,
 }
@@ -135,14 +141,6 @@ impl Shrinking {
     }
 }
 
-/// Takes the majority of voters with the most room, and returns the fullest of their disks. Only
-/// voters that answered count.
-fn limiting_disk(mut disks: Vec<Disk>, voters: usize) -> Option<Disk> {
-    disks.sort_by_key(|disk| std::cmp::Reverse(disk.room));
-    disks.truncate(voters / 2 + 1);
-    disks.pop()
-}
-
 impl RaftNode {
     /// The disk of this node, if any state machine has a state.
     pub(crate) fn disk(&self) -> Option<Disk> {
@@ -150,7 +148,7 @@ impl RaftNode {
         has_state.then(|| self.measure_disk())
     }
 
-    fn measure_disk(&self) -> Disk {
+    pub(super) fn measure_disk(&self) -> Disk {
         let space = self.machines.budget().disk();
         let room = self.beside_snapshots(space);
         Disk {
@@ -178,7 +176,7 @@ impl RaftNode {
     pub(crate) async fn expect_room(&self, operation: Operation) -> Result<(), ProposeError> {
         self.estimate_snapshots();
         let own = self.measure_disk();
-        let limiting = self.limiting_disk(own, &self.ask_for_disks().await);
+        let limiting = self.limiting_disk(own, &self.ask_for_disks().await, 0);
         [own, limiting].into_iter().try_for_each(|disk| {
             let fits = self.beside_snapshots(disk.space).check(operation);
             fits.map_err(|shortage| {
@@ -187,11 +185,18 @@ impl RaftNode {
         })
     }
 
-    fn limiting_disk(&self, own: Disk, others: &[Disk]) -> Disk {
+    fn limiting_disk(&self, own: Disk, others: &[Disk], expected: usize) -> Disk {
         let voters = self.view().voters();
         let disks = others.iter().chain([&own]).map(|it| it.caught_up_with(own));
         let disks = disks.filter(|disk| voters.contains(&disk.id));
-        limiting_disk(disks.collect(), voters.len()).unwrap_or(own)
+        limiting_disk(disks.collect(), voters.len(), expected).unwrap_or(own)
+    }
+
+    /// The other voters whose disks are not among `answers`.
+    fn silent_voters(&self, answers: &[Disk]) -> Vec<NodeId> {
+        let mut voters = self.view().voters();
+        voters.retain(|id| *id != self.local.id && answers.iter().all(|disk| disk.id != *id));
+        voters
     }
 
     /// The total and free space of this node's disk.
@@ -199,10 +204,15 @@ impl RaftNode {
         self.machines.budget().disk()
     }
 
-    /// On a leader, the smallest disk of all members. On other nodes, their own disk.
+    /// On a leader, the disk of the member with the smallest share. On other nodes, their own disk.
     pub fn smallest_disk(&self) -> Space {
-        let smaller =
-            |one: Space, other: &Space| if other.total < one.total { *other } else { one };
+        let smaller = |one: Space, other: &Space| {
+            if other.share() < one.share() {
+                *other
+            } else {
+                one
+            }
+        };
         let own = self.machines.budget().disk();
         self.disks.others.lock().values().fold(own, smaller)
     }
@@ -252,7 +262,11 @@ impl RaftNode {
     }
 
     /// While the disks are nearly full, the bytes of optional data that the next command may write.
-    pub(crate) fn room_for_copies(&self) -> Option<u64> {
+    pub(crate) fn room_for_copies(&self, can_grow: bool) -> Option<u64> {
+        let expected = *self.disks.expected.lock();
+        if let Some(disk) = expected.filter(|_| !can_grow) {
+            return Some(disk.space.room_for_copies(disk.room));
+        }
         if self.is_disk_short() {
             return Some(0);
         }
@@ -282,15 +296,18 @@ impl RaftNode {
     pub(crate) async fn watch_disks(self: Arc<Self>) {
         let (mut seen, mut short_since, mut answers) = (None, None, Vec::new());
         let (mut asked, mut shrinking) = (Instant::now(), Shrinking::default());
+        let mut silences = Silences::default();
         loop {
             let applied = self.machines.dispatched();
             let is_idle = std::mem::replace(&mut seen, applied) == applied;
             let (term, leads) = (self.term(), self.expect_leader().is_ok());
             let decides = leads && self.disk().is_some();
+            let is_stuck = decides && self.is_out_of_space();
             if !decides {
                 answers.clear();
                 self.disks.others.lock().clear();
             } else if !is_idle
+                || is_stuck
                 || short_since.is_some()
                 || answers.is_empty()
                 || asked.elapsed() >= IDLE_INTERVAL
@@ -300,7 +317,15 @@ impl RaftNode {
             self.estimate_snapshots();
             // Other nodes follow their own disk, so that a new leader has a limit from its first command on.
             let own = self.measure_disk();
-            let limiting = self.limiting_disk(own, &answers);
+            let limiting = self.limiting_disk(own, &answers, 0);
+            let mut silent = self.silent_voters(&answers);
+            silent.retain(|_| decides);
+            let expected = silences.expected(&silent, Instant::now());
+            let expected = Some(self.limiting_disk(own, &answers, expected));
+            let expected = expected.filter(|disk| limiting.room < 0 && disk.room >= 0);
+            *self.disks.expected.lock() = expected;
+            let successor = (is_stuck && limiting.room >= 0).then(|| self.roomiest_voter(&answers));
+            *self.disks.successor.lock() = successor.flatten();
             let maps = self.machines.maps().sizes().into_iter();
             let most_copied: u64 = maps.map(|map| map.most_copied_bytes()).sum();
             let for_pages = limiting.space.room_for_pages();
@@ -313,8 +338,9 @@ impl RaftNode {
                 .filter(|_| decides)
                 .map(|reason| Shortage {
                     reason,
-                    allows_trials: self.beside_snapshots(limiting.space).free
-                        >= limiting.space.reserve() / 3,
+                    allows_trials: expected.is_none()
+                        && self.beside_snapshots(limiting.space).free
+                            >= limiting.space.reserve() / 3,
                 });
             let begins = shortage.is_some() && short_since.is_none();
             short_since = shortage
@@ -391,24 +417,5 @@ mod tests {
         assert!((1..9).all(|at| needs(7, 19, at)), "the snapshots are slow");
         assert!(!needs(7, 20, 9));
         assert!(needs(8, 20, 10));
-    }
-
-    #[test]
-    fn growth_is_limited_by_the_majority_with_the_most_room() {
-        let room = |rooms: &[i64], voters| {
-            let (id, space) = (1, Space::UNLIMITED);
-            let disks = rooms.iter().map(|&room| Disk {
-                id,
-                space,
-                room,
-                rollback_bytes: 0,
-            });
-            limiting_disk(disks.collect(), voters).unwrap().room
-        };
-        assert_eq!(room(&[-9, 40, 30], 3), 30);
-        assert_eq!(room(&[-9, -1, 40], 3), -1);
-        assert_eq!(room(&[-9, 40], 3), -9, "the third does not answer");
-        assert_eq!(room(&[-9], 1), -9);
-        assert_eq!(room(&[40], 3), 40, "nobody else answers");
     }
 }

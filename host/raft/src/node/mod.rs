@@ -10,6 +10,7 @@ mod disk_space;
 mod flush_room;
 mod foreign_cluster;
 pub(crate) mod formation;
+mod limiting_disk;
 mod log_version;
 mod proposals;
 mod proposer;

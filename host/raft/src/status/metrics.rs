@@ -29,6 +29,7 @@ pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus
     );
     write_raft(node, status, page);
     write_log(&node.log, page);
+    node.write_disk_metrics(page);
     write_machines(handle, status, page);
     super::service_metrics::write(node, page);
     write_snapshots(node, handle, page);

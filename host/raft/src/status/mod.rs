@@ -101,6 +101,7 @@ impl Status {
             receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
             disk_room_bytes: self.node.disk().map(|disk| disk.room),
+            disk_foreign_bytes: Some(self.node.own_disk().foreign),
             replaceable_bytes: Some(
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
             ),

@@ -48,7 +48,7 @@ pub(super) async fn open(
         Some(listed) if !data_dir.database().exists() => Some(search(listed).await?),
         _ => None,
     };
-    let database = Database::open(data_dir.database())?;
+    let database = Database::open_for_node(data_dir)?;
     let log_file = LogFile::open(data_dir, &database)?;
     let identity = match (&config.initial_cluster, entrance) {
         (None, _) => identity::by_id(config, config.id.unwrap_or_default(), &database)?,
@@ -127,7 +127,8 @@ pub(crate) fn stores(
     Ok(Stores {
         registry: Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_modules()),
         snapshots: SnapshotStore::open(dir)?,
-        maps: Maps::new(Arc::new(OsFolder(dir.maps())), flushing),
+        maps: Maps::new(Arc::new(OsFolder(dir.maps())), flushing)
+            .of_node(dir.contents(), dir.room_wait()),
         log: log.clone(),
         database: database.clone(),
         folders: MachineFolders::new(dir, log.last().map(|id| id.index)),

@@ -47,6 +47,7 @@ impl Node {
         decide(&facts)?;
 
         let (consensus, addresses) = open(&config, &secrets, &data_dir).await?;
+        data_dir.room_wait().set_enabled(true);
         facts.member = Some(inspect::member(&consensus.node));
         let plan = decide(&facts)?;
         if let Some(found) = plan.stays_out {
@@ -115,6 +116,8 @@ impl Node {
     /// 7. unlocks the data directory.
     pub async fn shutdown(self) {
         tracing::info!("shutting down");
+        // A write that waits for disk space would block the following steps.
+        self.data_dir.room_wait().set_enabled(false);
         self.consensus
             .leadership
             .transfer_now(TRANSFER_TIMEOUT)

@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const MAPS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Updates the addresses of peers and this node's turn to flush from the membership, and logs changes of the leader and the
-/// members.
+/// members. Transfers the leadership away from a full disk.
 pub(super) async fn follow_cluster(consensus: Arc<Consensus>) {
     // Watch only the server metrics, because the full metrics change with every write.
     let mut metrics = consensus.node.raft.server_metrics();
@@ -31,6 +31,12 @@ pub(super) async fn follow_cluster(consensus: Arc<Consensus>) {
         // With a timeout, because no metric changes if the leader stops responding.
         if let Ok(Err(_)) = timeout(CHECK_INTERVAL, metrics.changed()).await {
             return;
+        }
+        if let Some(to) = consensus.node.successor_with_room()
+            && consensus.node.view().is_leader()
+            && let Err(error) = consensus.leadership.transfer_to(to).await
+        {
+            tracing::warn!(to, %error, "this leader has a full disk, and cannot hand over");
         }
         let now = consensus.node.view().leadership();
         log_leadership(consensus.node.local.id, leadership, now);

@@ -235,6 +235,7 @@ fn import(
         },
     };
     let maps = Maps::new(Arc::new(OsFolder(dir.maps())), Flushing::ByHand);
+    let maps = maps.of_node(dir.contents(), dir.room_wait());
     let for_disk = maps.budget().disk().default_quota();
     let mut quota_bytes = for_disk.min(quota_for_memory(memory_bytes).unwrap_or(u64::MAX));
     let snapshot = first.write(snapshots, maps, state, |used_bytes| {

@@ -65,7 +65,7 @@ fn expect_room(dir: &Path, size: u64) -> Result<(), RecoveryError> {
         .ancestors()
         .find_map(|it| OsFolder(it.into()).space().ok());
     match disk.filter(|disk| disk.total > 0) {
-        Some(disk) => Ok(disk.check(Operation::Restore { size })?),
+        Some(disk) => Ok(disk.with_own(0).check(Operation::Restore { size })?),
         None => Ok(()),
     }
 }

@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 
 use crate::data_dir::LOST_VOTES;
 use crate::files::{Files, create, publish, remove, sync_parent};
+use crate::waiting_file::WaitingFile;
 use crate::{DataDir, Database, StorageError, random_bytes};
 use rkv_wal::{Frame, Storage, Wal, new_file};
 
@@ -23,14 +24,25 @@ impl LogFile {
     /// # Errors
     /// [`StorageError::Damaged`] if the file is missing and the node is not new, or an I/O error.
     pub fn open(dir: &DataDir, database: &Database) -> Result<Self, StorageError> {
-        Self::open_in(&*dir.files, &dir.log(), database)
+        let file = WaitingFile {
+            file: Self::find(&*dir.files, &dir.log(), database)?,
+            name: "log.wal",
+            wait: dir.room_wait(),
+        };
+        Ok(Self::new(file, dir.log()))
     }
 
+    #[cfg(test)]
     pub(crate) fn open_in(
         files: &dyn Files,
         path: &Path,
         database: &Database,
     ) -> Result<Self, StorageError> {
+        let file = Self::find(files, path, database)?;
+        Ok(Self::new(file, path.to_owned()))
+    }
+
+    fn find(files: &dyn Files, path: &Path, database: &Database) -> Result<File, StorageError> {
         if !path.try_exists().map_err(StorageError::io("find", path))? {
             if database.identity()?.is_some() {
                 let reason = format!("it is gone, and {LOST_VOTES}");
@@ -40,7 +52,7 @@ impl LogFile {
         }
         // An earlier process may have been killed between the rename and this sync.
         sync_parent(files, path)?;
-        Ok(Self::new(open_file(path)?, path.to_owned()))
+        open_file(path)
     }
 
     pub(crate) fn new(storage: impl Storage + 'static, path: PathBuf) -> Self {

@@ -109,6 +109,7 @@ impl Folder for TestFolder {
         Ok(Space {
             total: 64 << 20,
             free: self.free.lock().unwrap_or(48 << 20),
+            foreign: 0,
         })
     }
 }
