@@ -1,10 +1,9 @@
 //! `GET /backup`: a consistent copy of the state from any node, also under load.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use futures::stream::{FuturesUnordered, StreamExt};
 use reqwest::Method;
-use rkv_tests::wait::{check, until};
 use rkv_tests::{Cluster, Workload};
 use tempfile::TempDir;
 
@@ -73,7 +72,7 @@ async fn a_backup_under_load_is_consistent_and_has_all_acknowledged_writes() {
 }
 
 #[tokio::test]
-async fn a_second_backup_is_refused_while_the_first_is_running() {
+async fn overlapping_backups_wait_for_each_other_in_a_bounded_queue() {
     let cluster = Cluster::start(1).await;
     // More than the socket buffers hold.
     let value = vec![7; 1 << 20];
@@ -92,22 +91,22 @@ async fn a_second_backup_is_refused_while_the_first_is_running() {
     let slow = http.get(format!("http://{address}/backup")).send().await;
     let slow = slow.expect("an answer");
     assert_eq!(slow.status(), 200);
-    let second = cluster.client(1).send(Method::GET, "/backup", "").await;
-    let problem = second.problem(429);
-    assert!(problem.retryable && problem.limit == Some(1), "{problem:?}");
-    assert_eq!(second.header("retry-after"), "1");
+    let client = cluster.client(1);
+    let backup = |_| client.send(Method::GET, "/backup", "");
+    let mut others: FuturesUnordered<_> = (0..17).map(backup).collect();
+    let refused = others.next().await.expect("an answer");
+    let problem = refused.problem(429);
+    assert!(
+        problem.retryable && problem.limit == Some(16),
+        "{problem:?}"
+    );
+    assert_eq!(refused.header("retry-after"), "1");
     // Writes are not blocked.
-    cluster.client(1).put("meanwhile", "x").await;
+    client.put("meanwhile", "x").await;
     drop(slow);
-    until(
-        "the first backup has ended",
-        Duration::from_secs(60),
-        async || {
-            let answer = cluster.client(1).get("/backup").await;
-            check(answer.status == 200, || format!("{}", answer.status))
-        },
-    )
-    .await;
+    for _ in 0..2 {
+        assert_eq!(others.next().await.expect("an answer").status, 200);
+    }
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -16,6 +17,10 @@ use rkv_types::{ClusterId, LogIndex};
 /// Besides the backup, a snapshot for etcd needs temporary files of up to this many times the size of the backup. The
 /// worst case is a long history of short keys.
 const FOR_ETCD_FACTOR: u64 = 4;
+
+/// How long a backup waits for disk space that other work of the node is using, and the pause between its attempts.
+const MAX_ROOM_WAIT: Duration = Duration::from_secs(600);
+const ROOM_PAUSE: Duration = Duration::from_millis(500);
 
 /// The most users that a warning names.
 const NAMED_USERS: usize = 20;
@@ -77,6 +82,32 @@ impl Backups {
     /// # Errors
     /// Why no backup was written.
     pub async fn write(&self, is_stale: bool) -> Result<BackupFile, BackupError> {
+        self.after_other_work(|| self.try_write(is_stale)).await
+    }
+
+    /// Repeats `write` while it lacks the space that a snapshot for a peer or the shrinking of a map may soon free.
+    async fn after_other_work<F>(&self, write: impl Fn() -> F) -> Result<BackupFile, BackupError>
+    where
+        F: Future<Output = Result<BackupFile, BackupError>>,
+    {
+        let (node, started) = (&self.node, Instant::now());
+        let is_busy =
+            || node.network.copies.has_copy() || node.machines.budget().has_reservations();
+        let mut was_busy = false;
+        loop {
+            // One more attempt follows the end of the work, because the system takes a while to free a file.
+            let is_busy_now = is_busy();
+            let may_end = std::mem::replace(&mut was_busy, is_busy_now) || is_busy_now;
+            match write().await {
+                Err(BackupError::NoRoom(_))
+                    if (may_end || is_busy()) && started.elapsed() < MAX_ROOM_WAIT => {}
+                written => return written,
+            }
+            tokio::time::sleep(ROOM_PAUSE).await;
+        }
+    }
+
+    async fn try_write(&self, is_stale: bool) -> Result<BackupFile, BackupError> {
         if !is_stale {
             self.catch_up.wait().await?;
         }
@@ -93,6 +124,10 @@ impl Backups {
     /// # Errors
     /// Why no snapshot was written.
     pub async fn write_for_etcd(&self) -> Result<BackupFile, BackupError> {
+        self.after_other_work(|| self.try_write_for_etcd()).await
+    }
+
+    async fn try_write_for_etcd(&self) -> Result<BackupFile, BackupError> {
         if let Err(error) = self.catch_up.wait().await {
             tracing::warn!(%error, "a snapshot for etcd may lack the latest writes");
         }

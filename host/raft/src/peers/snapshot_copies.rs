@@ -222,6 +222,11 @@ impl SnapshotCopies {
         Ok(sending(copy))
     }
 
+    /// Whether a copy takes disk space, or is being written.
+    pub(crate) fn has_copy(&self) -> bool {
+        self.writing.try_lock().is_err() || self.last.lock().is_some()
+    }
+
     /// Deletes the last copy if it is no longer needed. Returns whether the log must not be purged,
     /// because a peer that gets a snapshot needs the entries after it. If the log `is_short` of room,
     /// the copy and the log are kept only during a transfer.

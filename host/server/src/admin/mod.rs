@@ -25,6 +25,9 @@ pub(crate) use report::Report;
 /// The maximum number of concurrent backups. Each is a file as large as the state, kept until the client has read it.
 const MAX_BACKUPS: usize = 1;
 
+/// The maximum number of backups that wait for their turn.
+const MAX_WAITING_BACKUPS: usize = 16;
+
 /// The maximum number of concurrent dry runs. Each keeps a copy of the state in a second instance.
 const MAX_DRY_RUNS: usize = 1;
 
@@ -40,6 +43,7 @@ const OWN_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Service {
     consensus: Arc<Consensus>,
     backups: Arc<Semaphore>,
+    waiting_backups: Semaphore,
     dry_runs: Arc<Semaphore>,
     cluster_requests: Semaphore,
     /// How long a client may pause while it reads a backup.
@@ -56,6 +60,7 @@ impl Service {
         Self {
             consensus,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
+            waiting_backups: Semaphore::new(MAX_WAITING_BACKUPS),
             dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
             cluster_requests: Semaphore::new(MAX_CLUSTER_REQUESTS),
             body_timeout,
@@ -149,7 +154,15 @@ impl Service {
         &self,
         write: impl Future<Output = Result<BackupFile, BackupError>> + Send + 'static,
     ) -> Result<Download, Error> {
-        let _permit = permit(&self.backups, "another backup is under way on this node")?;
+        let too_many = || Error::Overloaded {
+            what: "too many backups are waiting on this node: try again later, or ask another node",
+            limit: MAX_WAITING_BACKUPS,
+        };
+        let place = self.waiting_backups.try_acquire().map_err(|_| too_many())?;
+        // Outside of `finish`, so that a client that disconnects leaves the queue.
+        let turn = Arc::clone(&self.backups).acquire_owned().await;
+        let _permit = turn.map_err(|_| too_many())?;
+        drop(place);
         let work = async move { write.await.map(|file| Download { file, _permit }) };
         self.finish("backup", work).await
     }

@@ -19,6 +19,9 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// Responses up to this size bypass the shared memory budget, so that large responses cannot starve them.
 const UNCOUNTED_BYTES: usize = 64 << 10;
 
+/// How often the checksum of the current revision is begun.
+const CHECKSUM_ATTEMPTS: usize = 5;
+
 /// A response's share of the memory budget. Keep it until the response is sent.
 pub(crate) type Reservation = Option<Arc<OwnedSemaphorePermit>>;
 
@@ -70,6 +73,17 @@ impl Service {
 
     /// A checksum of all keys at a revision, which is equal on all nodes. Returns the revision that was read.
     pub(crate) async fn checksum(&self, revision: i64) -> Result<(i64, u32), Error> {
+        for _ in 1..CHECKSUM_ATTEMPTS {
+            match self.try_checksum(revision).await {
+                // A compaction has overtaken the scan, and the client has not asked for that revision.
+                Err(Error::RefusedRead(Refusal::Compacted)) if revision == 0 => {}
+                result => return result,
+            }
+        }
+        self.try_checksum(revision).await
+    }
+
+    async fn try_checksum(&self, revision: i64) -> Result<(i64, u32), Error> {
         let mut request = RangeRequest {
             key: vec![0],
             range_end: vec![0],
