@@ -47,6 +47,13 @@ fn main() -> ExitCode {
             Err(error) => (Err(error.into()), NOT_DONE),
         },
         Invocation::Config(settings) => (describe(&settings), NOT_DONE),
+        Invocation::Version(text) => {
+            let written = io::stdout().write_all(text.as_bytes());
+            (
+                written.map(|()| ExitCode::SUCCESS).map_err(Into::into),
+                NOT_DONE,
+            )
+        }
         Invocation::Manual(folder) => {
             let written = cli::write_manual(&folder).map(|()| ExitCode::SUCCESS);
             (written.map_err(Into::into), NOT_DONE)
@@ -116,6 +123,7 @@ fn recovered(result: Result<Outcome, RecoveryError>) -> (anyhow::Result<ExitCode
 
 fn check(options: &check::Options, log: &str) -> anyhow::Result<ExitCode> {
     telemetry::start(log, LogFormat::Auto)?;
+    telemetry::warn(telemetry::doubt(log).as_slice());
     match check::run(options, &mut io::stdout())? {
         Verdict::Good => Ok(ExitCode::SUCCESS),
         Verdict::Bad => Ok(ExitCode::FAILURE),
@@ -150,6 +158,9 @@ fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
         Certificate::open(config.tls.clone(), config.certificate_names())?;
     }
     node::Secrets::read(&config)?;
+    for warning in &settings.warnings {
+        eprintln!("rkvd: warning: {warning}");
+    }
     io::stdout().write_all(settings.describe()?.as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }
@@ -157,8 +168,9 @@ fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
 fn run(config: Config, settings: &Settings) -> anyhow::Result<ExitCode> {
     let (log, format) = settings.logging();
     telemetry::start(log, format)?;
+    telemetry::warn(&settings.warnings);
     if !settings.ignored.is_empty() {
-        let flags = settings.ignored.join(" ");
+        let flags = settings.ignored.join(", ");
         tracing::warn!(flags, "these flags of etcd have no effect in rkv");
     }
     rkvd::allocator::return_freed_memory()

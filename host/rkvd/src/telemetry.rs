@@ -3,10 +3,22 @@
 use std::io::IsTerminal;
 
 use clap::ValueEnum;
-use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
+
+/// The levels for a filter that is not understood and has no level of its own.
+const FALLBACK: &str = "info,openraft=error";
+
+/// The target of warnings about settings, which no filter hides.
+const SETTINGS: &str = "rkvd::settings";
+
+/// The beginnings of the names of the crates that log.
+const CRATES: &str = "rkv openraft axum cranelift h2 hyper mio redb regalloc reqwest rustls tokio tonic tower tungstenite wasmtime";
+
+const VALID: &str =
+    "Use off, error, warn, info, debug or trace, alone or for a target, as in info,rkv=debug";
 
 /// Format of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -23,8 +35,48 @@ pub enum LogFormat {
 ///
 /// # Errors
 /// If the filter is invalid.
-pub fn filter(text: &str) -> Result<String, ParseError> {
-    text.parse::<Targets>().map(|_| text.to_owned())
+pub fn filter(text: &str) -> Result<String, String> {
+    match targets(text) {
+        Ok(_) => Ok(text.to_owned()),
+        Err(_) => Err(VALID.to_owned()),
+    }
+}
+
+/// A warning if a part of a filter is neither a level nor a target. The parser takes any word for a target, so a misspelt
+/// level would turn off the log.
+pub fn doubt(filter: &str) -> Option<String> {
+    let is_understood = |part: &str| {
+        let is_target = CRATES.split(' ').any(|name| part.starts_with(name));
+        is_level(part) || is_target && !part.ends_with('=')
+    };
+    let part = parts(filter).find(|part| !is_understood(part))?;
+    Some(format!(
+        "--log has {part:?}, which is no level and no target of rkv. {VALID}"
+    ))
+}
+
+/// Logs warnings about settings.
+pub fn warn(warnings: &[String]) {
+    for warning in warnings {
+        tracing::warn!(target: SETTINGS, "{warning}");
+    }
+}
+
+fn parts(filter: &str) -> impl Iterator<Item = &str> {
+    filter.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
+
+fn is_level(part: &str) -> bool {
+    part.parse::<LevelFilter>().is_ok()
+}
+
+fn targets(filter: &str) -> Result<Targets, ParseError> {
+    let mut all: Vec<&str> = parts(filter).collect();
+    if doubt(filter).is_some() && !parts(filter).any(is_level) {
+        all.insert(0, FALLBACK);
+    }
+    let targets: Targets = all.join(",").parse()?;
+    Ok(targets.with_target(SETTINGS, LevelFilter::WARN))
 }
 
 /// Starts logging. `filter` has levels by target, such as `info,rkv=debug`.
@@ -32,7 +84,7 @@ pub fn filter(text: &str) -> Result<String, ParseError> {
 /// # Errors
 /// If the filter is invalid.
 pub fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
-    let targets: Targets = filter.parse()?;
+    let targets = targets(filter)?;
     let is_terminal = std::io::stderr().is_terminal();
     let lines = fmt::layer()
         .with_ansi(is_terminal)
@@ -51,4 +103,31 @@ pub fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
         .with(lines.with_filter(targets))
         .init();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::*;
+
+    #[test]
+    fn a_misspelt_level_gets_a_warning_and_does_not_turn_off_the_log() {
+        for text in ["warning", "inof", "rvk=debug", "rkv=debug,verbose"] {
+            assert!(doubt(text).unwrap().contains(VALID), "{text}");
+            let targets = targets(text).unwrap();
+            assert!(targets.would_enable("rkv_raft", &Level::INFO), "{text}");
+        }
+        assert_eq!(filter("rkv=loud").unwrap_err(), VALID);
+    }
+
+    #[test]
+    fn a_valid_filter_hides_everything_else_but_warnings_about_settings() {
+        for text in ["off", "ERROR", "rkv::module=trace", "error, h2=debug,"] {
+            assert_eq!(doubt(text), None);
+            let targets = targets(text).unwrap();
+            assert!(!targets.would_enable("rkv_raft", &Level::WARN), "{text}");
+            assert!(targets.would_enable(SETTINGS, &Level::WARN), "{text}");
+        }
+    }
 }

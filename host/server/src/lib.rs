@@ -29,6 +29,7 @@ mod streams;
 
 pub use access::{hash_password, invite, new_password, open_warning};
 pub use audit::Audit;
+pub use etcd::etcd_version;
 #[doc(hidden)]
 pub use http::fuzz;
 pub use server::Server;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
 use super::config_file::{ConfigFile, FileError};
-use super::etcd_flags::{EtcdFlagError, translate};
-use super::{Flags, Settings};
+use super::etcd_flags::{self, EtcdFlagError, Request};
+use super::{Flags, Settings, spelling};
 use crate::probe::Probe;
 use crate::recovery::{
     DumpOptions, ExportOptions, RecoverOptions, ResetRootOptions, RestoreOptions, SkipOptions,
@@ -31,6 +31,8 @@ pub enum Invocation {
     Tool(Tool),
     /// Write the manual pages into a folder.
     Manual(PathBuf),
+    /// `rkvd etcd --version`: print this text.
+    Version(String),
 }
 
 #[derive(Debug, Subcommand)]
@@ -43,10 +45,11 @@ enum Subcommands {
     /// Exits with 0, or with 2 if a node would not start with these settings.
     #[command(disable_version_flag = true)]
     Config(Box<Flags>),
-    /// Run a node with the flags and the ETCD_* variables of etcd
+    /// Run a node with the flags, the ETCD_* variables or the configuration file of etcd
     ///
     /// For manifests and units that were written for etcd. A flag that rkv cannot honour is refused, unless ignoring it is
     /// harmless. Other settings of rkvd can be given as RKV_* variables.
+    #[command(after_help = etcd_flags::help())]
     Etcd {
         /// Flags of etcd, such as --name=a --listen-client-urls=http://127.0.0.1:2379
         #[arg(
@@ -178,7 +181,29 @@ impl Invocation {
     /// # Errors
     /// [`UsageError`], also if the arguments ask for help.
     pub fn read() -> Result<Self, UsageError> {
-        Self::read_from(env::args_os().collect())
+        let mut invocation = Self::read_from(env::args_os().collect())?;
+        if let Self::Node(settings) | Self::Config(settings) = &mut invocation {
+            let misspelt = spelling::misspelt_variables(&command(), &variables());
+            settings.warnings.extend(misspelt);
+        }
+        Ok(invocation)
+    }
+
+    fn read_as_etcd(arguments: &[String]) -> Result<Self, UsageError> {
+        let translation = match etcd_flags::translate(arguments, &variables())? {
+            Request::Node(translation) => translation,
+            Request::Version => return Ok(Self::Version(etcd_flags::version())),
+            Request::Help => {
+                return Self::read_from(["rkvd", "etcd", "--help"].map(OsString::from).into());
+            }
+        };
+        let own = ["rkvd".to_owned()].into_iter().chain(translation.flags);
+        let mut invocation = Self::read_from(own.map(OsString::from).collect())?;
+        if let Self::Node(settings) = &mut invocation {
+            settings.ignored = translation.ignored;
+            settings.warnings.extend(translation.warnings);
+        }
+        Ok(invocation)
     }
 
     pub(super) fn read_from(arguments: Vec<OsString>) -> Result<Self, UsageError> {
@@ -192,7 +217,8 @@ impl Invocation {
             Some(file) => file.apply(command()),
             None => command(),
         };
-        let matches = command.try_get_matches_from(&arguments)?;
+        let matches = command.try_get_matches_from(&arguments);
+        let matches = matches.map_err(spelling::with_valid_numbers)?;
         let Some((_, tool_matches)) = matches.subcommand() else {
             let flags = Flags::from_arg_matches(&matches)?;
             return Ok(Self::Node(Box::new(Settings::new(flags, matches, file))));
@@ -202,17 +228,7 @@ impl Invocation {
                 let settings = Settings::new(*flags, tool_matches.clone(), file);
                 Self::Config(Box::new(settings))
             }
-            Subcommands::Etcd { flags } => {
-                let text = |it: OsString| it.to_string_lossy().into_owned();
-                let variables = env::vars_os().map(|(name, value)| (text(name), text(value)));
-                let (own, ignored) = translate(&flags, variables)?;
-                let own = ["rkvd".to_owned()].into_iter().chain(own);
-                let mut invocation = Self::read_from(own.map(OsString::from).collect())?;
-                if let Self::Node(settings) = &mut invocation {
-                    settings.ignored = ignored;
-                }
-                invocation
-            }
+            Subcommands::Etcd { flags } => Self::read_as_etcd(&flags)?,
             Subcommands::Tool(tool) => Self::Tool(tool),
             Subcommands::Man { folder } => Self::Manual(folder),
         })
@@ -225,6 +241,12 @@ impl Invocation {
 /// If the folder cannot be written.
 pub fn write_manual(folder: &Path) -> io::Result<()> {
     clap_mangen::generate_to(command(), folder)
+}
+
+fn variables() -> Vec<(String, String)> {
+    let text = |it: OsString| it.to_string_lossy().into_owned();
+    let all = env::vars_os().map(|(name, value)| (text(name), text(value)));
+    all.collect()
 }
 
 fn command() -> Command {

@@ -11,6 +11,7 @@ mod health_flags;
 mod invocation;
 mod name_flags;
 mod settings;
+mod spelling;
 mod store_flags;
 mod tls_flags;
 

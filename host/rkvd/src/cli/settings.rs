@@ -20,6 +20,8 @@ pub struct Settings {
     file: Option<ConfigFile>,
     /// The flags of `rkvd etcd` that have no effect.
     pub ignored: Vec<String>,
+    /// A sentence for each setting that is not understood, or that has another effect than in etcd.
+    pub warnings: Vec<String>,
 }
 
 /// Why a node cannot use its settings.
@@ -44,6 +46,7 @@ pub enum SettingsError {
 impl Settings {
     pub(super) fn new(flags: Flags, matches: ArgMatches, file: Option<ConfigFile>) -> Self {
         Self {
+            warnings: crate::telemetry::doubt(&flags.log).into_iter().collect(),
             flags,
             matches,
             file,

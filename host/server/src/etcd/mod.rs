@@ -307,6 +307,11 @@ fn timeout(metadata: &MetadataMap) -> Option<Duration> {
     })
 }
 
+/// The version of etcd that the API reports.
+pub fn etcd_version() -> &'static str {
+    ETCD_VERSION
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
