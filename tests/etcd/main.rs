@@ -1,6 +1,7 @@
 //! etcd's API, as programs that others wrote use it.
 
 mod clients;
+mod configs;
 mod etcdctl;
 mod gateway;
 mod members;
