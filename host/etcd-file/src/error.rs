@@ -9,7 +9,7 @@ pub enum Error {
     #[error("it is damaged: {0}")]
     Damaged(String),
     /// The file was written by another program, or by a newer etcd.
-    #[error("it is not a database of etcd 3.4 to 3.6: {0}")]
+    #[error("it is not a database of etcd 3.4 to 3.7: {0}")]
     Foreign(String),
     /// The state that is exported is not a snapshot of the store.
     #[error("the state is not in the format of the store: {0}")]

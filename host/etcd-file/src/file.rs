@@ -187,7 +187,7 @@ impl Checked {
             self.applied = value.try_into().map_or(0, u64::from_be_bytes);
         }
         let is_known_version =
-            key == schema::STORAGE_VERSION && matches!(value, [b'3', b'.', b'4'..=b'6', b'.', ..]);
+            key == schema::STORAGE_VERSION && matches!(value, [b'3', b'.', b'4'..=b'7', b'.', ..]);
         if is_known_version || schema::OF_LOG.contains(&key) {
             return Ok(());
         }

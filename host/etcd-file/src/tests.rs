@@ -242,6 +242,7 @@ fn damaged_and_foreign_files_are_refused_with_their_cause() {
     };
     let good = with(b"meta", b"storageVersion", b"3.6.0");
     assert!(!checked(good.clone()).unwrap().has_checksum);
+    checked(with(b"meta", b"storageVersion", b"3.7.0")).unwrap();
     let mut flipped = exported(&items_of(good.clone()).unwrap(), &Auth::default()).unwrap();
     assert!(checked(flipped.clone()).unwrap().has_checksum);
     flipped[9_000] ^= 1;
@@ -259,7 +260,7 @@ fn damaged_and_foreign_files_are_refused_with_their_cause() {
         (flipped, "does not match its checksum"),
         ([&good[..], b"x"].concat(), "its size"),
         (with(b"logs", b"a", b"b"), "the bucket \"logs\""),
-        (with(b"meta", b"storageVersion", b"3.7.0"), "3.7.0"),
+        (with(b"meta", b"storageVersion", b"3.8.0"), "3.8.0"),
         (with(b"lease", b"12345678", b""), "lease 0 is invalid"),
         (with(b"auth", b"authEnabled", &[1]), "its users are invalid"),
         (database(&twice, 1, &[], &Auth::default()), "twice"),
