@@ -23,7 +23,11 @@ const OF_USERS: [&str; 11] = [
 
 /// A cluster with the users root, alice and `guest`, who has no password. Alice may read and write `app/`.
 async fn secured() -> Cluster {
-    let cluster = Cluster::start_with(1, &["--log", "debug"]).await;
+    secured_with(&["--log", "debug"]).await
+}
+
+pub(crate) async fn secured_with(flags: &[&str]) -> Cluster {
+    let cluster = Cluster::start_with(1, flags).await;
     let node = cluster.client(1);
     node.put("private", "hidden").await;
     for user in ["root", "alice"] {
@@ -127,6 +131,32 @@ async fn every_call_needs_a_user() {
     }
     assert!(calls > 100, "{calls}");
     assert_eq!(state(&node, &root).await, before);
+    cluster.node(1).wait_for_log("--public-member-list").await;
+}
+
+/// Patroni lists the members before it logs in, and after a move from etcd with a token of etcd.
+#[tokio::test]
+async fn a_public_member_list_opens_nothing_else() {
+    let cluster = secured_with(&["--public-member-list"]).await;
+    let node = cluster.client(1);
+    for (token, refusal) in [
+        ("", "user name is empty"),
+        ("of-etcd.7", "invalid auth token"),
+    ] {
+        let members = call(&node, token, "cluster/member/list", &json!({})).await;
+        let members: Value = members.expect(200).json();
+        assert_eq!(members["members"][0]["clientURLs"], json!([node.base()]));
+        for path in [
+            "cluster/member/remove",
+            "maintenance/status",
+            "kv/range",
+            "lease/keepalive",
+        ] {
+            let refused = call(&node, token, path, &json!({})).await;
+            assert!(refused.text().contains(refusal), "{path}: {refused:?}");
+        }
+    }
+    node.get("/servers").await.expect(401);
 }
 
 #[tokio::test]

@@ -49,7 +49,10 @@ impl Services {
             ),
             machines: Arc::new(machines),
             streams: Streams::start(consensus, Arc::clone(&admin), stop_streams),
-            access: Arc::new(Access::new(Arc::clone(consensus))),
+            access: Arc::new(Access::new(
+                Arc::clone(consensus),
+                settings.is_member_list_public,
+            )),
             admin,
             bodies: Arc::new(BodyReader::new(limits.body_timeout, MAX_BODIES_BYTES)),
             listeners,

@@ -17,6 +17,8 @@ pub struct Settings {
     pub console: Option<Files>,
     /// Whether health checks have the meaning and the format of etcd's.
     pub has_etcd_health: bool,
+    /// Whether etcd's `MemberList` needs no user.
+    pub is_member_list_public: bool,
     /// Limits for requests.
     pub limits: RequestLimits,
     /// Additional host names that browsers may use for this node.

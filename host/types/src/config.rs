@@ -162,6 +162,8 @@ pub struct Config {
     pub has_console: bool,
     /// Whether health checks have the meaning and the format of etcd's.
     pub has_etcd_health: bool,
+    /// Whether etcd's `MemberList` needs no user.
+    pub is_member_list_public: bool,
     /// HTTP addresses of members to join, with `https://` in front if they use TLS. Empty to bootstrap a new cluster.
     pub join: Vec<String>,
     /// The invitation with which this node joins a secure cluster.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
 
+use super::access_flags::AccessFlags;
 use super::health_flags::HealthFlags;
 use super::name_flags::NameFlags;
 use super::store_flags::StoreArgs;
@@ -97,6 +98,9 @@ pub struct Flags {
 
     #[command(flatten)]
     health: HealthFlags,
+
+    #[command(flatten)]
+    access: AccessFlags,
 
     /// Use TLS between nodes and for clients, with certificates that the cluster issues itself. A new cluster also gets
     /// the user root, whose certificate files are written to `client` in the data directory
@@ -402,6 +406,7 @@ impl Flags {
             allowed_hosts: self.allowed_hosts,
             has_console: !self.no_console,
             has_etcd_health: self.health.etcd_health,
+            is_member_list_public: self.access.public_member_list,
             join,
             invitation,
             join_token_file: self.join_token_file,

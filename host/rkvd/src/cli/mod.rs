@@ -4,6 +4,7 @@
 //! [`Flags`] mirrors the flags. [`Config`](rkv_types::config::Config), which is validated, is what
 //! a node gets.
 
+mod access_flags;
 mod config_file;
 mod etcd_flags;
 mod flags;

@@ -36,6 +36,7 @@ pub(super) fn settings(config: &Config) -> Result<Settings, StartError> {
     Ok(Settings {
         console: config.has_console.then_some(rkv_console::FILES),
         has_etcd_health: config.has_etcd_health,
+        is_member_list_public: config.is_member_list_public,
         limits: config.limits.clone(),
         hosts: config.browser_hosts(),
         max_connections,

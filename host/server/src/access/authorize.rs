@@ -17,6 +17,8 @@ pub(crate) enum Needs {
     Keys,
     /// Any user.
     User,
+    /// Any user, or no right on a node with `--public-member-list`.
+    MemberList,
     /// A role with this right.
     Right(Right),
     /// The role root.
@@ -48,7 +50,9 @@ impl Caller {
     pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
         match needs {
             Needs::Nothing => Ok(()),
-            Needs::Keys | Needs::User => self.check(auth, |user| auth.users.contains_key(user)),
+            Needs::Keys | Needs::User | Needs::MemberList => {
+                self.check(auth, |user| auth.users.contains_key(user))
+            }
             Needs::Right(right) => self.check(auth, |user| auth.has_right(user, right)),
             Needs::Root => self.check(auth, |user| auth.is_root(user)),
         }

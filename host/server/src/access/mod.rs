@@ -10,6 +10,7 @@ mod credentials;
 mod freshness;
 mod invitations;
 mod logins;
+mod member_list;
 mod passwords;
 
 use std::sync::Arc;
@@ -32,6 +33,7 @@ pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};
 pub(crate) use logins::LOGIN_MS;
 use logins::Logins;
+use member_list::MemberList;
 use passwords::Passwords;
 
 /// Why a login or a change of users failed.
@@ -85,14 +87,16 @@ pub(crate) struct Access {
     consensus: Arc<Consensus>,
     passwords: Passwords,
     logins: Arc<Logins>,
+    member_list: MemberList,
 }
 
 impl Access {
-    pub(crate) fn new(consensus: Arc<Consensus>) -> Self {
+    pub(crate) fn new(consensus: Arc<Consensus>, is_member_list_public: bool) -> Self {
         Self {
             logins: Logins::start(&consensus),
             consensus,
             passwords: Passwords::new(),
+            member_list: MemberList::new(is_member_list_public),
         }
     }
 
@@ -116,6 +120,9 @@ impl Access {
     /// Catches up with the log before allowing a privileged request. Other requests are allowed from local state,
     /// because they are harmless or their service checks them again.
     pub(crate) async fn admit(&self, caller: &Caller, needs: Needs) -> Result<(), Refused> {
+        if needs == Needs::MemberList && self.member_list.is_public {
+            return Ok(());
+        }
         let auth = self.auth();
         let allowed = caller.expect(&auth, needs);
         let is_in_doubt = match allowed {
@@ -129,10 +136,15 @@ impl Access {
             // `identify` has already caught up.
             Err(Refused::Unknown) => false,
         };
-        match is_in_doubt {
+        let allowed = match is_in_doubt {
             true => freshness::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
             false => allowed,
+        };
+        if needs == Needs::MemberList && matches!(allowed, Err(Refused::Nobody | Refused::Unknown))
+        {
+            self.member_list.advise();
         }
+        allowed
     }
 
     /// Identifies the caller from the headers or the client certificate. Returns `Nobody` while authentication is off.

@@ -16,7 +16,7 @@ pub(super) fn of_method(path: &str) -> Needs {
         Some(("etcdserverpb.Watch", _)) => Needs::Nothing,
         // The handlers check that the caller asks about its own user or role.
         Some(("etcdserverpb.Auth", "UserGet" | "RoleGet")) => Needs::User,
-        Some(("etcdserverpb.Cluster", "MemberList")) => Needs::User,
+        Some(("etcdserverpb.Cluster", "MemberList")) => Needs::MemberList,
         Some(("etcdserverpb.Cluster", _)) => Needs::Right(Right::Members),
         // The handler requires root for every alarm action except `Get`.
         Some(("etcdserverpb.Maintenance", "Status" | "Alarm")) => Needs::User,
