@@ -32,3 +32,6 @@ printf '\n[workspace]\n' >>"$work/etcd-client/Cargo.toml"
 # Users, roles and snapshots of etcd's format do not exist here.
 CARGO_TARGET_DIR=$work/target cargo test --quiet --manifest-path "$work/etcd-client/Cargo.toml" \
     --test client -- --test-threads 1 --skip auth --skip role --skip user --skip snapshot
+# The crate ignores these tests by default, because they need etcd 3.7.
+CARGO_TARGET_DIR=$work/target cargo test --quiet --manifest-path "$work/etcd-client/Cargo.toml" \
+    --test client -- --test-threads 1 --include-ignored test_get_stream

@@ -5,6 +5,7 @@ mod configs;
 mod etcdctl;
 mod gateway;
 mod members;
+mod range_stream;
 mod requests;
 mod side_by_side;
 mod snapshots;

@@ -134,6 +134,7 @@ async fn a_raised_alarm_refuses_puts_on_all_nodes_until_it_is_disarmed() {
         .json();
     assert_eq!(status["errors"], json!(["memberID:123 alarm:NOSPACE "]));
     assert_eq!(status["storageVersion"], "3.5.0");
+    assert_eq!(status["downgradeInfo"], json!({}));
     let size = |name: &str| status[name].as_str().and_then(|it| it.parse::<u64>().ok());
     assert!(size("dbSizeQuota") > size("dbSize"), "{status}");
     let put = json!({ "key": "YQ==" });

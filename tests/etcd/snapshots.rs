@@ -131,6 +131,7 @@ async fn save(node: &Client, token: &str, path: &Path) {
         .expect(200);
     let blob = |line: &str| {
         let message: Value = serde_json::from_str(line).expect("JSON");
+        assert_eq!(message["result"]["version"], "3.5.0");
         let blob = message["result"]["blob"].as_str().expect("a blob");
         BASE64_STANDARD.decode(blob).expect("base64")
     };

@@ -1,14 +1,16 @@
 //! Keys and transactions.
 
-use rkv_etcd_api::server::CompactionResponse;
+use futures::stream::{self, BoxStream, StreamExt};
 use rkv_etcd_api::server::kv_server::Kv;
+use rkv_etcd_api::server::{CompactionResponse, RangeStreamResponse};
 use rkv_etcd_api::store::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Operation, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
+    RangeRequest, RangeResponse, RequestOp, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 use rkv_kv_api::{Refusal, answer, command, query, reply};
 use tonic::{Request, Response, Status};
 
+use super::paced::Paced;
 use super::{Etcd, status};
 use crate::kv::Error;
 
@@ -27,6 +29,37 @@ impl Kv for Etcd {
         response.header = self.header(revision);
         let mut response = Response::new(response);
         response.extensions_mut().insert(reserved);
+        Ok(response)
+    }
+
+    type RangeStreamStream = BoxStream<'static, Result<RangeStreamResponse, Status>>;
+
+    async fn range_stream(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+        let client = self.client(&request)?;
+        let request = request.into_inner();
+        expect_streamable(&request)?;
+        let consistency = self.consistency(request.serializable, &client);
+        let mut chunks = self.kv.chunks(request, consistency).map_err(status)?;
+        // Read within the request, so that a refusal reaches the audit log.
+        let first = chunks.next().await.map_err(status)?;
+        let rest = stream::unfold(chunks, |mut chunks| async move {
+            let chunk = chunks.next().await.transpose()?;
+            Some((chunk, chunks))
+        });
+        let etcd = self.clone();
+        let message = move |chunk: Result<RangeResponse, Error>| {
+            let mut chunk = chunk.map_err(status)?;
+            chunk.header = chunk.header.take().and_then(|it| etcd.header(it.revision));
+            Ok::<_, Status>(RangeStreamResponse {
+                range_response: Some(chunk),
+            })
+        };
+        let messages = stream::iter(first.map(Ok)).chain(rest).map(message);
+        let mut response: Response<Self::RangeStreamStream> = Response::new(messages.boxed());
+        response.extensions_mut().insert(Paced);
         Ok(response)
     }
 
@@ -89,6 +122,25 @@ impl Kv for Etcd {
             header: self.header(compacted.map_err(status)?),
         }))
     }
+}
+
+/// Refuses the same options as etcd, with the same texts.
+fn expect_streamable(request: &RangeRequest) -> Result<(), Status> {
+    let filters = [
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
+    ];
+    let is_sorted =
+        request.sort_target() != SortTarget::Key || request.sort_order() == SortOrder::Descend;
+    let option = match (is_sorted, filters) {
+        (false, [0, 0, 0, 0]) => return Ok(()),
+        (false, _) => "revision filters",
+        (true, _) => "custom sort orders",
+    };
+    let reason = format!("RangeStream does not support {option}");
+    Err(Status::unimplemented(reason))
 }
 
 /// The ranges that a transaction reads. `None` if the transaction can write.

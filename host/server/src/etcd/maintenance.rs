@@ -130,6 +130,7 @@ impl Maintenance for Etcd {
             errors: errors.into_iter().flatten().chain(alarms).collect(),
             is_learner: node.state == Role::Learner,
             storage_version: ETCD_SERIES.to_owned(),
+            downgrade_info: Some(Default::default()),
             db_size_quota: signed(self.shared.admin.quota()),
         }))
     }
@@ -183,6 +184,7 @@ impl Maintenance for Etcd {
             Ok(SnapshotResponse {
                 remaining_bytes,
                 blob: piece.into(),
+                version: ETCD_SERIES.to_owned(),
                 ..SnapshotResponse::default()
             })
         });

@@ -12,6 +12,7 @@ mod line;
 mod lock;
 mod maintenance;
 mod measure;
+mod paced;
 mod rights;
 mod watch;
 mod watch_feed;
@@ -54,7 +55,7 @@ use rkv_metrics::GrpcMetrics;
 use rkv_raft::ClientCommand;
 use rkv_types::config::RequestLimits;
 
-/// The etcd version that rkv reports. Clients enable features based on it.
+/// The etcd version that rkv reports. Clients enable features based on it. Kubernetes tries `RangeStream` with any version.
 const ETCD_VERSION: &str = "3.5.13";
 
 /// The first version of that series, which etcd reports for its cluster and its storage.
@@ -159,7 +160,10 @@ impl Etcd {
             let (request, call) = measure::begin(&etcd.shared.metrics, request);
             async move {
                 let response = match etcd.shared.access.admit(etcd.kv.caller(), needs).await {
-                    Ok(()) => make(etcd).oneshot(request).await?,
+                    Ok(()) => {
+                        let response = make(etcd.clone()).oneshot(request).await?;
+                        etcd.pace(response)
+                    }
                     Err(refused) => errors::refused_access(refused).into_http(),
                 };
                 Ok::<_, Infallible>(measure::until_end(call, response))

@@ -3,7 +3,9 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use rkv_kv_api::etcd::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
+use rkv_kv_api::etcd::{
+    KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget,
+};
 use rkv_kv_api::{Message, Refusal, answer, query};
 use rkv_raft::ReadError;
 use tokio::sync::OwnedSemaphorePermit;
@@ -44,6 +46,21 @@ impl Service {
         }
         self.reserve(&mut reserved, gathering.bytes)?;
         Ok((revision, gathering.finish(), reserved.map(Arc::new)))
+    }
+
+    /// Prepares to read a range in chunks. The request must not ask for an order other than ascending by key.
+    pub(crate) fn chunks(
+        &self,
+        request: RangeRequest,
+        consistency: Consistency,
+    ) -> Result<Chunks, Error> {
+        Ok(Chunks {
+            service: self.clone(),
+            gathering: Some(Gathering::new(request)?),
+            consistency,
+            revision: None,
+            reserved: None,
+        })
     }
 
     /// Grows a response's share of the memory budget to `bytes`.
@@ -123,6 +140,48 @@ impl Service {
     }
 }
 
+/// A range at one revision, of which only one chunk is in memory.
+pub(crate) struct Chunks {
+    service: Service,
+    /// `None` after the last chunk, and after an error.
+    gathering: Option<Gathering>,
+    consistency: Consistency,
+    /// The store's revision at the first piece.
+    revision: Option<i64>,
+    reserved: Option<OwnedSemaphorePermit>,
+}
+
+impl Chunks {
+    /// Reads the next chunk. Only the last chunk has `more`, `count`, and a header with the store's revision.
+    pub(crate) async fn next(&mut self) -> Result<Option<RangeResponse>, Error> {
+        let Some(mut gathering) = self.gathering.take() else {
+            return Ok(None);
+        };
+        loop {
+            let consistency = std::mem::replace(&mut self.consistency, Consistency::Stale);
+            let piece = gathering.next.clone();
+            let (present, found) = self.service.piece(piece, consistency).await?;
+            let revision = *self.revision.get_or_insert(present);
+            if !gathering.add(revision, found)? {
+                self.service.reserve(&mut self.reserved, gathering.bytes)?;
+                let mut last = gathering.finish();
+                last.header = Some(ResponseHeader {
+                    revision,
+                    ..ResponseHeader::default()
+                });
+                return Ok(Some(last));
+            }
+            // A whole piece, so that a busy node refuses the first chunk rather than a later one.
+            let bytes = gathering.bytes.max(PIECE_BYTES as usize);
+            self.service.reserve(&mut self.reserved, bytes)?;
+            if let Some(chunk) = gathering.take_chunk() {
+                self.gathering = Some(gathering);
+                return Ok(Some(chunk));
+            }
+        }
+    }
+}
+
 /// A response that is assembled from pieces.
 struct Gathering {
     /// The request for the next piece.
@@ -197,6 +256,23 @@ impl Gathering {
         Ok(true)
     }
 
+    /// Removes the keys that were read so far. Keys that reach the limit stay for the last chunk, because Kubernetes
+    /// rejects a chunk that has `more` and no keys.
+    fn take_chunk(&mut self) -> Option<RangeResponse> {
+        let taken = self.response.kvs.len();
+        if taken == 0 || taken == self.limit {
+            return None;
+        }
+        if self.limit < usize::MAX {
+            self.limit -= taken;
+        }
+        self.bytes = 0;
+        Some(RangeResponse {
+            kvs: std::mem::take(&mut self.response.kvs),
+            ..RangeResponse::default()
+        })
+    }
+
     /// Sorts the results and truncates them to the limit.
     fn cut(&mut self) {
         self.sort();
@@ -248,6 +324,14 @@ mod tests {
 
     /// Reads the pairs in `keys` as the store would, in pieces of two.
     fn gather(keys: &[(&str, &str)], request: RangeRequest) -> RangeResponse {
+        gather_with(keys, request, |_| {})
+    }
+
+    fn gather_with(
+        keys: &[(&str, &str)],
+        request: RangeRequest,
+        mut between_pieces: impl FnMut(&mut Gathering),
+    ) -> RangeResponse {
         let mut gathering = Gathering::new(request).ok().unwrap();
         loop {
             let request = &gathering.next;
@@ -277,6 +361,7 @@ mod tests {
                 return gathering.finish();
             }
             assert_eq!(gathering.next.revision, 7);
+            between_pieces(&mut gathering);
         }
     }
 
@@ -300,6 +385,25 @@ mod tests {
             assert_eq!(response.kvs.len() as i64, expected);
             assert_eq!(response.more, expected < 5, "limit {limit}");
             assert_eq!(response.count, 5);
+        }
+    }
+
+    #[test]
+    fn chunks_add_up_to_the_response_and_none_is_empty() {
+        let splits = ["ab cd e", "a", "ab", "ab c", "ab cd", "ab cd e", "ab cd e"];
+        for (limit, expected) in (0..).zip(splits) {
+            let request = RangeRequest {
+                limit,
+                ..RangeRequest::default()
+            };
+            let mut chunks = Vec::new();
+            let last = gather_with(&KEYS, request.clone(), |gathering| {
+                chunks.extend(gathering.take_chunk().as_ref().map(names));
+            });
+            chunks.push(names(&last));
+            assert_eq!(chunks.join(" "), expected);
+            let whole = gather(&KEYS, request);
+            assert_eq!((last.more, last.count), (whole.more, whole.count));
         }
     }
 
