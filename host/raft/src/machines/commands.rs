@@ -284,7 +284,10 @@ impl Commands {
         let view = self.handle.view();
         let is_honoured = view.is_stored() && self.node.knows_disk_shortages();
         let disk_room = is_honoured
-            .then(|| self.node.room_for_copies(class.can_grow()))
+            .then(|| {
+                self.node
+                    .room_for_copies(matches!(class, Class::Opaque { .. }))
+            })
             .flatten();
         let is_id_stored = command.is_id_from_client;
         Command {

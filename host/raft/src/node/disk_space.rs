@@ -70,8 +70,8 @@ pub(crate) struct Disks {
     shortage: Mutex<Option<Shortage>>,
     /// While the disks are nearly full: the limiting disk, and the room of the leader's own disk at the same time.
     close: Mutex<Option<(Disk, i64)>>,
-    /// While the limiting disk is only short because a voter is briefly away: the disk that limits once the voter is back.
-    /// Growth is refused meanwhile, but no history or rollback state is given up, because that cannot be undone.
+    /// While a disk only limits because a voter is briefly away: the disk that limits once the voter is back. Growth may be
+    /// refused meanwhile, but no history or rollback state is given up, because that cannot be undone.
     expected: Mutex<Option<Disk>>,
     /// See [`RaftNode::successor_with_room`].
     pub(super) successor: Mutex<Option<NodeId>>,
@@ -261,10 +261,11 @@ impl RaftNode {
         }
     }
 
-    /// While the disks are nearly full, the bytes of optional data that the next command may write.
-    pub(crate) fn room_for_copies(&self, can_grow: bool) -> Option<u64> {
+    /// While the disks are nearly full, the bytes of optional data that the next command may write. For a command whose
+    /// growth `is_unknown`, this number also limits the growth, so it cannot count on a voter that is away.
+    pub(crate) fn room_for_copies(&self, is_unknown: bool) -> Option<u64> {
         let expected = *self.disks.expected.lock();
-        if let Some(disk) = expected.filter(|_| !can_grow) {
+        if let Some(disk) = expected.filter(|_| !is_unknown) {
             return Some(disk.space.room_for_copies(disk.room));
         }
         if self.is_disk_short() {
@@ -322,7 +323,7 @@ impl RaftNode {
             silent.retain(|_| decides);
             let expected = silences.expected(&silent, Instant::now());
             let expected = Some(self.limiting_disk(own, &answers, expected));
-            let expected = expected.filter(|disk| limiting.room < 0 && disk.room >= 0);
+            let expected = expected.filter(|disk| disk.id != limiting.id && disk.room >= 0);
             *self.disks.expected.lock() = expected;
             let successor = (is_stuck && limiting.room >= 0).then(|| self.roomiest_voter(&answers));
             *self.disks.successor.lock() = successor.flatten();
