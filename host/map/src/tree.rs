@@ -41,7 +41,8 @@ const FORMAT: u8 = 1;
 const META_PIECE_BYTES: usize = (256 << 10) - 128;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
-const CACHE_BYTES: usize = if cfg!(test) { 32 << 10 } else { 64 << 20 };
+/// A long read fills the cache, which must leave room within the 64 MiB that a `RangeStream` may add to a node.
+const CACHE_BYTES: usize = if cfg!(test) { 32 << 10 } else { 32 << 20 };
 
 /// Keys of the file, from one bound to another.
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
