@@ -15,7 +15,7 @@ use crate::NodeId;
 pub use error::ConfigError;
 pub use initial_cluster::{AllowedNames, InitialCluster, JoinProof, is_node_name, peer_address};
 pub use invitation::Invitation;
-pub use store_flags::{Retention, StoreFlags};
+pub use store_flags::{Retention, StoreFlags, milliseconds};
 pub use tls::{ClientTls, TlsClients, TlsFiles};
 pub use tls_protocols::{TlsProtocols, TlsVersion, cipher_suite};
 

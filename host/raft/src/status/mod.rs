@@ -297,6 +297,8 @@ impl Status {
             )),
             Check::MachineThread if self.main().is_alive() => Ok(()),
             Check::MachineThread => Err("the state machine has shut down".to_owned()),
+            // A restart frees no disk space.
+            Check::LogWriter if self.node.machines.maps().is_node_waiting() => Ok(()),
             Check::LogWriter => self.expect_commits_within(STUCK_AFTER),
             Check::Leader => match self.node.view().leader() {
                 Some(_) => Ok(()),

@@ -82,9 +82,15 @@ pub(super) fn translate(
     let mut out = Translation::default();
     let settings = sources::merge(flags, variables, &mut out)?;
     let given = Given::check(settings, &mut out)?;
-    let has_secret = variables
-        .iter()
-        .any(|(name, value)| name == "RKV_CLUSTER_SECRET_FILE" && !value.is_empty());
+    let is_set = |variable: &str| {
+        let mut variables = variables.iter();
+        variables.any(|(name, value)| name == variable && !value.is_empty())
+    };
+    let has_secret = is_set("RKV_CLUSTER_SECRET_FILE");
+    // Without a retention, etcd leaves compaction to its clients. Kubernetes relies on that.
+    if given.get("auto-compaction-retention").is_none() && !is_set("RKV_KEEP_HISTORY") {
+        out.add("keep-history", "all");
+    }
     let name = given.get("name").unwrap_or("default");
     out.add("name", name);
     match given.get("data-dir") {

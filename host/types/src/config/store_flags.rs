@@ -45,8 +45,11 @@ impl FromStr for Retention {
     }
 }
 
-/// Reads a duration in Go's syntax, and rounds it up.
-fn milliseconds(mut text: &str) -> Option<u64> {
+/// Reads a duration in Go's syntax, such as `1m30s`, and rounds it up.
+pub fn milliseconds(mut text: &str) -> Option<u64> {
+    if text == "0" {
+        return Some(0);
+    }
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut sum = 0.0_f64;
     loop {
@@ -81,6 +84,7 @@ mod tests {
             ("1.5s", Millis(1_500)),
             ("1ns", Millis(1)),
             ("1000", Revisions(1_000)),
+            ("5000000ns", Millis(5)),
             ("0", All),
             ("0h", All),
             ("all", All),

@@ -269,7 +269,8 @@ fn add_clients(
         let has_both = plain.iter().any(|addr| main.contains(addr));
         return add_client_tls(given, has_both, has_secret, out);
     }
-    if peers_have_tls {
+    // A cluster whose peers have once used TLS also has certificates for clients.
+    if peers_have_tls || !has_secret {
         out.add("tls-clients", "optional");
     }
     let flags = "cert-file key-file trusted-ca-file client-cert-auth auto-tls";

@@ -4,7 +4,7 @@ use std::time::Duration;
 use clap::Parser;
 use rkv_types::config::{Config, JoinProof, TlsClients};
 
-use super::value::{Kind, milliseconds};
+use super::value::Kind;
 use super::*;
 use crate::cli::Flags;
 
@@ -314,19 +314,8 @@ fn a_damaged_file_is_read_or_refused_at_one_of_its_lines() {
 }
 
 #[test]
-fn durations_have_the_units_of_go() {
-    let read = [
-        "250ms",
-        "1m30s",
-        "1.5h",
-        "5000000ns",
-        "0",
-        "5",
-        "s",
-        "-1s",
-        "1d",
-    ]
-    .map(milliseconds);
-    assert_eq!(read[..5], [250, 90_000, 5_400_000, 5, 0].map(Some));
-    assert_eq!(read[5..], [None; 4]);
+fn as_in_etcd_no_retention_keeps_all_history() {
+    assert_flags(&translated("").unwrap(), "--keep-history=all");
+    let own = translated("RKV_KEEP_HISTORY=8h").unwrap().flags;
+    assert!(!own.iter().any(|it| it.starts_with("--keep-history")));
 }

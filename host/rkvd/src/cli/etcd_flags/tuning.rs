@@ -1,9 +1,9 @@
 //! Translates the timeouts, limits and log settings of etcd, and checks its settings for tokens.
 
 use rkv_kv_api::Refusal;
+use rkv_types::config::milliseconds;
 
 use super::given::Given;
-use super::value::milliseconds;
 use super::{EtcdFlagError, Translation};
 
 /// How long the token of a login is valid after its last use. Also the default of etcd.

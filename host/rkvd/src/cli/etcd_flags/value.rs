@@ -1,5 +1,7 @@
 //! The types of etcd's settings.
 
+use rkv_types::config::milliseconds;
+
 use super::has;
 
 const FEATURE_GATES: &str = "AllAlpha AllBeta CompactHashCheck FastLeaseKeepAlive InitialCorruptCheck LeaseCheckpoint \
@@ -75,26 +77,4 @@ pub(super) fn switch(text: &str) -> Option<bool> {
 /// Whether the value of a setting of unknown type asks for nothing.
 pub(super) fn is_off(text: &str) -> bool {
     text.is_empty() || has("0 f false no off", &text.to_lowercase())
-}
-
-/// Reads a duration as Go writes it, such as `1m30s`.
-pub(super) fn milliseconds(mut text: &str) -> Option<u64> {
-    const NANOSECONDS: [(&str, f64); 7] = [
-        ("ns", 1.0),
-        ("us", 1e3),
-        ("µs", 1e3),
-        ("ms", 1e6),
-        ("s", 1e9),
-        ("m", 60e9),
-        ("h", 3_600e9),
-    ];
-    let mut sum = 0.0;
-    while !text.is_empty() && text != "0" {
-        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
-        let mut units = NANOSECONDS.into_iter();
-        let (unit, factor) = units.find(|(unit, _)| rest.starts_with(unit))?;
-        sum += number.parse::<f64>().ok().filter(|it| *it >= 0.0)? * factor;
-        text = &rest[unit.len()..];
-    }
-    Some((sum / 1e6) as u64)
 }

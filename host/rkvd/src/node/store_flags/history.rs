@@ -185,6 +185,7 @@ impl History {
                 oldest_within(seen.revision, restored(seen.limits).changes)
             }
             Some(_) => 0,
+            None if consensus.node.store_flags.keep_history == Some(Retention::All) => 0,
             None => {
                 warnings.log(
                     "the history is not compacted until every voter has reported its --keep-history: start or remove the \
