@@ -278,6 +278,7 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
+    use rkv_types::config::TlsProtocols;
     use rustls::pki_types::UnixTime;
     use rustls::server::WebPkiClientVerifier;
 
@@ -336,7 +337,10 @@ mod tests {
 
         let mut roots = rustls::RootCertStore::empty();
         roots.add(own.into()).unwrap();
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(
+            roots.into(),
+            provider(&TlsProtocols::default()),
+        );
         let verifier = verifier.build().unwrap();
         for (chain, _) in [issued, renewed].map(Issued::into_der) {
             let verified = verifier.verify_client_cert(&chain[0], &[], UnixTime::now());
