@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
-# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --helm | --bench]
+# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --lint | --console | --kubernetes | --helm | --bench]
 # --all installs what `hack/test.sh --all` needs, and lists it first.
 # --guests installs tools for hack/guests.sh: state machines in C and Python.
 # --metrics installs Prometheus for tests, without starting it.
 # --etcd installs etcd, its command line, and what its published clients need, for tests.
 # --patroni installs PostgreSQL and Patroni for hack/patroni.py, without starting them.
+# --routines installs etcd 3.5, HAProxy and pytest for tests/routines, without starting them.
 # --nginx installs nginx for tests, without starting it.
 # --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
@@ -180,6 +181,23 @@ install_patroni() {
   fi
 }
 
+install_haproxy() {
+  has haproxy || [[ -x /usr/sbin/haproxy ]] || install_stopped "HAProxy" haproxy haproxy
+}
+
+install_routines() {
+  local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
+  install_etcd
+  install_haproxy
+  has openssl || apt_install "openssl" openssl
+  [[ -x $tools/bench/etcd ]] || unpack_newer_etcd "$tools/bench/etcd"
+  if [[ ! -x $tools/routines/bin/pytest ]]; then
+    say "pytest: installing with pip"
+    python3 -m venv "$tools/routines"
+    "$tools/routines/bin/pip" --quiet --disable-pip-version-check install "pytest==9.*"
+  fi
+}
+
 install_nginx() {
   has nginx || install_stopped "nginx" nginx nginx-light
 }
@@ -195,6 +213,7 @@ install_for_all_tests() {
   install_etcd
   install_metrics
   install_patroni
+  install_haproxy
   install_nginx
   install_go_with_etcd
   has openssl || apt_install "openssl" openssl
@@ -215,6 +234,7 @@ install_all() {
     [[ -z $missing ]] || fail "programs of these packages are still not on the PATH:"$'
 '"$missing"
   fi
+  install_routines
   install_console
   install_helm
   [[ $EUID -eq 0 ]] || fail "tests that fill a disk, limit memory or read packets need root"
@@ -316,6 +336,7 @@ case "$*" in
 --metrics) install_metrics ;;
 --etcd) install_etcd ;;
 --patroni) install_patroni ;;
+--routines) install_routines ;;
 --nginx) install_nginx ;;
 --lint) install_lint ;;
 --console) install_console ;;
@@ -323,7 +344,7 @@ case "$*" in
 --helm) install_helm ;;
 --bench) install_bench ;;
 *)
-  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --nginx | --lint | --console | --kubernetes | --helm | --bench]" >&2
+  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --lint | --console | --kubernetes | --helm | --bench]" >&2
   exit 2
   ;;
 esac

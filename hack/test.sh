@@ -16,7 +16,7 @@ readonly JUNIT=target/nextest/default/junit.xml
 
 # Each phase is a function `run_{name}`.
 readonly DEFAULT_PHASES=(tests docs faults)
-readonly ALL_PHASES=(tests docs long console all_faults bugs etcd image helm kubernetes patroni upgrades)
+readonly ALL_PHASES=(tests docs long console all_faults bugs etcd image helm kubernetes patroni routines upgrades)
 
 usage() {
     cat <<END
@@ -142,6 +142,7 @@ run_image() { tests/release/image.py "$target/debug/rkvd"; }
 run_helm() { tests/kubernetes/chart.py "$target/debug/rkvd"; }
 run_kubernetes() { tests/kubernetes/move.py "$target/debug/rkvd"; }
 run_patroni() { tests/etcd/patroni_move.py "$target/debug/rkvd"; }
+run_routines() { "${XDG_DATA_HOME:-$HOME/.local/share}/rkv/routines/bin/python" -B -m pytest tests/routines; }
 
 run_upgrades() {
     local commit status=0
