@@ -54,9 +54,10 @@ def until(what, condition):
     raise SystemExit(f"waited {TIMEOUT} s until {what}")
 
 
-def get(url, body=None, context=None):
+def get(url, body=None, context=None, headers=None):
     data = None if body is None else json.dumps(body).encode()
-    with urllib.request.urlopen(url, data, timeout=2, context=context) as answer:
+    request = urllib.request.Request(url, data, headers or {})
+    with urllib.request.urlopen(request, timeout=2, context=context) as answer:
         return json.load(answer)
 
 
@@ -70,6 +71,9 @@ class Store:
         ports = free_ports(6)
         self.clients, self.peers = ports[:3], ports[3:]
         self.nodes = {}
+        # The program that takes etcd's flags, and its further variables.
+        self.etcd, self.variables = ["etcd"], {}
+        self.has_passwords = False
         for number in range(3):
             self.start(number)
             # rkv's other nodes join the first one.
@@ -92,6 +96,22 @@ class Store:
         answer = subprocess.check_output([program, *arguments], env=environment, text=True, cwd=self.folder)
         return answer.strip()
 
+    def etcdctl(self, *arguments):
+        """Runs a command as root, without TLS."""
+        command = ["etcdctl", f"--endpoints=127.0.0.1:{self.clients[0]}", *arguments]
+        command += ["--user=root:r"] if self.has_passwords else []
+        subprocess.run(command, env=os.environ | {"ETCDCTL_API": "3"}, check=True, stdout=subprocess.DEVNULL)
+
+    def require_passwords(self):
+        """Turns authentication on with etcd's commands. Patroni's user may only use its own keys."""
+        for name, password in [("root", "r"), ("patroni", "p")]:
+            self.etcdctl("role", "add", name)
+            self.etcdctl("user", "add", f"{name}:{password}")
+            self.etcdctl("user", "grant-role", name, name)
+        self.etcdctl("role", "grant-permission", "patroni", "readwrite", "/service/", "--prefix")
+        self.etcdctl("auth", "enable")
+        self.has_passwords = True
+
     def start(self, number):
         data = f"{self.folder}/store-{number}"
         client, peer = (f"127.0.0.1:{ports[number]}" for ports in (self.clients, self.peers))
@@ -105,38 +125,43 @@ class Store:
                 command += ["--join", self.rkv("node", "invite") if self.is_secure else first]
         else:
             members = ",".join(f"{n}=http://127.0.0.1:{port}" for n, port in enumerate(self.peers))
-            command = ["etcd", "--name", str(number), "--data-dir", data]
+            command = [*self.etcd, "--name", str(number), "--data-dir", data]
             command += ["--listen-client-urls", f"http://{client}"]
             command += ["--advertise-client-urls", f"http://{client}"]
             command += ["--listen-peer-urls", f"http://{peer}", "--initial-cluster", members]
             command += ["--initial-advertise-peer-urls", f"http://{peer}"]
         log = open(f"{data}.log", "a")
-        self.nodes[number] = subprocess.Popen(command, stdout=log, stderr=log)
+        self.nodes[number] = subprocess.Popen(command, env=os.environ | self.variables, stdout=log, stderr=log)
 
-    def status(self, number):
-        url = f"{self.scheme}://127.0.0.1:{self.clients[number]}/v3/maintenance/status"
-        context = None
+    def call(self, number, path):
+        """Calls the JSON gateway as root."""
+        url = f"{self.scheme}://127.0.0.1:{self.clients[number]}/v3"
+        context, headers = None, {}
+        if self.has_passwords:
+            headers["Authorization"] = get(f"{url}/auth/authenticate", {"name": "root", "password": "r"})["token"]
         if self.is_secure:
             context = ssl.create_default_context(cafile=f"{self.files}/ca.crt")
             context.load_cert_chain(f"{self.files}/root.crt", f"{self.files}/root.key")
-        return get(url, {}, context)
+        return get(f"{url}/{path}", {}, context, headers)
+
+    def status(self, number):
+        return self.call(number, "maintenance/status")
 
     def patroni(self):
         """What Patroni has to know of the store."""
         hosts = {"hosts": [f"127.0.0.1:{port}" for port in self.clients]}
+        login = {"username": "patroni", "password": "p"}
         if not self.is_secure:
-            return hosts
+            return hosts | (login if self.has_passwords else {})
         shutil.copy(f"{self.files}/ca.crt", self.folder)
         for name in ["ca.crt", "patroni.crt", "patroni.key"]:
             os.chmod(f"{self.folder}/{name}", 0o644)
-        return hosts | {
+        return hosts | login | {
             "protocol": "https",
             "cacert": f"{self.folder}/ca.crt",
             # It asks for the members before it logs in.
             "cert": f"{self.folder}/patroni.crt",
             "key": f"{self.folder}/patroni.key",
-            "username": "patroni",
-            "password": "p",
         }
 
     def leader(self):
@@ -286,6 +311,16 @@ class Writer(threading.Thread):
                 connection = None
             time.sleep(0.02)
 
+    def lost_rows(self):
+        """Stops, and returns the acknowledged rows that the primary lacks."""
+        self.is_over = True
+        self.join()
+        with self.servers.connect() as connection:
+            cursor = connection.cursor()
+            cursor.execute("SELECT n FROM rows")
+            kept = {row[0] for row in cursor}
+        return [number for _, number in self.rows if number not in kept]
+
     def longest_gap(self, since):
         times = [since] + [at for at, _ in self.rows if at > since] + [time.monotonic()]
         return max(later - earlier for earlier, later in zip(times, times[1:]))
@@ -338,14 +373,9 @@ def play(store, servers):
     dead = step("kill -9 of PostgreSQL's leader", servers.kill_leader, is_writable)
     servers.start(dead)
     until("the old leader is back", servers.are_well)
-    writer.is_over = guard.is_over = True
-    writer.join()
+    guard.is_over = True
     guard.join()
-    with servers.connect() as connection:
-        cursor = connection.cursor()
-        cursor.execute("SELECT n FROM rows")
-        kept = {row[0] for row in cursor}
-    lost = [number for _, number in writer.rows if number not in kept]
+    lost = writer.lost_rows()
     print(f"{len(writer.rows)} rows acknowledged, {len(lost)} lost; writable servers at once: {guard.found}")
     return not lost and guard.found == 1
 

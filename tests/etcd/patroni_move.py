@@ -1,5 +1,7 @@
 #!/usr/bin/python3 -B
-"""Moves a running Patroni from etcd to rkv, by the steps of docs/start/moving-from-etcd.md. Fails if it fails over.
+"""Moves a running Patroni from etcd to rkv, by the steps of docs/start/moving-from-etcd.md, and kills rkv's leader.
+
+Authentication is on. Fails if Patroni fails over, or if a row is lost.
 
 Usage: tests/etcd/patroni_move.py RKVD
 Needs `hack/setup.sh --all`.
@@ -21,17 +23,20 @@ patroni = importlib.import_module("patroni")
 def move(store, rkvd):
     """Restores the first node only. All nodes keep the flags that etcd had."""
     snapshot = f"{store.folder}/etcd.db"
-    save = ["etcdctl", f"--endpoints=127.0.0.1:{store.clients[0]}", "snapshot", "save", snapshot]
-    subprocess.run(save, env=os.environ | {"ETCDCTL_API": "3"}, check=True, capture_output=True)
+    store.etcdctl("snapshot", "save", snapshot)
     store.stop()
     for number in store.nodes:
         shutil.rmtree(f"{store.folder}/store-{number}")
     subprocess.run([rkvd, "restore", snapshot, "--data-dir", f"{store.folder}/store-0"], check=True)
-    for number, etcd in store.nodes.items():
-        with open(f"{store.folder}/rkv-{number}.log", "a") as log:
-            store.nodes[number] = subprocess.Popen([rkvd, *etcd.args], stdout=log, stderr=log)
-    members = f"http://127.0.0.1:{store.clients[0]}/servers"
-    patroni.until("all nodes vote", lambda: [it["role"] for it in patroni.get(members)] == ["voter"] * 3)
+    # Patroni lists the members before it logs in.
+    store.etcd, store.variables = [rkvd, "etcd"], {"RKV_PUBLIC_MEMBER_LIST": "true"}
+    for number in store.nodes:
+        store.start(number)
+
+    def are_learners():
+        return [it.get("isLearner", False) for it in store.call(0, "cluster/member/list")["members"]]
+
+    patroni.until("all nodes vote", lambda: are_learners() == [False] * 3)
 
 
 def play(store, servers, rkvd):
@@ -49,11 +54,15 @@ def play(store, servers, rkvd):
     move(store, rkvd)
     patroni.until("the servers are listed", servers.are_well)
     patronictl("resume")
-    # A leader that could not renew its imported lease would lose it in this time.
+    store.kill_leader()
+    # A primary that could not renew its imported lease with the remaining nodes would lose the lease in this time.
     time.sleep(patroni.SETTINGS["ttl"] + patroni.SETTINGS["loop_wait"])
     assert servers.are_well() and primary() == before, f"{before} became {primary()}"
     print(f"no failover, and at most {writer.longest_gap(started):.1f} s without a write")
-    writer.is_over = True
+    assert not writer.lost_rows()
+    # A switchover shows that the user may still write, and that the other servers see the changes.
+    servers.switch_over()
+    patroni.until("another server leads", lambda: servers.are_well() and servers.leader() != before[0][0])
 
 
 def main(rkvd):
@@ -62,6 +71,7 @@ def main(rkvd):
     os.chmod(folder, 0o777)
     store = patroni.Store(folder, None)
     try:
+        store.require_passwords()
         servers = patroni.Servers(folder, store)
         try:
             play(store, servers, rkvd)
