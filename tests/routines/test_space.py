@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import signal
 import time
 
 import pytest
@@ -100,7 +101,10 @@ def test_another_program_fills_the_disk_of_an_idle_host(cluster, writers, disk, 
     writers.stop()
     # etcd writes its database some time after a put, and at once for a backup.
     host.etcdctl("snapshot", "save", cluster.folder / "snapshot.db")
+    # The host must not see the free space shrink, or it could prepare.
+    host.process.send_signal(signal.SIGSTOP)
     disk.fill()
+    host.process.send_signal(signal.SIGCONT)
     # Long enough for a node to notice the full disk.
     for _ in range(10):
         time.sleep(0.5)
