@@ -113,6 +113,11 @@ impl RaftNode {
         }
     }
 
+    /// Whether this node has a secret or a certificate for joins, and so uses TLS before the cluster has its CAs.
+    pub fn has_join_proof(&self) -> bool {
+        self.local.tls.join().is_some()
+    }
+
     /// Whether the cluster has other members than this node.
     pub fn has_peers(&self) -> bool {
         let view = self.view();

@@ -62,6 +62,24 @@ impl Translation {
     fn switch_on(&mut self, flag: &str) {
         self.flags.push(format!("--{flag}"));
     }
+
+    /// A flag overrides its `RKV_*` variable. So drops the flag if it is only a default of etcd, and otherwise warns.
+    fn settle_with(&mut self, variables: &[(String, String)]) {
+        const DEFAULTS: &str = "--tls-clients=optional --keep-history=all";
+        for (variable, value) in variables.iter().filter(|it| !it.1.is_empty()) {
+            let Some(name) = variable.strip_prefix("RKV_") else {
+                continue;
+            };
+            let prefix = format!("--{}=", name.to_lowercase().replace('_', "-"));
+            let differs = |flag: &String| flag.strip_prefix(&prefix).is_some_and(|it| it != value);
+            self.flags.retain(|it| !(differs(it) && has(DEFAULTS, it)));
+            if let Some(flag) = self.flags.iter().find(|it| differs(it)) {
+                let warning =
+                    format!("{variable} is ignored, because the settings of etcd mean {flag}");
+                self.warnings.push(warning);
+            }
+        }
+    }
 }
 
 pub(super) fn translate(
@@ -82,15 +100,9 @@ pub(super) fn translate(
     let mut out = Translation::default();
     let settings = sources::merge(flags, variables, &mut out)?;
     let given = Given::check(settings, &mut out)?;
-    let is_set = |variable: &str| {
-        let mut variables = variables.iter();
-        variables.any(|(name, value)| name == variable && !value.is_empty())
-    };
-    let has_secret = is_set("RKV_CLUSTER_SECRET_FILE");
-    // Without a retention, etcd leaves compaction to its clients. Kubernetes relies on that.
-    if given.get("auto-compaction-retention").is_none() && !is_set("RKV_KEEP_HISTORY") {
-        out.add("keep-history", "all");
-    }
+    let has_secret = variables
+        .iter()
+        .any(|(name, value)| name == "RKV_CLUSTER_SECRET_FILE" && !value.is_empty());
     let name = given.get("name").unwrap_or("default");
     out.add("name", name);
     match given.get("data-dir") {
@@ -103,6 +115,7 @@ pub(super) fn translate(
     }
     network::translate(&given, name, has_secret, &mut out)?;
     tuning::translate(&given, &mut out)?;
+    out.settle_with(variables);
     Ok(Request::Node(out))
 }
 

@@ -175,6 +175,11 @@ impl Service {
         self.consensus.status.check(check)
     }
 
+    /// Whether nodes connect to this node with TLS.
+    pub(crate) fn has_peer_tls(&self) -> bool {
+        self.consensus.auth().authorities.is_some() || self.consensus.node.has_join_proof()
+    }
+
     /// The result of every check.
     pub(crate) fn condition(&self) -> Condition {
         self.consensus.status.condition()

@@ -36,8 +36,8 @@ impl Etcd {
     fn members<T>(&self, request: &Request<T>) -> Vec<Member> {
         let scheme = request.extensions().get::<Tls>();
         let scheme = scheme.map_or("http", |tls| tls.scheme());
-        let has_certificates = self.shared.access.auth().authorities.is_some();
-        let peer_scheme = if has_certificates { "https" } else { "http" };
+        let has_tls = self.shared.admin.has_peer_tls();
+        let peer_scheme = if has_tls { "https" } else { "http" };
         let members = self.shared.admin.members().into_iter().map(|member| {
             let (id, node) = (member.id, member.node);
             // As in etcd, a member that has not started has neither a name nor client URLs.

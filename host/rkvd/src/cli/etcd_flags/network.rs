@@ -124,7 +124,15 @@ fn add_peers(given: &Given, name: &str, out: &mut Translation) -> Result<bool, E
             given.warn(ADVERTISE_PEERS, &warning, out);
         }
     }
-    let own = advertised.map_or("localhost:2380", |url| url.addr);
+    let on_localhost = format!(
+        "localhost:{}",
+        bound.addr.rsplit(':').next().unwrap_or_default()
+    );
+    let own = match advertised {
+        Some(url) => url.addr,
+        None if instead_of_wildcard(bound.addr).is_some() => &on_localhost,
+        None => bound.addr,
+    };
     let alone = format!("{name}={scheme}://{own}");
     let mut entries: Vec<&str> = items(given.get(CLUSTER).unwrap_or(&alone)).collect();
     if advertise.len() > 1 {

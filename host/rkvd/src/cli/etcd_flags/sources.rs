@@ -94,7 +94,8 @@ fn of_variable((variable, value): &(String, String)) -> Option<Setting> {
     let rest = variable.strip_prefix("ETCD_")?;
     // Kubernetes sets such variables for each service whose name begins with "etcd".
     let is_service = rest.ends_with("SERVICE_HOST") || rest.split('_').any(|word| word == "PORT");
-    let is_setting = !value.is_empty() && !is_service && !has("VERSION UNSUPPORTED_ARCH", rest);
+    let is_setting =
+        !value.is_empty() && !is_service && !has("VERSION UNSUPPORTED_ARCH SSL_DIR", rest);
     is_setting.then(|| Setting {
         name: rest.to_lowercase().replace('_', "-"),
         value: value.clone(),
@@ -110,6 +111,14 @@ pub(super) fn merge(
 ) -> Result<Settings, EtcdFlagError> {
     let all = variables.iter().filter_map(of_variable).chain(flags);
     let mut outside: Settings = all.map(|it| (it.flag().to_owned(), it)).collect();
+    // Files that were written for etcd 3.3 or earlier often name the CA twice.
+    for prefix in ["", "peer-"] {
+        let old = format!("{prefix}ca-file");
+        let value = |flag: &str| outside.get(flag).map(|it| &it.value);
+        if value(&old) == value(&format!("{prefix}trusted-ca-file")) {
+            outside.remove(&old);
+        }
+    }
     let file = outside.remove(CONFIG_FILE);
     let Some(file) = file.filter(|file| !file.value.is_empty()) else {
         return Ok(outside);
@@ -182,6 +191,7 @@ fn flag_of(keys: &[String]) -> String {
         "peer-transport-security" if table::rule(&format!("peer-{infix}{key}")).is_some() => {
             format!("peer-{infix}{key}")
         }
+        "peer-transport-security" if key.starts_with("peer-") => key.clone(),
         "socket-options" => format!("socket-{key}"),
         "discovery-config" => format!("discovery-{}", key.trim_start_matches("discovery-")),
         _ => keys.join("."),

@@ -119,6 +119,9 @@ fn settings_become_flags_of_a_node() {
         ("--listen-peer-urls=https://localhost:2 --peer-auto-tls", "--join-self-signed"),
         ("--listen-peer-urls=https://localhost:2 --peer-auto-tls --peer-cert-file=c --peer-key-file=k
           --peer-trusted-ca-file=t --peer-cert-allowed-cn=a,b", "--join-cert=c --join-allowed-cn=a,b"),
+        ("--listen-peer-urls=http://127.0.0.9:7", "--initial-cluster=default=http://127.0.0.9:7"),
+        ("--listen-peer-urls=http://0.0.0.0:7", "--initial-cluster=default=http://localhost:7"),
+        ("ETCD_SSL_DIR=/ssl ETCD_CA_FILE=t ETCD_TRUSTED_CA_FILE=t", "--name=default"),
         ("--auto-compaction-retention=0", "--keep-history=all"),
         ("--public-member-list --debug", "--public-member-list --log=info,rkv=debug,openraft=error"),
     ];
@@ -168,6 +171,7 @@ fn a_setting_with_another_effect_gets_a_warning() {
     for words in [
         "ETCD_ENABLE_V2=true",
         "ETCD_LISTEN_CLIENT_URL=http://a:1",
+        "RKV_SERVER_ADDR=a:1",
         "--wal-dir=/wal",
         "--log-outputs=stderr,/var/log/etcd.log",
         "--max-txn-ops=1024",
@@ -314,8 +318,16 @@ fn a_damaged_file_is_read_or_refused_at_one_of_its_lines() {
 }
 
 #[test]
-fn as_in_etcd_no_retention_keeps_all_history() {
-    assert_flags(&translated("").unwrap(), "--keep-history=all");
-    let own = translated("RKV_KEEP_HISTORY=8h").unwrap().flags;
-    assert!(!own.iter().any(|it| it.starts_with("--keep-history")));
+fn a_default_of_etcd_gives_way_to_a_variable_of_rkv() {
+    let defaults = ["--keep-history=all", "--tls-clients=optional"];
+    assert_flags(&translated("").unwrap(), &defaults.join(" "));
+    let own = translated("RKV_KEEP_HISTORY=8h RKV_TLS_CLIENTS=certified").unwrap();
+    assert!(!own.flags.iter().any(|it| defaults.contains(&it.as_str())));
+}
+
+#[test]
+fn a_key_for_peers_may_repeat_its_prefix() {
+    let file = "peer-transport-security: {peer-client-cert-auth: true}";
+    let warnings = with_file(file, "").unwrap().warnings;
+    assert!(warnings[0].contains("http:// peer URL"), "{warnings:?}");
 }

@@ -54,9 +54,8 @@ fn add_limits(given: &Given, out: &mut Translation) {
 
 fn add_history(given: &Given, out: &mut Translation) {
     const RETENTION: &str = "auto-compaction-retention";
-    let Some(text) = given.get(RETENTION) else {
-        return;
-    };
+    // Without a retention, etcd leaves compaction to its clients. Kubernetes relies on that.
+    let text = given.get(RETENTION).unwrap_or("0");
     let counts_revisions = given.get("auto-compaction-mode") == Some("revision");
     match (given.number(RETENTION), milliseconds(text)) {
         (Some(0), _) | (_, Some(0)) => out.add("keep-history", "all"),
