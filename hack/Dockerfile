@@ -1,4 +1,4 @@
-# The image of rkvd: only the daemon, the command line, and the libraries that they need, without a shell.
+# The image of rkvd: only the daemon, the command line, the libraries that they need and the public CAs, without a shell.
 # hack/lib/image.sh collects the files and builds it.
 FROM scratch
 COPY root/ /

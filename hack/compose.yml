@@ -15,6 +15,8 @@ x-node: &node
   # takes some seconds at most.
   stop_grace_period: 30s
   read_only: true
+  # `rkv` buffers standard input there.
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 

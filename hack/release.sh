@@ -64,6 +64,7 @@ export SOURCE_DATE_EPOCH
 (($(grep -cxE "(version|appVersion): $version" hack/helm/rkv/Chart.yaml) == 2)) ||
     fail "hack/helm/rkv/Chart.yaml does not have the version $version"
 hash buildah helm || fail "run hack/setup.sh --helm"
+[[ -d $PUBLIC_CAS ]] || fail "the image needs the public CAs: install ca-certificates"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -5,8 +5,23 @@
 # glibc loads these at run time, so ldd does not list them. Newer versions have them built in.
 readonly NAME_SERVICES=(libnss_files.so.2 libnss_dns.so.2)
 
+# The public CAs of Debian's package ca-certificates. The bundle in /etc/ssl also has the private CAs of this machine.
+readonly PUBLIC_CAS=/usr/share/ca-certificates/mozilla
+
 # Prints the libraries that a program is linked to, and its loader. Nothing for a static program.
 linked_to() { { ldd "$1" 2>/dev/null || true; } | awk '/=> \// { print $3 } $1 ~ /^\// { print $1 }'; }
+
+# add_public_cas ROOT: adds the CAs with which `rkv` verifies https servers, and their licence.
+add_public_cas() {
+    if [[ ! -d $PUBLIC_CAS ]]; then
+        echo "$PUBLIC_CAS is missing, so the image has no CAs: a relay to https will need --receiver-cacert" >&2
+        return
+    fi
+    install -d "$1/etc/ssl/certs"
+    # Unlike cat, awk ends the last line of each file.
+    awk 1 "$PUBLIC_CAS"/*.crt >"$1/etc/ssl/certs/ca-certificates.crt"
+    install -D -m 644 -t "$1/usr/share/doc/ca-certificates" /usr/share/doc/ca-certificates/copyright
+}
 
 # prepare_context DAEMON FOLDER: collects the files that the Dockerfile copies. The command line is beside the daemon.
 prepare_context() {
@@ -14,6 +29,8 @@ prepare_context() {
     # All users of the container must be able to read the files.
     umask 022
     install -d "$root/etc" "$2/owned/data"
+    install -d -m 1777 "$root/tmp"
+    add_public_cas "$root"
     for program in "$daemon" "$(dirname "$daemon")/rkv"; do
         install -D "$program" "$root/usr/bin/$(basename "$program")"
         # Debug information is most of the file. strip is optional.

@@ -25,6 +25,9 @@ run `hack/release.sh FOLDER` in a checkout of this version of rkv. It builds all
 
 The programs also contain GCC's runtime library (GPL-3.0-or-later WITH GCC-exception-3.1) and Rust's standard library
 (MIT OR Apache-2.0).
+
+The image contains Mozilla's CA certificates (MPL-2.0), from Debian's package ca-certificates. Their notice and licence are in
+the image, at /usr/share/doc/ca-certificates/copyright. `apt-get source ca-certificates` downloads their source.
 """
 
 

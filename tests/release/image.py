@@ -7,6 +7,7 @@ Needs root, and `hack/setup.sh --helm`. `rkv` has to be beside the daemon.
 
 import hashlib
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -46,6 +47,15 @@ def check_archive(image, folder):
     assert owned == "data 10001:10001\n", owned
 
 
+def check_files(image):
+    assert (image.root / "tmp").stat().st_mode & 0o7777 == 0o1777
+    # Exactly the public CAs: none that the administrator of this machine has added.
+    public = sorted(file.read_text().strip() for file in Path("/usr/share/ca-certificates/mozilla").glob("*.crt"))
+    bundle = (image.root / "etc/ssl/certs/ca-certificates.crt").read_text()
+    assert public and sorted(re.findall(r"^-----BEGIN.*?END CERTIFICATE-----$", bundle, re.DOTALL | re.MULTILINE)) == public
+    assert "Mozilla Public License" in (image.root / "usr/share/doc/ca-certificates/copyright").read_text()
+
+
 def check_node(image, folder):
     # Like a new volume, it has the owner of the folder in the image.
     volume = (image.root / "data").rename(folder / "volume")
@@ -72,4 +82,5 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="rkv-image-") as folder:
         image = Image(Path(sys.argv[1]).absolute(), Path(folder))
         check_archive(image, Path(folder))
+        check_files(image)
         check_node(image, Path(folder))
