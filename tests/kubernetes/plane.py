@@ -125,12 +125,16 @@ class Plane:
         flags = [f"--kubeconfig={os.environ['KUBECONFIG']}", "--leader-elect=false", "--secure-port=0"]
         self.start("controllers", "kube-controller-manager", *flags, f"--controllers={controllers}")
 
+    def start_scheduler(self):
+        self.start("scheduler", "kube-scheduler", f"--kubeconfig={os.environ['KUBECONFIG']}", "--leader-elect=false", "--secure-port=0")
+
     def call(self, method, path, body=None):
         if self.connection is None:
             tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
             tls.load_cert_chain(self.pki / "apiserver-kubelet-client.crt", self.pki / "apiserver-kubelet-client.key")
             self.connection = http.client.HTTPSConnection(ADDRESS, 6443, context=tls, timeout=TIMEOUT)
-        self.connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        self.connection.request(method, path, body and json.dumps(body), {"Content-Type": kind})
         answer = self.connection.getresponse()
         document = json.load(answer)
         if answer.status >= 300:

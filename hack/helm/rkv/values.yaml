@@ -1,20 +1,39 @@
 # docs/operating/kubernetes.md explains how to install, scale, upgrade and restore.
 
+# For the `condition` of a parent chart.
+enabled: true
+
+# Objects are named RELEASE, or RELEASE-ALIAS in a dependency. `nameOverride` makes that RELEASE-NAME, and `fullnameOverride`
+# replaces the whole name. Neither can change after the installation.
+nameOverride: ""
+fullnameOverride: ""
+
+# For all objects and pods, except the claims of the nodes.
+commonLabels: {}
+commonAnnotations: {}
+
 # The number of nodes. Use 3 or 5. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
 
 image:
-  # Push the image of the release to a registry of yours, and name it here.
+  # Push the image of the release to a registry of yours, and name it here. A name without a registry gets
+  # `global.imageRegistry`.
   repository: rkv
   # Empty for the version of the chart.
   tag: ""
+  # Such as "sha256:...".
+  digest: ""
   pullPolicy: IfNotPresent
+  # Names of Secrets, in addition to `global.imagePullSecrets`.
   pullSecrets: []
 
+# The claims of the nodes. An upgrade cannot change these values: the manual has the steps to grow the volumes.
 storage:
   size: 8Gi
   # Empty for the default class.
   className: ""
+  labels: {}
+  annotations: {}
 
 secrets:
   # A Secret with the keys `cluster-secret` (32 random characters or more) and `root-password`. Empty to generate one.
@@ -55,12 +74,44 @@ env: {}
 bindAddress: 0.0.0.0
 clusterDomain: cluster.local
 
+# For each node, and for a restore. If you change nothing here, a new release also has the limits 1 CPU and 1Gi.
 resources:
   requests:
     cpu: 250m
     memory: 512Mi
+# The size of /tmp, where `kubectl exec POD -- rkv ...` buffers its input. Kubernetes evicts a pod that exceeds it.
+tmpSize: 4Gi
+
+# For the pods of the nodes.
+podLabels: {}
 podAnnotations: {}
+topologySpreadConstraints: []
+# Empty to prefer a different host for each node. `nodeAffinity` also applies to the jobs.
+affinity: {}
+
+# For the pods of the hooks and the backups.
+jobs:
+  # Empty for 256Mi of memory, and 250m to 500m of CPU.
+  resources: {}
+  podLabels: {}
+  podAnnotations: {}
+
+# For all pods.
 nodeSelector: {}
 tolerations: []
-# Empty to prefer a different host for each node.
-affinity: {}
+priorityClassName: ""
+# An existing account. No pod mounts its token.
+serviceAccountName: ""
+# Whether the cluster assigns the user and the groups, which are otherwise 10001. A new release detects OpenShift by itself.
+assignedIds: false
+# These two override single fields of settings that satisfy the Pod Security Standard `restricted`.
+podSecurityContext: {}
+securityContext: {}
+
+networkPolicy:
+  # Whether a NetworkPolicy allows the traffic that the pods need, and no other.
+  enabled: false
+  # The peers that may reach the ports for clients and metrics, as in a rule's `from`. Empty for all pods of the namespace.
+  clients: []
+  # Further egress rules, such as for a relay or a sidecar.
+  extraEgress: []

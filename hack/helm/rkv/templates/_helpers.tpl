@@ -1,20 +1,45 @@
-{{/* The name of the StatefulSet. A CronJob's name, which adds "-backup", may have 52 characters. */}}
-{{- define "rkv.name" -}}
-{{- if gt (len .Release.Name) 45 }}{{ fail "the name of the release may have at most 45 characters" }}{{ end -}}
-{{- .Release.Name -}}
+{{/* Merges a list of maps into JSON whose values are strings. Later maps win, and null removes a key. */}}
+{{- define "rkv.strings" -}}
+{{- $all := dict }}
+{{- range . }}
+  {{- range $key, $value := . }}
+    {{- $_ := set $all $key (kindIs "string" $value | ternary $value (toJson $value)) }}
+    {{- if kindIs "invalid" $value }}{{ $_ := unset $all $key }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- toJson $all }}
 {{- end }}
 
-{{/* Selects the nodes. The pods of jobs must not have these labels, or the services would send requests to them. */}}
-{{- define "rkv.selector" -}}
-app.kubernetes.io/name: rkv
+{{/* Selects the pods of the nodes and of the jobs. */}}
+{{- define "rkv.allPods" -}}
+app.kubernetes.io/name: {{ (include "rkv.release" . | fromJson).app | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Selects the nodes. The pods of jobs have another component, or the services would send requests to them. */}}
+{{- define "rkv.selector" -}}
+{{ include "rkv.allPods" . }}
 app.kubernetes.io/component: node
 {{- end }}
 
+{{/* All labels as JSON, from a list of the context, the component and further labels. No value overrides a selector. */}}
 {{- define "rkv.labels" -}}
-app.kubernetes.io/name: rkv
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- $root := index . 0 }}
+{{- $standard := dict "app.kubernetes.io/managed-by" $root.Release.Service "app.kubernetes.io/version" $root.Chart.AppVersion }}
+{{- $_ := set $standard "helm.sh/chart" (printf "rkv-%s" $root.Chart.Version | replace "+" "_") }}
+{{- $selected := set (include "rkv.allPods" $root | fromYaml) "app.kubernetes.io/component" (index . 1) }}
+{{- include "rkv.strings" (list $standard $root.Values.commonLabels (index . 2) $selected) }}
+{{- end }}
+
+{{/* The metadata of an object, from a list of the context, the name, the component and optional annotations. */}}
+{{- define "rkv.metadata" -}}
+{{- $root := index . 0 -}}
+name: {{ index . 1 | quote }}
+namespace: {{ $root.Release.Namespace | quote }}
+labels: {{ include "rkv.labels" (list $root (index . 2) dict) }}
+{{- with include "rkv.strings" (prepend (slice . 3) $root.Values.commonAnnotations) | fromJson }}
+annotations: {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{/* The domain in which each pod has its name. */}}
@@ -33,73 +58,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{- define "rkv.tlsSecret" -}}
 {{ .Values.secrets.existingTls | default (printf "%s-tls" (include "rkv.name" .)) }}
-{{- end }}
-
-{{/* The fields that all pods have. */}}
-{{- define "rkv.pod" -}}
-automountServiceAccountToken: false
-enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile:
-    type: RuntimeDefault
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets: {{ toJson . }}
-{{- end }}
-{{- with .Values.nodeSelector }}
-nodeSelector: {{ toJson . }}
-{{- end }}
-{{- with .Values.tolerations }}
-tolerations: {{ toJson . }}
-{{- end }}
-{{- end }}
-
-{{/* The fields that all containers have. */}}
-{{- define "rkv.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toString) | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
-{{- end }}
-
-{{/* The variables with which `rkv` is root, apart from RKV_ENDPOINTS. Needs the volume `tls`. */}}
-{{- define "rkv.asRoot" -}}
-- name: RKV_CACERT
-  value: /etc/rkv/tls/ca.crt
-- name: RKV_USER
-  value: root
-- name: RKV_PASSWORD
-  valueFrom:
-    secretKeyRef:
-      name: {{ include "rkv.secret" . }}
-      key: root-password
-{{- end }}
-
-{{/* The variables of a job that uses the cluster. */}}
-{{- define "rkv.jobEnv" -}}
-{{- $endpoints := list }}
-{{- range splitList " " (include "rkv.nodes" .) }}
-{{- $endpoints = append $endpoints (printf "https://%s.%s:10002" . (include "rkv.domain" $)) }}
-{{- end -}}
-- name: RKV_ENDPOINTS
-  value: {{ join "," $endpoints | quote }}
-{{ include "rkv.asRoot" . }}
-{{- end }}
-
-{{/* The volume with which a job verifies the nodes. */}}
-{{- define "rkv.caVolume" -}}
-- name: tls
-  secret:
-    secretName: {{ include "rkv.tlsSecret" . }}
-    items:
-      - { key: ca.crt, path: ca.crt }
 {{- end }}
 
 {{/* The specification of a claim, from values with `size` and `className`. */}}

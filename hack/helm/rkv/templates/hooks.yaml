@@ -1,28 +1,26 @@
+{{- if include "rkv.enabled" . }}
 {{- $name := include "rkv.name" . }}
+{{- $replaced := dict "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- if .Values.removeMembers }}
+{{- /* An upgrade of a parent chart may add this chart. No cluster exists then. */}}
+{{- $events := and .Release.IsUpgrade (include "rkv.release" . | fromJson).absent | ternary "pre-rollback" "pre-upgrade,pre-rollback" }}
 # Runs while the surplus pods still run, so that the cluster has a majority for removing them.
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ $name }}-members
-  labels: {{- include "rkv.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+metadata: {{- include "rkv.metadata" (list . (printf "%s-members" $name) "members" $replaced (dict "helm.sh/hook" $events)) | nindent 2 }}
 spec:
   backoffLimit: 2
   # A job that outlasts the upgrade could remove members later.
   activeDeadlineSeconds: 240
   template:
-    spec:
-      {{- include "rkv.pod" . | nindent 6 }}
-      restartPolicy: Never
+    {{- include "rkv.jobPod" (list . "members") | nindent 4 }}
       containers:
         - name: members
           {{- include "rkv.container" . | nindent 10 }}
           command: [/usr/bin/rkv]
           args: {{ concat (list "node" "keep" "--yes") (splitList " " (include "rkv.nodes" .)) | toJson }}
           env: {{- include "rkv.jobEnv" . | nindent 12 }}
+          resources: {{ include "rkv.jobResources" . }}
           volumeMounts:
             - { name: tls, mountPath: /etc/rkv/tls, readOnly: true }
       volumes: {{- include "rkv.caVolume" . | nindent 8 }}
@@ -46,8 +44,12 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-{{ $name }}-0
-  labels: {{- include "rkv.selector" . | nindent 4 }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ include "rkv.labels" (list . "node" .Values.storage.labels) }}
   annotations:
+    {{- range $key, $value := include "rkv.strings" (list .Values.commonAnnotations .Values.storage.annotations) | fromJson }}
+    {{ quote $key }}: {{ quote $value }}
+    {{- end }}
     helm.sh/hook: pre-install
     helm.sh/hook-weight: "-1"
     # Without a policy, helm would delete an existing claim of this name, with its data.
@@ -57,18 +59,11 @@ spec: {{- include "rkv.claim" .Values.storage | nindent 2 }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ $name }}-restore
-  labels: {{- include "rkv.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-install
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+metadata: {{- include "rkv.metadata" (list . (printf "%s-restore" $name) "restore" $replaced (dict "helm.sh/hook" "pre-install")) | nindent 2 }}
 spec:
   backoffLimit: 1
   template:
-    spec:
-      {{- include "rkv.pod" . | nindent 6 }}
-      restartPolicy: Never
+    {{- include "rkv.jobPod" (list . "restore") | nindent 4 }}
       containers:
         - name: restore
           {{- include "rkv.container" . | nindent 10 }}
@@ -77,6 +72,7 @@ spec:
             - restore
             - {{ printf "/backups/%s" (required "restore.claim needs restore.file" .Values.restore.file) | quote }}
             - --data-dir=/data/rkv
+          resources: {{ include "rkv.nodeResources" . }}
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: backups, mountPath: /backups, readOnly: true }
@@ -87,4 +83,5 @@ spec:
         - name: backups
           persistentVolumeClaim:
             claimName: {{ .Values.restore.claim }}
+{{- end }}
 {{- end }}

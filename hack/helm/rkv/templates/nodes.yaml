@@ -1,4 +1,13 @@
+{{- if include "rkv.enabled" . }}
 {{- $name := include "rkv.name" . }}
+{{- /* The API server would refuse this too, but without a way out. It may have stored the same size in another unit. */}}
+{{- range lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "volumeClaimTemplates" list }}
+{{- $present := .spec.resources.requests.storage }}
+{{- $wanted := toString $.Values.storage.size }}
+{{- if and (ne $present $wanted) (eq (regexFind "[A-Za-z]*$" $present) (regexFind "[A-Za-z]*$" $wanted)) }}
+{{- fail (printf "storage.size is %s, but the StatefulSet has %s. To grow the volumes, raise the size of each claim data-%s-*, run `kubectl --namespace %s delete statefulset %s --cascade=orphan`, and upgrade again" $wanted $present $name $.Release.Namespace $name) }}
+{{- end }}
+{{- end }}
 {{- $entries := list }}
 {{- range splitList " " (include "rkv.nodes" .) }}
 {{- $entries = append $entries (printf "%s=%s.%s:10001" . . (include "rkv.domain" $)) }}
@@ -6,17 +15,16 @@
 # A node reads the list when it starts. It is not in the pod's template, so scaling restarts no node.
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ $name }}-nodes
-  labels: {{- include "rkv.labels" . | nindent 4 }}
+metadata: {{- include "rkv.metadata" (list . (printf "%s-nodes" $name) "node") | nindent 2 }}
 data:
   initial-cluster: {{ join "," $entries | quote }}
+  # The next upgrade reads these keys: see _release.tpl.
+  chart: {{ .Chart.Name | quote }}
+  defaults: {{ (include "rkv.release" . | fromJson).old | ternary "0.2" "0.3" | quote }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  labels: {{- include "rkv.labels" . | nindent 4 }}
+metadata: {{- include "rkv.metadata" (list . $name "node") | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
@@ -26,11 +34,10 @@ spec:
   selector:
     matchLabels: {{- include "rkv.selector" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "rkv.selector" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{ toJson . }}
-      {{- end }}
+    {{- /* `kubectl exec` must not choose a sidecar, and /tmp must not keep an autoscaler from moving the pod. */}}
+    {{- $hints := dict "kubectl.kubernetes.io/default-container" "rkvd" "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp" }}
+    {{- $annotations := include "rkv.strings" (list $hints .Values.podAnnotations) | fromJson }}
+    metadata: {{- include "rkv.podMetadata" (list . "node" .Values.podLabels $annotations) | nindent 6 }}
     spec:
       {{- include "rkv.pod" . | nindent 6 }}
       {{- if .Values.affinity }}
@@ -44,6 +51,9 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {{- include "rkv.selector" . | nindent 20 }}
+      {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
       {{- end }}
       containers:
         - name: rkvd
@@ -103,12 +113,16 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          resources: {{ toJson .Values.resources }}
+          resources: {{ include "rkv.nodeResources" . }}
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /etc/rkv/secrets, readOnly: true }
             - { name: tls, mountPath: /etc/rkv/tls, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
       volumes:
+        - name: tmp
+          emptyDir:
+            sizeLimit: {{ .Values.tmpSize | default "4Gi" | quote }}
         - name: secrets
           secret:
             secretName: {{ include "rkv.secret" . }}
@@ -118,19 +132,25 @@ spec:
             secretName: {{ include "rkv.tlsSecret" . }}
             defaultMode: 288
   volumeClaimTemplates:
+    # Immutable, so it has neither the version nor the common labels.
     - metadata:
         name: data
+        {{- with .Values.storage.labels }}
+        labels: {{ include "rkv.strings" (list .) }}
+        {{- end }}
+        {{- with .Values.storage.annotations }}
+        annotations: {{ include "rkv.strings" (list .) }}
+        {{- end }}
       spec: {{- include "rkv.claim" .Values.storage | nindent 8 }}
 {{- if gt (int .Values.replicas) 2 }}
 ---
 # With fewer nodes, a budget could only keep a host from being drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {{- include "rkv.labels" . | nindent 4 }}
+metadata: {{- include "rkv.metadata" (list . $name "node") | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "rkv.selector" . | nindent 6 }}
+{{- end }}
 {{- end }}

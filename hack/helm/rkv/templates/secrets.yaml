@@ -1,14 +1,11 @@
+{{- if include "rkv.enabled" . }}
 {{- /* Generated values are read back at each upgrade. They outlast the release, because its volumes do. */}}
 {{- if not .Values.secrets.existing }}
 {{- $name := include "rkv.secret" . }}
 {{- $present := (lookup "v1" "Secret" .Release.Namespace $name).data }}
 apiVersion: v1
 kind: Secret
-metadata:
-  name: {{ $name }}
-  labels: {{- include "rkv.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
+metadata: {{- include "rkv.metadata" (list . $name "node" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 data: {{ $present | default (dict "cluster-secret" (randAlphaNum 48 | b64enc) "root-password" (randAlphaNum 24 | b64enc)) | toJson }}
 {{- end }}
 {{- if not .Values.secrets.existingTls }}
@@ -27,10 +24,7 @@ data: {{ $present | default (dict "cluster-secret" (randAlphaNum 48 | b64enc) "r
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
-metadata:
-  name: {{ $name }}
-  labels: {{- include "rkv.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
+metadata: {{- include "rkv.metadata" (list . $name "node" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 data: {{ toJson $data }}
+{{- end }}
 {{- end }}

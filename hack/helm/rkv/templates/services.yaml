@@ -1,8 +1,8 @@
+{{- if include "rkv.enabled" . }}
+{{- $name := include "rkv.name" . }}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "rkv.name" . }}
-  labels: {{- include "rkv.labels" . | nindent 4 }}
+metadata: {{- include "rkv.metadata" (list . $name "node") | nindent 2 }}
 spec:
   selector: {{- include "rkv.selector" . | nindent 4 }}
   ports:
@@ -10,9 +10,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "rkv.name" . }}-nodes
-  labels: {{- include "rkv.labels" . | nindent 4 }}
+metadata: {{- include "rkv.metadata" (list . (printf "%s-nodes" $name) "node") | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes must find each other before any of them can be ready.
@@ -24,3 +22,4 @@ spec:
     {{- if .Values.metrics }}
     - { name: metrics, port: 10003, targetPort: metrics }
     {{- end }}
+{{- end }}
