@@ -113,10 +113,14 @@ impl JoinTls {
     pub async fn connect(&self, stream: TcpStream, addr: &str) -> io::Result<NetStream> {
         let (host, advice) = match self.proof {
             JoinProof::Secret(_) => (NAME, "the same --cluster-secret-file"),
-            JoinProof::SelfSigned => (NAME, "--join-self-signed"),
+            JoinProof::SelfSigned => (
+                NAME,
+                "the same settings for TLS between nodes. This node only signs its own certificate",
+            ),
             JoinProof::Certificate { .. } => (
                 addr.rsplit_once(':').map_or(addr, |(host, _)| host),
-                "a --join-cert for its address, from a CA in --join-ca",
+                "a --join-cert for its address, from a CA in --join-ca (in `rkvd etcd`: an https:// peer URL, --peer-cert-file \
+                 and --peer-trusted-ca-file)",
             ),
         };
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());

@@ -114,7 +114,8 @@ impl Rule {
             }
             Err(reason) => {
                 return Err(format!(
-                    "a new cluster needs every listed node, and {name} cannot be asked: {reason}"
+                    "no member answers, and a new cluster needs every listed node. {name} cannot be asked; if it runs, read \
+                     its log: {reason}"
                 ));
             }
         };

@@ -84,7 +84,8 @@ async fn expect_welcome(
         (true, false) => return Err(Declined::Later.because("the cluster has no CAs yet")),
         (false, true) => {
             return refuse(
-                "the cluster uses TLS between nodes: start all nodes with --name and the same --cluster-secret-file",
+                "the cluster uses TLS between nodes: start all nodes with --name and the same --cluster-secret-file, or \
+                 with --join-cert (in `rkvd etcd`: an https:// peer URL and --peer-cert-file)",
             );
         }
         (true, true) | (false, false) => {}

@@ -65,6 +65,13 @@ impl Node {
             );
             settings.certificate = Some(serve::certificate(&config)?);
         }
+        let lacks_proof = config.initial_cluster.is_some() && config.join_proof.is_none();
+        if lacks_proof && secure::newest_authorities(&consensus)?.is_some() {
+            tracing::warn!(
+                "TLS between nodes cannot be turned off, and an empty node can join only if all nodes have a secret or peer \
+                 certificates: give them again"
+            );
+        }
         let (has_tls, markers) = (settings.certificate.is_some(), data_dir.markers());
         let (fail, failures) = mpsc::unbounded_channel();
         // Before the node joins, because the leader calls it before it answers.

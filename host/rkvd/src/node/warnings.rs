@@ -53,7 +53,7 @@ pub(super) fn of(
              optional it then serves both"
         )),
         Some(TlsClients::Optional) => warn(format!(
-            "tls: node {id} also serves clients without TLS, because of --tls-clients optional"
+            "tls: node {id} also serves clients without TLS, because of --tls-clients optional or an http:// client URL"
         )),
         Some(_) => {}
     }

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use clap::CommandFactory;
+
 use super::value::{Kind, is_off};
 use super::{EtcdFlagError, Translation, has, refuse, table, yaml};
+use crate::cli::Flags;
 use crate::cli::config_file::read_text;
 
 const CONFIG_FILE: &str = "config-file";
@@ -42,6 +45,15 @@ impl Setting {
 
     /// The advice for a name that is not in the table.
     pub(super) fn unknown(&self) -> String {
+        // The messages of a node name its own flags.
+        let own = Flags::command();
+        let mut own = own.get_arguments();
+        let own = own.find(|it| it.get_long() == Some(self.flag()));
+        if let Some(variable) = own.and_then(|it| it.get_env()?.to_str()) {
+            return format!(
+                "it is a setting of plain rkvd. Use the setting of etcd with that meaning (`rkvd etcd --help`), or set {variable}"
+            );
+        }
         let advice = match table::similar(self.flag()) {
             Some(flag) => format!("Did you mean {flag}?"),
             None => "Remove it.".to_owned(),

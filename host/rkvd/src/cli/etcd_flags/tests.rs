@@ -326,6 +326,12 @@ fn a_default_of_etcd_gives_way_to_a_variable_of_rkv() {
 }
 
 #[test]
+fn a_flag_of_plain_rkvd_gets_the_name_of_its_variable() {
+    let error = translated("--cluster-secret-file=s").unwrap_err();
+    assert!(error.contains("set RKV_CLUSTER_SECRET_FILE"), "{error}");
+}
+
+#[test]
 fn a_key_for_peers_may_repeat_its_prefix() {
     let file = "peer-transport-security: {peer-client-cert-auth: true}";
     let warnings = with_file(file, "").unwrap().warnings;
