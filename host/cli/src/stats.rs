@@ -135,13 +135,14 @@ pub(crate) fn memory(bytes: u64, limit: Option<u64>) -> String {
 }
 
 impl Fsm {
-    /// Adds the command that doubles the limit to the warning of a full machine.
+    /// Adds the command that doubles the limit, or the size if that is more, to the warning of a full machine.
     fn with_advice(&self, name: &str, warning: &str) -> String {
         let doubled = |bytes: u64| 2 * bytes.div_ceil(1 << 20);
         let flags = match (self.map, self.memory_limit_bytes) {
-            (Some(map), _) if warning.starts_with("quota: ") => {
-                Some(format!("--quota-mb {}", doubled(map.quota_bytes)))
-            }
+            (Some(map), _) if warning.starts_with("quota: ") => Some(format!(
+                "--quota-mb {}",
+                doubled(map.quota_bytes.max(map.used_bytes))
+            )),
             (None, Some(limit)) if warning.starts_with("memory: ") => {
                 let mib = doubled(limit).min(MAX_MEMORY_MIB);
                 ((mib << 20) > limit).then(|| format!("--memory-mb {mib} --from-snapshot"))

@@ -52,6 +52,18 @@ impl Space {
         }
     }
 
+    /// The disk with the smallest share among this disk and those of `others`. Another member whose disk is already full
+    /// counts with its whole disk, so that it does not slow the majority down.
+    #[must_use]
+    pub fn smallest_with(self, others: impl Iterator<Item = Self>) -> Self {
+        let others = others.map(|disk| match disk.free < disk.floor() {
+            true => Self { foreign: 0, ..disk },
+            false => disk,
+        });
+        let disks = std::iter::once(self).chain(others);
+        disks.min_by_key(Self::share).unwrap_or(self)
+    }
+
     /// The free space below which only the log should grow, in bytes.
     pub fn reserve(&self) -> u64 {
         (self.share() / 8)

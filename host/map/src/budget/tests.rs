@@ -154,3 +154,13 @@ fn unflushed_writes_take_room_and_unused_pages_replace_half_of_the_reserve() {
     let shrink = |data| disk(128, 2).check(Operation::Shrink { data });
     assert!(shrink(1_000).is_ok() && shrink(2 * MIB).is_err());
 }
+
+#[test]
+fn a_shared_disk_limits_the_log_of_all_members_unless_it_is_full() {
+    let own = disk(1_024, 1_000).with_own(24 * MIB);
+    let share = |free_mib| {
+        let other = disk(2_048, free_mib).with_own(24 * MIB);
+        own.smallest_with([other].into_iter()).share() / MIB
+    };
+    assert_eq!([2_000, 400, 0].map(share), [1_024, 424, 1_024]);
+}

@@ -259,12 +259,13 @@ impl Commands {
         Arc::clone(&self.gate).write_owned().await
     }
 
-    /// Completes the advice to raise the quota with a command that doubles the quota.
+    /// Completes the advice to raise the quota with a command that doubles the quota, or the size if that is more.
     fn with_command(&self, error: ProposeError) -> ProposeError {
         match (error, self.handle.active()) {
             (ProposeError::NoRoom(reason), Some(active)) if reason.ends_with("raise the quota") => {
                 let (name, module) = (self.handle.name(), active.module);
-                let mb = 2 * active.limits.quota_bytes.div_ceil(1 << 20);
+                let (used, quota) = self.handle.view().room();
+                let mb = 2 * quota.max(used).div_ceil(1 << 20);
                 ProposeError::NoRoom(format!(
                     "{reason} with `rkv machine activate {name} {module} --quota-mb {mb}`"
                 ))

@@ -206,15 +206,8 @@ impl RaftNode {
 
     /// On a leader, the disk of the member with the smallest share. On other nodes, their own disk.
     pub fn smallest_disk(&self) -> Space {
-        let smaller = |one: Space, other: &Space| {
-            if other.share() < one.share() {
-                *other
-            } else {
-                one
-            }
-        };
         let own = self.machines.budget().disk();
-        self.disks.others.lock().values().fold(own, smaller)
+        own.smallest_with(self.disks.others.lock().values().copied())
     }
 
     /// Sets how many bytes of commands the log may take until the next call.

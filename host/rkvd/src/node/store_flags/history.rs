@@ -16,7 +16,7 @@ use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use rkv_types::config::Retention;
 
 use super::Warnings;
-use super::quota::is_tight;
+use super::quota::{FLAG, is_tight};
 
 /// A limit that no store reaches, that no operator would choose, and that JavaScript represents exactly.
 const LIFTED: u64 = 7 * MAX_MINIMUM;
@@ -199,11 +199,9 @@ impl History {
         let before = self.last_oldest.replace(seen.oldest_revision);
         let is_cut = before.is_some_and(|before| seen.oldest_revision > before.max(oldest));
         if applies && is_cut && is_tight(used, quota) {
-            warnings.log(
-                "the store is near its quota, and keeps less history than --keep-history asks for: raise --quota-bytes, or \
-                 delete keys"
-                    .to_owned(),
-            );
+            warnings.log(format!(
+                "the store is near its quota, and keeps less history than its retention asks for: raise {FLAG}, or delete keys"
+            ));
         }
 
         let first = view.history.first().or(view.active.as_deref());

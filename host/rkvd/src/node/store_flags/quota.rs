@@ -10,6 +10,9 @@ use rkv_raft::{
 
 use super::Warnings;
 
+/// Both names, because `rkvd etcd` takes only the second.
+pub(super) const FLAG: &str = "--quota-bytes (etcd's --quota-backend-bytes)";
+
 /// The quotas that a decision depends on, in bytes.
 #[derive(Debug, Clone, Copy)]
 struct Quotas {
@@ -82,16 +85,22 @@ pub(super) async fn apply(
     };
     if wanted > quotas.largest.max(present) {
         warnings.log(format!(
-            "--quota-bytes is {wanted}, but the smallest disk allows only {} MiB: enlarge the disk",
+            "{FLAG} is {wanted}, but the smallest disk allows only {} MiB: enlarge the disk",
             quotas.largest >> 20
         ));
     }
     let Some(target) = decide(quotas) else {
         if quotas.is_from_all && wanted != present && wanted <= quotas.largest.max(present) {
+            let advice = match is_tight(view.room().0, wanted) {
+                true => "The data and its history need more than the flag allows: raise the flag"
+                    .to_owned(),
+                false => format!(
+                    "To change the quota, run `rkv machine activate main {module} --quota-mb {}`",
+                    wanted.div_ceil(1 << 20)
+                ),
+            };
             warnings.log(format!(
-                "--quota-bytes is {wanted}, but the store keeps its quota of {present} bytes, which the flag has not set. To \
-                 change the quota, run `rkv machine activate main {module} --quota-mb {}`",
-                wanted.div_ceil(1 << 20)
+                "{FLAG} is {wanted}, but the store keeps its quota of {present} bytes, which the flag has not set. {advice}"
             ));
         }
         return;
@@ -121,7 +130,7 @@ pub(super) async fn apply(
         user: Some(QUOTA_FLAG.to_owned()),
     };
     if let Err(error) = consensus.main.activations.activate(request).await {
-        warnings.log(format!("--quota-bytes is not applied yet: {error}"));
+        warnings.log(format!("{FLAG} is not applied yet: {error}"));
         return;
     }
     tracing::info!(
