@@ -18,7 +18,7 @@ pub(crate) struct Seen<'a> {
     pub(crate) has_address: bool,
 }
 
-/// What the leader does with a newcomer.
+/// The leader's decision about a newcomer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Placement {
     /// Removes these members, and adds the newcomer.

@@ -29,7 +29,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// What clients have to do on a node that has a certificate.
+/// The demands on clients of a node that has a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsClients {
     /// Clients may use TLS.
