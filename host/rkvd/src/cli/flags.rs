@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
 
-use super::access_flags::AccessFlags;
-use super::health_flags::HealthFlags;
+use super::etcd_switches::EtcdSwitches;
 use super::name_flags::NameFlags;
 use super::store_flags::StoreArgs;
 use super::tls_flags::TlsFlags;
@@ -97,10 +96,7 @@ pub struct Flags {
     no_console: bool,
 
     #[command(flatten)]
-    health: HealthFlags,
-
-    #[command(flatten)]
-    access: AccessFlags,
+    etcd: EtcdSwitches,
 
     /// Use TLS between nodes and for clients, with certificates that the cluster issues itself. A new cluster also gets
     /// the user root, whose certificate files are written to `client` in the data directory
@@ -405,8 +401,8 @@ impl Flags {
             server_advertise_addr: self.server_advertise_addr.or(listed_server_addr),
             allowed_hosts: self.allowed_hosts,
             has_console: !self.no_console,
-            has_etcd_health: self.health.etcd_health,
-            is_member_list_public: self.access.public_member_list,
+            has_etcd_health: self.etcd.etcd_health,
+            is_member_list_public: self.etcd.public_member_list,
             join,
             invitation,
             join_token_file: self.join_token_file,

@@ -4,11 +4,10 @@
 //! [`Flags`] mirrors the flags. [`Config`](rkv_types::config::Config), which is validated, is what
 //! a node gets.
 
-mod access_flags;
 mod config_file;
 mod etcd_flags;
+mod etcd_switches;
 mod flags;
-mod health_flags;
 mod invocation;
 mod name_flags;
 mod settings;
