@@ -31,7 +31,7 @@ async fn a_node_without_its_reserve_stays_a_learner_until_it_has_room() {
     let id = cluster.prepare();
     let volume = cluster.folder().join("volume");
     let _disk = SmallDisk::mount(&volume, 256);
-    fs::write(volume.join("filler"), vec![1; 226 << 20]).expect("room for the filler");
+    fs::write(volume.join("filler"), vec![1; 236 << 20]).expect("room for the filler");
     cluster.node_mut(id).spec_mut().data_dir = volume.join("data");
     cluster.node_mut(id).start();
 

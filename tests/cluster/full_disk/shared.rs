@@ -18,6 +18,8 @@ async fn a_small_store_works_in_the_rest_of_a_shared_disk() {
     leave_free(&cluster, 1, 60);
     cluster.restart(1).await;
     let (client, value) = (cluster.client(1), "x".repeat(400_000));
+    let short_history = client.send(Method::PUT, "/history?max_changes=5", "");
+    short_history.await.expect(200);
     // More than the free space passes through the log.
     for _ in 0..200 {
         assert!(Writer::send(&client, Method::PUT, "key", &value).await);

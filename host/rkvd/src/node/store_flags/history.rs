@@ -12,6 +12,7 @@ use rkv_kv_api::snapshot::DEFAULT_LIMITS;
 use rkv_kv_api::{
     Answer, Command, HistoryLimits, PROTOCOL, Query, StatusQuery, answer, command, query,
 };
+use rkv_machine::Space;
 use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use rkv_types::config::Retention;
 
@@ -94,6 +95,12 @@ fn restored(limits: HistoryLimits) -> HistoryLimits {
     }
 }
 
+/// Whether a store of `used` bytes is too large for a long history on a shared disk. The quota assumes the whole disk, so
+/// the history would fill such a disk. A disk that is full already gains nothing from a shorter history.
+fn outgrows(used: u64, disk: Space) -> bool {
+    disk.share() < disk.total && disk.free >= disk.floor() && used > disk.share() / 4
+}
+
 /// The oldest revision that a limit of changes keeps at most: every revision has at least one change.
 fn oldest_within(revision: i64, changes: u64) -> i64 {
     revision.saturating_sub_unsigned(changes)
@@ -172,8 +179,17 @@ impl History {
         }
         let view = consensus.main.handle.view();
         // In memory, the history does not give way, and would fill the store.
-        let applies = has_flag && view.is_stored();
-        if has_flag && !applies {
+        let (used, quota) = view.room();
+        let is_crowded = outgrows(used, consensus.node.smallest_disk());
+        let applies = has_flag && view.is_stored() && !is_crowded;
+        if is_crowded && is_managed(seen) {
+            warnings.log(
+                "the store has outgrown its share of a disk that other programs use too, and keeps less history than its \
+                 retention asks for: free some space"
+                    .to_owned(),
+            );
+        }
+        if has_flag && !view.is_stored() {
             warnings.log(
                 "--keep-history has no effect, because the store keeps its state in memory: run `rkv upgrade store`".to_owned(),
             );
@@ -195,7 +211,6 @@ impl History {
                 0
             }
         };
-        let (used, quota) = view.room();
         let before = self.last_oldest.replace(seen.oldest_revision);
         let is_cut = before.is_some_and(|before| seen.oldest_revision > before.max(oldest));
         if applies && is_cut && is_tight(used, quota) {
@@ -238,7 +253,7 @@ async fn change(
         propose(consensus, command::Kind::LimitHistory(limits)).await?;
         match earlier(limits) {
             own if own == limits => tracing::info!(
-                "no node has --keep-history, so the store keeps {} changes",
+                "--keep-history is not in effect, so the store keeps {} changes",
                 own.changes
             ),
             minimum if minimum.changes == 0 => tracing::info!("--keep-history is in effect"),
@@ -305,6 +320,28 @@ mod tests {
             let oldest = oldest_after(minutes, retentions, minimum);
             assert_eq!(oldest, expected, "{minutes} minutes, {retentions:?}");
         }
+    }
+
+    #[test]
+    fn only_a_shared_disk_limits_the_retention() {
+        let outgrows_gib = |used: u64, free: u64, foreign: u64| {
+            let [total, free, foreign] = [100, free, foreign].map(|gib| gib << 30);
+            outgrows(
+                used << 30,
+                Space {
+                    total,
+                    free,
+                    foreign,
+                },
+            )
+        };
+        assert!(outgrows_gib(3, 6, 90));
+        assert!(!outgrows_gib(2, 7, 90));
+        assert!(!outgrows_gib(40, 50, 0), "the quota decides");
+        assert!(
+            !outgrows_gib(3, 0, 96),
+            "another program has filled the disk"
+        );
     }
 
     #[test]
