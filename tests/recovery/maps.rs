@@ -198,7 +198,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
     // Something else takes most of each disk, so that the quota does not come first.
     let fillers = [1, 2, 3].map(|id| cluster.data_dir(id).join("filler"));
     for filler in &fillers {
-        fs::write(filler, vec![1; 170 << 20]).expect("it fits");
+        fs::write(filler, vec![1; 200 << 20]).expect("it fits");
     }
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
