@@ -179,7 +179,10 @@ async fn a_node_runs_with_the_flags_that_kubeadm_gives_to_etcd() {
     assert_contains!(process.log(), "--snapshot-count");
     let page = probes.get("/metrics").await.expect(200);
     assert!(page.text().contains("etcd_server_has_leader 1"));
-    assert_eq!(probes.get("/health").await.text(), r#"{"health":"true","reason":""}"#);
+    assert_eq!(
+        probes.get("/health").await.text(),
+        r#"{"health":"true","reason":""}"#
+    );
     for path in ["/keys", "/backup", "/version"] {
         assert_refused(&probes.get(path).await, "--metrics-addr");
     }

@@ -93,7 +93,7 @@ function roleOf(stats) {
 function row({ id, stats }) {
   const lacks = forRight("members") ?? (missingMajority() && "a majority of the nodes");
   const { resident_bytes: memory = 0, disk_bytes: disk = 0, disk_free_bytes: free = 0 } = stats?.resources ?? {};
-  const canLead = stats?.voters.includes(id) && leader() && leader().id !== id;
+  const canLead = stats?.voters.includes(id) && leader() && leader()?.id !== id;
   return [
     [h("strong", "", id), id === monitor.own && h("span", "hint", " this node")],
     roleOf(stats),
