@@ -17,7 +17,8 @@ use crate::checker::Timestamp;
 use crate::observer::stats;
 use crate::run::Run;
 
-/// After all faults have ended, a write must succeed within this time.
+/// After all faults have ended and a majority has started, a write must succeed within this time. A start has [`TIMEOUT`],
+/// because it replays the log, with migrations whose duration depends on the state and on the processors.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout of one attempt of that write.
@@ -209,13 +210,16 @@ impl Nemesis {
         for id in std::mem::take(&mut self.down) {
             self.start(id);
         }
-        let ordered = Instant::now();
+        let (ordered, mut started) = (Instant::now(), None);
         loop {
             self.check_processes();
             if self.run.is_over() || self.write_probe().await {
                 break;
             }
-            if ordered.elapsed() > RECOVERY_TIMEOUT {
+            if started.is_none() && 2 * self.all_stats().await.len() > self.run.members().len() {
+                started = Some(Instant::now());
+            }
+            if Instant::now() > started.map_or(ordered + TIMEOUT, |at| at + RECOVERY_TIMEOUT) {
                 let seen = self.all_stats().await;
                 self.run.violation(format!(
                     "no write succeeded within {RECOVERY_TIMEOUT:?} after all faults had ended: {seen:#?}"
