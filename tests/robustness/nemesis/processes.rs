@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rkv_tests::wait::TIMEOUT;
+use rkv_tests::wait::{TIMEOUT, check};
 use tokio::time::sleep;
 
 use super::Nemesis;
@@ -12,6 +12,14 @@ const SHORT_PAUSE_MS: std::ops::Range<u64> = 0..150;
 
 /// Long, because a debug build has to compile a dozen modules under load.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Whether the process has installed a handler for signal 15.
+fn handles_sigterm(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let caught = status.lines().find_map(|it| it.strip_prefix("SigCgt:"));
+    let caught = caught.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
+    caught.is_some_and(|mask| mask & (1 << 14) != 0)
+}
 
 impl Nemesis {
     /// A short pause, so that an operation has begun but is not complete.
@@ -75,6 +83,11 @@ impl Nemesis {
     }
 
     async fn terminate(&mut self, id: u64) -> bool {
+        // The last fault may have started this process a moment ago.
+        let pid = self.cluster.node(id).pid();
+        let is_prepared =
+            async |_: &mut Self| check(pid.is_none_or(handles_sigterm), || "no handler".to_owned());
+        self.expect("the node handles SIGTERM", is_prepared).await;
         self.cluster.node(id).terminate();
         self.note_down(id);
         let exit = self.cluster.node_mut(id).exit(TIMEOUT).await;
