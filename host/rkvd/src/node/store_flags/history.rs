@@ -178,7 +178,7 @@ impl History {
             return;
         }
         let view = consensus.main.handle.view();
-        // In memory, the history does not give way, and would fill the store.
+        // A store in memory does not compact near its limit, so a long history would fill that store.
         let (used, quota) = view.room();
         let is_crowded = outgrows(used, consensus.node.smallest_disk());
         let applies = has_flag && view.is_stored() && !is_crowded;
