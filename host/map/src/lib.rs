@@ -53,7 +53,7 @@ pub use error::MapError;
 pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile, Turn};
 pub use folder::{Folder, OsFolder, Space};
 pub use home::MapId;
-pub use map::{Map, Mark};
+pub use map::{Count, Map, Mark};
 pub use maps::{Flushing, Maps, inspect};
 pub use room_wait::{RoomWait, is_out_of_space};
 pub use stats::{MAX_ROLLBACK_BYTES, PAIR_BYTES, RollbackState, Stats, Tally};

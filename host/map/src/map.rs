@@ -1,5 +1,6 @@
 //! A writable map, with transactions and a rollback state.
 
+mod counts;
 mod gaps;
 mod journal;
 #[cfg(test)]
@@ -10,11 +11,15 @@ use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use counts::Count;
+use counts::Counts;
 use gaps::Gaps;
 use journal::Journal;
 
 use crate::key::Key;
-use crate::stats::{MAX_ROLLBACK_BYTES, MAX_ROLLBACK_PAIRS, ROLLBACK, live_key, rollback_key};
+use crate::stats::{
+    LIVE, MAX_ROLLBACK_BYTES, MAX_ROLLBACK_PAIRS, ROLLBACK, live_key, rollback_key,
+};
 use crate::view::{Layer, memory_of};
 use crate::{
     Change, Changes, Data, EncodeMeta, FlushPoint, MapError, MapFile, RollbackState, Span, Stats,
@@ -44,6 +49,7 @@ pub struct Map {
     watched: Option<Changes>,
     stats: Stats,
     gaps: Gaps,
+    counts: Counts,
     replaced_bytes: u64,
     is_bounded: bool,
     /// Caches the last key read from `below`, because that key is usually written next.
@@ -192,6 +198,19 @@ impl Map {
         self.gaps.scan((&self.below(), &self.top), span, visit)
     }
 
+    /// Counts the pairs of a span in ascending order, up to and including the first pair after which `goes_on` is false.
+    /// `goes_on` must stay false for all larger counts.
+    pub fn count(
+        &mut self,
+        span: Span<'_>,
+        goes_on: impl Fn(Count) -> bool,
+    ) -> Result<Count, MapError> {
+        let layers = (&*self.below(), &self.top);
+        (self.counts).count(span, goes_on, |part, visit| {
+            self.gaps.scan(layers, part, visit)
+        })
+    }
+
     /// Sets or deletes a key, and returns its old value.
     pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Data>, MapError> {
         let old = self.write(&live_key(key), value)?;
@@ -249,6 +268,9 @@ impl Map {
             if old.is_none() {
                 self.gaps.fill(key);
             }
+            if let Some(key) = key.strip_prefix(&[LIVE]) {
+                self.counts.replace(key, old.as_deref(), value);
+            }
             self.last_read.take_if(|it| it.0 == *key);
             let key = key.clone();
             match &mut self.journal {
@@ -293,7 +315,14 @@ impl Map {
     pub fn undo(&mut self, mark: Mark) {
         let journal = self.journal.take().expect("a transaction has begun");
         self.written_bytes += journal.undo_bytes;
-        journal.undo(&mut self.top, |key| self.gaps.fill(key));
+        journal.undo(&mut self.top, |key, had_value| {
+            if had_value {
+                self.gaps.fill(key);
+            }
+            if let Some(key) = key.strip_prefix(&[LIVE]) {
+                self.counts.forget(key);
+            }
+        });
         self.publish_unfrozen();
         self.undo.truncate(mark.notes);
         (self.stats, self.last_read) = (mark.stats, None);
@@ -305,6 +334,7 @@ impl Map {
             self.top.write(key.into(), old.map(Data::from));
         }
         self.gaps.clear();
+        self.counts = Counts::default();
         (self.stats, self.last_read) = (undo.before, None);
     }
 

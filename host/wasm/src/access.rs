@@ -3,7 +3,7 @@
 //! Fuel and limits depend on arguments and pairs, never on what is cached or flushed. So a call
 //! hits a limit on all nodes or on none.
 
-use rkv_map::{Data, Map, MapError, Span};
+use rkv_map::{Count, Data, Map, MapError, Span};
 use rkv_types::{Limits, TrapKind};
 
 use crate::limits::MAX_RESPONSE_BYTES;
@@ -171,14 +171,6 @@ impl Access {
         self.budget.ok_or(Stop::Trap(TrapKind::ReadOnly))
     }
 
-    /// The fuel for bytes that the host reads but does not pass to the module.
-    fn check_fuel(&self, bytes: u64) -> u64 {
-        match self.is_bounded() {
-            true => bytes / CHECKED_BYTES_PER_FUEL,
-            false => 0,
-        }
-    }
-
     /// Records that the call depends on the keys of a span.
     pub(super) fn note_read(&mut self, span: Span<'_>) {
         if let Some(reads) = &mut self.reads {
@@ -216,7 +208,7 @@ impl Access {
                 false => TrapKind::TooManyWrites,
             }));
         }
-        let checked = self.check_fuel(self.map.replaced_bytes() - replaced);
+        let checked = check_fuel(self.is_bounded(), self.map.replaced_bytes() - replaced);
         Ok(((), WRITE_FUEL + BYTE_FUEL * written + checked))
     }
 
@@ -258,27 +250,36 @@ impl Access {
             None => span,
         });
         let returned = PAIR_FUEL * pairs.len() as u64 + BYTE_FUEL * bytes as u64;
-        let fuel = fuel_of(span) + returned + self.check_fuel(next_bytes.unwrap_or(0));
+        let fuel =
+            fuel_of(span) + returned + check_fuel(self.is_bounded(), next_bytes.unwrap_or(0));
         Ok(((pairs, next_bytes.is_some()), fuel))
     }
 
     /// Counts up to `at_most` pairs. Stops early once the cost exceeds `fuel_left`.
     pub(super) fn count(&mut self, span: Span<'_>, at_most: u64, fuel_left: u64) -> Charged<u64> {
         self.note_read(span);
-        let fuel = |count, bytes| fuel_of(span) + PAIR_FUEL * count + self.check_fuel(bytes);
-        let (mut count, mut bytes) = (0, 0);
-        self.map.scan(span, |key, value| {
-            count += u64::from(count < at_most);
-            bytes += (key.len() + value.len()) as u64;
-            count < at_most && fuel(count, bytes) <= fuel_left
-        })?;
-        Ok((count, fuel(count, bytes)))
+        let is_bounded = self.is_bounded();
+        let fuel = |count: Count| {
+            let pairs = PAIR_FUEL * count.pairs.min(at_most);
+            fuel_of(span) + pairs + check_fuel(is_bounded, count.bytes)
+        };
+        let goes_on = |count: Count| count.pairs < at_most && fuel(count) <= fuel_left;
+        let count = self.map.count(span, goes_on)?;
+        Ok((count.pairs.min(at_most), fuel(count)))
     }
 
     pub(super) fn wake_at(&mut self, steady_ms: Option<u64>) -> Charged<()> {
         self.budget()?;
         self.map.wake_at(steady_ms);
         Ok(((), PAIR_FUEL))
+    }
+}
+
+/// The fuel for bytes that the host reads but does not pass to the module.
+fn check_fuel(is_bounded: bool, bytes: u64) -> u64 {
+    match is_bounded {
+        true => bytes / CHECKED_BYTES_PER_FUEL,
+        false => 0,
     }
 }
 

@@ -65,12 +65,10 @@ impl Journal {
         }
     }
 
-    /// Returns the top layer to the mark. Calls `restored` with each written key that had a value then.
-    pub(super) fn undo(self, top: &mut Layer, mut restored: impl FnMut(&[u8])) {
+    /// Returns the top layer to the mark. Calls `restored` with each written key, and whether the key had a value then.
+    pub(super) fn undo(self, top: &mut Layer, mut restored: impl FnMut(&[u8], bool)) {
         for (key, before) in self.keys {
-            if before.had_value {
-                restored(&key);
-            }
+            restored(&key, before.had_value);
             top.restore(key, before.entry);
         }
     }
