@@ -17,6 +17,7 @@ mod admin;
 mod audit;
 mod authority_header;
 mod etcd;
+mod gathered_writes;
 mod http;
 mod kv;
 mod machines;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
+use hyper::{Request, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::Access;
 use crate::authority_header;
 use crate::etcd::Etcd;
+use crate::gathered_writes::Gathered;
 use crate::http::{self, Api};
 use crate::request::{Monitoring, Relayed, tls};
 use crate::services::Services;
@@ -231,8 +232,13 @@ impl Server {
                 ),
                 _ => (stream, None, None),
             };
+            let stream = Gathered::new(authority_header::Connection::new(stream));
+            let gathered = stream.clone();
             let service = service_fn(move |mut request: Request<Incoming>| {
                 established.establish();
+                if request.version() == Version::HTTP_2 {
+                    gathered.begin();
+                }
                 if let Some(relayed) = relayed {
                     request.extensions_mut().insert(relayed);
                 }
@@ -250,9 +256,9 @@ impl Server {
                 }
                 router.call(request)
             });
-            let stream = TokioIo::new(authority_header::Connection::new(stream));
-            let connection = builder.serve_connection_with_upgrades(stream, service);
-            watcher.watch(connection.into_owned()).await
+            let connection =
+                builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service);
+            stream.serve(watcher.watch(connection.into_owned())).await?
         };
         async move {
             tokio::select! {
