@@ -105,6 +105,9 @@ pub struct RangeRequest {
     /// response is as large as it may be. Pieces are not sorted.
     #[prost(int64, tag = "101")]
     pub max_visited: i64,
+    /// Not in etcd's API: a piece may count this many keys in spite of `max_visited`, if the store need not visit them.
+    #[prost(int64, tag = "102")]
+    pub max_counted: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Message)]

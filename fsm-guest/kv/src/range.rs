@@ -16,6 +16,9 @@ use crate::record::Record;
 /// The estimated number of keys in a range without a limit. It sizes the first page of the scan.
 const EXPECTED_KEYS: usize = 64;
 
+/// The largest first page of the scan of a piece.
+const MAX_EXPECTED_KEYS: usize = 256;
+
 /// The sorter collects twice the limit plus this many keys before it sorts them and drops the surplus.
 const SORTED_AT_ONCE: usize = 16;
 
@@ -52,9 +55,13 @@ pub(crate) fn range<D: Read>(
         kept: page.left.saturating_add(1),
         items: Vec::new(),
     };
+    let piece = usize::try_from(request.max_visited).unwrap_or_default();
     let expected = match limit {
         _ if request.count_only => 1,
-        Some(_) if is_sorted => sorter.kept,
+        Some(_) if is_sorted && piece == 0 => sorter.kept,
+        // A piece with large values ends early.
+        Some(_) if is_sorted => sorter.kept.min(piece + 1).min(MAX_EXPECTED_KEYS),
+        _ if piece > 0 && piece < MAX_EXPECTED_KEYS => piece + 1,
         _ => EXPECTED_KEYS,
     };
     let mut may_count = true;
@@ -78,7 +85,7 @@ pub(crate) fn range<D: Read>(
         if (request.count_only || page.response.more) && std::mem::take(&mut may_count) {
             let allowed = match request.max_visited {
                 ..=0 => u64::MAX,
-                max => (max - visited) as u64,
+                max => (max.max(request.max_counted) - visited) as u64,
             };
             if let Some(rest) = view.count_from(&item.0, allowed) {
                 page.response.count += rest as i64;

@@ -11,6 +11,7 @@ use rkv_kv_api::{Refusal, answer, command, query, reply};
 use tonic::{Request, Response, Status};
 
 use super::paced::Paced;
+use super::spliced::Spliced;
 use super::{Etcd, status};
 use crate::kv::Error;
 
@@ -24,11 +25,18 @@ impl Kv for Etcd {
         let request = request.into_inner();
         self.answer_probe(&request)?;
         let consistency = self.consistency(request.serializable, &client);
-        let range = self.kv.range(request, consistency).await;
-        let (revision, mut response, reserved) = range.map_err(status)?;
-        response.header = self.header(revision);
-        let mut response = Response::new(response);
-        response.extensions_mut().insert(reserved);
+        let listed = self.kv.range(request, consistency).await;
+        let mut listed = listed.map_err(status)?;
+        listed.response.header = self.header(listed.revision);
+        if listed.reserved.is_none() {
+            return Ok(Response::new(listed.decode().map_err(status)?));
+        }
+        let mut response = Response::new(listed.response);
+        response.extensions_mut().insert(Spliced {
+            fields: listed.encoded.parts,
+            _reserved: listed.reserved,
+        });
+        response.extensions_mut().insert(Paced);
         Ok(response)
     }
 

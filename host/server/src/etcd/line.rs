@@ -169,8 +169,8 @@ impl Etcd {
 
     async fn read(&self, request: RangeRequest) -> Result<(i64, Vec<KeyValue>), Status> {
         let range = self.kv.range(request, Consistency::Linearizable).await;
-        let (revision, range, _) = range.map_err(status)?;
-        Ok((revision, range.kvs))
+        let range = range.map_err(status)?;
+        Ok((range.revision, range.decode().map_err(status)?.kvs))
     }
 
     async fn wait_deleted(&self, kv: KeyValue, revision: i64) -> Result<(), Status> {

@@ -14,6 +14,7 @@ mod maintenance;
 mod measure;
 mod paced;
 mod rights;
+mod spliced;
 mod watch;
 mod watch_feed;
 
@@ -162,7 +163,7 @@ impl Etcd {
                 let response = match etcd.shared.access.admit(etcd.kv.caller(), needs).await {
                     Ok(()) => {
                         let response = make(etcd.clone()).oneshot(request).await?;
-                        etcd.pace(response)
+                        etcd.pace(spliced::splice(response))
                     }
                     Err(refused) => errors::refused_access(refused).into_http(),
                 };

@@ -286,7 +286,7 @@ impl Service {
         range: &Range,
         consistency: Consistency,
     ) -> Result<Page, Error> {
-        let (revision, response) = self.piece(range.request(), consistency).await?;
+        let (revision, response) = self.first_page(range.request(), consistency).await?;
         Ok(range.page(revision, response))
     }
 }

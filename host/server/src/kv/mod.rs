@@ -7,11 +7,13 @@ mod browse;
 mod changes;
 mod error;
 mod gather;
+mod gathering;
 mod guard;
 mod keys;
 mod leases;
 mod live;
 mod parts;
+mod piece;
 mod range;
 mod rights;
 mod scans;
@@ -36,6 +38,7 @@ use rkv_types::config::RequestLimits;
 pub(crate) use browse::{Needle, Within};
 pub(crate) use changes::Watch;
 pub(crate) use error::Error;
+pub(crate) use gather::Reservation;
 pub(crate) use keys::{Found, Known, Precondition};
 use leases::KeepAlives;
 use live::LiveChanges;
@@ -151,8 +154,12 @@ impl Service {
         query: impl Into<Query>,
         consistency: Consistency,
     ) -> Result<(i64, answer::Kind), Error> {
+        decode(self.ask_encoded(query.into(), consistency).await?)
+    }
+
+    /// Like [`Self::ask`], but returns the encoded [`Answer`].
+    async fn ask_encoded(&self, query: Query, consistency: Consistency) -> Result<Bytes, Error> {
         self.expect_kv().await?;
-        let query = query.into();
         if self.is_guarded() {
             let rights = query
                 .kind
@@ -163,9 +170,9 @@ impl Service {
             let may = Box::pin(self.authorize(&rights, consistency));
             may.await?;
             // `authorize` has already caught up as far as `consistency` requires, so a stale read is enough.
-            return self.ask_unguarded(query, Consistency::Stale).await;
+            return self.read(query, Consistency::Stale).await;
         }
-        let answer = self.ask_unguarded(query, consistency).await;
+        let answer = self.read(query, consistency).await;
         if self.is_guarded() {
             // Catching up for the read revealed that authentication was turned on.
             return Err(Refused::Nobody.into());
@@ -178,16 +185,13 @@ impl Service {
         query: Query,
         consistency: Consistency,
     ) -> Result<(i64, answer::Kind), Error> {
+        decode(self.read(query, consistency).await?)
+    }
+
+    async fn read(&self, query: Query, consistency: Consistency) -> Result<Bytes, Error> {
         let query = query.encode_to_vec().into();
         let answer = machines::read(&self.consensus.main, None, query, consistency).await;
-        let answer = answer.map_err(|error| Error::of_query(error.into()))?;
-        match Answer::decode(answer) {
-            Ok(Answer {
-                revision,
-                kind: Some(kind),
-            }) => Ok((revision, kind)),
-            _ => Err(Error::BrokenModule),
-        }
+        answer.map_err(|error| Error::of_query(error.into()))
     }
 
     /// Spawns a task that continues if its client disconnects. The task must end by itself.
@@ -217,6 +221,17 @@ impl Service {
             None => Err(ReadError::NoModule.into()),
             Some(false) => Err(Error::NotKv),
         }
+    }
+}
+
+/// The store's revision, and its answer.
+fn decode(answer: Bytes) -> Result<(i64, answer::Kind), Error> {
+    match Answer::decode(answer) {
+        Ok(Answer {
+            revision,
+            kind: Some(kind),
+        }) => Ok((revision, kind)),
+        _ => Err(Error::BrokenModule),
     }
 }
 

@@ -1,7 +1,7 @@
 use rkv_kv_api::etcd::{KeyValue, RangeRequest, RangeResponse};
 use rkv_kv_api::prefix_end;
 
-use super::gather::PIECE_KEYS;
+use super::gathering::PIECE_KEYS;
 
 /// A selection of keys to list, in key order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
