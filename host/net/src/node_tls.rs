@@ -182,6 +182,7 @@ impl NodeTls {
         rules.mark_changed();
         let node = Some(node);
         stream.guard = Some(Guard::new(Party { chain, node }, rules));
+        stream.is_downgraded = self.join.is_some() && !stream.has_tls();
     }
 
     fn present(&self) -> Option<Arc<Present>> {

@@ -20,6 +20,7 @@ pub struct NetStream {
     /// The issuer of this node's certificate. Only set between nodes that use the certificates of their cluster.
     pub(crate) own_issuer: Option<Vec<u8>>,
     pub(crate) guard: Option<Box<Guard>>,
+    pub(crate) is_downgraded: bool,
 }
 
 /// The connection's underlying socket.
@@ -38,6 +39,7 @@ impl NetStream {
             peer: None,
             own_issuer: None,
             guard: None,
+            is_downgraded: false,
         }
     }
 
@@ -49,6 +51,7 @@ impl NetStream {
             peer: peer.map(Box::new),
             own_issuer: None,
             guard: None,
+            is_downgraded: false,
         }
     }
 
@@ -66,6 +69,11 @@ impl NetStream {
     /// Whether the connection uses TLS.
     pub fn has_tls(&self) -> bool {
         matches!(self.transport, Either::Left(_))
+    }
+
+    /// Whether this guarded connection with another node lacks TLS, although this node has a proof for joins.
+    pub fn is_downgraded(&self) -> bool {
+        self.is_downgraded
     }
 
     /// The certificates that the other end has presented, its own first.

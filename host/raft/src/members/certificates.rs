@@ -45,6 +45,16 @@ impl RaftNode {
         };
         let next = match (present.stage(), wanted) {
             (Stage::Steady, Stage::Prepared) => {
+                // The new keys are sent only with TLS, so a member without a certificate could never catch up.
+                if !present.are_required {
+                    let behind = self.members_behind(&present).await;
+                    if !behind.is_empty() {
+                        return Err(rejected(&format!(
+                            "nodes {behind:?} may have no certificate yet, and the new keys are sent only with TLS: \
+                             start them, or remove them with `rkv node rm`"
+                        )));
+                    }
+                }
                 let next = found_pair(cluster, Some(&present));
                 Some(next.map_err(|error| rejected(&error.to_string()))?)
             }

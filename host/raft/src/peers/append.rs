@@ -15,6 +15,7 @@ use openraft::network::RPCTypes;
 use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError, StreamAppendResult};
 use tokio::time::{Instant, timeout};
 
+use super::dial::keys;
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::message::{Append, AppendResponse, Envelope};
 use super::witness::Witness;
@@ -176,6 +177,7 @@ where
         lane: &mut AppendConnection,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> io::Result<()> {
+        keys::check_entries(lane.connection.get_ref(), &request.entries)?;
         let id = lane.next_id;
         lane.next_id += 1;
         let (term, last) = (request.vote.leader_id.term, request.last_log_id());
@@ -295,6 +297,21 @@ mod tests {
         let (answers, ()) = tokio::join!(answers.collect::<Vec<_>>(), serve);
         assert_eq!(answers, [10, 10, 11].map(|index| Some(id(index))));
         assert!(slot.is_some(), "the session ended in order");
+    }
+
+    #[tokio::test]
+    async fn keys_close_a_connection_without_tls_before_they_are_sent() {
+        let (leader, mut follower) = connected().await;
+        let next = Some(rkv_auth::AuthorityPair::default());
+        let rotate = rkv_auth::Kind::Rotate(rkv_auth::Rotation { after: 0, next });
+        let proposal = rkv_wire::Proposal::Auth(rotate.into());
+        let mut request = request(8, 10);
+        request.entries[1].payload = openraft::EntryPayload::Normal(proposal.into());
+        let (mut slot, input) = (None, futures::stream::iter([request]));
+        let answers = stream(&mut slot, leader, input, 1, Arc::new(Witness::new(2)));
+        let answers = answers.collect::<Vec<_>>().await;
+        assert!(matches!(answers[..], [Err(RPCError::Network(_))]));
+        assert!(follower.next().await.is_none());
     }
 
     #[tokio::test]

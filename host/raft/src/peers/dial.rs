@@ -1,5 +1,7 @@
 //! Opening a connection to a peer.
 
+pub(super) mod keys;
+
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

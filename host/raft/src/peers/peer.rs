@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use super::append::{self, AppendConnection};
 use super::control::{CallError, ControlLane};
-use super::dial::{DialError, Target, dial};
+use super::dial::{DialError, Target, dial, keys};
 use super::handshake::Lane;
 use super::history::History;
 use super::message::{ControlRequest, ControlResponse, HeartbeatResponse, Purpose, SnapshotOffer};
@@ -45,6 +45,7 @@ const LAST_BACKOFF: Duration = Duration::from_millis(250);
 pub struct Network {
     local: Arc<Local>,
     control: Arc<Mutex<HashMap<NodeId, Arc<ControlLane>>>>,
+    machines: Machines,
     metrics: NetworkMetrics,
     /// Snapshots for peers.
     pub copies: SnapshotCopies,
@@ -56,7 +57,8 @@ impl Network {
     pub fn new(local: Arc<Local>, machines: Machines, history: History) -> Self {
         Self {
             history,
-            copies: SnapshotCopies::new(machines),
+            copies: SnapshotCopies::new(machines.clone()),
+            machines,
             local,
             control: Arc::default(),
             metrics: NetworkMetrics::default(),
@@ -108,6 +110,7 @@ impl Network {
             local: Arc::clone(&self.local),
             control,
             streams_on,
+            machines: self.machines.clone(),
             metrics: self.metrics.clone(),
             round_trip: self.metrics.round_trip(id),
             append: None,
@@ -136,6 +139,7 @@ pub struct Peer {
     control: Arc<ControlLane>,
     /// The append lane for replication, the control lane for heartbeats.
     streams_on: Lane,
+    machines: Machines,
     metrics: NetworkMetrics,
     copies: SnapshotCopies,
     history: History,
@@ -167,6 +171,9 @@ impl Peer {
         let mut sending = self.copies.complete(own).await.map_err(failed)?;
         let dialled = dial(&self.local, &self.control.target(), Lane::Snapshot).await;
         let (mut connection, _) = dialled.map_err(|error| unreachable_peer(&error))?;
+        let cluster = self.machines.cluster();
+        keys::check_snapshot(connection.get_ref(), cluster.auth.authorities.as_ref())
+            .map_err(failed)?;
         let id = sending.file().id();
         let offer = SnapshotOffer {
             vote,

@@ -324,7 +324,7 @@ async fn advance(
         // Only a cluster that already has a module: a new cluster gets its authorities from its
         // founder, with the user root.
         None if is_wanted && consensus.main.handle.active().is_some() => {
-            // The keys of the authorities are replicated, so they wait for encrypted connections if those are possible.
+            // The keys of the authorities are replicated, and a node with a proof for joins sends them only with TLS.
             let missing = node.members_without_join_proof().await;
             if !missing.is_empty() {
                 return Ok(missing);
