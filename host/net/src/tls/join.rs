@@ -215,18 +215,26 @@ mod tests {
         )
     }
 
-    /// The proof that the accepting node sees, if both sides complete the handshake.
-    async fn meet(from: &str, to: Option<&str>) -> Option<Proof> {
-        let from = with_secret(from).unwrap();
-        let to = to.map(|secret| Arc::new(with_secret(secret).unwrap()));
-        let to = NodeTls::new(to, TlsProtocols::default());
+    /// Connects `from` to a node with the configuration `to`. Returns both ends.
+    async fn connect(
+        from: &JoinTls,
+        to: Option<JoinTls>,
+    ) -> (io::Result<NetStream>, io::Result<(NetStream, Proof)>) {
+        let to = NodeTls::new(to.map(Arc::new), TlsProtocols::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap());
         let (stream, accepted) = tokio::join!(stream, listener.accept());
-        let (dialled, accepted) = tokio::join!(
-            from.connect(stream.unwrap(), "anywhere:1"),
+        tokio::join!(
+            from.connect(stream.unwrap(), "127.0.0.1:1"),
             to.accept(accepted.unwrap().0, |_, _| {})
-        );
+        )
+    }
+
+    /// The proof that the accepting node sees, if both sides complete the handshake.
+    async fn meet(from: &str, to: Option<&str>) -> Option<Proof> {
+        let from = with_secret(from).unwrap();
+        let to = to.map(|secret| with_secret(secret).unwrap());
+        let (dialled, accepted) = connect(&from, to).await;
         assert_eq!(dialled.is_ok(), accepted.is_ok());
         Some(accepted.ok()?.1)
     }
@@ -270,17 +278,7 @@ mod tests {
             (AllowedNames::Hosts(or_other("peer")), false),
         ] {
             let from = open(AllowedNames::Any);
-            let to = NodeTls::new(
-                Some(Arc::new(open(allowed.clone()))),
-                TlsProtocols::default(),
-            );
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let stream = TcpStream::connect(listener.local_addr().unwrap());
-            let (stream, accepted) = tokio::join!(stream, listener.accept());
-            let (_dialled, accepted) = tokio::join!(
-                from.connect(stream.unwrap(), "127.0.0.1:1"),
-                to.accept(accepted.unwrap().0, |_, _| {})
-            );
+            let (_dialled, accepted) = connect(&from, Some(open(allowed.clone()))).await;
             assert_eq!(accepted.is_ok(), is_accepted, "{allowed:?}");
         }
     }

@@ -57,16 +57,15 @@ impl Node {
         let mut credentials = Credentials::of(&config);
         let is_new = matches!(plan.joining, Some(Joining::NewByName | Joining::NewById));
         let expects_tls = (is_new && credentials.settle()?) || secrets.join.is_some();
-        if settings.certificate.is_none()
-            && (expects_tls || secure::newest_authorities(&consensus)?.is_some())
-        {
+        let has_authorities = secure::newest_authorities(&consensus)?.is_some();
+        if settings.certificate.is_none() && (expects_tls || has_authorities) {
             tracing::info!(
                 "the cluster has certificates, so this node uses TLS also without --secure"
             );
             settings.certificate = Some(serve::certificate(&config)?);
         }
         let lacks_proof = config.initial_cluster.is_some() && config.join_proof.is_none();
-        if lacks_proof && secure::newest_authorities(&consensus)?.is_some() {
+        if lacks_proof && has_authorities {
             tracing::warn!(
                 "TLS between nodes cannot be turned off, and an empty node can join only if all nodes have a secret or peer \
                  certificates: give them again"
