@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""Compares three nodes of rkv with three of etcd, under workloads like those of Kubernetes.
+
+Needs `hack/setup.sh --bench`. The data is in TMPDIR. README.md describes the workloads and the figures.
+"""
+
+import argparse
+import json
+import math
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+import systems
+from systems import Nodes, System
+
+CALLERS = 64
+Figures = dict[str, float]
+# The figures of each workload in one turn.
+Turn = dict[str, Figures]
+
+
+@dataclass(frozen=True)
+class Workload:
+    name: str
+    unit: str
+    # For the generator, if they differ from the name.
+    arguments: str = ""
+    writes: bool = False
+    # The part of --seconds.
+    share: float = 1
+    needs_objects: bool = True
+
+
+CREATE = Workload("create", "requests", writes=True)
+# Its CPU time includes that of the lists, so it is not a cost of the updates.
+MIXED = Workload("update-listing", "requests", writes=True)
+# `catch-up` comes before the updates, which would lengthen the history. `put-large` is last, because it leaves the most work behind.
+WORKLOADS = [
+    CREATE,
+    Workload("catch-up", "events", share=0.5),
+    Workload("update", "requests", writes=True),
+    Workload("get", "requests"),
+    Workload("list-pages", "objects", share=0.5),
+    Workload("list-whole", "objects", share=0.5),
+    Workload("list-keys", "keys", share=0.5),
+    Workload("count", "requests", share=0.5),
+    MIXED,
+    Workload("fan-out", "events", needs_objects=False),
+    Workload("renew", "requests", share=0.5, needs_objects=False),
+    Workload("renew-once", "requests", share=0.5, needs_objects=False),
+    Workload("put-small", "requests", "--size=64 put", writes=True, needs_objects=False),
+    Workload("put-large", "requests", f"--size={200 << 10} --callers=8 put", writes=True, needs_objects=False),
+]
+DISTANT = [
+    Workload(f"{name}-{callers}", "requests", f"--tolerant --target={target} --callers={callers} {kind}", needs_objects=kind == "get")
+    for name, target, kind in [
+        ("put", "leader", "put"),
+        ("read-leader", "leader", "get"),
+        ("read-follower", "follower", "get"),
+        ("renew", "leader", "renew"),
+    ]
+    for callers in [1, 24]
+]
+
+
+@contextmanager
+def around(command: str | None, **placeholders: str) -> Iterator[None]:
+    """Runs a command of the shell, and interrupts it at the end."""
+    if command is None:
+        yield
+        return
+    for name, value in placeholders.items():
+        command = command.replace(f"{{{name}}}", value)
+    with subprocess.Popen(["bash", "-c", command], stdin=subprocess.DEVNULL, start_new_session=True) as process:
+        try:
+            # A profiler needs time to attach.
+            time.sleep(0.5)
+            yield
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGINT)
+
+
+def measure(system: System, nodes: Nodes, workload: Workload, options: argparse.Namespace) -> Figures:
+    arguments = [f"--endpoints={','.join(nodes.clients)}", f"--objects={options.objects}", f"--size={options.size}"]
+    arguments += [f"--callers={CALLERS}", f"--duration={options.seconds * workload.share}s"]
+    with systems.generator(*arguments, *(workload.arguments or workload.name).split()) as generator:
+        with around(options.around, pids=",".join(map(str, nodes.pids)), workload=workload.name, system=system.name):
+            nodes.take_peak_mib()
+            cpu, written, term = nodes.cpu_seconds(), nodes.written_bytes(), nodes.term()
+            output = generator.communicate("\n")[0]
+            if generator.returncode != 0:
+                raise RuntimeError(f"{workload.name} has failed")
+            time.sleep(options.settle if workload.writes else 0)
+            cpu, written = nodes.cpu_seconds() - cpu, nodes.written_bytes() - written
+    found: Figures = json.loads(output)
+    return found | {
+        "rate": found["units"] / found["seconds"],
+        "beside": found["beside"] / found["seconds"],
+        "cpu_us": cpu / found["units"] * 1e6,
+        "client": 100 * found["client_seconds"] / (found["client_seconds"] + cpu),
+        "written": written / found["units"],
+        "peak_mib": nodes.take_peak_mib(),
+        "elections": nodes.term() - term,
+    }
+
+
+def take_turn(system: System, workloads: list[Workload], options: argparse.Namespace) -> Turn:
+    turn = {}
+    with systems.running(system, options.delay_ms) as nodes:
+        if CREATE not in workloads and any(workload.needs_objects for workload in workloads):
+            measure(system, nodes, CREATE, argparse.Namespace(**vars(options) | {"around": None}))
+        for workload in workloads:
+            figures = turn[workload.name] = measure(system, nodes, workload, options)
+            print(f"{system.name} {workload.name}: {number(figures['rate'])} {workload.unit}/s", file=sys.stderr)
+    return turn
+
+
+def number(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 or value == int(value) else f"{value:.3g}"
+
+
+class Report:
+    """A table with a column for each system. Ratios refer to the first system, and above 1 is better."""
+
+    def __init__(self, results: dict[str, list[Turn]]) -> None:
+        self.results = results
+        self.rows: list[list[str]] = []
+
+    def medians(self, workload: Workload, figure: str) -> list[float]:
+        return [statistics.median(turn[workload.name][figure] for turn in turns) for turns in self.results.values()]
+
+    def totals(self, figure: str) -> list[float]:
+        return [sum(figures[figure] for turn in turns for figures in turn.values()) for turns in self.results.values()]
+
+    def mean(self, workloads: list[Workload], figure: str) -> list[float]:
+        """The geometric mean, in which each workload has the same weight however many requests a system has answered."""
+        columns = zip(*(self.medians(workload, figure) for workload in workloads), strict=True)
+        return [math.prod(column) ** (1 / len(column)) for column in columns]
+
+    def heading(self, title: str) -> list[str]:
+        names = list(self.results)
+        return [title, *names, *(f"{name} ratio" if len(names) > 2 else "ratio" for name in names[1:])]
+
+    def cells(self, title: str, values: list[float], more_is_better: bool = False) -> list[str]:
+        pairs = [(value, values[0]) if more_is_better else (values[0], value) for value in values[1:]]
+        return [title, *map(number, values), *(f"{above / below:.2f}" if below else "-" for above, below in pairs)]
+
+    def add(self, title: str, values: list[float], more_is_better: bool = False) -> None:
+        self.rows.append(self.cells(title, values, more_is_better))
+
+    def show(self) -> None:
+        widths = [max(len(row[column]) for row in self.rows if column < len(row)) for column in range(max(map(len, self.rows)))]
+        print()
+        for title, *cells in self.rows:
+            print(title.ljust(widths[0]), *map(str.rjust, cells, widths[1:]), sep="  ")
+
+
+def report_rates(report: Report, workloads: list[Workload]) -> None:
+    report.rows.append([*report.heading(""), *report.heading("| CPU µs each"), "| client's % of CPU", "| peak MiB"])
+    for workload in workloads:
+        row = report.cells(f"{workload.name}, {workload.unit}/s", report.medians(workload, "rate"), more_is_better=True)
+        row += report.cells("", report.medians(workload, "cpu_us"))
+        row += [" ".join(f"{value:4.0f}" for value in report.medians(workload, figure)) for figure in ["client", "peak_mib"]]
+        report.rows.append(row)
+        if workload is MIXED:
+            report.add("  listed objects/s", report.medians(workload, "beside"), more_is_better=True)
+            report.add("  median, ms", report.medians(workload, "p50_ms"))
+        if workload.name.startswith("update"):
+            report.add("  p99, ms", report.medians(workload, "p99_ms"))
+        if workload.writes:
+            report.add("  bytes written for each", report.medians(workload, "written"))
+    if pure := [workload for workload in workloads if workload is not MIXED]:
+        report.add("CPU µs for each, geometric mean", report.mean(pure, "cpu_us"))
+    if writing := [workload for workload in workloads if workload.writes]:
+        report.add("bytes written for each, geometric mean", report.mean(writing, "written"))
+    peaks = zip(*(report.medians(workload, "peak_mib") for workload in workloads), strict=True)
+    report.add("peak memory of a node, MiB", [max(column) for column in peaks])
+
+
+def report_round_trips(report: Report, workloads: list[Workload], delay_ms: float) -> None:
+    report.rows.append([*report.heading(f"median, in round trips of {delay_ms:g} ms"), *report.heading("| p99")])
+    for workload in workloads:
+        p50, p99 = ([ms / delay_ms for ms in report.medians(workload, figure)] for figure in ["p50_ms", "p99_ms"])
+        report.rows.append(report.cells(workload.name, p50) + report.cells("", p99))
+    report.rows.append(["failed requests, all rounds", *map(number, report.totals("failed"))])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    systems.add_arguments(parser)
+    parser.add_argument("--objects", type=systems.positive, help="default: 20,000, or 64 with --delay-ms")
+    parser.add_argument("--size", type=systems.positive, default=4096, help="of an object in bytes (default: 4096)")
+    parser.add_argument("--seconds", type=float, default=3, help="of a workload; the short ones take half (default: 3)")
+    parser.add_argument("--settle", type=float, default=0.3, help="seconds after writes that count towards their costs (default: 0.3)")
+    parser.add_argument("--only", metavar="A,B", help="of: " + ", ".join(workload.name for workload in WORKLOADS))
+    parser.add_argument("--delay-ms", type=float, default=0, help="the round trip between peers; measures latencies instead")
+    parser.add_argument("--around", metavar="COMMAND", help="runs during each workload until SIGINT, with {pids} {workload} {system}")
+    options = parser.parse_intermixed_args()
+    options.objects = options.objects or (CALLERS if options.delay_ms else 20_000)
+    if options.objects < CALLERS or options.seconds <= 0 or min(options.settle, options.delay_ms) < 0:
+        parser.error(f"--objects must be at least {CALLERS}, and times must be positive")
+    workloads = DISTANT if options.delay_ms else WORKLOADS
+    if options.only:
+        names, known = options.only.split(","), [workload.name for workload in workloads]
+        if not set(names) <= set(known):
+            parser.error(f"the workloads are: {', '.join(known)}")
+        workloads = [workload for workload in workloads if workload.name in names]
+
+    # An exception stops the nodes and deletes their data.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    chosen = systems.chosen(options)
+    systems.build_generator()
+    results: dict[str, list[Turn]] = {system.name: [] for system in chosen}
+    for system in systems.turns(chosen, options.rounds):
+        results[system.name].append(take_turn(system, workloads, options))
+    report = Report(results)
+    if options.delay_ms:
+        report_round_trips(report, workloads, options.delay_ms)
+    else:
+        report_rates(report, workloads)
+    report.rows.append(["leader changes (terms), all rounds", *map(number, report.totals("elections"))])
+    report.show()
+    print(f"\n{options.objects:,} objects of {options.size:,} bytes, medians of {options.rounds} rounds.", end=" ")
+    print(f"A ratio above 1 is better than {chosen[0].name}.")
+
+
+if __name__ == "__main__":
+    main()
