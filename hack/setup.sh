@@ -320,7 +320,6 @@ install_bench() {
   has wrk || apt_install "load generator" wrk
   install_go_with_etcd
   [[ -x $place/etcd ]] || unpack_newer_etcd "$place/etcd"
-  GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$place/etcd-load" "$(dirname "${BASH_SOURCE[0]}")/bench/etcd-load/main.go"
   [[ -x /usr/lib/postgresql/15/bin/pgbench ]] || install_stopped "PostgreSQL" postgresql postgresql-15
 }
 

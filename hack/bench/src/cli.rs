@@ -37,8 +37,6 @@ pub(crate) struct Cli {
 pub(crate) enum Scenario {
     /// Latency of a PUT from one client, compared with an fdatasync on the same disk
     Latency,
-    /// Writes per second and log entries per fsync, with 64 clients on three nodes
-    Batching,
     /// The longest interruption of a writer during a snapshot of a large state
     Snapshot(SnapshotArgs),
     /// The interruption of writes when the leader is killed or stopped

@@ -52,7 +52,6 @@ async fn measure(cli: &Cli) -> Result<()> {
     let scenarios = match cli.scenario.clone() {
         Scenario::All(size) => vec![
             Scenario::Latency,
-            Scenario::Batching,
             Scenario::Snapshot(SnapshotArgs::of(1, size)),
             Scenario::Snapshot(SnapshotArgs::of(3, size)),
             Scenario::Failover,
@@ -71,7 +70,6 @@ async fn measure(cli: &Cli) -> Result<()> {
         let run = async {
             match &scenario {
                 Scenario::Latency => scenarios::latency(&launch, seconds).await,
-                Scenario::Batching => scenarios::batching(&launch, seconds).await,
                 Scenario::Snapshot(args) => scenarios::snapshot(&launch, seconds, *args).await,
                 Scenario::Failover => scenarios::failover(&launch).await,
                 Scenario::Switch(args) => scenarios::switch(&launch, *args).await,

@@ -11,17 +11,7 @@ pub(crate) struct Stats {
     pub(crate) applied_index: Option<u64>,
     pub(crate) snapshot_index: Option<u64>,
     pub(crate) voters: Vec<u64>,
-    pub(crate) log: LogStats,
     pub(crate) fsm: FsmStats,
-}
-
-/// Counters since the process started.
-#[derive(Debug, Clone, Copy, Deserialize)]
-pub(crate) struct LogStats {
-    /// Commits, with one fsync each.
-    pub(crate) commits: u64,
-    /// Log entries in these commits.
-    pub(crate) entries: u64,
 }
 
 /// The state machine.
@@ -68,7 +58,7 @@ mod tests {
     fn stats(applied: &str, snapshot: &str) -> Stats {
         let json = format!(
             r#"{{"id":1,"state":"Leader","committed_index":9,"applied_index":{applied},
-                "snapshot_index":{snapshot},"voters":[1],"log":{{"commits":1,"entries":2}},
+                "snapshot_index":{snapshot},"voters":[1],
                 "fsm":{{"memory_bytes":65536,"module":"x","traps":0,"digest":null}}}}"#
         );
         serde_json::from_str(&json).unwrap()

@@ -1,4 +1,4 @@
-//! Runs a load generator: `wrk` with one thread for HTTP, and `etcd-load` for gRPC.
+//! Runs the load generator `wrk` with one thread.
 
 use std::io::Read;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::{Protocol, tool};
+use super::Protocol;
 use crate::process::Running;
 use crate::wait;
 
@@ -61,7 +61,7 @@ pub(crate) struct Outcome {
     pub(crate) cpu: f64,
 }
 
-/// The last line of the output of `load.lua` and `etcd-load`. Times are in microseconds.
+/// The last line of the output of `load.lua`. Times are in microseconds.
 #[derive(Debug, Deserialize)]
 struct Line {
     requests: u64,
@@ -75,24 +75,15 @@ struct Line {
 impl Load {
     /// Sends requests to `target`. Returns an error if one of them failed.
     pub(crate) async fn run(&self, target: SocketAddr) -> Result<Outcome> {
-        let mut command = match self.protocol {
-            Protocol::Rest | Protocol::Gateway => self.wrk(target),
-            Protocol::Grpc => self.etcd_load(target)?,
-        };
-        let name = command.get_program().display().to_string();
+        let mut command = self.wrk(target);
         let spawned = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
-        let spawned =
-            spawned.with_context(|| format!("cannot start {name}: run hack/setup.sh --bench"));
-        let mut running = Running(spawned?);
-        let (what, limit) = (
-            format!("{name} ends"),
-            self.duration + Duration::from_secs(30),
-        );
-        let status = wait::until(&what, limit, async || Ok(running.0.try_wait()?)).await?;
+        let mut running = Running(spawned.context("cannot start wrk: run hack/setup.sh --bench")?);
+        let limit = self.duration + Duration::from_secs(30);
+        let status = wait::until("wrk ends", limit, async || Ok(running.0.try_wait()?)).await?;
         let mut output = String::new();
         let mut stdout = running.0.stdout.take().context("there is no output")?;
         stdout.read_to_string(&mut output)?;
-        ensure!(status.success(), "{name}: {status}: {output}");
+        ensure!(status.success(), "wrk: {status}: {output}");
         parse(&output)
     }
 
@@ -107,18 +98,6 @@ impl Load {
             .args(["--", self.system, self.operation.name()])
             .args([self.keys.to_string(), self.seed.to_string()]);
         command
-    }
-
-    fn etcd_load(&self, target: SocketAddr) -> Result<Command> {
-        let mut command = Command::new(tool("etcd-load")?);
-        command
-            .arg(format!("--target={target}"))
-            .arg(format!("--operation={}", self.operation.name()))
-            .arg(format!("--connections={}", self.connections))
-            .arg(format!("--duration={}s", self.duration.as_secs()))
-            .arg(format!("--keys={}", self.keys))
-            .arg(format!("--seed={}", self.seed));
-        Ok(command)
     }
 }
 

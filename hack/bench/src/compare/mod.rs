@@ -28,8 +28,6 @@ pub(crate) enum Protocol {
     Rest,
     /// etcd's JSON gateway, for both
     Gateway,
-    /// etcd's gRPC with etcd's Go client, for both
-    Grpc,
 }
 
 impl Protocol {
@@ -37,7 +35,6 @@ impl Protocol {
         match self {
             Self::Rest => "REST",
             Self::Gateway => "etcd's gateway",
-            Self::Grpc => "gRPC",
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The scenarios. Each file starts its nodes, measures and returns a table.
 
-mod batching;
 mod blocks;
 mod failover;
 mod latency;
@@ -16,7 +15,6 @@ mod trap;
 mod watches;
 mod writers;
 
-pub(crate) use batching::batching;
 pub(crate) use failover::failover;
 pub(crate) use latency::latency;
 pub(crate) use leases::leases;
