@@ -41,8 +41,11 @@ use rkv_wire::{TypeConfig, Vote};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::oneshot::error::RecvError;
 
-/// How long the voters may take to confirm their votes. After that openraft asks all of them.
-const VOTES_DEADLINE: Duration = Duration::from_millis(20);
+/// How long a voter may take to confirm its vote, in addition to the round trips. After that openraft asks all voters.
+const VOTE_CHECK_TIME: Duration = Duration::from_millis(20);
+
+/// The round trips of a vote check on a new connection: TCP, TLS, the handshake and the request.
+const VOTE_CHECK_ROUND_TRIPS: u32 = 4;
 
 /// Why a query was not answered. Queries change nothing and can always be repeated.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -220,9 +223,12 @@ impl ReadIndex {
         let Some(voters) = self.smallest_majority() else {
             return false;
         };
-        let asked = voters
-            .iter()
-            .map(|voter| voter.call(ControlRequest::IsLatest(vote), VOTES_DEADLINE));
+        let asked = voters.iter().map(|voter| {
+            let deadline = voter
+                .round_trips
+                .deadline(VOTE_CHECK_ROUND_TRIPS, VOTE_CHECK_TIME);
+            voter.call(ControlRequest::IsLatest(vote), deadline)
+        });
         let confirms = |answer| matches!(answer, Ok(ControlResponse::IsLatest(true)));
         join_all(asked).await.into_iter().all(confirms)
     }

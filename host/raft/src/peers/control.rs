@@ -17,6 +17,7 @@ use super::dial::{DialError, Target, dial};
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Envelope, HeartbeatResponse};
+use super::round_trips::RoundTrips;
 use super::witness::Witness;
 use crate::base::{Local, NodeStatus, SetBack};
 use rkv_net::stream::NetStream;
@@ -42,12 +43,16 @@ pub(crate) enum CallError {
 pub(crate) struct ControlLane {
     /// What this node has seen the peer store.
     pub(crate) witness: Arc<Witness>,
+    /// Measured with reports, which all members exchange regularly and answer without their disks.
+    pub(crate) round_trips: RoundTrips,
     local: Arc<Local>,
     target: Mutex<Target>,
     idle: Mutex<Vec<ControlConnection>>,
     /// Connections that still expect late answers. The peer answers in order, so only a request of the same kind may use
     /// such a connection: a vote check must not wait behind a heartbeat, which waits for the peer's disk.
-    late: Mutex<HashMap<Discriminant<ControlRequest>, ControlConnection>>,
+    /// The connection of heartbeats stays here even without late answers, so that reads cannot leave a heartbeat to wait for
+    /// a handshake.
+    reserved: Mutex<HashMap<Discriminant<ControlRequest>, ControlConnection>>,
     /// The dial that the last request timed out on.
     unfinished: Mutex<Option<Dialling>>,
 }
@@ -96,15 +101,16 @@ impl Drop for Awaited<'_> {
             return;
         };
         let unanswered = control.next_id - control.next_answer;
-        if unanswered == 0 {
+        let is_heartbeat = matches!(self.request, ControlRequest::Heartbeat(_));
+        if unanswered == 0 && !is_heartbeat {
             let mut idle = self.lane.idle.lock();
             if idle.len() < MAX_IDLE {
                 idle.push(control);
             }
         } else if unanswered <= self.request.max_late_answers() {
             let kind = discriminant(self.request);
-            self.lane.late.lock().insert(kind, control);
-        } else if matches!(self.request, ControlRequest::Heartbeat(_)) {
+            self.lane.reserved.lock().insert(kind, control);
+        } else if is_heartbeat {
             // A firewall may have forgotten the idle connections too. Trying each would outlast the follower's lease.
             self.lane.idle.lock().clear();
         }
@@ -128,10 +134,11 @@ impl ControlLane {
     pub(crate) fn new(local: Arc<Local>, target: Target) -> Self {
         Self {
             witness: Arc::new(Witness::new(target.id)),
+            round_trips: RoundTrips::default(),
             local,
             target: Mutex::new(target),
             idle: Mutex::new(Vec::new()),
-            late: Mutex::default(),
+            reserved: Mutex::default(),
             unfinished: Mutex::new(None),
         }
     }
@@ -148,7 +155,7 @@ impl ControlLane {
             tracing::info!(peer = target.id, addr = %target.addr, "the address of a peer has changed");
             *current = target;
             self.idle.lock().clear();
-            self.late.lock().clear();
+            self.reserved.lock().clear();
             *self.unfinished.lock() = None;
         }
     }
@@ -240,14 +247,14 @@ impl ControlLane {
         }))
     }
 
-    /// A connection from earlier requests: a late or an idle one, or the result of an unfinished dial.
+    /// A connection from earlier requests: a reserved or an idle one, or the result of an unfinished dial.
     async fn ready(
         &self,
         request: &ControlRequest,
         until: Instant,
     ) -> Result<Option<ControlConnection>, Elapsed> {
-        let late = self.late.lock().remove(&discriminant(request));
-        if let Some(control) = late.or_else(|| self.idle.lock().pop()) {
+        let reserved = self.reserved.lock().remove(&discriminant(request));
+        if let Some(control) = reserved.or_else(|| self.idle.lock().pop()) {
             return Ok(Some(control));
         }
         let unfinished = self.unfinished.lock().take();
@@ -290,6 +297,7 @@ impl ControlLane {
     ) -> io::Result<ControlResponse> {
         let id = control.next_id;
         control.next_id += 1;
+        let sent = Instant::now();
         send(
             &mut control.connection,
             &Envelope {
@@ -306,6 +314,9 @@ impl ControlLane {
         };
         let answer = awaited.control.insert(control).last_answer().await;
         awaited.control.take_if(|_| answer.is_err());
+        if answer.is_ok() && matches!(request, ControlRequest::Report { .. }) {
+            self.round_trips.note(sent.elapsed());
+        }
         answer
     }
 }

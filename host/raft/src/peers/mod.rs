@@ -17,6 +17,7 @@ mod history;
 pub(crate) mod inquiry;
 pub(crate) mod message;
 mod peer;
+mod round_trips;
 mod snapshot_copies;
 pub(crate) mod transfer;
 mod witness;

@@ -252,8 +252,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let matching = rpc.last_log_id();
         let request = ControlRequest::Heartbeat(rpc);
         let started = Instant::now();
+        // openraft allows one heartbeat interval, which a distant peer would always miss, but it accepts a later answer.
+        let deadline = self.control.round_trips.deadline(2, option.hard_ttl());
         match self
-            .call(request, option.hard_ttl(), RPCTypes::AppendEntries)
+            .call(request, deadline, RPCTypes::AppendEntries)
             .await?
         {
             ControlResponse::Heartbeat(answer) => {

@@ -94,7 +94,7 @@ async fn connected(dir: &std::path::Path) -> (ControlLane, Connection<TcpStream>
         answer(&mut connection).await;
         connection
     };
-    let (peer, ()) = tokio::join!(peer, expect_answer(&lane, heartbeat(), 0));
+    let (peer, ()) = tokio::join!(peer, expect_answer(&lane, ControlRequest::Status, 0));
     (lane, peer)
 }
 
@@ -129,10 +129,36 @@ async fn late_requests_keep_their_connection_and_get_only_their_own_answers() {
                 answer(&mut peer).await;
             }
         };
-        tokio::join!(expect_answer(&lane, request, late + 1), answers);
-        let other = expect_answer(&lane, ControlRequest::Status, late + 2);
-        tokio::join!(other, answer(&mut peer));
+        tokio::join!(expect_answer(&lane, request.clone(), late + 1), answers);
+        let next = match request {
+            ControlRequest::Heartbeat(_) => heartbeat(),
+            _ => ControlRequest::Status,
+        };
+        tokio::join!(expect_answer(&lane, next, late + 2), answer(&mut peer));
     }
+}
+
+#[tokio::test]
+async fn other_requests_do_not_take_the_connection_of_heartbeats() {
+    let dir = tempfile::tempdir().unwrap();
+    let (lane, mut peer) = connected(dir.path()).await;
+    for id in 1..3 {
+        tokio::join!(expect_answer(&lane, heartbeat(), id), answer(&mut peer));
+        expect_dial(&lane, vote_check()).await;
+    }
+}
+
+#[tokio::test]
+async fn only_reports_measure_the_round_trip() {
+    let dir = tempfile::tempdir().unwrap();
+    let (lane, mut peer) = connected(dir.path()).await;
+    assert_eq!(lane.round_trips.distance(), Duration::ZERO);
+    let report = ControlRequest::Report {
+        durable: crate::peers::Durable::default(),
+        set_back: None,
+    };
+    tokio::join!(expect_answer(&lane, report, 1), answer(&mut peer));
+    assert_ne!(lane.round_trips.distance(), Duration::ZERO);
 }
 
 #[tokio::test]
@@ -177,7 +203,7 @@ async fn a_late_connection_to_an_old_address_is_closed() {
         answer = lane.call(heartbeat(), LONG) => panic!("{answer:?}"),
         () = moves => {}
     }
-    assert!(lane.late.lock().is_empty());
+    assert!(lane.reserved.lock().is_empty());
 }
 
 #[tokio::test]
