@@ -20,19 +20,26 @@
 //!
 //! - Step 1 comes first because `L` may lose its leadership and win a later term in between. Step 3 would
 //!   otherwise confirm the later term for an index of the earlier one.
+//! - A follower that asks for a read index sends its newest vote, and that vote counts in step 3. So with three
+//!   voters, the leader asks nobody. The follower reads its vote before steps 1 and 2, but after the reads that
+//!   will use the index began. At the moment of that reading, no node of the majority had voted in a later term,
+//!   and the argument holds for that moment. If `i` is from a later term of `L`, it also covers all of `T`.
 //! - Voters change one at a time, and a change begins after the one before it is committed. The majorities of
 //!   successive configurations overlap. In a joint configuration this way is not used.
 //! - A node that has lost its disk has forgotten its votes. Its data directory has another instance id, so
 //!   peers refuse the connection. A node whose directory was set back stops: see [`crate::node::set_back`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
 
 use super::RaftNode;
+use super::set_back::Directory;
 use crate::peers::{CallError, ControlLane, ControlRequest, ControlResponse};
 use rkv_machine::QueryError;
 use rkv_types::failpoint;
@@ -146,8 +153,16 @@ impl ReadIndex {
             return Err(ReadError::Removed(removal));
         }
         let index = async {
-            match self.of_leader().await {
-                Err(LeaderError::NotLeader(forward)) => self.ask_leader(*forward).await,
+            if let Some(leader) = self.node.lane_to_leader() {
+                return self.ask_leader(&leader).await;
+            }
+            match self.of_leader(None).await {
+                Err(LeaderError::NotLeader(forward)) => {
+                    let known = forward.leader_id.zip(forward.leader_node.as_ref());
+                    let (id, node) = known.ok_or(ReadError::NoLeader)?;
+                    let leader = self.node.network.control(id, node);
+                    self.ask_leader(&leader).await
+                }
                 Err(LeaderError::Read(error)) => Err(error),
                 Ok(index) => Ok(index),
             }
@@ -166,15 +181,20 @@ impl ReadIndex {
         applied.map_err(|_| ReadError::Deadline(self.deadline()))
     }
 
-    /// Gets a read index if this node leads.
-    pub(crate) async fn get_as_leader(&self) -> Result<LogIndex, ReadError> {
-        self.of_leader().await.map_err(|error| match error {
+    /// Gets a read index for the node `from`, if this node leads. `vote` is the vote that came with the request.
+    pub(crate) async fn get_as_leader(
+        &self,
+        from: NodeId,
+        vote: Option<Vote>,
+    ) -> Result<LogIndex, ReadError> {
+        let asking = vote.map(|vote| (from, vote));
+        self.of_leader(asking).await.map_err(|error| match error {
             LeaderError::NotLeader(_) => ReadError::NoLeader,
             LeaderError::Read(error) => error,
         })
     }
 
-    async fn of_leader(&self) -> Result<LogIndex, LeaderError> {
+    async fn of_leader(&self, asking: Option<(NodeId, Vote)>) -> Result<LogIndex, LeaderError> {
         if failpoint::is_armed("read-not-confirmed") {
             let view = self.node.view();
             if let (true, Some(applied)) = (view.is_leader(), view.metrics.last_applied) {
@@ -188,7 +208,7 @@ impl ReadIndex {
             // A cached index is enough here, because `is_confirmed` confirms the leadership.
             let recent = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
             if let Ok(index) = self.commit_index(recent).await
-                && self.is_confirmed(vote).await
+                && self.is_confirmed(vote, asking).await
             {
                 return Ok(index);
             }
@@ -219,8 +239,8 @@ impl ReadIndex {
     }
 
     /// Whether enough voters for a majority with this node say that `vote` is their newest.
-    async fn is_confirmed(&self, vote: Vote) -> bool {
-        let Some(voters) = self.smallest_majority() else {
+    async fn is_confirmed(&self, vote: Vote, asking: Option<(NodeId, Vote)>) -> bool {
+        let Some(voters) = self.voters_to_ask(supporter(vote, asking)) else {
             return false;
         };
         let asked = voters.iter().map(|voter| {
@@ -233,37 +253,28 @@ impl ReadIndex {
         join_all(asked).await.into_iter().all(confirms)
     }
 
-    /// The most recently answering voters that form a majority together with this node. `None` if
+    /// The most recently answering voters that form a majority together with this node and `supporter`. `None` if
     /// this node does not vote, or during a joint configuration.
-    fn smallest_majority(&self) -> Option<Vec<Arc<ControlLane>>> {
+    fn voters_to_ask(&self, supporter: Option<NodeId>) -> Option<Vec<Arc<ControlLane>>> {
         let view = self.node.view();
         let membership = view.membership();
         let [voters] = membership.get_joint_config().as_slice() else {
             return None;
         };
-        let own = self.node.local.id;
-        if !voters.contains(&own) {
-            return None;
-        }
-        let mut others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != own).collect();
-        others.sort_by_key(|id| std::cmp::Reverse(view.acked(*id)));
-        others
-            .into_iter()
-            .take(voters.len() / 2)
-            .map(|id| Some(self.node.network.control(id, membership.get_node(&id)?)))
-            .collect()
+        let lane = |id: NodeId| Some(self.node.network.control(id, membership.get_node(&id)?));
+        let remembers_votes =
+            |id: &NodeId| lane(*id).is_some_and(|it| it.witness.set_back().is_none());
+        let supporter = supporter.filter(remembers_votes);
+        let missing =
+            missing_for_majority(voters, self.node.local.id, supporter, |id| view.acked(id))?;
+        missing.into_iter().map(lane).collect()
     }
 
-    async fn ask_leader(
-        &self,
-        forward: ForwardToLeader<TypeConfig>,
-    ) -> Result<LogIndex, ReadError> {
-        let (Some(id), Some(node)) = (forward.leader_id, forward.leader_node) else {
-            return Err(ReadError::NoLeader);
-        };
-        let leader = self.node.network.control(id, &node);
+    async fn ask_leader(&self, leader: &ControlLane) -> Result<LogIndex, ReadError> {
+        let remembers_votes = *self.node.directory.borrow() == Directory::Current;
+        let vote = self.node.log.vote().filter(|_| remembers_votes);
         match leader
-            .call(ControlRequest::ReadIndex, self.deadline())
+            .call(ControlRequest::ReadIndex(vote), self.deadline())
             .await
         {
             Ok(ControlResponse::ReadIndex(index)) => Ok(index),
@@ -275,5 +286,73 @@ impl ReadIndex {
                 "the leader does not answer, and if it is down, another one is elected soon: {error}"
             ))),
         }
+    }
+}
+
+impl RaftNode {
+    /// The lane to the leader, if this node is running and follows another node. Cheaper than asking openraft's task.
+    pub(super) fn lane_to_leader(&self) -> Option<Arc<ControlLane>> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let id = metrics.current_leader?;
+        if id == self.local.id || metrics.running_state.is_err() {
+            return None;
+        }
+        let node = metrics.membership_config.membership().get_node(&id)?;
+        Some(self.network.control(id, node))
+    }
+}
+
+/// The node that asks for a read index, if its vote is for the leader and the term of `own`.
+fn supporter(own: Vote, asking: Option<(NodeId, Vote)>) -> Option<NodeId> {
+    let (id, vote) = asking?;
+    (vote.leader_id == own.leader_id).then_some(id)
+}
+
+/// The voters with the highest `rank` that complete a majority with `own` and `supporter`. `None` if `own` does not vote.
+fn missing_for_majority<R: Ord>(
+    voters: &BTreeSet<NodeId>,
+    own: NodeId,
+    supporter: Option<NodeId>,
+    rank: impl Fn(NodeId) -> R,
+) -> Option<Vec<NodeId>> {
+    if !voters.contains(&own) {
+        return None;
+    }
+    let mut others: Vec<NodeId> = voters.iter().copied().collect();
+    others.retain(|id| *id != own && Some(*id) != supporter);
+    others.sort_by_key(|id| std::cmp::Reverse(rank(*id)));
+    let confirmed = voters.len() - others.len();
+    others.truncate((voters.len() / 2 + 1).saturating_sub(confirmed));
+    Some(others)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_vote_for_the_same_leader_and_term_counts() {
+        let own = Vote::new_committed(5, 1);
+        for (term, leader, counted) in [(5, 1, Some(2)), (4, 1, None), (6, 1, None), (5, 3, None)] {
+            let vote = Vote::new_committed(term, leader);
+            assert_eq!(supporter(own, Some((2, vote))), counted);
+        }
+    }
+
+    #[test]
+    fn a_supporter_replaces_one_voter_if_it_is_another_voter() {
+        let missing = |count: NodeId, own: NodeId, supporter: Option<NodeId>| {
+            missing_for_majority(&(1..=count).collect(), own, supporter, |id| id)
+        };
+        assert_eq!(missing(1, 1, None), Some(vec![]));
+        assert_eq!(missing(3, 1, None), Some(vec![3]));
+        assert_eq!(missing(3, 1, Some(2)), Some(vec![]));
+        assert_eq!(missing(3, 1, Some(1)), Some(vec![3]));
+        assert_eq!(missing(3, 1, Some(9)), Some(vec![3]));
+        assert_eq!(missing(4, 1, Some(4)), Some(vec![3]));
+        assert_eq!(missing(5, 1, None), Some(vec![5, 4]));
+        assert_eq!(missing(5, 1, Some(5)), Some(vec![4]));
+        assert_eq!(missing(3, 9, Some(2)), None);
     }
 }

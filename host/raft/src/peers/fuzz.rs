@@ -200,7 +200,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             is_transfer: false,
         },
         ControlRequest::Heartbeat(heartbeat),
-        ControlRequest::ReadIndex,
+        ControlRequest::ReadIndex(None),
         ControlRequest::Donate {
             to: 2,
             least: Some(7),

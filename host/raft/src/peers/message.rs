@@ -37,8 +37,9 @@ pub(crate) enum ControlRequest {
     PreVote(VoteRequest<TypeConfig>),
     Heartbeat(AppendEntriesRequest<TypeConfig>),
     TransferLeader(TransferLeaderRequest<TypeConfig>),
-    /// Asks a leader for a read index (Raft thesis §6.4).
-    ReadIndex,
+    /// Asks a leader for a read index (Raft thesis §6.4), with the sender's newest vote, which saves the leader a vote check. An
+    /// older build neither sends nor reads the vote.
+    ReadIndex(Option<Vote>),
     /// Asks for the node's status.
     Status,
     /// Asks for a digest that the peer computed.

@@ -377,11 +377,11 @@ async fn answer(
             .await
             .map(ControlResponse::TransferLeader)
             .map_err(|error| error.to_string()),
-        ControlRequest::ReadIndex => consensus
+        ControlRequest::ReadIndex(vote) => consensus
             .main
             .reads
             .read_index
-            .get_as_leader()
+            .get_as_leader(from, vote)
             .await
             .map(ControlResponse::ReadIndex)
             .map_err(|error| error.to_string()),

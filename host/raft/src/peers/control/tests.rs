@@ -105,9 +105,9 @@ async fn a_request_continues_the_dial_of_one_that_timed_out() {
     let is_late = Notify::new();
     let slow_peer = async { answer(&mut accept_once(listener, is_late.notified()).await).await };
     let requests = async {
-        expect_timeout(&lane, ControlRequest::ReadIndex).await;
+        expect_timeout(&lane, ControlRequest::Status).await;
         is_late.notify_one();
-        expect_answer(&lane, ControlRequest::ReadIndex, 0).await;
+        expect_answer(&lane, ControlRequest::Status, 0).await;
     };
     tokio::join!(slow_peer, requests);
 }

@@ -35,7 +35,7 @@ enum Question {
     #[prost(message, tag = "4")]
     TransferLeader(TransferMessage),
     #[prost(message, tag = "5")]
-    ReadIndex(Nothing),
+    ReadIndex(ReadIndexMessage),
     #[prost(message, tag = "6")]
     Status(Nothing),
     #[prost(message, tag = "7")]
@@ -83,6 +83,12 @@ impl ReportMessage {
         let Self { term, index, .. } = self;
         Durable { term, index }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct ReadIndexMessage {
+    #[prost(message, optional, tag = "1")]
+    vote: Option<schema::Vote>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -153,7 +159,9 @@ impl From<&ControlRequest> for ControlRequestMessage {
                 to: *request.to_node_id(),
                 last_log_id: message_of(request.last_log_id()),
             }),
-            ControlRequest::ReadIndex => Question::ReadIndex(Nothing {}),
+            ControlRequest::ReadIndex(vote) => Question::ReadIndex(ReadIndexMessage {
+                vote: vote.as_ref().map(Into::into),
+            }),
             ControlRequest::Status => Question::Status(Nothing {}),
             ControlRequest::Digest {
                 subject,
@@ -209,7 +217,7 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
                 transfer.to,
                 id_of(transfer.last_log_id),
             )),
-            Question::ReadIndex(Nothing {}) => Self::ReadIndex,
+            Question::ReadIndex(asked) => Self::ReadIndex(asked.vote.map(Into::into)),
             Question::Status(Nothing {}) => Self::Status,
             Question::Digest(DigestMessage {
                 subject,
@@ -272,5 +280,33 @@ impl TryFrom<VoteMessage> for VoteRequest<TypeConfig> {
             vote_of(message.vote)?,
             id_of(message.last_log_id),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_wire::Vote;
+
+    use super::*;
+
+    /// The request for a read index in builds that send no vote.
+    #[derive(Clone, PartialEq, Message)]
+    struct WithoutVote {
+        #[prost(message, optional, tag = "5")]
+        read_index: Option<Nothing>,
+    }
+
+    fn decoded(bytes: &[u8]) -> ControlRequest {
+        let message = <ControlRequestMessage as Message>::decode(bytes).unwrap();
+        ControlRequest::try_from(message).unwrap()
+    }
+
+    #[test]
+    fn older_builds_exchange_requests_for_a_read_index_without_the_vote() {
+        let vote = Some(Vote::new_committed(3, 2));
+        let new = ControlRequestMessage::from(&ControlRequest::ReadIndex(vote)).encode_to_vec();
+        assert!(matches!(decoded(&new), ControlRequest::ReadIndex(it) if it == vote));
+        let old = WithoutVote::decode(&new[..]).unwrap().encode_to_vec();
+        assert!(matches!(decoded(&old), ControlRequest::ReadIndex(None)));
     }
 }
