@@ -29,8 +29,8 @@ mod status;
 pub use backup::{BackupError, BackupFile, Backups};
 pub use base::{
     ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, Leadership, Local,
-    MemberChange, MembershipError, Newcomer, NodeStatus, ProposeError, Role, Security,
-    ServerStatus, Serving, SetBack,
+    MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Role, Security,
+    ServerStatus, Serving, SetBack, serve_in_rounds,
 };
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};

@@ -8,6 +8,7 @@ mod member_change;
 mod membership_error;
 mod node_status;
 mod propose_error;
+mod rounds;
 
 pub(crate) use batch::receive_batch;
 pub use client_command::ClientCommand;
@@ -20,3 +21,4 @@ pub(crate) use node_status::Receiving;
 pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
 pub use propose_error::ProposeError;
 pub use rkv_storage::SetBack;
+pub use rounds::{Pace, serve_in_rounds};

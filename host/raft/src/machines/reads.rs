@@ -2,15 +2,15 @@
 //!
 //! A linearizable query needs a read index, and queries that wait together share one. A query never joins a
 //! request for a read index that began before it: the index could miss a write that was acknowledged in
-//! between.
+//! between. The next request may begin before the previous one has ended: see [`serve_in_rounds`].
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::ticks::ahead_ms;
-use crate::base::receive_batch;
+use crate::base::{Pace, serve_in_rounds};
 use crate::node::{RaftNode, ReadError, ReadIndex};
 use rkv_machine::{MachineHandle, QueryError};
 
@@ -45,10 +45,12 @@ pub struct Reads {
 }
 
 /// Answers the queries that wait.
-#[derive(Clone)]
 struct Reader {
     read_index: ReadIndex,
     handle: MachineHandle,
+    consistency: Consistency,
+    /// Locked for a call into the module, so that commands do not queue behind a call of each round.
+    turn: Mutex<()>,
 }
 
 /// Which writes a query must see.
@@ -65,19 +67,27 @@ impl Reads {
     pub(super) fn start(node: &Arc<RaftNode>, handle: MachineHandle) -> Self {
         let (linearizable, waiting) = mpsc::channel(MAX_WAITING);
         let (stale, waiting_stale) = mpsc::channel(MAX_WAITING);
-        let reader = Reader {
-            read_index: ReadIndex::new(Arc::clone(node)),
-            handle,
-        };
         for (name, queue, consistency) in [
             ("reads", waiting, Consistency::Linearizable),
             ("stale reads", waiting_stale, Consistency::Stale),
         ] {
-            node.tasks
-                .spawn(name, reader.clone().serve(queue, consistency));
+            let reader = Arc::new(Reader {
+                read_index: ReadIndex::new(Arc::clone(node)),
+                handle: handle.clone(),
+                consistency,
+                turn: Mutex::default(),
+            });
+            let paced = Arc::clone(node);
+            let pace = move || match consistency {
+                Consistency::Linearizable => paced.pace(MAX_BATCH),
+                Consistency::Stale => Pace::serial(MAX_BATCH),
+            };
+            let round = move |batch: Vec<Query>| Arc::clone(&reader).serve(batch);
+            let serve = serve_in_rounds(node.tasks.clone(), queue, pace, round);
+            node.tasks.spawn(name, serve);
         }
         Self {
-            read_index: reader.read_index,
+            read_index: ReadIndex::new(Arc::clone(node)),
             linearizable,
             stale,
         }
@@ -104,48 +114,46 @@ impl Reads {
 }
 
 impl Reader {
-    async fn serve(self, mut waiting: mpsc::Receiver<Query>, consistency: Consistency) {
-        let mut batch = Vec::with_capacity(MAX_BATCH);
-        while receive_batch(&mut waiting, &mut batch, MAX_BATCH).await {
-            // A closed channel means that the client has gone.
-            batch.retain(|query| !query.answer.is_closed());
-            if batch.is_empty() {
-                continue;
+    async fn serve(self: Arc<Self>, mut batch: Vec<Query>) {
+        // A closed channel means that the client has gone.
+        batch.retain(|query| !query.answer.is_closed());
+        if batch.is_empty() {
+            return;
+        }
+        let caught_up = match self.consistency {
+            Consistency::Linearizable => {
+                let applied = |index| self.handle.wait_applied(index);
+                self.read_index.reach(applied).await
             }
-            let caught_up = match consistency {
-                Consistency::Linearizable => {
-                    let applied = |index| self.handle.wait_applied(index);
-                    self.read_index.reach(applied).await
+            Consistency::Stale => Ok(()),
+        };
+        for waiting in batch.extract_if(.., |query| query.query.is_none()) {
+            // The client may have gone.
+            let _ = waiting
+                .answer
+                .send(caught_up.clone().map(|()| Bytes::new()));
+        }
+        while let Some(first) = batch.first() {
+            let caller = first.caller.clone();
+            let same = batch.iter().take(MAX_CALL);
+            let same = same.take_while(|query| query.caller == caller).count();
+            let (queries, clients): (Vec<_>, Vec<_>) = batch
+                .drain(..same)
+                .map(|query| (query.query.unwrap_or_default(), query.answer))
+                .unzip();
+            let answers = match &caught_up {
+                Ok(()) => {
+                    let _turn = self.turn.lock().await;
+                    let ahead_ms = ahead_ms(&self.handle.view());
+                    let answers = self
+                        .handle
+                        .query(caller.as_deref(), queries, ahead_ms)
+                        .await;
+                    answers.map_err(ReadError::from)
                 }
-                Consistency::Stale => Ok(()),
+                Err(error) => Err(error.clone()),
             };
-            for waiting in batch.extract_if(.., |query| query.query.is_none()) {
-                // The client may have gone.
-                let _ = waiting
-                    .answer
-                    .send(caught_up.clone().map(|()| Bytes::new()));
-            }
-            while let Some(first) = batch.first() {
-                let caller = first.caller.clone();
-                let same = batch.iter().take(MAX_CALL);
-                let same = same.take_while(|query| query.caller == caller).count();
-                let (queries, clients): (Vec<_>, Vec<_>) = batch
-                    .drain(..same)
-                    .map(|query| (query.query.unwrap_or_default(), query.answer))
-                    .unzip();
-                let answers = match &caught_up {
-                    Ok(()) => {
-                        let ahead_ms = ahead_ms(&self.handle.view());
-                        let answers = self
-                            .handle
-                            .query(caller.as_deref(), queries, ahead_ms)
-                            .await;
-                        answers.map_err(ReadError::from)
-                    }
-                    Err(error) => Err(error.clone()),
-                };
-                reply(clients, answers);
-            }
+            reply(clients, answers);
         }
     }
 }

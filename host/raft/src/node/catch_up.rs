@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::RaftNode;
 use super::read_index::{ReadError, ReadIndex};
-use crate::base::receive_batch;
+use crate::base::serve_in_rounds;
 
 /// Requests that may wait on this node. More are refused: they would be answered too late.
 const MAX_WAITING: usize = 16_384;
@@ -21,8 +21,11 @@ pub(crate) struct CatchUp(mpsc::Sender<Client>);
 impl CatchUp {
     pub(crate) fn start(node: &Arc<RaftNode>) -> Self {
         let (queue, waiting) = mpsc::channel(MAX_WAITING);
-        node.tasks
-            .spawn("catch-up", serve(Arc::clone(node), waiting));
+        let (paced, served) = (Arc::clone(node), Arc::clone(node));
+        let pace = move || paced.pace(MAX_WAITING);
+        let round = move |batch: Vec<Client>| serve(Arc::clone(&served), batch);
+        let rounds = serve_in_rounds(node.tasks.clone(), waiting, pace, round);
+        node.tasks.spawn("catch-up", rounds);
         Self(queue)
     }
 
@@ -34,20 +37,17 @@ impl CatchUp {
     }
 }
 
-async fn serve(node: Arc<RaftNode>, mut waiting: mpsc::Receiver<Client>) {
+async fn serve(node: Arc<RaftNode>, mut batch: Vec<Client>) {
+    batch.retain(|client| !client.is_closed());
+    if batch.is_empty() {
+        return;
+    }
     let read_index = ReadIndex::new(Arc::clone(&node));
-    let mut batch: Vec<Client> = Vec::new();
-    while receive_batch(&mut waiting, &mut batch, MAX_WAITING).await {
-        batch.retain(|client| !client.is_closed());
-        if batch.is_empty() {
-            continue;
-        }
-        let caught_up = read_index
-            .reach(|index| node.machines.wait_dispatched(index))
-            .await;
-        for client in batch.drain(..) {
-            // The client may have gone.
-            let _ = client.send(caught_up.clone());
-        }
+    let caught_up = read_index
+        .reach(|index| node.machines.wait_dispatched(index))
+        .await;
+    for client in batch {
+        // The client may have gone.
+        let _ = client.send(caught_up.clone());
     }
 }

@@ -12,6 +12,7 @@ mod foreign_cluster;
 pub(crate) mod formation;
 mod limiting_disk;
 mod log_version;
+mod pace;
 mod proposals;
 mod proposer;
 mod read_index;

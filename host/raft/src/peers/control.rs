@@ -22,8 +22,8 @@ use super::witness::Witness;
 use crate::base::{Local, NodeStatus, SetBack};
 use rkv_net::stream::NetStream;
 
-/// Idle connections that are kept open: one each for heartbeats, reads and an election.
-const MAX_IDLE: usize = 3;
+/// Idle connections that are kept open. Each of the overlapping rounds of reads needs one.
+const MAX_IDLE: usize = 16;
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +53,8 @@ pub(crate) struct ControlLane {
     /// The connection of heartbeats stays here even without late answers, so that reads cannot leave a heartbeat to wait for
     /// a handshake.
     reserved: Mutex<HashMap<Discriminant<ControlRequest>, ControlConnection>>,
+    /// Each call in progress holds a clone.
+    calls: Arc<()>,
     /// The dial that the last request timed out on.
     unfinished: Mutex<Option<Dialling>>,
 }
@@ -139,6 +141,7 @@ impl ControlLane {
             target: Mutex::new(target),
             idle: Mutex::new(Vec::new()),
             reserved: Mutex::default(),
+            calls: Arc::default(),
             unfinished: Mutex::new(None),
         }
     }
@@ -160,6 +163,12 @@ impl ControlLane {
         }
     }
 
+    /// Whether the calls in progress need more connections than the lane keeps. Rounds then stop overlapping, because the
+    /// peer limits the connections of a node, however many machines that node has.
+    pub(crate) fn is_crowded(&self) -> bool {
+        Arc::strong_count(&self.calls) > MAX_IDLE
+    }
+
     /// Asks the peer for its status.
     pub(crate) async fn status(&self, deadline: Duration) -> Result<NodeStatus, CallError> {
         match self.call(ControlRequest::Status, deadline).await? {
@@ -179,6 +188,7 @@ impl ControlLane {
         deadline: Duration,
     ) -> Result<ControlResponse, CallError> {
         let target = self.target();
+        let _call = Arc::clone(&self.calls);
         let until = Instant::now() + deadline;
         let addr = || target.addr.clone();
         let set_back = || CallError::Failed {

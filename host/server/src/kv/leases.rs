@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use rkv_kv_api::etcd::{
@@ -11,7 +12,7 @@ use rkv_kv_api::etcd::{
 use rkv_kv_api::{
     Command, KeepAlive, LeasesQuery, Message, PROTOCOL, Reply, answer, command, query, reply,
 };
-use rkv_raft::{ClientCommand, Consensus, ProposeError};
+use rkv_raft::{ClientCommand, Consensus, Pace, ProposeError, serve_in_rounds};
 use tokio::sync::{mpsc, oneshot};
 
 use super::rights::Rights;
@@ -45,15 +46,25 @@ pub(crate) struct Renewed {
 /// A queued keepalive: the lease id and the channel for the result.
 type Waiting = (i64, oneshot::Sender<Result<Renewed, ProposeError>>);
 
-/// Batches the keepalives that arrive while the previous batch is in flight.
+/// Batches the keepalives that arrive before the next round starts.
 #[derive(Debug)]
 pub(super) struct KeepAlives(mpsc::Sender<Waiting>);
 
 impl KeepAlives {
     pub(super) fn start(consensus: &Arc<Consensus>) -> Self {
         let (queue, waiting) = mpsc::channel(MAX_WAITING);
-        let serve = serve(Arc::clone(consensus), waiting);
-        consensus.node.tasks.spawn("keepalives", serve);
+        let (node, served) = (Arc::clone(&consensus.node), Arc::clone(consensus));
+        let pace = move || match node.flush_room_of_each_node() {
+            None => node.pace(MAX_BATCH),
+            // The flush has room for only one batch.
+            Some(room) => Pace::serial(batch_size(room)),
+        };
+        let round = move |batch: Vec<Waiting>| serve(Arc::clone(&served), batch);
+        let tasks = &consensus.node.tasks;
+        tasks.spawn(
+            "keepalives",
+            serve_in_rounds(tasks.clone(), waiting, pace, round),
+        );
         Self(queue)
     }
 
@@ -67,29 +78,27 @@ impl KeepAlives {
     }
 }
 
-async fn serve(consensus: Arc<Consensus>, mut waiting: mpsc::Receiver<Waiting>) {
-    let mut batch = Vec::new();
-    let most = || batch_size(consensus.node.flush_room_of_each_node());
-    while waiting.recv_many(&mut batch, most()).await > 0 {
-        let (ids, clients): (Vec<i64>, Vec<_>) = batch.drain(..).unzip();
-        let renewed = with_attempts(|| renew_once(&consensus, ids.clone())).await;
-        for (position, client) in clients.into_iter().enumerate() {
-            let renewed = match &renewed {
-                Ok((revision, ttls)) => Ok(Renewed {
-                    ttl: ttls.get(position).copied().unwrap_or_default(),
-                    revision: *revision,
-                }),
-                Err(error) => Err(error.clone()),
-            };
-            // The client may have disconnected.
-            let _ = client.send(renewed);
-        }
+async fn serve(consensus: Arc<Consensus>, batch: Vec<Waiting>) {
+    let (ids, clients): (Vec<i64>, Vec<_>) = batch.into_iter().unzip();
+    let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
+    let command = Bytes::from(command.encode_to_vec());
+    let renewed = with_attempts(|| renew_once(&consensus, &command)).await;
+    for (position, client) in clients.into_iter().enumerate() {
+        let renewed = match &renewed {
+            Ok((revision, ttls)) => Ok(Renewed {
+                ttl: ttls.get(position).copied().unwrap_or_default(),
+                revision: *revision,
+            }),
+            Err(error) => Err(error.clone()),
+        };
+        // The client may have disconnected.
+        let _ = client.send(renewed);
     }
 }
 
 /// The most keepalives whose flush fits into `room` bytes.
-fn batch_size(room: Option<u64>) -> usize {
-    let fitting = room.and_then(|it| usize::try_from(it / CHANGED_BYTES).ok());
+fn batch_size(room: u64) -> usize {
+    let fitting = usize::try_from(room / CHANGED_BYTES);
     fitting.map_or(MAX_BATCH, |it| it.clamp(MIN_BATCH, MAX_BATCH))
 }
 
@@ -119,13 +128,15 @@ where
 }
 
 /// Renews leases. Returns the revision of the store and their TTLs.
-async fn renew_once(consensus: &Consensus, ids: Vec<i64>) -> Result<(i64, Vec<i64>), ProposeError> {
-    let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
+async fn renew_once(
+    consensus: &Consensus,
+    command: &Bytes,
+) -> Result<(i64, Vec<i64>), ProposeError> {
     let checked = || async {
         Ok::<_, ProposeError>(ClientCommand {
             // Each client was authorized before its keepalive joined the batch.
             auth_revision: consensus.auth().checked_revision(),
-            bytes: command.encode_to_vec().into(),
+            bytes: Bytes::clone(command),
             protocol: Some(PROTOCOL.to_owned()),
             is_small: true,
             is_renewal: true,
@@ -221,8 +232,8 @@ mod tests {
 
     #[test]
     fn a_batch_shrinks_with_the_room_for_its_flush() {
-        let rooms = [None, Some(1 << 30), Some(12 << 20), Some(0)];
-        assert_eq!(rooms.map(batch_size), [4_096, 4_096, 1_024, 40]);
+        let rooms = [1 << 30, 12 << 20, 0];
+        assert_eq!(rooms.map(batch_size), [4_096, 1_024, 40]);
     }
 
     #[tokio::test(start_paused = true)]
