@@ -5,6 +5,7 @@ mod clocks;
 mod crash;
 mod damage;
 mod data_dirs;
+mod distance;
 mod formation;
 mod full_disk;
 mod interrupted;
