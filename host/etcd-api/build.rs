@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::{env, fs};
 
 use prost::Message;
+use protox::prost_reflect::prost_types::FileDescriptorSet;
+use protox::prost_reflect::prost_types::field_descriptor_proto::Type;
 
 const FILES: [&str; 3] = ["etcd.proto", "lock.proto", "election.proto"];
 
@@ -32,13 +34,26 @@ const STORE_MESSAGES: [&str; 20] = [
     "etcdserverpb.LeaseTimeToLiveResponse",
 ];
 
+/// Declares the events of a `WatchResponse` as bytes, so that all watches share one encoding of each event. The wire
+/// format is the same. Reflection and the JSON gateway use the original descriptors.
+fn keep_events_encoded(files: &mut FileDescriptorSet) -> Option<()> {
+    let mut messages = files.file.iter_mut().flat_map(|it| &mut it.message_type);
+    let response = messages.find(|it| it.name() == "WatchResponse")?;
+    let events = response.field.iter_mut().find(|it| it.name() == "events")?;
+    events.set_type(Type::Bytes);
+    events.type_name = None;
+    Some(())
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let files = protox::compile(FILES, ["proto"])?;
+    let mut files = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), files.encode_to_vec())?;
+    keep_events_encoded(&mut files).ok_or("WatchResponse.events is missing")?;
     let mut builder = tonic_prost_build::configure()
         .build_transport(false)
+        .bytes(".etcdserverpb.WatchResponse.events")
         .codec_path("crate::codec::SmallCodec");
     for name in STORE_MESSAGES {
         let (_, message) = name.split_once('.').unwrap_or_default();

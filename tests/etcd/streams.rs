@@ -53,7 +53,8 @@ async fn watch_from(channel: &Channel, key: &str, start_revision: i64) -> Stream
 
 async fn expect_change(watch: &mut Streaming<WatchResponse>, value: &str) {
     let response = watch.message().await.expect("the watch goes on");
-    let mut events = response.expect("it does not end").events;
+    let events = response.expect("it does not end").decode_events();
+    let mut events = events.expect("events");
     let kv = events.pop().and_then(|event| event.kv).expect("a change");
     assert_eq!(String::from_utf8_lossy(&kv.value), value);
 }

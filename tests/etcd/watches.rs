@@ -104,7 +104,7 @@ async fn watch_all(streams: usize, watches: usize) {
         let mut left = prefixes.len() * WRITES;
         while left > 0 {
             let response = open.next().await;
-            for event in response.events {
+            for event in response.decode_events().expect("events") {
                 let kv = event.kv.expect("a key");
                 let key = format!("{:05}/key", prefixes[&response.watch_id]);
                 assert_eq!(String::from_utf8_lossy(&kv.key), key);
@@ -194,7 +194,8 @@ async fn a_watch_has_what_its_client_asks_for() {
     client.remove("a").await;
     let response = watches.next().await;
     assert_eq!((response.watch_id, response.events.len()), (deletes, 1));
-    let previous = response.events[0].prev_kv.as_ref().expect("it is wanted");
+    let events = response.decode_events().expect("events");
+    let previous = events[0].prev_kv.as_ref().expect("it is wanted");
     assert_eq!(previous.value, b"1");
 
     // From the history, and then progress that covers it.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rkv_etcd_api::server::WatchResponse;
 use rkv_etcd_api::store::{Event, EventType};
 use rkv_tests::Outcome;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -43,8 +42,9 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
             let is_end =
                 |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.key == end.as_bytes());
             // Expiring leases can still delete keys after the end key, even in the same response.
-            let has_ended = response.events.iter().any(is_end);
-            learn(&mut span, response);
+            let events = response.decode_events().expect("events");
+            let has_ended = events.iter().any(is_end);
+            learn(&mut span, events);
             if has_ended {
                 caller.history.record_spans(epoch, vec![span]);
                 return;
@@ -54,8 +54,8 @@ pub(crate) async fn watch(mut caller: Caller, epoch: u64, watcher: u32, after: i
 }
 
 /// A response may have several revisions, and has all changes of each.
-fn learn(span: &mut Span, response: WatchResponse) {
-    for event in response.events {
+fn learn(span: &mut Span, events: Vec<Event>) {
+    for event in events {
         let (revision, key, value) = change(event);
         match span.revisions.last_mut() {
             Some((last, changes)) if *last == revision && revision > span.until => {

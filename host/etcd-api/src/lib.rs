@@ -20,6 +20,16 @@ pub use rkv_kv_api::etcd as store;
 /// Keys, watches, leases, members, maintenance and users.
 pub mod server {
     tonic::include_proto!("etcdserverpb");
+
+    impl WatchResponse {
+        /// Decodes `events`, each of which is an encoded [`Event`](crate::store::Event).
+        pub fn decode_events(&self) -> Result<Vec<crate::store::Event>, prost::DecodeError> {
+            let events = self.events.iter().cloned();
+            events
+                .map(<crate::store::Event as prost::Message>::decode)
+                .collect()
+        }
+    }
 }
 
 /// Locks.

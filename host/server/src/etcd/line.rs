@@ -2,8 +2,8 @@
 //! the owner.
 
 use rkv_etcd_api::store::{
-    Compare, CompareTarget, DeleteRangeRequest, EventType, KeyValue, Operand, Operation, Outcome,
-    PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, TxnRequest,
+    Compare, CompareTarget, DeleteRangeRequest, KeyValue, Operand, Operation, Outcome, PutRequest,
+    RangeRequest, RequestOp, SortOrder, SortTarget, TxnRequest,
 };
 use rkv_kv_api::{command, prefix_end};
 use rkv_raft::ClientCommand;
@@ -185,7 +185,7 @@ impl Etcd {
                 changes => changes.map_err(status)?,
             };
             let mut events = changes.iter().flat_map(|revision| &revision.events);
-            if events.any(|event| event.r#type == i32::from(EventType::Delete)) {
+            if events.any(|event| event.is_delete()) {
                 return Ok(());
             }
         }

@@ -1,16 +1,14 @@
 //! One watch of a stream.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use rkv_etcd_api::server::watch_create_request::FilterType;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchResponse};
-use rkv_etcd_api::store::{Event, EventType};
-use rkv_kv_api::{Message, Refusal};
+use rkv_kv_api::Refusal;
 use tonic::Status;
 
 use super::{Etcd, status};
-use crate::kv::{Error, Revision, Watch};
+use crate::kv::{Error, Revisions, Watch};
 use crate::machines::Consistency;
 
 /// The maximum size of the events in one response, if the client accepts fragments.
@@ -59,7 +57,7 @@ impl WatchFeed {
             let interval = self.progress_interval();
             let responses = match self.etcd.kv.next_changes(&mut self.watch, interval).await {
                 Ok(revisions) if revisions.is_empty() => self.progress(),
-                Ok(revisions) => self.responses(revisions),
+                Ok(revisions) => self.responses(&revisions),
                 Err(Error::RefusedRead(
                     refusal @ (Refusal::Compacted | Refusal::RevisionTooLarge),
                 )) => {
@@ -102,14 +100,18 @@ impl WatchFeed {
 
     /// Puts all changes into one response, or into fragments if the client accepts them. Empty if the filters exclude
     /// every change.
-    fn responses(&self, revisions: Vec<Revision>) -> Vec<WatchResponse> {
-        let last = revisions.last().map_or(0, |last| last.revision);
-        let events = revisions.into_iter().flat_map(|revision| revision.events);
-        let events = events.filter_map(|event| self.event(event));
+    fn responses(&self, revisions: &Revisions) -> Vec<WatchResponse> {
+        let last = revisions.iter().last().map_or(0, |last| last.revision);
+        let changes = revisions.iter().flat_map(|revision| &revision.events);
+        let changes = changes.filter(|change| match change.is_delete() {
+            true => self.wants_deletes,
+            false => self.wants_puts,
+        });
+        let events = changes.map(|change| change.encoded(self.wants_previous).clone());
         let mut responses: Vec<WatchResponse> = Vec::new();
         let mut bytes = 0;
         for event in events {
-            let size = event.encoded_len();
+            let size = event.len();
             bytes += size;
             match responses.last_mut() {
                 Some(response) if !self.wants_fragments || bytes <= FRAGMENT_BYTES => {
@@ -127,26 +129,6 @@ impl WatchFeed {
             }
         }
         responses
-    }
-
-    fn event(&self, event: Arc<Event>) -> Option<Event> {
-        let is_delete = event.r#type == i32::from(EventType::Delete);
-        let is_wanted = if is_delete {
-            self.wants_deletes
-        } else {
-            self.wants_puts
-        };
-        if !is_wanted {
-            return None;
-        }
-        if self.wants_previous {
-            return Some(Arc::unwrap_or_clone(event));
-        }
-        Some(Event {
-            r#type: event.r#type,
-            kv: event.kv.clone(),
-            prev_kv: None,
-        })
     }
 
     /// Cancels the watch as compacted, which makes clients read the keys again.

@@ -131,8 +131,8 @@ impl Feed {
 
     async fn read_changes(&mut self, timeout: Duration) -> Result<(), kv::Error> {
         let changes = self.api.kv.next_changes(&mut self.watch, timeout).await?;
-        self.ready
-            .extend(changes.iter().map(|it| change(it, self.values)));
+        let events: Option<Vec<_>> = changes.iter().map(|it| change(it, self.values)).collect();
+        self.ready.extend(events.ok_or(kv::Error::BrokenModule)?);
         Ok(())
     }
 
@@ -167,8 +167,8 @@ fn synced(revision: i64) -> Event {
     with_json(event, &Synced { revision })
 }
 
-/// All changes of a revision, in one event.
-fn change(changes: &Revision, values: Values) -> Event {
+/// All changes of a revision, in one event. `None` if a change is malformed.
+fn change(changes: &Revision, values: Values) -> Option<Event> {
     #[derive(Serialize)]
     struct Changes<'a> {
         revision: i64,
@@ -176,11 +176,13 @@ fn change(changes: &Revision, values: Values) -> Event {
     }
     let revision = changes.revision;
     let event = Event::default().event("change").id(revision.to_string());
-    let changes = changes.events.iter();
-    let changes = changes
+    let decoded: Option<Vec<_>> = changes.events.iter().map(|it| it.decode()).collect();
+    let decoded = decoded?;
+    let changes = decoded
+        .iter()
         .filter_map(|event| Change::of(event, values))
         .collect();
-    with_json(event, &Changes { revision, changes })
+    Some(with_json(event, &Changes { revision, changes }))
 }
 
 fn with_json(event: Event, data: &impl Serialize) -> Event {

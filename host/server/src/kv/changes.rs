@@ -1,5 +1,6 @@
 //! Watches, and the store's history of changes.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use rkv_kv_api::etcd::{CompactionRequest, TxnRequest};
@@ -11,9 +12,9 @@ use rkv_kv_api::{
 use rkv_raft::{ClientCommand, KeyRange};
 use rkv_types::failpoint;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
-use super::live::{Progress, READ_BYTES, Received, Revision, Subscriber};
+use super::live::{Progress, READ_BYTES, Received, Revisions, Subscriber};
 use super::{Consistency, Error, Service, limited};
 
 /// Reads the changes to a key range as they happen. A watch that is behind reads the history page by page.
@@ -26,6 +27,8 @@ pub(crate) struct Watch {
     progress: Progress,
     /// The auth revision at which the caller was last allowed to read the range.
     auth_revision: u64,
+    /// Kept between waits, because postponing a timer is much cheaper than registering one.
+    timer: Pin<Box<Sleep>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -80,6 +83,7 @@ impl Service {
             subscriber: None,
             progress: Progress::default(),
             auth_revision,
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             _permit: self.listeners.admit()?,
         })
     }
@@ -96,7 +100,7 @@ impl Service {
         &self,
         watch: &mut Watch,
         timeout: Duration,
-    ) -> Result<Vec<Revision>, Error> {
+    ) -> Result<Revisions, Error> {
         let deadline = Instant::now() + timeout;
         loop {
             let is_late = Instant::now() >= deadline;
@@ -119,7 +123,12 @@ impl Service {
                     watch.request.from_revision = next_revision;
                     if revisions.is_empty() && !is_late {
                         // After a timeout, one more iteration advances the watch to the current revision.
-                        let _ = tokio::time::timeout_at(deadline, subscriber.woken()).await;
+                        watch.timer.as_mut().reset(deadline);
+                        tokio::select! {
+                            biased;
+                            () = subscriber.woken() => {}
+                            () = watch.timer.as_mut() => {}
+                        }
                     } else {
                         // The caller may have lost the right before these changes were made.
                         self.check_again(watch)?;
@@ -148,8 +157,8 @@ impl Service {
         self.live.common_revision(watches)
     }
 
-    /// Reads the next changes from the history. Once there are none left, subscribes the watch to live changes.
-    async fn read_history(&self, watch: &mut Watch) -> Result<Vec<Revision>, Error> {
+    /// Reads the next changes from the history. If they are the last ones, subscribes the watch to live changes.
+    async fn read_history(&self, watch: &mut Watch) -> Result<Revisions, Error> {
         let request = limited(query::Kind::Changes(watch.request.clone()), READ_BYTES);
         let (revision, answer) = self.ask(request, Consistency::Stale).await?;
         let answer::Kind::Changes(changes) = answer else {
@@ -160,11 +169,13 @@ impl Service {
             Box::pin(self.skip_lost_revisions(revision.cast_unsigned())).await?;
         }
         watch.request.from_revision = changes.next_revision;
-        if changes.revisions.is_empty() {
+        let revisions = Revisions::encode(changes.revisions).ok_or(Error::BrokenModule)?;
+        // Under constant writes, no read would ever be empty.
+        if changes.next_revision > revision {
             let subscriber = self.live.join(&watch.range, &watch.request, revision + 1);
             watch.follow(subscriber);
         }
-        Ok(changes.revisions.into_iter().map(Revision::from).collect())
+        Ok(revisions)
     }
 
     /// After a restore, a rollback or a reset, the store skips the lost revisions at its next command, and so ends all

@@ -42,7 +42,7 @@ pub(crate) use gather::Reservation;
 pub(crate) use keys::{Found, Known, Precondition};
 use leases::KeepAlives;
 use live::LiveChanges;
-pub(crate) use live::{Progress, Revision};
+pub(crate) use live::{Progress, Revision, Revisions};
 use parts::Divisible;
 pub(crate) use range::{Page, Range};
 use scans::Scans;

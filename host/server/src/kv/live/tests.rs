@@ -1,115 +1,237 @@
-use rkv_kv_api::etcd::KeyValue;
+use bytes::Bytes;
+use futures::FutureExt;
+use rkv_kv_api::etcd::{Event, EventType, KeyValue};
+use rkv_kv_api::{Answer, ChangesAnswer, RevisionEvents, answer};
 
+use super::encoded::Change;
+use super::recent::{ENTRY_BYTES, MAX_BYTES};
 use super::*;
 
-fn event(key: &str) -> Event {
+type Counts = Vec<(i64, usize)>;
+
+fn event(key: &str, value_bytes: usize) -> Event {
     Event {
         kv: Some(KeyValue {
             key: key.into(),
+            value: vec![b'x'; value_bytes],
             ..KeyValue::default()
         }),
         ..Event::default()
     }
 }
 
-fn request(from_revision: i64) -> Changes {
+/// The module's answer with one revision for each list of events, from `first` on.
+fn page(first: i64, revisions: Vec<Vec<Event>>) -> Page {
+    let next_revision = first + revisions.len() as i64;
+    let revisions = (first..).zip(revisions);
+    let changes = ChangesAnswer {
+        revisions: revisions
+            .map(|(revision, events)| RevisionEvents { revision, events })
+            .collect(),
+        next_revision,
+    };
+    let answer = Answer {
+        revision: next_revision - 1,
+        kind: Some(answer::Kind::Changes(changes)),
+    };
+    Page::parse(answer.encode_to_vec().into()).unwrap()
+}
+
+/// Distributes a page, and returns whether more changes remain.
+fn hand_out(live: &LiveChanges, first: i64, revisions: Vec<Vec<Event>>) -> bool {
+    let request = live.0.recent.lock().request();
+    live.hand_out(&request, &page(first, revisions))
+}
+
+/// Distributes the next revision.
+fn change(live: &LiveChanges, revision: i64, keys: &[&str]) {
+    let events = keys.iter().map(|key| event(key, 0)).collect();
+    assert!(!hand_out(live, revision, vec![events]));
+}
+
+fn request(prefix: &str, from_revision: i64) -> Changes {
     Changes {
+        key: prefix.into(),
         from_revision,
         ..Changes::default()
     }
 }
 
-/// Distributes the next revision.
-fn change(live: &LiveChanges, revision: i64, keys: &[&str]) {
-    let request = request(live.0.next_revision.load(Ordering::Acquire));
-    let changes = ChangesAnswer {
-        revisions: vec![RevisionEvents {
-            revision,
-            events: keys.iter().map(|key| event(key)).collect(),
-        }],
-        next_revision: revision + 1,
-    };
-    assert!(live.hand_out(&request, changes));
+fn join(live: &LiveChanges, prefix: &str, from: i64, known_until: i64) -> Option<Subscriber> {
+    let range = KeyRange::prefix(prefix);
+    live.join(&range, &request(prefix, from), known_until)
 }
 
-/// The revisions received, with the number of events in each, and the next revision.
-fn receive(subscriber: &Subscriber) -> (Vec<(i64, usize)>, i64) {
+/// The revisions received, with the number of events in each, and the next revision. The error is the revision from
+/// which the watch must read the history.
+fn receive(subscriber: &Subscriber) -> Result<(Counts, i64), i64> {
     match subscriber.receive() {
         Received::Changes {
             revisions,
             next_revision,
         } => {
             let counts = revisions.iter().map(|one| (one.revision, one.events.len()));
-            (counts.collect(), next_revision)
+            Ok((counts.collect(), next_revision))
         }
-        Received::Behind(revision) => panic!("behind at {revision}"),
+        Received::Behind(revision) => Err(revision),
     }
+}
+
+fn is_woken(subscriber: &Subscriber) -> bool {
+    subscriber.woken().now_or_never().is_some()
+}
+
+fn queued_bytes(live: &LiveChanges) -> usize {
+    live.0.recent.lock().bytes
+}
+
+#[test]
+fn a_change_is_encoded_with_and_without_its_previous_value() {
+    let plain = Event {
+        r#type: EventType::Delete.into(),
+        ..event("a", 0)
+    };
+    let previous = Event {
+        prev_kv: event("a", 300).kv,
+        ..Event::default()
+    };
+    let parts = [plain.encode_to_vec(), previous.encode_to_vec()];
+    for (first, second) in [(0, 1), (1, 0)] {
+        let whole = Bytes::from([&parts[first][..], &parts[second][..]].concat());
+        let change = Change::parse(whole.clone()).unwrap();
+        assert_eq!((change.key(), change.is_delete()), (&b"a"[..], true));
+        assert_eq!(change.encoded(true), &whole);
+        assert_eq!(change.encoded(false), &parts[0]);
+        assert_eq!(change.decode().as_ref(), Some(&plain));
+        let is_shared = change.encoded(false).as_ptr() == whole.as_ptr();
+        assert_eq!(is_shared, first == 0);
+    }
+    assert!(Change::parse(Bytes::from_static(b"\x12\x05")).is_none());
+    assert!(Page::parse(Bytes::new()).is_none());
 }
 
 #[test]
 fn a_revision_arrives_as_a_whole_where_it_is_wanted() {
     let live = LiveChanges(Arc::default());
-    let a = live.join(&KeyRange::prefix("a"), &request(5), 5).unwrap();
-    let b = live.join(&KeyRange::key("b"), &request(7), 5).unwrap();
+    let a = join(&live, "a", 5, 5).unwrap();
+    let b = join(&live, "b", 7, 5).unwrap();
     change(&live, 5, &["a1", "b", "a2"]);
-    assert_eq!(receive(&a), (vec![(5, 2)], 6));
-    assert_eq!(receive(&b), (vec![], 7), "it begins at revision 7");
-    change(&live, 7, &["b"]);
-    assert_eq!(receive(&a), (vec![], 8));
-    assert_eq!(receive(&b), (vec![(7, 1)], 8));
+    assert!(is_woken(&a) && !is_woken(&b));
+    assert_eq!(receive(&a), Ok((vec![(5, 2)], 6)));
+    assert_eq!(receive(&b), Ok((vec![], 7)), "it begins at revision 7");
+    hand_out(&live, 6, vec![vec![event("b", 0)]; 2]);
+    assert!(!is_woken(&a) && is_woken(&b));
+    assert_eq!(receive(&a), Ok((vec![], 8)));
+    assert_eq!(receive(&b), Ok((vec![(7, 1)], 8)));
+}
+
+#[test]
+fn equal_watches_share_a_change_until_all_have_received_it() {
+    let live = LiveChanges(Arc::default());
+    let first = join(&live, "a", 5, 5).unwrap();
+    change(&live, 5, &["a"]);
+    let one_change = queued_bytes(&live);
+    let second = join(&live, "a", 6, 6).unwrap();
+    change(&live, 6, &["a"]);
+    assert_eq!(queued_bytes(&live), 2 * one_change);
+    assert_eq!(receive(&first), Ok((vec![(5, 1), (6, 1)], 7)));
+    change(&live, 7, &["other"]);
+    assert_eq!(queued_bytes(&live), one_change);
+    assert_eq!(receive(&second), Ok((vec![(6, 1)], 8)));
+    change(&live, 8, &["a"]);
+    drop((first, second));
+    assert_eq!(queued_bytes(&live), 0);
 }
 
 #[test]
 fn a_watch_that_lacks_changes_cannot_join() {
     let live = LiveChanges(Arc::default());
-    let range = KeyRange::prefix("");
-    let first = live.join(&range, &request(5), 5).unwrap();
+    let first = join(&live, "", 5, 5).unwrap();
     change(&live, 5, &["a"]);
-    assert!(live.join(&range, &request(5), 5).is_none());
-    assert!(live.join(&range, &request(6), 6).is_some());
+    assert!(join(&live, "", 5, 5).is_none());
+    assert!(join(&live, "", 6, 6).is_some());
     drop(first);
-    assert!(live.0.inboxes.lock().is_empty());
-    let _late = live
-        .join(&range, &request(2), 2)
-        .expect("no other is ahead of it");
-    let old = ChangesAnswer::default();
-    assert!(!live.hand_out(&request(6), old), "read before it joined");
+    assert!(live.0.recent.lock().is_idle());
+    let late = join(&live, "", 2, 2).expect("no other is ahead of it");
+    let old = page(6, vec![vec![event("a", 0)]]);
+    assert!(
+        live.hand_out(&request("", 6), &old),
+        "read before it joined"
+    );
+    assert_eq!(receive(&late), Ok((vec![], 2)));
 }
 
 #[test]
 fn previous_values_are_read_while_a_watch_wants_them() {
     let live = LiveChanges(Arc::default());
-    let range = KeyRange::prefix("");
-    let _other = live.join(&range, &request(5), 5).unwrap();
+    let _other = join(&live, "", 5, 5).unwrap();
     let with_previous = Changes {
         prev_kv: true,
-        ..request(5)
+        ..request("", 5)
     };
-    let wanting = live.join(&range, &with_previous, 5).unwrap();
-    assert!(!live.hand_out(&request(5), ChangesAnswer::default()));
-    assert!(live.hand_out(&with_previous, ChangesAnswer::default()));
+    let wanting = live.join(&KeyRange::prefix(""), &with_previous, 5).unwrap();
+    assert!(live.hand_out(&request("", 5), &page(5, vec![vec![event("a", 0)]])));
+    assert_eq!(receive(&wanting), Ok((vec![], 5)));
+    assert!(live.0.recent.lock().request().prev_kv);
     drop(wanting);
-    assert!(live.hand_out(&request(0), ChangesAnswer::default()));
+    assert!(!live.0.recent.lock().request().prev_kv);
 }
 
 #[test]
-fn a_slow_watch_continues_from_the_history() {
+fn a_backlog_arrives_in_bounded_pieces_and_holds_back_progress() {
     let live = LiveChanges(Arc::default());
-    let slow = live.join(&KeyRange::prefix(""), &request(5), 5).unwrap();
-    for revision in 5..5 + (MAX_WAITING_BYTES / EVENT_BYTES) as i64 {
-        change(&live, revision, &["a"]);
+    let (watch, progress) = (join(&live, "", 5, 5).unwrap(), Progress::default());
+    let common = || live.common_revision([&progress].into_iter());
+    assert_eq!(common(), None);
+    progress.follow(Some(&watch));
+    assert_eq!(common(), Some(4));
+    for revision in 5..8 {
+        let events = vec![event("a", READ_BYTES as usize / 3)];
+        hand_out(&live, revision, vec![events]);
     }
-    assert_eq!(slow.receive(), Received::Behind(5));
-    change(&live, 1_000, &["a"]);
-    assert_eq!(slow.receive(), Received::Behind(5));
+    assert_eq!(receive(&watch), Ok((vec![(5, 1), (6, 1)], 7)));
+    assert_eq!(common(), None);
+    assert_eq!(receive(&watch), Ok((vec![(7, 1)], 8)));
+    assert_eq!(common(), Some(7));
+}
+
+#[test]
+fn only_a_slow_watch_continues_from_the_history() {
+    let live = LiveChanges(Arc::default());
+    let [slow, fast, idle] = ["a", "a", "b"].map(|prefix| join(&live, prefix, 2, 2).unwrap());
+    for revision in 5..10 {
+        hand_out(&live, revision, vec![vec![event("a", MAX_BYTES / 4)]]);
+        assert!(queued_bytes(&live) <= MAX_BYTES);
+        assert_eq!(receive(&fast), Ok((vec![(revision, 1)], revision + 1)));
+    }
+    assert_eq!(receive(&slow), Err(5));
+    assert_eq!(receive(&idle), Ok((vec![], 10)));
+    change(&live, 10, &["other"]);
+    assert_eq!((receive(&slow), queued_bytes(&live)), (Err(5), 0));
+}
+
+#[test]
+fn a_page_with_too_many_entries_is_cut_between_revisions() {
+    let live = LiveChanges(Arc::default());
+    let watch = join(&live, "", 5, 5).unwrap();
+    let count = MAX_BYTES / 4 / ENTRY_BYTES + 1;
+    let revisions = vec![vec![event("a", 0); count], vec![event("a", 0)]];
+    assert!(hand_out(&live, 5, revisions));
+    assert_eq!(receive(&watch), Ok((vec![(5, count)], 6)));
 }
 
 #[test]
 fn after_a_failure_all_continue_from_the_history() {
     let live = LiveChanges(Arc::default());
-    let watch = live.join(&KeyRange::prefix(""), &request(5), 5).unwrap();
+    let [fast, slow] = ["", ""].map(|prefix| join(&live, prefix, 5, 5).unwrap());
     change(&live, 5, &["a"]);
-    assert_eq!(receive(&watch), (vec![(5, 1)], 6));
-    live.end_all();
-    assert_eq!(watch.receive(), Received::Behind(6));
+    assert!(is_woken(&fast));
+    assert_eq!(receive(&fast), Ok((vec![(5, 1)], 6)));
+    live.0.recent.lock().end_all();
+    assert!(is_woken(&fast) && is_woken(&slow));
+    assert_eq!((receive(&fast), receive(&slow)), (Err(6), Err(5)));
+    let again = join(&live, "", 6, 6).unwrap();
+    drop((fast, slow));
+    change(&live, 6, &["a"]);
+    assert_eq!(receive(&again), Ok((vec![(6, 1)], 7)));
 }
