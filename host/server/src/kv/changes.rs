@@ -14,7 +14,7 @@ use rkv_types::failpoint;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
-use super::live::{Progress, READ_BYTES, Received, Revisions, Subscriber};
+use super::live::{Page, Progress, READ_BYTES, Received, Revisions, Subscriber};
 use super::{Consistency, Error, Service, limited};
 
 /// Reads the changes to a key range as they happen. A watch that is behind reads the history page by page.
@@ -160,22 +160,20 @@ impl Service {
     /// Reads the next changes from the history. If they are the last ones, subscribes the watch to live changes.
     async fn read_history(&self, watch: &mut Watch) -> Result<Revisions, Error> {
         let request = limited(query::Kind::Changes(watch.request.clone()), READ_BYTES);
-        let (revision, answer) = self.ask(request, Consistency::Stale).await?;
-        let answer::Kind::Changes(changes) = answer else {
-            return Err(Error::BrokenModule);
-        };
+        let answer = self.ask_encoded(request, Consistency::Stale).await?;
+        let changes = Page::parse(answer).ok_or(Error::BrokenModule)?;
+        let revision = changes.store_revision;
         if watch.request.from_revision > revision + 1 {
             // Boxed to keep the future of the common path small.
             Box::pin(self.skip_lost_revisions(revision.cast_unsigned())).await?;
         }
         watch.request.from_revision = changes.next_revision;
-        let revisions = Revisions::encode(changes.revisions).ok_or(Error::BrokenModule)?;
         // Under constant writes, no read would ever be empty.
         if changes.next_revision > revision {
             let subscriber = self.live.join(&watch.range, &watch.request, revision + 1);
             watch.follow(subscriber);
         }
-        Ok(revisions)
+        Ok(changes.revisions.into())
     }
 
     /// After a restore, a rollback or a reset, the store skips the lost revisions at its next command, and so ends all

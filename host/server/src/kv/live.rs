@@ -12,7 +12,7 @@ use rkv_raft::{Consensus, Events, KeyRange, Reads};
 use tokio::sync::Notify;
 
 use super::limited;
-use encoded::Page;
+pub(super) use encoded::Page;
 pub(crate) use encoded::{Revision, Revisions};
 pub(super) use recent::Received;
 use recent::{InboxId, Recent};

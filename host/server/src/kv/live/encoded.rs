@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use rkv_kv_api::RevisionEvents;
 use rkv_kv_api::etcd::{Event, EventType};
 
 /// The change of one key.
@@ -76,21 +75,16 @@ pub(crate) struct Revisions {
     pub(super) first: i64,
 }
 
-impl Revisions {
-    /// Encodes revisions that were read from the history.
-    pub(in crate::kv) fn encode(decoded: Vec<RevisionEvents>) -> Option<Self> {
-        let change = |event: Event| Change::parse(event.encode_to_vec().into()).map(Arc::new);
-        let mut revisions = Vec::with_capacity(decoded.len());
-        for RevisionEvents { revision, events } in decoded {
-            let events = events.into_iter().map(change).collect::<Option<_>>()?;
-            revisions.push(Revision { revision, events });
-        }
-        Some(Self {
+impl From<Vec<Revision>> for Revisions {
+    fn from(revisions: Vec<Revision>) -> Self {
+        Self {
             parts: vec![Arc::new(revisions)],
             first: 0,
-        })
+        }
     }
+}
 
+impl Revisions {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Revision> {
         let revisions = self.parts.iter().flat_map(|part| part.iter());
         revisions.skip_while(|one| one.revision < self.first)
@@ -101,20 +95,20 @@ impl Revisions {
     }
 }
 
-/// The changes of all keys that one query has returned.
+/// The changes that one query has returned.
 #[derive(Debug)]
-pub(super) struct Page {
-    pub(super) revisions: Vec<Revision>,
+pub(in crate::kv) struct Page {
+    pub(in crate::kv) revisions: Vec<Revision>,
     /// Every change before this revision is in this page or in an earlier one.
-    pub(super) next_revision: i64,
-    pub(super) store_revision: i64,
+    pub(in crate::kv) next_revision: i64,
+    pub(in crate::kv) store_revision: i64,
     /// The size of the module's answer, which stays in memory as long as any of its changes.
     pub(super) bytes: usize,
 }
 
 impl Page {
     /// Splits an encoded [`Answer`](rkv_kv_api::Answer) without copying. `None` if it is malformed or of another kind.
-    pub(super) fn parse(answer: Bytes) -> Option<Self> {
+    pub(in crate::kv) fn parse(answer: Bytes) -> Option<Self> {
         let bytes = answer.len();
         let answer = RawAnswer::decode(answer).ok()?;
         let changes = answer.changes?;
