@@ -71,6 +71,8 @@ pub(super) enum Verdict {
     /// Wait for these in order, and ask again.
     Wait(&'static [Wait]),
     Refuse(ProposeError),
+    /// Refuse, with a reason that ends with the advice to raise the quota.
+    OverQuota(String),
 }
 
 /// `room` is `None` until the command has waited, because a shortage can begin or end meanwhile.
@@ -99,10 +101,12 @@ pub(super) fn decide(class: Class, room: Option<&Room>) -> Verdict {
             return Verdict::Refuse(ProposeError::Full { used, limit });
         }
         // Even deletes grow the store's history at first. Other stored machines enforce their quota as they apply a command.
-        (Class::Growing, _) if used > limit => format!(
-            "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
-             the quota"
-        ),
+        (Class::Growing, _) if used > limit => {
+            return Verdict::OverQuota(format!(
+                "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
+                 the quota"
+            ));
+        }
         (_, None) => return Verdict::Admit,
         (Class::Growing, Some(shortage)) => shortage.reason.clone(),
         (Class::Opaque { is_short: true }, Some(it)) if it.allows_trials && can_try => {
@@ -177,6 +181,7 @@ mod tests {
             (1, "memory full short", "Full { used: 10, limit: 9 }"),
             (1, "kv memory full", "Full { used: 10, limit: 9 }"),
             (1, "kv full short", "90 % of its quota"),
+            (1, "kv full", "OverQuota"),
             (1, "full", "Admit"),
             (1, "kv short", "NoRoom(\"no disk\")"),
             (4_096, "full short", "Admit"),

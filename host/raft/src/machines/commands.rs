@@ -166,7 +166,8 @@ impl Commands {
             (Reply::Trapped(TrapKind::OverQuota), Some(room)) if self.is_within_quota(room) => {
                 Err(self.node.no_room_for_growth(room))
             }
-            (reply, _) => response(reply).map_err(|error| self.with_command(error)),
+            (Reply::Trapped(TrapKind::OverQuota), _) => Err(self.over_quota(quota_advice())),
+            (reply, _) => response(reply),
         }
     }
 
@@ -184,7 +185,8 @@ impl Commands {
         loop {
             let waits = match decide(class, room.as_ref()) {
                 Verdict::Admit => return Ok((gate, in_flight)),
-                Verdict::Refuse(error) => return Err(self.with_command(error)),
+                Verdict::Refuse(error) => return Err(error),
+                Verdict::OverQuota(advice) => return Err(self.over_quota(advice)),
                 Verdict::Wait(waits) => waits,
             };
             for wait in waits {
@@ -260,18 +262,16 @@ impl Commands {
     }
 
     /// Completes the advice to raise the quota with a command that doubles the quota, or the size if that is more.
-    fn with_command(&self, error: ProposeError) -> ProposeError {
-        match (error, self.handle.active()) {
-            (ProposeError::NoRoom(reason), Some(active)) if reason.ends_with("raise the quota") => {
-                let (name, module) = (self.handle.name(), active.module);
-                let (used, quota) = self.handle.view().room();
-                let mb = 2 * quota.max(used).div_ceil(1 << 20);
-                ProposeError::NoRoom(format!(
-                    "{reason} with `rkv machine activate {name} {module} --quota-mb {mb}`"
-                ))
-            }
-            (error, _) => error,
-        }
+    fn over_quota(&self, advice: String) -> ProposeError {
+        let Some(active) = self.handle.active() else {
+            return ProposeError::NoRoom(advice);
+        };
+        let (name, module) = (self.handle.name(), active.module);
+        let (used, quota) = self.handle.view().room();
+        let mb = 2 * quota.max(used).div_ceil(1 << 20);
+        ProposeError::NoRoom(format!(
+            "{advice} with `rkv machine activate {name} {module} --quota-mb {mb}`"
+        ))
     }
 
     /// Whether the state can grow by so many bytes without exceeding its quota.
@@ -324,14 +324,18 @@ fn expect_usable(view: &View, command: &ClientCommand) -> Result<(), ProposeErro
     }
 }
 
+/// The advice for a command that was undone because it exceeded the quota.
+fn quota_advice() -> String {
+    let kind = TrapKind::OverQuota;
+    format!("{kind}: delete data (for keys, then run `rkv compact`), or raise the quota")
+}
+
 /// The module's response to a command.
 fn response(reply: Reply) -> Result<Bytes, ProposeError> {
     match reply {
         Reply::Response(response) => Ok(response),
         Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
-        Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::NoRoom(format!(
-            "{kind}: delete data (for keys, then run `rkv compact`), or raise the quota"
-        ))),
+        Reply::Trapped(TrapKind::OverQuota) => Err(ProposeError::NoRoom(quota_advice())),
         Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
         Reply::NoModule => Err(ProposeError::NoModule),
         Reply::Rejected(reason) => Err(ProposeError::Rejected(reason)),
