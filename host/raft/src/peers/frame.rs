@@ -21,6 +21,9 @@ const HEAD_BYTES: usize = 4;
 /// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
+/// Frames that are fed to a connection are written once they have this size together, even without a flush.
+pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
+
 /// A connection that sends and receives frames.
 pub(crate) type Connection<S> = Framed<S, FrameCodec>;
 
@@ -29,7 +32,9 @@ pub(crate) fn connection<S>(stream: S) -> Connection<S>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite,
 {
-    Framed::new(stream, FrameCodec::new(MAX_HANDSHAKE_BYTES))
+    let mut connection = Framed::new(stream, FrameCodec::new(MAX_HANDSHAKE_BYTES));
+    connection.set_backpressure_boundary(WRITE_BATCH_BYTES);
+    connection
 }
 
 /// Splits a stream into frames. Memory use grows with the bytes that arrive, not with the length
@@ -37,6 +42,8 @@ where
 #[derive(Debug)]
 pub(crate) struct FrameCodec {
     max_bytes: usize,
+    /// The most undecoded bytes that the read buffer has held since it was last enlarged.
+    most_buffered: usize,
     counters: Arc<PeerCounters>,
 }
 
@@ -44,6 +51,7 @@ impl FrameCodec {
     pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             max_bytes,
+            most_buffered: 0,
             counters: Arc::default(),
         }
     }
@@ -57,6 +65,19 @@ impl FrameCodec {
     pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
+
+    /// Makes room for the `missing` bytes of a frame. The room follows the size of recent reads, so that a busy connection
+    /// needs few system calls and a quiet connection little memory.
+    ///
+    /// A frame keeps its whole buffer alive, so a buffer is used up before it is replaced.
+    fn make_room(&mut self, buffer: &mut BytesMut, missing: usize) {
+        let needed = missing.min(READ_AHEAD_BYTES);
+        if buffer.capacity() - buffer.len() < needed {
+            let expected = std::mem::take(&mut self.most_buffered).saturating_mul(4);
+            let expected = expected.min(READ_AHEAD_BYTES).min(self.max_bytes);
+            buffer.reserve(needed.max(expected));
+        }
+    }
 }
 
 impl Decoder for FrameCodec {
@@ -64,10 +85,13 @@ impl Decoder for FrameCodec {
     type Error = io::Error;
 
     fn decode(&mut self, buffer: &mut BytesMut) -> io::Result<Option<BytesMut>> {
-        let Some(head) = buffer.first_chunk::<HEAD_BYTES>() else {
+        self.most_buffered = self.most_buffered.max(buffer.len());
+        let Some(&head) = buffer.first_chunk::<HEAD_BYTES>() else {
+            let missing = HEAD_BYTES - buffer.len();
+            self.make_room(buffer, missing);
             return Ok(None);
         };
-        let length = u32::from_be_bytes(*head) as usize;
+        let length = u32::from_be_bytes(head) as usize;
         if length > self.max_bytes {
             let limit = self.max_bytes;
             return Err(invalid_data(format!(
@@ -76,7 +100,7 @@ impl Decoder for FrameCodec {
         }
         let missing = (HEAD_BYTES + length).saturating_sub(buffer.len());
         if missing > 0 {
-            buffer.reserve(missing.min(READ_AHEAD_BYTES));
+            self.make_room(buffer, missing);
             return Ok(None);
         }
         buffer.advance(HEAD_BYTES);
@@ -208,6 +232,37 @@ mod tests {
         connection.codec_mut().set_max_bytes(claimed as usize);
         assert!(connection.next().now_or_never().is_none(), "it waits");
         assert!(connection.read_buffer().capacity() <= 2 * READ_AHEAD_BYTES);
+    }
+
+    /// Decodes 64 frames of 4 KiB, of which at most `piece` bytes arrive at a time. Returns the number of reads and the
+    /// largest room that a read had.
+    fn read_frames(piece: usize) -> (usize, usize) {
+        let (mut codec, mut stream) = (FrameCodec::new(1 << 20), BytesMut::new());
+        for _ in 0..64 {
+            let message = Bytes::from(vec![7; 4 << 10]);
+            codec.encode(message, &mut stream).unwrap();
+        }
+        let mut buffer = BytesMut::with_capacity(8 << 10);
+        let (mut frames, mut reads, mut most_room) = (Vec::new(), 0, 0);
+        while !stream.is_empty() {
+            let room = buffer.capacity() - buffer.len();
+            assert!(room > 0);
+            buffer.extend_from_slice(&stream.split_to(room.min(piece).min(stream.len())));
+            (reads, most_room) = (reads + 1, most_room.max(room));
+            while let Some(frame) = codec.decode(&mut buffer).unwrap() {
+                frames.push(frame);
+            }
+        }
+        assert_eq!(frames.len(), 64);
+        (reads, most_room)
+    }
+
+    #[test]
+    fn the_read_buffer_is_large_only_if_much_arrives_at_once() {
+        let (reads, _) = read_frames(usize::MAX);
+        assert!(reads <= 5, "{reads} reads");
+        let (_, room) = read_frames(1 << 10);
+        assert!(room <= 32 << 10, "room for {room} bytes");
     }
 
     #[test]
