@@ -20,6 +20,9 @@ use crate::{Content, Proposal};
 /// cannot run.
 pub const OLDEST_PROTOCOL: u32 = 2;
 
+/// The protocol version from which a connection carries many forwarded commands at once.
+pub const MULTIPLEXES_FORWARDS: u32 = 3;
+
 /// The first log version.
 pub const FIRST_LOG: u32 = 1;
 
@@ -65,7 +68,7 @@ pub const FOUNDING_LOG: u32 = HAS_BOUNDS;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
-    if is_next() { 3 } else { OLDEST_PROTOCOL }
+    MULTIPLEXES_FORWARDS + u32::from(is_next())
 }
 
 /// The newest supported log version.

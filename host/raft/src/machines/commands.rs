@@ -42,7 +42,11 @@ pub struct Commands {
 
 impl Commands {
     pub(super) fn new(node: Arc<RaftNode>, handle: MachineHandle, pool: Arc<ForwardPool>) -> Self {
-        let forwarder = Arc::new(Forwarder::new(Arc::clone(&node.local), pool));
+        let forwarder = Arc::new(Forwarder::new(
+            Arc::clone(&node.local),
+            node.tasks.clone(),
+            pool,
+        ));
         Self {
             node,
             handle,
@@ -110,7 +114,7 @@ impl Commands {
             Err(ProposeError::NotLeader { id, node }) => {
                 let target = Target::of(id, &node);
                 // Boxed, so that this large future does not enlarge the future of every write.
-                let forwarded = Box::pin(self.forwarder.forward(&target, command.clone()));
+                let forwarded = Box::pin(self.forwarder.forward(&target, command));
                 match forwarded.await {
                     Ok(outcome) => outcome,
                     Err(reason) => {

@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Poll, ready};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures::{Sink, SinkExt};
+use futures::{Sink, SinkExt, StreamExt};
 use tokio_util::codec::{Decoder, Encoder, Framed};
 
 use super::message::Envelope;
@@ -183,6 +184,39 @@ where
     sink.feed(message.to_frame()).await
 }
 
+/// Writes the buffered frames, and meanwhile reads if `may_read`. Returns the next frame, or `None` when the write buffer has
+/// become empty. The end of the stream is an error. Cancellation loses nothing.
+pub(crate) async fn flush_or_read<S>(
+    connection: &mut Connection<S>,
+    may_read: bool,
+) -> io::Result<Option<BytesMut>>
+where
+    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
+{
+    std::future::poll_fn(|context| {
+        let was_writing = !connection.write_buffer().is_empty();
+        if let Poll::Ready(Err(error)) = SinkExt::<Bytes>::poll_flush_unpin(connection, context) {
+            return Poll::Ready(Err(error));
+        }
+        let buffer = connection.write_buffer_mut();
+        if was_writing && buffer.is_empty() {
+            // Release the memory of a large burst.
+            if buffer.try_reclaim(4 * WRITE_BATCH_BYTES) {
+                *buffer = BytesMut::new();
+            }
+            return Poll::Ready(Ok(None));
+        }
+        if !may_read {
+            return Poll::Pending;
+        }
+        Poll::Ready(match ready!(connection.poll_next_unpin(context)) {
+            Some(frame) => frame.map(Some),
+            None => Err(io::ErrorKind::UnexpectedEof.into()),
+        })
+    })
+    .await
+}
+
 /// Reads the message of one frame.
 pub(crate) fn decode_message<M: Framing>(frame: impl Into<Bytes>) -> io::Result<M> {
     M::from_frame(frame.into())
@@ -196,7 +230,7 @@ pub(crate) fn invalid_data(message: String) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use futures::{FutureExt, StreamExt};
+    use futures::FutureExt;
     use tokio::io::AsyncWriteExt;
 
     use super::*;

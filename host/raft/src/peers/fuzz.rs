@@ -42,6 +42,14 @@ pub fn frames(data: &[u8]) {
         ),
         b'f' => (bytes_of(Lane::Forward), check_message::<ClientCommand>),
         b'F' => (bytes_of(Lane::Forward), check_message::<ForwardedOutcome>),
+        b'm' => (
+            bytes_of(Lane::Forward),
+            check_message::<Envelope<ClientCommand>>,
+        ),
+        b'M' => (
+            bytes_of(Lane::Forward),
+            check_message::<Envelope<ForwardedOutcome>>,
+        ),
         b'o' => (bytes_of(Lane::Snapshot), check_message::<SnapshotOffer>),
         b's' => (bytes_of(Lane::Snapshot), check_message::<SnapshotPart>),
         b'S' => (bytes_of(Lane::Snapshot), check_message::<SnapshotReply>),
@@ -313,6 +321,23 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ("snapshot-offer", stream(b'o', &[offer])),
         ("snapshot-parts", stream(b's', &parts)),
         ("snapshot-answers", stream(b'S', &replies)),
+        (
+            "multiplexed",
+            stream(
+                b'm',
+                &[Envelope {
+                    id: 5,
+                    message: forwarded.clone(),
+                }],
+            ),
+        ),
+        (
+            "multiplexed-answers",
+            stream(
+                b'M',
+                &outcomes.clone().map(|message| Envelope { id: 5, message }),
+            ),
+        ),
         ("forward", stream(b'f', &[forwarded])),
         ("forward-answers", stream(b'F', &outcomes)),
         ("huge-length", b"a\x04\0\0\x01\0".to_vec()),

@@ -18,7 +18,7 @@ use rkv_wire::{LogId, TypeConfig, Vote};
 /// A request with the id that its answer carries: eight bytes, big-endian, before the message.
 ///
 /// On the append lane the id of a request is above all earlier ones of its connection, and answers
-/// come in the order of the requests.
+/// come in the order of the requests. On the forward lane answers come in any order.
 #[derive(Debug)]
 pub(crate) struct Envelope<M> {
     pub(crate) id: u64,

@@ -2,44 +2,169 @@
 
 use std::io;
 
-use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use rkv_types::MachineName;
 
 use crate::base::{ClientCommand, ProposeError};
 use crate::consensus::Consensus;
-use crate::peers::forward::ForwardedOutcome;
-use crate::peers::frame::{self, Connection, decode_message};
+use crate::peers::forward::{Format, ForwardedOutcome, MAX_SHARING, MAX_SHARING_BYTES, Outcome};
+use crate::peers::frame::{Connection, WRITE_BATCH_BYTES, flush_or_read, invalid_data};
 
-/// Proposes the commands of a connection, one after the other, and answers with their outcomes.
+/// The most commands of one connection that run at once. This is twice the follower's limit, because the
+/// follower gives a command up a moment before the leader does.
+const MAX_RUNNING: usize = 2 * MAX_SHARING;
+
+/// The most bytes of these commands.
+const MAX_RUNNING_BYTES: usize = MAX_RUNNING * MAX_SHARING_BYTES;
+
+/// Proposes the commands of a connection and answers with their outcomes.
 pub(super) async fn serve_forwards<S>(
-    mut connection: Connection<S>,
+    connection: Connection<S>,
+    format: Format,
     consensus: &Consensus,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    while let Some(frame) = connection.next().await {
-        let command: ClientCommand = decode_message(frame?)?;
-        let proposed = async {
-            let name = command.machine.as_deref().map(str::parse).transpose();
-            let machine = name
-                .ok()
-                .and_then(|name| consensus.machine(&name.unwrap_or_else(MachineName::main)));
-            match machine {
-                Some(machine) => machine.commands.propose_here(&command).await,
-                None => Err(ProposeError::Rejected(
-                    "there is no such state machine".to_owned(),
-                )),
+    run_commands(connection, format, |command| propose(command, consensus)).await
+}
+
+async fn propose(command: ClientCommand, consensus: &Consensus) -> Outcome {
+    let name = command.machine.as_deref().map(str::parse).transpose();
+    let machine = name
+        .ok()
+        .and_then(|name| consensus.machine(&name.unwrap_or_else(MachineName::main)));
+    let Some(machine) = machine else {
+        let reason = "there is no such state machine";
+        return Err(ProposeError::Rejected(reason.to_owned()));
+    };
+    // The waits of a command can add up to more than its timeout, after which the follower no longer counts the command.
+    let timeout = command.timeout();
+    let proposed = tokio::time::timeout(timeout, machine.commands.propose_here(&command)).await;
+    proposed.unwrap_or_else(|_| {
+        let reason = format!("not applied within {timeout:?}");
+        Err(ProposeError::Unknown(reason))
+    })
+}
+
+/// Runs the commands concurrently, until the connection fails or the follower closes it.
+async fn run_commands<S, F>(
+    mut connection: Connection<S>,
+    format: Format,
+    start: impl Fn(ClientCommand) -> F,
+) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+    F: Future<Output = Outcome>,
+{
+    let mut running = FuturesUnordered::new();
+    let mut running_bytes = 0;
+    loop {
+        let may_read = connection.write_buffer().len() < WRITE_BATCH_BYTES;
+        tokio::select! {
+            // All commands that have arrived are read before the first one starts, so that they are proposed as one batch.
+            biased;
+            frame = flush_or_read(&mut connection, may_read) => {
+                let Some(frame) = frame? else { continue };
+                let bytes = frame.len();
+                let request = format.read::<ClientCommand>(frame)?;
+                let id = request.id;
+                if format == Format::Single && !running.is_empty() {
+                    return Err(invalid_data("a command before the previous outcome".to_owned()));
+                }
+                if running.len() < MAX_RUNNING && running_bytes + bytes <= MAX_RUNNING_BYTES {
+                    running_bytes += bytes;
+                    running.push(start(request.message).map(move |outcome| (id, bytes, outcome)));
+                } else {
+                    let refusal = ProposeError::Overloaded { limit: MAX_RUNNING };
+                    answer(&mut connection, format, id, Err(refusal))?;
+                }
             }
-        };
-        let outcome = tokio::select! {
-            outcome = proposed => outcome,
-            // The follower has closed the connection, because its client has stopped waiting.
-            _ = connection.next() => return Ok(()),
-        };
-        frame::send(&mut connection, &ForwardedOutcome(outcome)).await?;
+            mut ready = running.next(), if !running.is_empty() => {
+                // The outcomes that are ready together share the next flush.
+                while let Some((id, bytes, outcome)) = ready {
+                    running_bytes -= bytes;
+                    answer(&mut connection, format, id, outcome)?;
+                    ready = running.next().now_or_never().flatten();
+                }
+            }
+        }
     }
-    Ok(())
+}
+
+/// Adds an outcome to the write buffer. A response that is too long for a frame fails only its own command.
+fn answer<S: AsyncWrite + Unpin>(
+    connection: &mut Connection<S>,
+    format: Format,
+    id: u64,
+    outcome: Outcome,
+) -> io::Result<()> {
+    let written = format.write(connection, id, ForwardedOutcome(outcome));
+    written.or_else(|error| {
+        let unknown = ProposeError::Unknown(error.to_string());
+        format.write(connection, id, ForwardedOutcome(Err(unknown)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use futures::SinkExt;
+
+    use super::*;
+    use crate::peers::frame::{self, MAX_HANDSHAKE_BYTES};
+
+    async fn execute(command: ClientCommand) -> Outcome {
+        match &command.bytes[..] {
+            b"stuck" => std::future::pending().await,
+            b"long" => Ok(vec![0; MAX_HANDSHAKE_BYTES].into()),
+            _ => Ok(command.bytes.clone()),
+        }
+    }
+
+    /// Sends the commands together, with their positions as ids, and returns the first `count` answers.
+    async fn exchange(format: Format, texts: &[&'static str], count: usize) -> Vec<(u64, Outcome)> {
+        let (follower, leader) = tokio::io::duplex(1 << 20);
+        let mut follower = frame::connection(follower);
+        for (id, text) in (0..).zip(texts) {
+            let command = ClientCommand {
+                bytes: Bytes::from_static(text.as_bytes()),
+                ..ClientCommand::default()
+            };
+            format.write(&mut follower, id, command).unwrap();
+        }
+        SinkExt::<Bytes>::flush(&mut follower).await.unwrap();
+        let answers = follower.take(count).map(|frame| {
+            let answer = format.read::<ForwardedOutcome>(frame.unwrap()).unwrap();
+            (answer.id, answer.message.0)
+        });
+        let served = run_commands(frame::connection(leader), format, execute);
+        tokio::join!(answers.collect::<Vec<_>>(), served).0
+    }
+
+    #[tokio::test]
+    async fn a_stuck_command_or_a_long_response_does_not_affect_other_commands() {
+        let mut answers = exchange(Format::Multiplexed, &["stuck", "long", "a"], 2).await;
+        answers.sort_by_key(|(id, _)| *id);
+        assert!(matches!(answers[0], (1, Err(ProposeError::Unknown(_)))));
+        assert_eq!(answers[1], (2, Ok(Bytes::from_static(b"a"))));
+    }
+
+    #[tokio::test]
+    async fn a_command_beyond_the_limit_is_refused() {
+        let answers = exchange(Format::Multiplexed, &["stuck"; MAX_RUNNING + 1], 1).await;
+        let refusal = ProposeError::Overloaded { limit: MAX_RUNNING };
+        assert_eq!(answers, [(MAX_RUNNING as u64, Err(refusal))]);
+    }
+
+    #[tokio::test]
+    async fn an_old_follower_is_served_one_command_at_a_time() {
+        let answers = exchange(Format::Single, &["a"], 1).await;
+        assert_eq!(answers, [(0, Ok(Bytes::from_static(b"a")))]);
+        let answers = exchange(Format::Single, &["stuck", "a"], 1).await;
+        assert!(answers.is_empty());
+    }
 }

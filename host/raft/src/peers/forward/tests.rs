@@ -1,0 +1,254 @@
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{FutureExt, SinkExt, StreamExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::*;
+use crate::peers::frame::{self, Connection};
+use crate::peers::handshake::{Lane, Support, Welcome, receive};
+use crate::peers::message::Envelope;
+use rkv_types::NodeInfo;
+use rkv_wire::versions;
+
+const LONG: Duration = Duration::from_secs(60);
+const FORMATS: [Format; 2] = [Format::Single, Format::Multiplexed];
+
+/// A follower, and a leader that is scripted by the test.
+struct Pair {
+    forwarder: Forwarder,
+    listener: TcpListener,
+    target: Target,
+    format: Format,
+    _dir: tempfile::TempDir,
+}
+
+/// The leader's end of a connection.
+struct Accepted(Connection<TcpStream>, Format);
+
+impl Pair {
+    async fn start(format: Format) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let local = Arc::new(Local::for_test(dir.path()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = Target {
+            id: 2,
+            addr: listener.local_addr().unwrap().to_string(),
+            ..Target::default()
+        };
+        Self {
+            forwarder: Forwarder::new(local, Tasks::default(), Arc::default()),
+            listener,
+            target,
+            format,
+            _dir: dir,
+        }
+    }
+
+    async fn forward(
+        &self,
+        bytes: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Outcome, NotSent> {
+        let mut command = ClientCommand {
+            bytes: bytes.into(),
+            ..ClientCommand::default()
+        };
+        command.set_timeout(timeout);
+        self.forwarder.forward(&self.target, &command).await
+    }
+
+    /// Forwards a command that the leader answers with the command's bytes.
+    async fn expect_echo(&self, text: &'static str) {
+        assert_eq!(self.forward(text, LONG).await.unwrap().unwrap(), text);
+    }
+
+    async fn expect_unknown(&self, timeout: Duration) {
+        let outcome = self.forward("lost", timeout).await.unwrap();
+        let is_unknown = matches!(outcome, Err(ProposeError::Unknown(_)));
+        assert!(is_unknown, "{outcome:?}");
+    }
+
+    /// Accepts connections until one carries a command. The follower closes its first connection to an old leader unused.
+    async fn accept(&self) -> (Accepted, Envelope<ClientCommand>) {
+        loop {
+            let (stream, _) = self.listener.accept().await.unwrap();
+            let mut connection = frame::connection(stream);
+            let mut support = Support::own();
+            if self.format == Format::Single {
+                support.newest_protocol = versions::OLDEST_PROTOCOL;
+            }
+            let welcome = Welcome {
+                support,
+                id: 2,
+                node: NodeInfo::default(),
+            };
+            let hello = receive(&mut connection, async |_| Ok(welcome)).await;
+            assert_eq!(hello.unwrap().unwrap().lane, Lane::Forward);
+            let mut accepted = Accepted(connection, self.format);
+            if let Some(command) = accepted.read().await {
+                return (accepted, command);
+            }
+        }
+    }
+
+    /// Opens a connection with a first command.
+    async fn connect(&self) -> Accepted {
+        let serve = async {
+            let (mut accepted, command) = self.accept().await;
+            accepted.echo(command).await;
+            accepted
+        };
+        tokio::join!(serve, self.expect_echo("first")).0
+    }
+}
+
+impl Accepted {
+    async fn read(&mut self) -> Option<Envelope<ClientCommand>> {
+        let frame = self.0.next().await?.unwrap();
+        Some(self.1.read(frame).unwrap())
+    }
+
+    async fn answer(&mut self, id: u64, outcome: Outcome) {
+        let outcome = ForwardedOutcome(outcome);
+        self.1.write(&mut self.0, id, outcome).unwrap();
+        SinkExt::<Bytes>::flush(&mut self.0).await.unwrap();
+    }
+
+    async fn echo(&mut self, command: Envelope<ClientCommand>) {
+        self.answer(command.id, Ok(command.message.bytes)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_outcome_is_that_of_the_leader_and_the_connection_is_reused() {
+    for format in FORMATS {
+        let pair = Pair::start(format).await;
+        let mut accepted = pair.connect().await;
+        let serve = async {
+            let command = accepted.read().await.unwrap();
+            assert!(command.message.timeout() <= LONG);
+            let outcome = Err(ProposeError::NoLeader);
+            accepted.answer(command.id, outcome).await;
+        };
+        let ((), forwarded) = tokio::join!(serve, pair.forward("a", LONG));
+        assert_eq!(forwarded.unwrap(), Err(ProposeError::NoLeader));
+    }
+}
+
+#[tokio::test]
+async fn commands_that_arrive_together_share_a_write_and_are_answered_in_any_order() {
+    let pair = Pair::start(Format::Multiplexed).await;
+    let serve = async {
+        let (mut accepted, first) = pair.accept().await;
+        assert!(!accepted.0.read_buffer().is_empty(), "it came alone");
+        let second = accepted.read().await.unwrap();
+        let third = accepted.read().await.unwrap();
+        for command in [third, first, second] {
+            accepted.echo(command).await;
+        }
+    };
+    let forward = join_all(["a", "b", "c"].map(|text| pair.expect_echo(text)));
+    tokio::join!(serve, forward);
+}
+
+#[tokio::test]
+async fn an_old_leader_gets_each_command_on_a_connection_of_its_own() {
+    let pair = Pair::start(Format::Single).await;
+    let serve = async {
+        let both = [pair.accept().await, pair.accept().await];
+        for (mut accepted, command) in both {
+            accepted.echo(command).await;
+        }
+    };
+    tokio::join!(serve, pair.expect_echo("a"), pair.expect_echo("b"));
+}
+
+#[tokio::test]
+async fn a_large_command_does_not_use_the_shared_connection() {
+    let pair = Pair::start(Format::Multiplexed).await;
+    let _shared = pair.connect().await;
+    let serve = async {
+        let (mut accepted, command) = pair.accept().await;
+        accepted.echo(command).await;
+    };
+    let large = Bytes::from(vec![7; MAX_SHARING_BYTES + 1]);
+    let ((), forwarded) = tokio::join!(serve, pair.forward(large.clone(), LONG));
+    assert_eq!(forwarded.unwrap(), Ok(large));
+}
+
+#[tokio::test]
+async fn the_outcome_on_a_broken_connection_is_unknown_and_the_command_is_not_repeated() {
+    for format in FORMATS {
+        let pair = Pair::start(format).await;
+        let serve = async { drop(pair.accept().await) };
+        tokio::join!(serve, pair.expect_unknown(LONG));
+        assert!(pair.listener.accept().now_or_never().is_none());
+    }
+}
+
+/// Lets the deadlines of commands pass that have waited for `time`.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn a_silent_connection_is_replaced_but_delivers_its_other_outcomes() {
+    let pair = Pair::start(Format::Multiplexed).await;
+    let serve = async {
+        let (mut silent, _lost) = pair.accept().await;
+        let late = silent.read().await.unwrap();
+        skip(LONG / 2 + Duration::from_secs(1)).await;
+        let (mut next, command) = pair.accept().await;
+        next.echo(command).await;
+        silent.echo(late).await;
+        assert!(silent.read().await.is_none(), "it stays open");
+    };
+    let forward = async {
+        let lost = async {
+            pair.expect_unknown(LONG / 2).await;
+            pair.expect_echo("next").await;
+        };
+        tokio::join!(biased; lost, pair.expect_echo("late"));
+    };
+    tokio::join!(serve, forward);
+}
+
+#[tokio::test]
+async fn a_command_is_not_sent_after_its_client_has_gone_or_timed_out() {
+    let pair = Pair::start(Format::Multiplexed).await;
+    assert!(pair.forward("gone", LONG).now_or_never().is_none());
+    // The leader has not answered the hello yet.
+    let late = pair.forward("late", Duration::from_millis(1)).await;
+    assert!(matches!(late, Err(NotSent::Timeout)), "{late:?}");
+    let serve = async {
+        let (mut accepted, command) = pair.accept().await;
+        assert_eq!(command.message.bytes, "a");
+        accepted.echo(command).await;
+    };
+    tokio::join!(serve, pair.expect_echo("a"));
+}
+
+#[tokio::test]
+async fn a_connection_that_the_leader_has_closed_is_not_used() {
+    for format in FORMATS {
+        let pair = Pair::start(format).await;
+        for _ in 0..2 {
+            drop(pair.connect().await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_sent_to_a_leader_that_is_down_or_does_not_know_the_lane() {
+    let mut pair = Pair::start(Format::Single).await;
+    // An older build closes the connection when it cannot read the hello.
+    let refuse = async { drop(pair.listener.accept().await.unwrap()) };
+    let ((), forwarded) = tokio::join!(refuse, pair.forward("a", LONG));
+    assert!(matches!(forwarded, Err(NotSent::Dial(_))), "{forwarded:?}");
+    pair.listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let forwarded = pair.forward("a", LONG).await;
+    assert!(matches!(forwarded, Err(NotSent::Dial(_))), "{forwarded:?}");
+}
