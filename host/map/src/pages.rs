@@ -6,6 +6,8 @@
 //!
 //! The layouts are those of redb's file format 3 (`docs/design.md` in its repository). Integers are little-endian.
 
+mod repeated_writes;
+
 use std::io;
 use std::sync::Arc;
 
@@ -14,6 +16,7 @@ use redb::StorageBackend;
 use twox_hash::XxHash3_128;
 
 use crate::damage::Damage;
+use repeated_writes::Written;
 
 const PAGE_BYTES: u64 = 4096;
 
@@ -82,6 +85,7 @@ pub(crate) struct Verified<F> {
     /// The file's length when it was opened. Pages written by earlier processes lie within it.
     opened_bytes: u64,
     index: Mutex<Index>,
+    written: Mutex<Written>,
     damage: Arc<Damage>,
 }
 
@@ -91,6 +95,7 @@ impl<F: StorageBackend> Verified<F> {
             opened_bytes: file.len()?,
             file,
             index: Mutex::default(),
+            written: Mutex::default(),
             damage,
         })
     }
@@ -172,17 +177,25 @@ impl<F: StorageBackend> StorageBackend for Verified<F> {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.written.lock().truncate(len);
         self.file.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        *self.written.lock() = Written::default();
         self.file.sync_data()
     }
 
     /// redb writes and reads whole pages.
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write(offset, data)?;
-        let (checksum, kind) = (checksum(data), Kind::Written);
+        let (end, hash) = (offset + data.len() as u64, XxHash3_128::oneshot(data));
+        if self.written.lock().has(offset, end, hash) {
+            return Ok(());
+        }
+        let result = self.file.write(offset, data);
+        (self.written.lock()).note(offset, end, result.is_ok().then_some(hash));
+        result?;
+        let (checksum, kind) = (hash as u32, Kind::Written);
         *self.index.lock().slot(offset) = Some(Expected { checksum, kind });
         Ok(())
     }

@@ -1,0 +1,59 @@
+//! Finds the writes of pages that the file already has.
+//!
+//! redb's write buffer takes half of its cache. A larger commit evicts its first pages, reads them again for their checksums,
+//! and then writes them a second time, unchanged. That would double the bytes that a flush of large values writes.
+
+use std::collections::BTreeMap;
+
+/// About 6 MiB of memory. Further pages of a commit are written twice.
+const MAX_PAGES: usize = 1 << 17;
+
+/// The pages that were written since the last sync.
+#[derive(Debug, Default)]
+pub(super) struct Written {
+    /// The end and the hash of each page, by its offset. Pages do not overlap.
+    pages: BTreeMap<u64, (u64, u128)>,
+}
+
+impl Written {
+    /// Whether the file has bytes with this hash from `start` to `end`.
+    pub(super) fn has(&self, start: u64, end: u64, hash: u128) -> bool {
+        self.pages.get(&start) == Some(&(end, hash))
+    }
+
+    /// Notes a write. `hash` is `None` if the write has failed.
+    pub(super) fn note(&mut self, start: u64, end: u64, hash: Option<u128>) {
+        // redb reuses freed space for pages of other sizes.
+        while let Some((&other, &(other_end, _))) = self.pages.range(..end).next_back()
+            && other_end > start
+        {
+            self.pages.remove(&other);
+        }
+        if let Some(hash) = hash.filter(|_| self.pages.len() < MAX_PAGES) {
+            self.pages.insert(start, (end, hash));
+        }
+    }
+
+    /// Forgets the pages that reach beyond `length`.
+    pub(super) fn truncate(&mut self, length: u64) {
+        self.note(length, u64::MAX, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_is_known_until_any_of_its_bytes_changes() {
+        let mut written = Written::default();
+        for start in [0, 4, 8, 12, 16] {
+            written.note(start, start + 4, Some(7));
+        }
+        assert!(!written.has(0, 4, 8) && !written.has(0, 8, 7));
+        written.note(6, 12, None);
+        written.truncate(19);
+        let known = [0, 4, 8, 12, 16].map(|start| written.has(start, start + 4, 7));
+        assert_eq!(known, [true, false, false, true, false]);
+    }
+}
