@@ -106,8 +106,8 @@ macro_rules! impl_wire {
 
 /// Appends a message.
 pub fn put(message: &impl Message, buffer: &mut Vec<u8>) {
-    // Cannot fail, because a vector grows.
-    let _ = message.encode(buffer);
+    buffer.reserve(message.encoded_len());
+    message.encode_raw(buffer);
     if versions::is_next() {
         buffer.extend_from_slice(&next_field());
     }

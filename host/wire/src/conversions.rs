@@ -101,7 +101,7 @@ impl TryFrom<schema::Proposal> for Proposal {
                 let content = Content::of(message, entry.proposal)?;
                 Self::Machine {
                     machine: machine(&entry.machine)?,
-                    content: Box::new(content),
+                    content,
                 }
             }
             Kind::AddMachine(name) => Self::AddMachine {

@@ -1,9 +1,9 @@
 //! The content of log entries, and the results of applying them.
 
 use std::fmt;
+use std::sync::Arc;
 
 use openraft::EntryPayload;
-use prost::Message;
 
 use rkv_auth::Change;
 use rkv_types::clock::Time;
@@ -15,8 +15,13 @@ use crate::{Bytes, Entry};
 
 /// The content of a log entry. It is encoded once, on the node that proposes it. The log and the
 /// followers get these same bytes, including fields that only a newer build knows.
+///
+/// Clones share it, because an entry is cloned and moved many times on its way through openraft.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Content {
+pub struct Content(Arc<Forms>);
+
+#[derive(PartialEq, Eq)]
+struct Forms {
     encoded: Bytes,
     /// A command shares the memory of `encoded`.
     proposal: Proposal,
@@ -34,34 +39,34 @@ impl Content {
             Err(WireError::UnknownKind(_)) => Proposal::Unknown,
             proposal => proposal?,
         };
-        Ok(Self { encoded, proposal })
+        Ok(Self(Arc::new(Forms { encoded, proposal })))
     }
 
     /// The encoded [`schema::Proposal`].
     pub fn encoded(&self) -> &Bytes {
-        &self.encoded
+        &self.0.encoded
     }
 
     /// The decoded proposal.
     pub fn proposal(&self) -> &Proposal {
-        &self.proposal
+        &self.0.proposal
     }
 
     /// Returns the decoded proposal, and drops the encoding.
     pub fn into_proposal(self) -> Proposal {
-        self.proposal
+        Arc::try_unwrap(self.0).map_or_else(|shared| shared.proposal.clone(), |own| own.proposal)
     }
 }
 
 impl From<Proposal> for Content {
     fn from(proposal: Proposal) -> Self {
         let message = schema::Proposal::from(&proposal);
-        let mut encoded = Vec::with_capacity(message.encoded_len());
+        let mut encoded = Vec::new();
         put(&message, &mut encoded);
         let encoded = Bytes::from(encoded);
         // Decode again, so that a command shares the memory of `encoded` instead of being stored
         // twice.
-        Self::read(encoded.clone()).unwrap_or(Self { encoded, proposal })
+        Self::read(encoded.clone()).unwrap_or_else(|_| Self(Arc::new(Forms { encoded, proposal })))
     }
 }
 
@@ -120,7 +125,7 @@ pub enum Proposal {
         /// The state machine.
         machine: MachineName,
         /// The proposal, in the same form as for `main`.
-        content: Box<Content>,
+        content: Content,
     },
     /// Adds a state machine, which has no module yet.
     AddMachine {
@@ -157,7 +162,7 @@ impl Proposal {
             None => self,
             Some(machine) => Self::Machine {
                 machine: machine.clone(),
-                content: Box::new(self.into()),
+                content: self.into(),
             },
         }
     }
@@ -297,13 +302,13 @@ impl fmt::Debug for Command {
 // Implemented by hand, because openraft logs entries and user data must stay out of the logs.
 impl fmt::Debug for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.proposal, f)
+        fmt::Debug::fmt(self.proposal(), f)
     }
 }
 
 impl fmt::Display for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.proposal, f)
+        fmt::Debug::fmt(self.proposal(), f)
     }
 }
 

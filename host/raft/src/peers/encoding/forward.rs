@@ -15,8 +15,6 @@ impl_wire! {
 
 impl Wire for ClientCommand {
     fn write(&self, buffer: &mut Vec<u8>) {
-        // Otherwise the fields after a large command would make the buffer grow, which copies the command.
-        buffer.reserve(self.encoded_len());
         put(self, buffer);
     }
 
