@@ -88,6 +88,11 @@ class Nodes:
         return sum(map(cpu_seconds, self.pids))
 
     def written_bytes(self) -> int:
+        """Of the whole disk if possible: for a process, Linux counts each changed page of its cache, which can have 2 MiB."""
+        disk = self.folder.stat().st_dev
+        counters = Path(f"/sys/dev/block/{os.major(disk)}:{os.minor(disk)}/stat")
+        if counters.exists():
+            return 512 * int(counters.read_text(encoding="ascii").split()[6])
         return sum(self._field("io", "write_bytes:"))
 
     def take_peak_mib(self) -> float:

@@ -14,8 +14,9 @@ use super::layout::{
 use super::recovery;
 use super::{Error, HardState, Storage, WalReader};
 
-/// Size of the writes that fill a new extent with zeros, in bytes.
-const ZEROS_BYTES: usize = 1 << 20;
+/// Size of the writes that fill a new extent with zeros, in bytes. Linux caches a file in pieces as large as the
+/// writes that created them, and each later commit passes over all blocks of its piece.
+const ZEROS_BYTES: usize = 64 << 10;
 
 /// The file, and its superblock.
 #[derive(Debug)]
