@@ -10,11 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use super::receive_batch;
 use rkv_net::tasks::Tasks;
 
-/// The round trip from which peers count as distant.
+/// The round trip from which peers count as distant. With nearer peers, the CPU limits the rate, and overlapping rounds
+/// would only have smaller batches.
 const DISTANT: Duration = Duration::from_millis(5);
-
-/// With near peers, the CPU limits the rate, and large batches save CPU time. So only a round that is this slow is overlapped.
-const NEAR_PAUSE: Duration = Duration::from_millis(10);
 
 /// With distant peers, a request waits for at most this fraction of a round trip, or for `MIN_PAUSE`, until its round starts.
 const ROUNDS_PER_ROUND_TRIP: u32 = 8;
@@ -44,17 +42,13 @@ impl Pace {
 
     /// Rounds that overlap as much as is useful with this round trip.
     pub(crate) fn at_distance(round_trip: Duration, max_batch: usize) -> Self {
-        let (max_rounds, pause) = match round_trip < DISTANT {
-            true => (2, NEAR_PAUSE),
-            false => (
-                DISTANT_ROUNDS,
-                MIN_PAUSE.max(round_trip / ROUNDS_PER_ROUND_TRIP),
-            ),
-        };
+        if round_trip < DISTANT {
+            return Self::serial(max_batch);
+        }
         Self {
             max_batch,
-            max_rounds,
-            pause,
+            max_rounds: DISTANT_ROUNDS,
+            pause: MIN_PAUSE.max(round_trip / ROUNDS_PER_ROUND_TRIP),
         }
     }
 }
@@ -137,17 +131,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rounds_with_near_peers_overlap_only_if_they_are_slow() {
-        let near = Pace::at_distance(MS, 100);
-        assert_eq!(starts(near, 7).await, every(7));
-        assert_eq!(starts(near, 15).await, every(10));
+    async fn rounds_with_near_peers_do_not_overlap() {
+        assert_eq!(starts(Pace::at_distance(MS, 100), 15).await, every(15));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_number_of_concurrent_rounds_is_bounded() {
         let distant = Pace::at_distance(40 * MS, 100);
         assert_eq!(starts(distant, 1_000).await.len(), DISTANT_ROUNDS);
-        assert_eq!(starts(Pace::at_distance(MS, 100), 1_000).await, [0, 10]);
-        assert_eq!(starts(Pace::serial(100), 40).await, every(40));
     }
 }

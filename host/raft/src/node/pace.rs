@@ -1,7 +1,6 @@
 //! Adapts the rounds of reads and renewals to the distance of the peers.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -13,9 +12,10 @@ impl RaftNode {
     /// The pace for rounds that wait for the leader or, on the leader, for a majority.
     pub fn pace(&self, max_batch: usize) -> Pace {
         match self.lane_to_leader().or_else(|| self.lane_to_majority()) {
-            Some(lane) if lane.is_crowded() => Pace::serial(max_batch),
-            Some(lane) => Pace::at_distance(lane.round_trips.distance(), max_batch),
-            None => Pace::at_distance(Duration::ZERO, max_batch),
+            Some(lane) if !lane.is_crowded() => {
+                Pace::at_distance(lane.round_trips.distance(), max_batch)
+            }
+            _ => Pace::serial(max_batch),
         }
     }
 
