@@ -51,6 +51,27 @@ fn a_put_and_a_get_take_few_calls() {
 }
 
 #[test]
+fn a_piece_counts_more_keys_than_it_may_visit_if_it_is_allowed_to() {
+    let mut client = Client::default();
+    fill(&mut client, 1, 0);
+    let piece = |max_counted: u64| {
+        let piece = client.range(RangeRequest {
+            key: "k".into(),
+            range_end: "l".into(),
+            limit: 5,
+            max_visited: 10,
+            max_counted: max_counted as i64,
+            ..RangeRequest::default()
+        });
+        let piece = piece.unwrap();
+        assert_eq!((piece.kvs.len(), piece.more), (5, true));
+        (piece.count as u64, piece.next_key)
+    };
+    assert_eq!(piece(MANY), (MANY, Vec::new()));
+    assert_eq!(piece(MANY - 1), (10, "k00010".into()));
+}
+
+#[test]
 fn keys_are_listed_and_counted_without_their_values() {
     let mut client = Client::default();
     fill(&mut client, 300, 0);
