@@ -8,7 +8,7 @@ use rkv_fsm::stored::{Map, Span, StoredMachine};
 use rkv_fsm::{Context, Description, Events, Failure, failure, testing};
 use rkv_kv::StoredStore;
 use rkv_kv_api::etcd::{LeaseRevokeRequest, PutRequest, RangeRequest};
-use rkv_kv_api::{PutAll, command};
+use rkv_kv_api::{Answer, Message, PutAll, Query, answer, command, query};
 
 const MANY: u64 = 10_000;
 
@@ -55,15 +55,20 @@ fn a_piece_counts_more_keys_than_it_may_visit_if_it_is_allowed_to() {
     let mut client = Client::default();
     fill(&mut client, 1, 0);
     let piece = |max_counted: u64| {
-        let piece = client.range(RangeRequest {
+        let query = Query::from(query::Kind::Range(RangeRequest {
             key: "k".into(),
             range_end: "l".into(),
             limit: 5,
             max_visited: 10,
             max_counted: max_counted as i64,
             ..RangeRequest::default()
-        });
-        let piece = piece.unwrap();
+        }));
+        // The store in the heap cannot count without visiting, so its answer differs.
+        let encoded = client.stored.query(&client.now(), query.encode_to_vec());
+        let answer = Answer::decode(&encoded.unwrap()[..]).unwrap();
+        let Some(answer::Kind::Range(piece)) = answer.kind else {
+            panic!("not the answer to a range");
+        };
         assert_eq!((piece.kvs.len(), piece.more), (5, true));
         (piece.count as u64, piece.next_key)
     };
