@@ -63,15 +63,15 @@ async fn merge(
 async fn a_stream_equals_the_range_at_its_revision() {
     let cluster = Cluster::start(1).await;
     let mut client = connect(&cluster);
-    // Two values fit a chunk.
-    fill(&client, 0..9, 400 << 10).await;
+    // Two values fit a chunk, and the range is far larger than what the node reads ahead.
+    fill(&client, 0..35, 100 << 10).await;
     let with = |change: fn(&mut RangeRequest)| {
         let mut request = prefix();
         change(&mut request);
         request
     };
     for (request, chunks) in [
-        (prefix(), 5),
+        (prefix(), 18),
         (with(|it| it.limit = 3), 2),
         (with(|it| it.limit = 4), 2),
         (with(|it| it.revision = 2), 1),
@@ -101,7 +101,7 @@ async fn a_stream_equals_the_range_at_its_revision() {
     let before = client.range(prefix()).await.expect("a range").into_inner();
     let overwritten = client.range_stream(prefix()).await.expect("a stream");
     let compacted = client.range_stream(prefix()).await.expect("a stream");
-    fill(&client, 8..10, 4).await;
+    fill(&client, 34..36, 4).await;
     let (merged, _) = merge(overwritten.into_inner()).await.expect("chunks");
     assert!(merged == before, "the stream has seen later writes");
     let compaction = CompactionRequest {
