@@ -60,7 +60,17 @@ pub(crate) async fn machines(
         ]);
     }
 
-    let [mut filled, mut exhausted] = <[Rounds; 2]>::default();
+    let (fills, eats) = (Some((&queue, job.as_str())), Some((&module, "eat")));
+    // The name, the command of `traps`, whether `switched` is activated, and the module and the command of `full`.
+    let troubles = [
+        ("seven beside one that panics", "panic", false, None),
+        ("beside one that is activated", "add", true, None),
+        ("beside one that fills up", "add", false, fills),
+        ("beside one that runs out of memory", "add", false, eats),
+        ("beside three, one fills up", "panic", true, fills),
+        ("beside three, one runs out of memory", "panic", true, eats),
+    ];
+    let mut results = troubles.map(|(what, ..)| (what, Rounds::new()));
     let [traps, switched, full] = TROUBLED;
     let healthy = || count(leader, &HEALTHY, seconds);
     let all = |machine, command| {
@@ -68,19 +78,20 @@ pub(crate) async fn machines(
     };
     for _ in 0..args.rounds {
         let (calm, _) = tokio::try_join!(healthy(), count(leader, &TROUBLED, seconds))?;
-        for (rounds, hungry, allocate, quota) in [
-            (&mut filled, &queue, job.as_str(), "&quota_mb=32"),
-            (&mut exhausted, &module, "eat", ""),
-        ] {
+        for ((_, command, switches, hungry), (_, rounds)) in troubles.into_iter().zip(&mut results)
+        {
+            let quota = if hungry == fills { "&quota_mb=32" } else { "" };
+            let (hungry, allocate) = hungry.unwrap_or((&module, "add"));
             let reset =
                 format!("/machines/{full}/activate?module={hungry}&state=reset&force=true{quota}");
             modules::switch(leader, &reset).await?;
+            let switching = if switches { seconds } else { Duration::ZERO };
             let (troubled, ..) = tokio::try_join!(
                 healthy(),
-                all(traps, "panic"),
+                all(traps, command),
                 all(full, allocate),
                 all(switched, "add"),
-                activate(leader, switched, &module, seconds),
+                activate(leader, switched, &module, switching),
             )?;
             rounds.push([calm.clone(), troubled]);
         }
@@ -102,11 +113,8 @@ pub(crate) async fn machines(
             "worst round",
         ],
     );
-    for (what, rounds) in [
-        ("seven beside three, one fills up", filled),
-        ("the same, one runs out of memory", exhausted),
-    ] {
-        let mut row = cells(what, &rounds, seconds, 80.0);
+    for (what, rounds) in results {
+        let mut row = cells(what, &rounds, seconds, 70.0);
         row.push(verdict("<= 200 ms", slowest(&rounds, 1) <= MAX_LATENCY));
         table.row(&row);
     }
