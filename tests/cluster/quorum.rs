@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, until};
 use rkv_tests::{Answer, Client, Cluster, key_path};
 
@@ -50,7 +51,10 @@ async fn check_without_quorum(node: &Client) {
         Some("not_applied"),
         "{write}"
     );
-    expect_no_quorum(node.delete("/keys/written")).await;
+    tokio::join!(
+        expect_no_quorum(node.delete("/keys/written")),
+        expect_no_quorum(node.send(Method::PUT, "/leases/1", ""))
+    );
     expect_no_quorum(node.post("/keys", r#"{"refused":"x"}"#)).await;
     expect_no_quorum(node.get(&key_path("written"))).await;
     expect_no_quorum(node.get("/keys")).await;

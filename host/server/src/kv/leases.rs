@@ -14,6 +14,7 @@ use rkv_kv_api::{
 };
 use rkv_raft::{ClientCommand, Consensus, Pace, ProposeError, serve_in_rounds};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::rights::Rights;
 use super::{Consistency, Error, Service};
@@ -51,7 +52,7 @@ type Waiting = (i64, oneshot::Sender<Result<Renewed, ProposeError>>);
 pub(super) struct KeepAlives(mpsc::Sender<Waiting>);
 
 impl KeepAlives {
-    pub(super) fn start(consensus: &Arc<Consensus>) -> Self {
+    pub(super) fn start(consensus: &Arc<Consensus>, timeout: Duration) -> Self {
         let (queue, waiting) = mpsc::channel(MAX_WAITING);
         let (node, served) = (Arc::clone(&consensus.node), Arc::clone(consensus));
         let pace = move || match node.flush_room_of_each_node() {
@@ -59,7 +60,7 @@ impl KeepAlives {
             // The flush has room for only one batch.
             Some(room) => Pace::serial(batch_size(room)),
         };
-        let round = move |batch: Vec<Waiting>| serve(Arc::clone(&served), batch);
+        let round = move |batch: Vec<Waiting>| serve(Arc::clone(&served), batch, timeout);
         let tasks = &consensus.node.tasks;
         tasks.spawn(
             "keepalives",
@@ -78,11 +79,11 @@ impl KeepAlives {
     }
 }
 
-async fn serve(consensus: Arc<Consensus>, batch: Vec<Waiting>) {
+async fn serve(consensus: Arc<Consensus>, batch: Vec<Waiting>, timeout: Duration) {
     let (ids, clients): (Vec<i64>, Vec<_>) = batch.into_iter().unzip();
     let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
     let command = Bytes::from(command.encode_to_vec());
-    let renewed = with_attempts(|| renew_once(&consensus, &command)).await;
+    let renewed = with_attempts(timeout, |left| renew_once(&consensus, &command, left)).await;
     for (position, client) in clients.into_iter().enumerate() {
         let renewed = match &renewed {
             Ok((revision, ttls)) => Ok(Renewed {
@@ -103,12 +104,18 @@ fn batch_size(room: u64) -> usize {
 }
 
 /// Starts another attempt each second until one succeeds or all have failed. Earlier attempts keep running. This gets
-/// past a hung leader that has been replaced, and is safe because renewals are idempotent.
-async fn with_attempts<T, F>(renew: impl Fn() -> F) -> Result<T, ProposeError>
+/// past a hung leader that has been replaced, and is safe because renewals are idempotent. `renew` gets the rest of
+/// `timeout`, and must end within that time.
+async fn with_attempts<T, F>(
+    timeout: Duration,
+    renew: impl Fn(Duration) -> F,
+) -> Result<T, ProposeError>
 where
     F: Future<Output = Result<T, ProposeError>>,
 {
-    let mut attempts = FuturesUnordered::from_iter([renew()]);
+    let started = Instant::now();
+    let left = || timeout.saturating_sub(started.elapsed());
+    let mut attempts = FuturesUnordered::from_iter([renew(timeout)]);
     let mut unknown = None;
     loop {
         tokio::select! {
@@ -120,8 +127,8 @@ where
                 Err(error) => return Err(unknown.unwrap_or(error)),
                 renewed => return renewed,
             },
-            () = tokio::time::sleep(ATTEMPT_INTERVAL) => {
-                attempts.push(renew());
+            () = tokio::time::sleep(ATTEMPT_INTERVAL), if left() > ATTEMPT_INTERVAL => {
+                attempts.push(renew(left()));
             }
         }
     }
@@ -131,6 +138,7 @@ where
 async fn renew_once(
     consensus: &Consensus,
     command: &Bytes,
+    timeout: Duration,
 ) -> Result<(i64, Vec<i64>), ProposeError> {
     let checked = || async {
         Ok::<_, ProposeError>(ClientCommand {
@@ -138,6 +146,8 @@ async fn renew_once(
             auth_revision: consensus.auth().checked_revision(),
             bytes: Bytes::clone(command),
             protocol: Some(PROTOCOL.to_owned()),
+            // 0 would mean the whole request timeout.
+            timeout_ms: timeout.as_millis().max(1) as u64,
             is_small: true,
             is_renewal: true,
             ..ClientCommand::default()
@@ -217,10 +227,12 @@ mod tests {
 
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(5);
+
     /// The result of two attempts that overlap.
     async fn both(results: [Result<(), ProposeError>; 2]) -> Result<(), ProposeError> {
         let attempts = RefCell::new(results.into_iter().zip([1_200, 500]));
-        with_attempts(|| {
+        with_attempts(TIMEOUT, |_| {
             let (result, ms) = attempts.borrow_mut().next().unwrap();
             async move {
                 tokio::time::sleep(Duration::from_millis(ms)).await;
@@ -234,6 +246,16 @@ mod tests {
     fn a_batch_shrinks_with_the_room_for_its_flush() {
         let rooms = [1 << 30, 12 << 20, 0];
         assert_eq!(rooms.map(batch_size), [4_096, 1_024, 40]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn attempts_end_with_the_timeout() {
+        let attempts = with_attempts(TIMEOUT, |left| async move {
+            tokio::time::sleep(left).await;
+            Err::<(), _>(ProposeError::NoLeader)
+        });
+        let ended = tokio::time::timeout(TIMEOUT + ATTEMPT_INTERVAL / 2, attempts).await;
+        assert_eq!(ended, Ok(Err(ProposeError::NoLeader)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -84,7 +84,7 @@ impl Service {
         audit: Option<Arc<Audit>>,
     ) -> Self {
         let parts = Parts {
-            keep_alives: KeepAlives::start(&consensus),
+            keep_alives: KeepAlives::start(&consensus, limits.request_timeout),
             live: LiveChanges::start(&consensus),
             scans: Scans::default(),
             consensus,
