@@ -217,3 +217,22 @@ async fn a_lease_is_renewed_although_the_leader_hangs() {
     client.send(Method::PUT, &lease, "").await.expect(200);
     cluster.node(leader).resume();
 }
+
+/// A frozen host closes no connection. The requests would fail if they waited for its answer.
+#[tokio::test]
+async fn reads_and_unsent_writes_move_from_a_hanging_leader_to_the_next() {
+    let mut cluster = Cluster::start_electing(3, &["--request-timeout-ms", "20000"]).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
+    let client = cluster.client(follower);
+    cluster.client(leader).put("before", "x").await;
+    cluster.node(leader).pause();
+    // The follower has forwarded no write yet, so this write waits for a handshake.
+    let (read, written) = tokio::join!(
+        client.get("/keys/before"),
+        client.send(Method::PUT, "/keys/after", "y")
+    );
+    cluster.node(leader).resume();
+    read.expect(200);
+    assert!(written.status < 300, "{written}");
+}

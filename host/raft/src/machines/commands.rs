@@ -113,8 +113,9 @@ impl Commands {
         match self.propose_here(command).await {
             Err(ProposeError::NotLeader { id, node }) => {
                 let target = Target::of(id, &node);
+                let replaced = || self.node.wait_replaced(id);
                 // Boxed, so that this large future does not enlarge the future of every write.
-                let forwarded = Box::pin(self.forwarder.forward(&target, command));
+                let forwarded = Box::pin(self.forwarder.forward(&target, command, replaced));
                 match forwarded.await {
                     Ok(outcome) => outcome,
                     Err(reason) => {

@@ -153,8 +153,11 @@ impl ReadIndex {
             return Err(ReadError::Removed(removal));
         }
         let index = async {
-            if let Some(leader) = self.node.lane_to_leader() {
-                return self.ask_leader(&leader).await;
+            while let Some(leader) = self.node.lane_to_leader() {
+                tokio::select! {
+                    index = self.ask_leader(&leader) => return index,
+                    () = self.node.wait_replaced(leader.target().id) => {}
+                }
             }
             match self.of_leader(None).await {
                 Err(LeaderError::NotLeader(forward)) => {

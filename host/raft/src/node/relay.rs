@@ -1,11 +1,16 @@
 //! Connections on which a node passes requests of its clients on to the leader.
 
+use std::time::Duration;
+
 use openraft::async_runtime::WatchReceiver;
 use rkv_net::stream::NetStream;
 use rkv_types::NodeId;
 
 use super::RaftNode;
 use crate::peers::{Lane, Target, dial};
+
+/// Most requests to the leader end sooner, and so never watch openraft's metrics, which change with every entry.
+const PATIENCE: Duration = Duration::from_millis(200);
 
 impl RaftNode {
     /// Connects to the HTTP interface of the leader. `None` if this node leads, if there is no leader, or if it cannot be
@@ -34,5 +39,13 @@ impl RaftNode {
                 return;
             }
         }
+    }
+
+    /// Waits until another node has replaced `leader`, or this node is shut down. A leader whose host is frozen or cut off
+    /// closes no connection, so a request to that leader would otherwise wait for its whole timeout.
+    pub(crate) async fn wait_replaced(&self, leader: NodeId) {
+        tokio::time::sleep(PATIENCE).await;
+        let is_other = |current: Option<NodeId>| current.is_some_and(|id| id != leader);
+        self.wait_for_leader(is_other).await;
     }
 }

@@ -63,6 +63,8 @@ pub(crate) enum NotSent {
     Timeout,
     #[error("the connection takes no more commands")]
     Retired,
+    #[error("another node leads")]
+    Replaced,
 }
 
 /// Sends the commands of one state machine to the leader.
@@ -153,16 +155,18 @@ impl Forwarder {
         }
     }
 
-    /// Sends a command to the leader and returns its outcome there.
-    pub(crate) async fn forward(
+    /// Sends a command to the leader and returns its outcome there. A command that is still unsent when `replaced` ends is
+    /// withdrawn.
+    pub(crate) async fn forward<F: Future<Output = ()>>(
         &self,
         leader: &Target,
         command: &ClientCommand,
+        replaced: impl Fn() -> F,
     ) -> Result<Outcome, NotSent> {
         let until = Instant::now() + command.timeout();
         let route = self.route(leader);
         for _ in 0..MAX_ATTEMPTS {
-            match self.attempt(&route, command, until).await {
+            match self.attempt(&route, command, until, replaced()).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(Failure::NotSent(NotSent::Retired)) => {}
                 Err(Failure::NotSent(reason)) => return Err(reason),
@@ -195,6 +199,7 @@ impl Forwarder {
         route: &Route,
         command: &ClientCommand,
         until: Instant,
+        replaced: impl Future<Output = ()>,
     ) -> Result<Outcome, Failure> {
         let bytes = command.bytes.len().min(MAX_BYTES_IN_FLIGHT);
         let (sharing, limit) = match bytes <= MAX_SHARING_BYTES && route.endpoint.can_share() {
@@ -215,7 +220,7 @@ impl Forwarder {
         };
         let ticket = Ticket::new(until, permits);
         let link = route.link(sharing, &self.tasks);
-        let outcome = link.send(command.clone(), &ticket).await?;
+        let outcome = link.send(command.clone(), &ticket, replaced).await?;
         // The ticket is still held, so no other command opens a connection beyond the limit meanwhile.
         if sharing == Sharing::Exclusive {
             route.idle.lock().push(link);

@@ -121,6 +121,7 @@ impl Link {
         &self,
         command: ClientCommand,
         ticket: &Arc<Ticket>,
+        replaced: impl Future<Output = ()>,
     ) -> Result<Outcome, Failure> {
         let (reply, replied) = oneshot::channel();
         // A closed queue drops the request, like a link that is retired later.
@@ -129,7 +130,17 @@ impl Link {
             ticket: Arc::clone(ticket),
             reply,
         });
-        let (if_unsent, if_sent) = match timeout_at(ticket.until, replied).await {
+        let withdrawn = async {
+            replaced.await;
+            ticket.claim()
+        };
+        let replied = tokio::select! {
+            biased;
+            replied = timeout_at(ticket.until, replied) => replied,
+            // A command that was sent keeps waiting: a leader that has stepped down still answers.
+            true = withdrawn => return Err(Failure::NotSent(NotSent::Replaced)),
+        };
+        let (if_unsent, if_sent) = match replied {
             Ok(Ok(result)) => return result,
             Ok(Err(_)) => (NotSent::Retired, "this node is shutting down"),
             Err(_) => (NotSent::Timeout, NO_ANSWER),

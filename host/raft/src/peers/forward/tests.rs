@@ -1,3 +1,4 @@
+use std::future::{pending, ready};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -55,7 +56,9 @@ impl Pair {
             ..ClientCommand::default()
         };
         command.set_timeout(timeout);
-        self.forwarder.forward(&self.target, &command).await
+        self.forwarder
+            .forward(&self.target, &command, pending)
+            .await
     }
 
     /// Forwards a command that the leader answers with the command's bytes.
@@ -229,6 +232,30 @@ async fn a_command_is_not_sent_after_its_client_has_gone_or_timed_out() {
         accepted.echo(command).await;
     };
     tokio::join!(serve, pair.expect_echo("a"));
+}
+
+#[tokio::test]
+async fn only_an_unsent_command_is_withdrawn_from_a_replaced_leader() {
+    let pair = Pair::start(Format::Multiplexed).await;
+    let command = |bytes: &'static str| ClientCommand {
+        bytes: bytes.into(),
+        timeout_ms: 60_000,
+        ..ClientCommand::default()
+    };
+    let (unsent, sent) = (command("unsent"), command("sent"));
+    let forwarded = pair.forwarder.forward(&pair.target, &unsent, || ready(()));
+    assert!(matches!(forwarded.await, Err(NotSent::Replaced)));
+
+    let replaced = tokio::sync::Notify::new();
+    let serve = async {
+        let (mut accepted, command) = pair.accept().await;
+        replaced.notify_one();
+        tokio::task::yield_now().await;
+        accepted.echo(command).await;
+    };
+    let forwarded = (pair.forwarder).forward(&pair.target, &sent, || replaced.notified());
+    let ((), forwarded) = tokio::join!(serve, forwarded);
+    assert_eq!(forwarded.unwrap().unwrap(), "sent");
 }
 
 #[tokio::test]
