@@ -182,7 +182,7 @@ impl<F: StorageBackend> StorageBackend for Verified<F> {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        *self.written.lock() = Written::default();
+        self.written.lock().sync();
         self.file.sync_data()
     }
 

@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 /// About 6 MiB of memory. Further pages of a commit are written twice.
 const MAX_PAGES: usize = 1 << 17;
 
-/// The pages that were written since the last sync.
+/// The pages that were written since the last commit.
 #[derive(Debug, Default)]
 pub(super) struct Written {
     /// The end and the hash of each page, by its offset. Pages do not overlap.
     pages: BTreeMap<u64, (u64, u128)>,
+    /// Whether the file's header was written, so that the next sync ends a commit.
+    has_header: bool,
 }
 
 impl Written {
@@ -23,6 +25,7 @@ impl Written {
 
     /// Notes a write. `hash` is `None` if the write has failed.
     pub(super) fn note(&mut self, start: u64, end: u64, hash: Option<u128>) {
+        self.has_header |= start == 0;
         // redb reuses freed space for pages of other sizes.
         while let Some((&other, &(other_end, _))) = self.pages.range(..end).next_back()
             && other_end > start
@@ -31,6 +34,13 @@ impl Written {
         }
         if let Some(hash) = hash.filter(|_| self.pages.len() < MAX_PAGES) {
             self.pages.insert(start, (end, hash));
+        }
+    }
+
+    /// Forgets all pages at the end of a commit. redb also syncs within a commit, whenever the file grows.
+    pub(super) fn sync(&mut self) {
+        if self.has_header {
+            *self = Self::default();
         }
     }
 
@@ -104,5 +114,7 @@ mod tests {
         written.truncate(19);
         let known = [0, 4, 8, 12, 16].map(|start| written.has(start, start + 4, 7));
         assert_eq!(known, [true, false, false, true, false]);
+        written.sync();
+        assert!(!written.has(12, 16, 7));
     }
 }
