@@ -185,7 +185,7 @@ impl Scenario {
             Self::Leases(args) => fixed + seconds + Duration::from_secs(30 * args.rounds),
             Self::Watches(args) => fixed + seconds * 2 * args.rounds as u32,
             Self::Machines(args) => {
-                fixed + (5 * seconds + Duration::from_secs(30)) * args.rounds as u32
+                fixed + (9 * seconds + Duration::from_secs(30)) * args.rounds as u32
             }
             Self::Compare(args) => {
                 // The load generator prepares its requests first.
