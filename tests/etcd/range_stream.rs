@@ -154,6 +154,8 @@ async fn a_gigabyte_streams_in_bounded_memory() {
     // The restart empties the caches, and frees the memory of the writes.
     cluster.node_mut(1).stop().await;
     cluster.restart(1).await;
+    // A linearizable read waits for the rest of the log, whose replay must not count as memory of the stream.
+    assert_eq!(cluster.client(1).value("absent").await, None);
 
     let mut client = connect(&cluster);
     let before = cluster.node(1).resident_bytes();
