@@ -25,15 +25,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub(super) struct FlushRoom {
     /// The bytes of pages that a flush may copy. `None` if there is room for any flush.
     pub(super) bytes: Mutex<Option<u64>>,
-    /// Locked by the first waiting command, so that commands proceed in order.
+    /// Locked by the first command of the queue, so that commands proceed in order.
     turn: tokio::sync::Mutex<()>,
+    /// Locked by the command that gets the next room. The first of the queue and those that skip the queue get this lock
+    /// in the order of their arrival, so that neither can starve the other.
+    front: tokio::sync::Mutex<()>,
     in_flight: AtomicU64,
 }
 
 /// How a command queues for room in a flush, and what happens if its time ends there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Queueing {
-    /// It does not queue behind other commands, and proceeds.
+    /// It skips all of the queue but its first command, and proceeds.
     Ahead,
     OrProceed,
     /// It is refused if it has queued behind others. If a whole queue proceeded, its flush would fill the disk.
@@ -50,6 +53,37 @@ impl Drop for InFlight<'_> {
     }
 }
 
+impl FlushRoom {
+    /// Waits for the command's turn, and then until `has_room`.
+    async fn enter<F: Future<Output = bool>>(
+        &self,
+        timeout: Duration,
+        queueing: Queueing,
+        has_room: impl Fn() -> F,
+    ) -> Result<InFlight<'_>, ProposeError> {
+        let first = (queueing != Queueing::Ahead).then(|| self.turn.try_lock().ok());
+        let has_queued = matches!(first, Some(None));
+        let wait = async {
+            let turn = match has_queued {
+                true => Some(self.turn.lock().await),
+                false => first.flatten(),
+            };
+            let front = self.front.lock().await;
+            while !has_room().await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            (front, turn)
+        };
+        // Boxed, so that this large future does not enlarge the future of every write.
+        let locks = Box::pin(tokio::time::timeout(timeout, wait)).await;
+        if locks.is_err() && has_queued && queueing == Queueing::OrRefuse {
+            return Err(ProposeError::NoRoom(NOT_FLUSHED.to_owned()));
+        }
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        Ok(InFlight(&self.in_flight))
+    }
+}
+
 impl RaftNode {
     /// Waits until the next flush has room for another command, but no longer than `timeout`: deletes
     /// must work even if flushes do not. Keep the result until the command is applied.
@@ -62,25 +96,8 @@ impl RaftNode {
         if room.bytes.lock().is_none() {
             return Ok(None);
         }
-        let first = (queueing != Queueing::Ahead).then(|| room.turn.try_lock().ok());
-        let has_queued = matches!(first, Some(None));
-        let wait = async {
-            let turn = match has_queued {
-                true => Some(room.turn.lock().await),
-                false => first.flatten(),
-            };
-            while !self.make_flush_room().await {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            turn
-        };
-        // Boxed, so that this large future does not enlarge the future of every write.
-        let turn = Box::pin(tokio::time::timeout(timeout, wait)).await;
-        if turn.is_err() && has_queued && queueing == Queueing::OrRefuse {
-            return Err(ProposeError::NoRoom(NOT_FLUSHED.to_owned()));
-        }
-        room.in_flight.fetch_add(1, Ordering::Relaxed);
-        Ok(Some(InFlight(&room.in_flight)))
+        let has_room = || self.make_flush_room();
+        room.enter(timeout, queueing, has_room).await.map(Some)
     }
 
     /// Each voter's share of the pages that a flush may copy, in bytes. `None` if there is room for any flush. A follower knows only
@@ -121,5 +138,41 @@ impl RaftNode {
             }
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::future::ready;
+
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn renewals_and_queued_deletes_take_turns() {
+        let (room, free) = (FlushRoom::default(), Cell::new(0_u32));
+        let order = RefCell::new(String::new());
+        let has_room = || ready(free.replace(free.get().saturating_sub(1)) > 0);
+        let send = async |name: char, queueing: Queueing| {
+            let entered = room.enter(Duration::from_secs(60), queueing, has_room);
+            drop(entered.await.unwrap());
+            order.borrow_mut().push(name);
+        };
+        let deletes = join_all(['a', 'b', 'c', 'd'].map(|name| send(name, Queueing::OrRefuse)));
+        let renewals = async {
+            tokio::time::sleep(POLL_INTERVAL / 2).await;
+            send('1', Queueing::Ahead).await;
+            send('2', Queueing::Ahead).await;
+        };
+        let flush = async {
+            for _ in 0..6 {
+                tokio::time::sleep(POLL_INTERVAL * 10).await;
+                free.set(1);
+            }
+        };
+        tokio::join!(deletes, renewals, flush);
+        assert_eq!(*order.borrow(), "a1b2cd");
     }
 }
