@@ -3,7 +3,7 @@
 use prost::{Message, Oneof};
 use rkv_state::Rules;
 use rkv_types::{Failure, LogIndex};
-use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema};
+use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema, versions};
 
 use crate::compat::rules_of;
 
@@ -125,12 +125,41 @@ impl TryFrom<MachineEntryMessage> for MachineEntry {
                 ClusterReply::Trapped(trap) => Reply::Trapped(trap.try_into()?),
             })
         };
+        // The machine halts at an entry of a newer log version, as it does in the log. In tests, this build can pose as the
+        // next release, which writes such entries itself.
+        let may_be_unknown = message.log_version > versions::newest_log() || versions::is_next();
+        let proposal = match message.proposal.map(Proposal::try_from).transpose() {
+            Err(WireError::UnknownKind(_)) if may_be_unknown => Some(Proposal::Unknown),
+            proposal => proposal?,
+        };
         Ok(Self {
             id: LogId::new_term_index(message.term, message.index),
             log_version: message.log_version,
-            proposal: message.proposal.map(Proposal::try_from).transpose()?,
+            proposal,
             cluster_reply: message.cluster_reply.map(reply).transpose()?,
             seed: message.seed,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_wire::Wire;
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_proposal_is_damage_only_at_a_known_log_version() {
+        let entry = |log_version| MachineEntry {
+            id: LogId::new_term_index(1, 2),
+            log_version,
+            proposal: Some(Proposal::Unknown),
+            cluster_reply: None,
+            seed: 0,
+        };
+        let read = |log_version| MachineEntry::read(entry(log_version).to_wire().into());
+        let known = versions::newest_log();
+        assert_eq!(read(known + 1), Ok(entry(known + 1)));
+        assert_eq!(read(known), Err(WireError::UnknownKind("a proposal")));
     }
 }

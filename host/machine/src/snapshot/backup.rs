@@ -17,7 +17,7 @@ use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
 use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};
 use rkv_wire::{LogId, Proposal, SnapshotMeta, StoredMembership};
-use rkv_wire::{Wire, WireError, array, impl_wire};
+use rkv_wire::{Wire, WireError, array, impl_wire, versions};
 
 /// The origin of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -171,13 +171,21 @@ impl Backup {
             }
             let part = contents.part(*since)?;
             let mut needed: Vec<_> = part.meta.active.iter().map(|it| it.module).collect();
+            let mut unknown = None;
             for_each_entry(&contents, *since, |entry| {
+                if entry.proposal == Some(Proposal::Unknown) && !versions::is_next() {
+                    unknown = Some(entry.log_version);
+                }
                 if let (Some(Proposal::Activate(it)), None) = (entry.proposal, entry.cluster_reply)
                 {
                     needed.push(it.module);
                 }
                 Ok(())
             })?;
+            // A restore writes the entries again, and would lose the content of this one.
+            if let Some(needed) = unknown {
+                return Err(MachineError::OldBuild { needed }.into());
+            }
             if let Some(module) = needed.iter().find(|module| !modules.contains_key(module)) {
                 return Err(of(format!("the active module {module} is missing")));
             }
