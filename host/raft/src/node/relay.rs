@@ -41,11 +41,16 @@ impl RaftNode {
         }
     }
 
-    /// Waits until another node has replaced `leader`, or this node is shut down. A leader whose host is frozen or cut off
-    /// closes no connection, so a request to that leader would otherwise wait for its whole timeout.
-    pub(crate) async fn wait_replaced(&self, leader: NodeId) {
-        tokio::time::sleep(PATIENCE).await;
+    /// Waits until another node has replaced `leader`, or this node is shut down.
+    pub async fn wait_for_successor(&self, leader: NodeId) {
         let is_other = |current: Option<NodeId>| current.is_some_and(|id| id != leader);
         self.wait_for_leader(is_other).await;
+    }
+
+    /// As [`Self::wait_for_successor`], alongside a request to `leader`. A leader whose host is frozen or cut off closes
+    /// no connection, so the request would otherwise wait for its whole timeout.
+    pub(crate) async fn wait_replaced(&self, leader: NodeId) {
+        tokio::time::sleep(PATIENCE).await;
+        self.wait_for_successor(leader).await;
     }
 }

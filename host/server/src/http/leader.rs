@@ -69,8 +69,7 @@ pub(super) async fn carry_out(node: &RaftNode, id: &str, request: Request, next:
     match leader {
         // A leader that is asked to remove itself only transfers leadership and redirects. Retry on the new leader.
         Some(former) if first.status() == StatusCode::TEMPORARY_REDIRECT && !has_body => {
-            let successor =
-                node.wait_for_leader(|leader| leader.is_some_and(|leader| leader != former));
+            let successor = node.wait_for_successor(former);
             // If no new leader appears, the next attempt reports that.
             let _ = tokio::time::timeout(LAST_ANSWER, successor).await;
             once(node, Request::from_parts(parts, body), &next).await.1
