@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, anyhow, bail};
 use serde::Deserialize;
 
-use crate::sdk;
+use crate::{script, sdk};
 
 /// The files of a new folder.
 struct Template {
@@ -194,14 +194,18 @@ pub(crate) fn build(folder: &Path) -> anyhow::Result<PathBuf> {
     let manifest = folder.join("Cargo.toml");
     let unreadable = || format!("cannot read {}", manifest.display());
     // Use an absolute path, because cargo runs in another working directory.
-    let place = fs::canonicalize(folder).with_context(unreadable)?;
+    let place =
+        fs::canonicalize(folder).with_context(|| format!("cannot read {}", folder.display()))?;
     let own = place.join("Cargo.toml");
-    fs::metadata(&own).with_context(|| {
-        format!(
-            "{} (for TypeScript, name the file of the service)",
-            unreadable()
-        )
-    })?;
+    if place.is_dir() && !own.exists() {
+        bail!(
+            "found no source: there is no {}, and none of {} in that folder. Name the file of the service, or create one with \
+             `rkv module new`",
+            manifest.display(),
+            script::entry_names(folder).join(", ")
+        );
+    }
+    fs::metadata(&own).with_context(unreadable)?;
     let workspace = Workspace::of(&own)?;
     let mut packages = workspace.packages.iter();
     let package = packages.find(|package| package.manifest_path == own);

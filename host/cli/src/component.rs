@@ -28,7 +28,6 @@ impl Component {
             })
         };
         if let Some(entry) = script::entry_of(source) {
-            let _step = Step::begin("building");
             let name = entry.with_extension("wasm");
             return Self::temporary(name.file_name().unwrap_or_default(), &script::pack(&entry)?);
         }

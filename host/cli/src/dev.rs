@@ -276,7 +276,8 @@ fn find(path: &Path, files: &mut Files) {
     for entry in fs::read_dir(path).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        let is_product = name == "target" || name == "Cargo.lock" || name.ends_with(".wasm");
+        let is_product =
+            ["target", "Cargo.lock", "node_modules"].contains(&&*name) || name.ends_with(".wasm");
         if !is_product && !name.starts_with('.') {
             find(&entry.path(), files);
         }

@@ -9,10 +9,11 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, anyhow, bail};
 
 use crate::output::shown;
+use crate::progress::Step;
 use crate::{Outcome, author};
 
 /// The service of `docs/services/tutorial.md`. `new` replaces [`NAME`] in these files and in their names.
-const TEMPLATE: [(&str, &str); 5] = [
+const TEMPLATE: [(&str, &str); 6] = [
     ("todo.ts", include_str!("../template/typescript/todo.ts")),
     (
         "todo.test.ts",
@@ -26,31 +27,46 @@ const TEMPLATE: [(&str, &str); 5] = [
         "tsconfig.json",
         include_str!("../template/typescript/tsconfig.template.json"),
     ),
+    (
+        "package.json",
+        include_str!("../template/typescript/package.template.json"),
+    ),
     ("rkv.d.ts", rkv_packer::DECLARATIONS),
 ];
 
 const NAME: &str = "todo";
 
-/// The script that a SOURCE argument means: the file itself, or `NAME/NAME.ts` in a folder without `Cargo.toml`.
+/// The files of a folder that can be its script, in the order of preference.
+pub(crate) fn entry_names(folder: &Path) -> Vec<String> {
+    let place = fs::canonicalize(folder).unwrap_or_default();
+    let own = place.file_name().and_then(|it| it.to_str());
+    let stems = own.into_iter().chain(["index", "src/index"]);
+    stems
+        .flat_map(|stem| ["ts", "js"].map(|it| format!("{stem}.{it}")))
+        .collect()
+}
+
+/// The script that a SOURCE argument means: the file itself, or one of [`entry_names`] in a folder without `Cargo.toml`.
 pub(crate) fn entry_of(source: &Path) -> Option<PathBuf> {
     if !source.is_dir() {
         return rkv_packer::is_script(source).then(|| source.to_owned());
     }
-    let name = fs::canonicalize(source)
-        .ok()?
-        .file_name()?
-        .to_str()?
-        .to_owned();
-    let mut files = ["ts", "js"]
-        .into_iter()
-        .map(|it| source.join(format!("{name}.{it}")));
+    let mut files = entry_names(source).into_iter().map(|it| source.join(it));
     files
         .find(|it| it.is_file())
         .filter(|_| !source.join("Cargo.toml").exists())
 }
 
+/// Builds a script, and prints the warnings.
 pub(crate) fn pack(entry: &Path) -> anyhow::Result<Vec<u8>> {
-    rkv_packer::pack(entry).map_err(|message| anyhow!(message))
+    let step = Step::begin("building");
+    let packed = rkv_packer::pack_with_warnings(entry);
+    drop(step);
+    let (module, warnings) = packed.map_err(|message| anyhow!(message))?;
+    for warning in warnings {
+        eprintln!("warning: {}", shown(warning.as_bytes()));
+    }
+    Ok(module)
 }
 
 /// Writes the module beside the script, and returns its path.
@@ -73,7 +89,10 @@ pub(crate) fn new(folder: &Path) -> anyhow::Result<()> {
             .replace(&format!("./{NAME}."), &format!("./{name}."));
         fs::write(folder.join(file.replace(NAME, name)), text)?;
     }
-    Ok(fs::write(folder.join(".gitignore"), "*.wasm\n")?)
+    Ok(fs::write(
+        folder.join(".gitignore"),
+        "*.wasm\nnode_modules\n",
+    )?)
 }
 
 fn is_test(path: &Path) -> bool {
@@ -84,14 +103,36 @@ fn is_test(path: &Path) -> bool {
             .is_some_and(|it| it == "test")
 }
 
-/// The test files in a folder, the test file of a script, or the test file itself.
+/// The subfolders that are searched for tests, at any depth.
+const TEST_FOLDERS: [&str; 3] = ["src", "test", "tests"];
+
+/// The files in a folder and in its [`TEST_FOLDERS`]. Follows no link to a folder, so it meets no cycle.
+fn files_in(top: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let (mut folders, mut files) = (vec![top.to_owned()], Vec::new());
+    while let Some(folder) = folders.pop() {
+        let unreadable = || format!("cannot read {}", folder.display());
+        for entry in fs::read_dir(&folder).with_context(unreadable)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            let is_searched = match folder == top {
+                true => TEST_FOLDERS.iter().any(|it| name == *it),
+                false => name != "node_modules",
+            };
+            if !entry.file_type()?.is_dir() {
+                files.push(entry.path());
+            } else if is_searched {
+                folders.push(entry.path());
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// The test files of a folder, the test file of a script, or the test file itself.
 fn test_files(source: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let unreadable = || format!("cannot read {}", source.display());
     let mut files = match fs::metadata(source).with_context(unreadable)?.is_dir() {
-        true => fs::read_dir(source)
-            .with_context(unreadable)?
-            .map(|it| Ok(it?.path()))
-            .collect::<anyhow::Result<_>>()?,
+        true => files_in(source)?,
         false => vec![
             source.to_owned(),
             source.with_extension("test.ts"),
@@ -191,6 +232,53 @@ pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Creates an empty file.
+    fn touch(folder: &Path, name: &str) -> PathBuf {
+        let path = folder.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, "").unwrap();
+        path
+    }
+
+    #[test]
+    fn a_folder_means_its_own_name_then_an_index_and_never_a_script_in_a_crate() {
+        let outer = tempfile::tempdir().unwrap();
+        let folder = outer.path().join("app");
+        touch(&folder, "other.ts");
+        let error = author::build(&folder).unwrap_err().to_string();
+        assert!(
+            error.contains("app.ts, app.js, index.ts, index.js, src/index.ts"),
+            "{error}"
+        );
+        for name in ["src/index.ts", "index.js", "index.ts", "app.ts"] {
+            let path = touch(&folder, name);
+            assert_eq!(entry_of(&folder), Some(path));
+        }
+        touch(&folder, "Cargo.toml");
+        assert_eq!(entry_of(&folder), None);
+    }
+
+    #[test]
+    fn tests_are_found_in_the_usual_folders_but_not_in_packages() {
+        let folder = tempfile::tempdir().unwrap();
+        let found = [
+            "a.test.ts",
+            "src/deep/b.test.ts",
+            "test/c.test.js",
+            "tests/d.test.ts",
+        ];
+        let found = found.map(|it| touch(folder.path(), it));
+        for other in [
+            "node_modules/e.test.ts",
+            "src/node_modules/f.test.ts",
+            "web/g.test.ts",
+            "src/h.ts",
+        ] {
+            touch(folder.path(), other);
+        }
+        assert_eq!(test_files(folder.path()).unwrap(), found);
+    }
 
     #[test]
     fn the_summary_of_cargo_tells_how_many_tests_have_run() {

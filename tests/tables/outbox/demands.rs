@@ -47,6 +47,54 @@ async fn a_receiver_that_takes_one_message_a_second_gets_all_of_them() {
 }
 
 #[tokio::test]
+async fn a_rejection_is_tried_again_if_the_outbox_has_no_function_for_it() {
+    let cluster = asked(&[1]).await;
+    let receiver = Receiver::start(|_| Some(("402 Payment Required", String::new()))).await;
+    let _relay = relay(&cluster, "asked", &receiver, "relay");
+    expect_backlog(&cluster.client(1), "asked", (1, 1), TIMEOUT).await;
+    assert_eq!(receiver.requests().len(), 2);
+}
+
+#[tokio::test]
+#[ignore = "needs a minute to compile"]
+async fn a_declined_card_reaches_the_service_and_a_wrong_secret_does_not() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tables/typescript/shop.ts");
+    said(
+        &nodes,
+        &["machine", "add", "post", script, "--unchecked"],
+        0,
+    )
+    .await;
+    let cards = r#"{"cards":["stolen","good"]}"#;
+    said(&nodes, &["machine", "call", "post", "charge", cards], 0).await;
+    let receiver = Receiver::start(|request| {
+        let (status, body) = match request.body["card"].as_str()? {
+            "stolen" => ("402 Payment Required", "card declined"),
+            _ if request.headers["rkv-attempt"] == "1" => ("400 Bad Request", "wrong signature"),
+            _ => (OK, "ok"),
+        };
+        Some((status, body.to_owned()))
+    })
+    .await;
+    let relay = relay(&cluster, "charges", &receiver, "relay");
+    let client = cluster.client(1);
+    expect_backlog(&client, "charges", (0, 0), TIMEOUT).await;
+    let outcomes = client
+        .post_until_final(&format!("{POST}/queries/outcomes"), "")
+        .await;
+    assert_eq!(
+        outcomes.json::<Value>(),
+        json!([
+            "stolen failed: 402 Payment Required: card declined",
+            "good paid: ok"
+        ])
+    );
+    assert_contains!(relay.log(), "is rejected, and gets no further attempt: 402");
+}
+
+#[tokio::test]
 async fn a_request_goes_to_the_proxy_with_the_headers_of_the_file() {
     let cluster = asked(&[1]).await;
     let proxy = Receiver::start(|_| Some((OK, "fine".to_owned()))).await;

@@ -37,13 +37,30 @@ async fn a_new_service_passes_its_test_and_a_failure_names_its_line() {
     assert_contains!(
         failed,
         "my-list.test.ts:11:",
-        "expected null, found {id: 1n"
+        "expected null, found {id: 1,"
     );
     fs::write(service.join("my-list.ts"), "\nconst = 1").unwrap();
     assert_contains!(
         warned(&[], &["module", "build", path], 1).await,
         "my-list.ts:2:7: SyntaxError"
     );
+}
+
+#[tokio::test]
+async fn a_folder_with_an_index_is_built_with_its_warnings() {
+    let folder = tempfile::tempdir().unwrap();
+    let source = "import { query, service } from 'rkv';
+        export default service({ name: 'app', queries: { price: query({}, () => new Intl.NumberFormat().format(1)) } });";
+    fs::write(folder.path().join("index.ts"), source).unwrap();
+    let built = run(
+        &[],
+        &["module", "build", folder.path().to_str().unwrap()],
+        b"",
+    )
+    .await;
+    let told = String::from_utf8_lossy(&built.stderr);
+    assert!(built.status.success(), "{told}");
+    assert_contains!(told, "warning: ", "Intl");
 }
 
 #[tokio::test]
@@ -77,14 +94,41 @@ async fn a_generated_client_is_typed_and_exact_and_fails_over() {
         let generated = said(&nodes, &["machine", "client", machine, "--ts"], 0).await;
         fs::write(folder.join(format!("{machine}.mts")), generated).unwrap();
     }
-    fs::copy(file("caller.mts"), folder.join("caller.mts")).unwrap();
+    run_caller("caller.mts", &cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node and TypeScript"]
+async fn a_generated_client_consumes_an_outbox_and_a_declined_card_reaches_the_service() {
+    let cluster = Cluster::start(1).await;
+    let script = file("shop.ts");
+    let add = [
+        "machine",
+        "add",
+        "shop",
+        script.to_str().unwrap(),
+        "--unchecked",
+    ];
+    said(&addresses(&cluster), &add, 0).await;
+    let generated = said(
+        &addresses(&cluster),
+        &["machine", "client", "shop", "--ts"],
+        0,
+    )
+    .await;
+    fs::write(cluster.folder().join("shop.mts"), generated).unwrap();
+    run_caller("consumer.mts", &cluster).await;
+}
+
+/// Checks the types of a program, and runs it beside the generated clients.
+async fn run_caller(name: &str, cluster: &Cluster) {
+    let (client, folder) = (cluster.client(1), cluster.folder());
+    fs::copy(file(name), folder.join(name)).expect("copies");
     let mut tsc = Command::new(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../hack/typescript.sh"
     ));
-    tsc.arg("run")
-        .arg(folder.join("caller.mts"))
-        .arg(client.base());
+    tsc.arg("run").arg(folder.join(name)).arg(client.base());
     assert_eq!(run_program(tsc).await, "done\n");
 }
 

@@ -11,6 +11,9 @@ use serde_json::{Map, Value, json};
 /// The part that is the same for all services.
 const RUNTIME: &str = include_str!("../../template/client/runtime.ts");
 
+/// The part for services with outboxes. Its first paragraph imports [`RUNTIME`].
+const OUTBOX: &str = include_str!("../../template/client/outbox.ts");
+
 /// The keywords that the client needs to find the integers of 64 bits in a result.
 const DECODED: [&str; 4] = ["$ref", "enum", "required", "type"];
 
@@ -19,6 +22,14 @@ const MAX_SAFE: i64 = (1 << 53) - 1;
 pub(super) async fn print(client: &Client, machine: &str) -> anyhow::Result<()> {
     let schema: Schema = client.schema().await?;
     Ok(io::stdout().write_all(generate(machine, &schema).as_bytes())?)
+}
+
+/// The code that does not depend on the functions of the service.
+fn runtime(schema: &Schema) -> String {
+    match OUTBOX.split_once("\n\n") {
+        Some((_, code)) if !schema.outboxes.is_empty() => format!("{RUNTIME}\n{code}"),
+        _ => RUNTIME.to_owned(),
+    }
 }
 
 fn generate(machine: &str, schema: &Schema) -> String {
@@ -49,19 +60,27 @@ fn generate(machine: &str, schema: &Schema) -> String {
         .map(|(name, it)| (name.clone(), shape(it)))
         .collect();
     let described = json!({ "machine": machine, "commands": results(&schema.commands), "queries": results(&schema.queries), "types": shapes });
+    let described = Value::from(described.to_string());
+    let mut client = format!("clientOf(options, parse({described}) as Described)");
+    let mut outbox = String::new();
+    if !schema.outboxes.is_empty() {
+        let names = Value::from_iter(schema.outboxes.keys().cloned());
+        client = format!("withOutboxes({client}, {names})");
+        outbox = format!("; outbox: {{\n{}}}", output.consumers(&input, schema));
+    }
     format!(
         "// A client for a service of rkv. `rkv machine client --ts` has written this file: run it again after a change of the service.\n\n\
          {types}export interface Commands {{\n{commands}}}\n\nexport interface Queries {{\n{queries}}}\n\n\
          /** The queries as live queries: each yields its result now, and again after each change. */\n\
          export interface LiveQueries {{\n{live}}}\n\n\
          /** Makes a client. It opens no connection before the first call. */\n\
-         export function connect(options: Options): {{ commands: Commands; queries: Queries; live: LiveQueries }} {{\n  \
-         return clientOf(options, parse({described}) as Described) as never;\n}}\n\n{RUNTIME}",
+         export function connect(options: Options): {{ commands: Commands; queries: Queries; live: LiveQueries{outbox} }} {{\n  \
+         return {client} as never;\n}}\n\n{runtime}",
         types = types.collect::<String>(),
         commands = output.methods(&input, &schema.commands, ["CommandOptions", "Promise"]),
         queries = output.methods(&input, &schema.queries, ["QueryOptions", "Promise"]),
         live = output.methods(&input, &schema.queries, ["LiveOptions", "Updates"]),
-        described = Value::from(described.to_string()),
+        runtime = runtime(schema),
     )
 }
 
@@ -180,7 +199,8 @@ impl Writer {
     /// The writers for arguments and for results.
     fn of(schema: &Schema) -> (Self, Self) {
         let is_separator = |it: char| !it.is_ascii_alphanumeric();
-        let code = RUNTIME
+        let runtime = runtime(schema);
+        let code = runtime
             .lines()
             .filter(|it| !it.trim_start().starts_with(['/', '*']));
         let mut taken: Vec<String> = code
@@ -239,6 +259,21 @@ impl Writer {
             )
         };
         all.iter().map(declare).collect()
+    }
+
+    /// A property for each outbox, with the types that its commands have for the data and the reply.
+    fn consumers(&self, input: &Self, schema: &Schema) -> String {
+        let field = |writer: &Self, side: Option<&Value>, name: &str| {
+            let side = side.unwrap_or(&Value::Null);
+            writer.type_of(&side["properties"]["messages"]["items"]["properties"][name])
+        };
+        let declare = |name: &String| {
+            let command = |verb: &str| schema.commands.get(&format!("{name}_{verb}"));
+            let data = field(self, command("take").map(|it| &it.result), "data");
+            let reply = field(input, command("ack").map(|it| &it.arguments), "reply");
+            format!("  {}: OutboxConsumer<{data}, {reply}>;\n", key(name))
+        };
+        schema.outboxes.keys().map(declare).collect()
     }
 
     fn type_of(&self, schema: &Value) -> String {
@@ -333,6 +368,26 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_service_with_an_outbox_gets_consumers_and_leaves_their_names() {
+        let messages = json!({"properties": {"messages": {"items": {"properties": {
+            "data": {"$ref": "#/components/schemas/Rejected"}, "reply": {"type": "string"},
+        }}}}});
+        let function = json!({"doc": "", "arguments": messages, "result": messages});
+        let client = |outboxes: Value| {
+            let schema = json!({
+                "tables": {}, "commands": {"pay_take": function, "pay_ack": function}, "queries": {}, "events": {},
+                "types": {"Rejected": {}}, "unused_tables": [], "jobs": [], "set_aside": [], "outboxes": outboxes,
+            });
+            generate("shop", &serde_json::from_value(schema).unwrap())
+        };
+        let plain = client(json!({}));
+        assert!(plain.contains("export type Rejected =") && !plain.contains("consume"));
+        let text = client(json!({"pay": {"attempts": 1, "replies": true, "changes": []}}));
+        assert!(text.contains("  pay: OutboxConsumer<Rejected_, string>;"));
+        assert!(text.contains("export class Rejected ") && !text.contains("\nimport "));
+    }
 
     #[test]
     fn names_and_texts_of_a_module_stay_data() {

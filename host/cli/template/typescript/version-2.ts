@@ -3,7 +3,7 @@ import { command, event, query, refuse, service, t, table } from "rkv";
 const DAY = 24 * 60 * 60 * 1000;
 
 export const tasks = table("tasks", {
-  row: { id: t.u64, text: t.string, done: t.bool, until: t.optional(t.steady), owner: t.optional(t.string) },
+  row: { id: t.int, text: t.string, done: t.bool, until: t.optional(t.timestamp), owner: t.optional(t.string) },
   key: ["id"],
   index: ["done", "owner"],
   timers: {
@@ -21,24 +21,21 @@ export default service({
   tables: [tasks],
   events: [finished],
   commands: {
-    add: command({ text: t.string }, t.u64, (tx, { text }) => {
-      const id = tx.nextId();
+    add: command({ text: t.string }, t.int, (tx, { text }) => {
+      const id = Number(tx.nextId());
       tx.insert(tasks, { id, text, done: false });
       return id;
     }).doc("Adds a task, and returns its id."),
 
-    finish: command({ id: t.u64 }, (tx, { id }) => {
-      const task = tx.require(tasks, id);
-      if (task.done) refuse(10, `task ${id} is done already`);
-      task.done = true;
-      task.until = tx.now + DAY;
-      tx.put(tasks, task);
+    finish: command({ id: t.int }, (tx, { id }) => {
+      if (tx.require(tasks, id).done) refuse(10, `task ${id} is done already`);
+      const task = tx.patch(tasks, id, { done: true, until: new Date(tx.timestamp.getTime() + DAY) });
       tx.emit(finished, id, task);
     }).doc("Marks a task as done. It is kept for a day."),
 
-    assign: command({ id: t.u64, owner: t.string }, (tx, { id, owner }) => {
-      tx.put(tasks, { ...tx.require(tasks, id), owner });
-    }).doc("Gives a task to somebody."),
+    edit: command({ id: t.int, set: t.partial({ text: t.string, owner: t.string }) }, (tx, { id, set }) => {
+      tx.patch(tasks, id, set);
+    }).doc("Changes the text or the owner of a task."),
   },
   queries: {
     open: query({ after: t.optional(t.cursor) }, t.page(tasks.row), (db, { after }) =>

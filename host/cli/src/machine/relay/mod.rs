@@ -13,13 +13,14 @@ mod route;
 mod throttle;
 mod trust;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use rkv_client::Client;
-use rkv_client::tables::Schema;
+use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -36,19 +37,35 @@ use throttle::Throttle;
 const LEASE_MARGIN: Duration = Duration::from_secs(10);
 
 const UNSTORED: &str = "stopped before all outcomes were stored: their attempts fail, and a message without \
-    further attempts becomes a dead letter";
+    further attempts is given up";
+
+/// The part of a service's schema that a relay needs.
+#[derive(Deserialize)]
+struct Schema {
+    #[serde(default)]
+    outboxes: BTreeMap<String, Declared>,
+}
+
+#[derive(Deserialize)]
+struct Declared {
+    /// Whether a function of the service receives the messages that are given up.
+    #[serde(default)]
+    failed: bool,
+}
 
 pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
-    let receiver = Arc::new(Receiver::new(args)?);
+    let mut receiver = Receiver::new(args)?;
     let schema: Schema = client.schema().await?;
-    if !schema.outboxes.contains_key(&args.outbox) {
+    let Some(declared) = schema.outboxes.get(&args.outbox) else {
         let names = Vec::from_iter(schema.outboxes.into_keys()).join(", ");
         bail!(
             "the service has no outbox `{}`. Its outboxes: {}",
             args.outbox,
             if names.is_empty() { "none" } else { &names }
         );
-    }
+    };
+    receiver.can_reject = declared.failed;
+    let receiver = Arc::new(receiver);
     if args.secret_file.is_none() {
         say("the requests are not signed: add --secret-file, so that the receiver can verify them");
     }
@@ -119,7 +136,9 @@ async fn relay(
             ended.extend(throttle.release());
         }
         if !ended.is_empty() {
-            let succeeded = Vec::from_iter(ended.iter().map(|it| it.1.is_ok()));
+            // A receiver that rejects a message is not down.
+            let is_settled = |it: &Attempt| it.1.as_ref().err().is_none_or(|it| it.is_rejected);
+            let succeeded = Vec::from_iter(ended.iter().map(is_settled));
             fatal = fatal.or(outcomes
                 .report(outbox, std::mem::take(&mut ended))
                 .await
@@ -169,6 +188,7 @@ async fn relay(
                         error: "the relay has got the message too late".to_owned(),
                         after_ms: Some(0),
                         pause: None,
+                        is_rejected: false,
                     };
                     fatal = outcomes
                         .report(

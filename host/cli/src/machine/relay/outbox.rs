@@ -62,13 +62,19 @@ pub(super) struct Failed {
     pub(super) error: String,
     #[serde(default)]
     pub(super) after_ms: Option<u32>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) dead: bool,
 }
 
 impl Failed {
     pub(super) fn say(&self) {
         // The id is the fourth part of a receipt, and can contain dots.
         let id = self.receipt.splitn(4, '.').last().unwrap_or_default();
-        say(&format!("the message {id} has failed: {}", self.error));
+        let what = match self.dead {
+            true => "is rejected, and gets no further attempt",
+            false => "has failed",
+        };
+        say(&format!("the message {id} {what}: {}", self.error));
     }
 }
 

@@ -103,11 +103,15 @@ impl Outcomes {
             match outcome.and_then(|body| message.wants_reply.then(|| body.reply()).transpose()) {
                 Ok(reply) => delivered.push(Pending::new(Delivered { receipt, reply })),
                 Err(Undelivered {
-                    error, after_ms, ..
+                    error,
+                    after_ms,
+                    is_rejected,
+                    ..
                 }) => failed.push(announced(Failed {
                     receipt,
                     error,
                     after_ms,
+                    dead: is_rejected,
                 })),
             }
         }
@@ -167,6 +171,7 @@ impl Outcomes {
                 receipt,
                 error,
                 after_ms,
+                dead: false,
             }));
         }
         // A message on which `fail` traps is taken again when its lease ends.

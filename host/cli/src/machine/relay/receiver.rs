@@ -34,6 +34,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 const MIN_SECRET_BYTES: usize = 16;
 
+/// The statuses that refuse the message itself. Others, such as 400, 401 and 404, can come from a wrong secret or URL, which must not
+/// use up a whole outbox.
+const REJECTIONS: [StatusCode; 2] = [
+    StatusCode::PAYMENT_REQUIRED,
+    StatusCode::UNPROCESSABLE_ENTITY,
+];
+
 /// A message that this relay has taken.
 #[derive(Debug, Deserialize)]
 pub(super) struct Message {
@@ -56,6 +63,8 @@ pub(super) struct Undelivered {
     pub(super) after_ms: Option<u32>,
     /// How long the receiver wants no request at all.
     pub(super) pause: Option<Duration>,
+    /// Whether the message gets no further attempt.
+    pub(super) is_rejected: bool,
 }
 
 impl From<String> for Undelivered {
@@ -64,6 +73,7 @@ impl From<String> for Undelivered {
             error,
             after_ms: None,
             pause: None,
+            is_rejected: false,
         }
     }
 }
@@ -76,6 +86,8 @@ pub(super) struct Receiver {
     headers: HeaderMap,
     secret: Option<hmac::Key>,
     pub(super) timeout: Duration,
+    /// Whether [`REJECTIONS`] end the attempts of a message.
+    pub(super) can_reject: bool,
 }
 
 impl Receiver {
@@ -118,6 +130,7 @@ impl Receiver {
             headers,
             secret: args.secret_file.as_deref().map(read_secret).transpose()?,
             timeout: args.request_timeout,
+            can_reject: false,
         })
     }
 
@@ -160,6 +173,7 @@ impl Receiver {
             error: describe(head.status, &bytes) + through().as_str(),
             after_ms: wait.and_then(|it| retry_after::after_ms(it, message.attempt)),
             pause: retry_after::pause(head.status, wait),
+            is_rejected: self.can_reject && REJECTIONS.contains(&head.status),
         })
     }
 
@@ -223,9 +237,15 @@ impl Body {
 }
 
 fn describe(status: StatusCode, body: &[u8]) -> String {
+    // The service may look for the reason of a rejection.
+    let most = if REJECTIONS.contains(&status) {
+        800
+    } else {
+        150
+    };
     let text: String = String::from_utf8_lossy(body.trim_ascii())
         .chars()
-        .take(150)
+        .take(most)
         .collect();
     let advice = match status {
         StatusCode::UNAUTHORIZED => " (--header-file sets the credentials)",

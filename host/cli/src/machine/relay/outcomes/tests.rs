@@ -199,6 +199,7 @@ async fn outcomes_without_room_expire_but_not_during_an_outage() {
             receipt: "f".to_owned(),
             error: String::new(),
             after_ms: None,
+            dead: false,
         });
         let mut outcomes = sent(outbox, "a", vec![failed]).await;
         // `ack` gets no answer, and `fail` still has no room.
