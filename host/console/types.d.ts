@@ -189,7 +189,7 @@ type Schema = {
       row: Type;
       key: string[];
       stored?: string;
-      indexes: Record<string, { fields: string[]; unique: boolean; timer: boolean }>;
+      indexes: Record<string, { fields: string[]; unique: boolean; timer: boolean; nulls?: boolean }>;
     }
   >;
   commands: Record<string, { doc: string; arguments: Type }>;
@@ -207,6 +207,8 @@ type Schema = {
   /** `merge` or `replace` while an import has begun and not ended. */
   import: string | null;
   outboxes?: Record<string, unknown>;
+  /** The times are in RFC 3339. */
+  schedules?: Record<string, { cron: string; last: string | null; next: string | null; failing: boolean }>;
   /** By the stored name of the outbox. */
   backlogs?: Record<string, { messages: number; dead: number; oldest_ms: number | null }>;
   /** The two clocks at the last command. */

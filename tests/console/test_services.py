@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 
 import pytest
 from nodes import module, until
@@ -290,3 +291,59 @@ def test_an_answer_belongs_to_its_arguments_and_events_outlast_other_tabs(node, 
     page.go_back()
     page.get_by_role("link", name="Events").click()
     expect(page.get_by_role("table", name="Events").locator("tbody tr")).to_contain_text(["second", "first"])
+
+
+def extend_schema(console, change):
+    """Lets `change` edit each schema that the page gets."""
+
+    def answer(route):
+        response = route.fetch()
+        schema = response.json()
+        change(schema)
+        route.fulfill(response=response, json=schema)
+
+    console.page.route(re.compile(r"/machines/\w+/schema\b"), answer)
+
+
+def test_schedules_show_their_runs_in_utc(node, console):
+    schedules = {
+        "digest": {"cron": "0 9 * * *", "last": None, "next": "2999-01-01T09:00:00.000Z", "failing": False},
+        "<b>": {"cron": "* * * * *", "last": "2020-01-01T00:00:00Z", "next": "2020-01-01T00:01:00Z", "failing": True},
+    }
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    extend_schema(console, lambda schema: schema.update(schedules=schedules))
+    cells = show(console, node, "seats").get_by_role("table", name="Schedules").locator("td")
+    digest = ["digest", "0 9 * * *", "Never", "2999-01-01 09:00:00 UTC", "On time"]
+    expect(cells).to_contain_text([*digest, "<b>", "* * * * *", "2020-01-01 00:00:00 UTC", "00:01:00 UTC", "Failing"])
+    console.page.unroute_all(behavior="ignoreErrors")
+
+
+def test_own_functions_come_first_and_a_partial_sends_only_what_is_filled_in(node, console):
+    def add_command(schema):
+        partial = {"type": "object", "properties": {"title": {"type": "string"}, "done": {"type": "boolean"}}}
+        arguments = {"type": "object", "properties": {"patch": partial, **partial["properties"]}, "required": ["patch"]}
+        schema["commands"]["update"] = {"doc": "", "arguments": arguments}
+
+    node.rkv("machine", "add", "post", module("rkv-post"))
+    extend_schema(console, add_command)
+    page = show(console, node, "post", tab="call")
+    choice = page.get_by_label("Command or query")
+    choice.select_option("update")
+    names = [it.split(":")[0] for it in choice.locator("option").all_text_contents()]
+    assert names.index("update") < names.index("asked_backlog")
+    with page.expect_request(re.compile("/commands/update")) as sent:
+        console.click("Send")
+    assert sent.value.post_data == '{"patch":{}}'
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_a_warning_appears_once(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"))
+    node.api("POST", "/machines/seats/import")
+    warning = re.compile("no timer runs until", re.IGNORECASE)
+    expect(console.open(node, "cluster").get_by_text(warning)).to_have_count(1)
+    page = show(console, node, "seats", tab="versions")
+    expect(page.get_by_text(warning)).to_have_count(1)
+    page.get_by_role("link", name="Tables", exact=True).click()
+    expect(page.get_by_text("An import has begun")).to_be_visible()
+    expect(page.get_by_text(warning)).to_have_count(1)

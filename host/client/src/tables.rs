@@ -53,6 +53,9 @@ pub struct Schema {
     /// By the stored name of the outbox. Omits an outbox that never had a message.
     #[serde(default)]
     pub backlogs: BTreeMap<String, Backlog>,
+    /// The schedules, by name. Their runs are the rows of the table `_schedules`.
+    #[serde(default)]
+    pub schedules: BTreeMap<String, Schedule>,
 }
 
 impl Schema {
@@ -61,6 +64,21 @@ impl Schema {
         let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
         stored.unwrap_or(table)
     }
+}
+
+/// A function that runs at the times of a cron expression.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Schedule {
+    /// The expression, in UTC.
+    pub cron: String,
+    /// When it last ran, in RFC 3339.
+    pub last: Option<String>,
+    /// When it runs next, in RFC 3339.
+    pub next: Option<String>,
+    /// Whether the run that is due has failed.
+    #[serde(default)]
+    pub failing: bool,
 }
 
 /// An outbox.
@@ -74,6 +92,9 @@ pub struct Outbox {
     /// Whether this or any earlier version has had such a function.
     #[serde(default)]
     pub ever_replies: bool,
+    /// Whether a function of the service receives the messages that would become dead letters.
+    #[serde(default)]
+    pub failed: bool,
     /// The tables whose writes become messages.
     pub changes: Vec<String>,
 }
@@ -159,6 +180,9 @@ pub struct Index {
     pub unique: bool,
     /// Whether this is a timer, which calls a function at the time stored in the field.
     pub timer: bool,
+    /// Whether the index includes the rows whose first field is null or an empty list.
+    #[serde(default)]
+    pub nulls: bool,
 }
 
 /// A command or query.

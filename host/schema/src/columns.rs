@@ -63,6 +63,9 @@ impl Serialize for Type {
 pub(crate) struct Column<'a> {
     pub(crate) name: &'a str,
     pub(crate) r#type: Type,
+    /// The type of the items, if the field is a list that an index can have.
+    #[serde(skip)]
+    pub(crate) item: Option<Kind>,
     pub(crate) nullable: bool,
     /// Whether a row must have this field.
     required: bool,
@@ -93,6 +96,7 @@ impl Schema {
             Column {
                 name,
                 r#type: Type::of(resolved),
+                item: Type::of(self.resolve(&resolved["items"])).kind(),
                 nullable: is_option(field)
                     || field["nullable"] == true
                     || resolved["nullable"] == true,

@@ -6,7 +6,7 @@ use rkv_tuple::{Element, Kind};
 use serde_json::Value;
 
 use crate::columns::Type;
-use crate::rows::Rows;
+use crate::rows::{Rows, packed, packed_items};
 use crate::{Error, listed};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,8 @@ enum Operand {
     Null,
     /// A value as a tuple, which sorts as the value does.
     Packed(Kind, Vec<u8>),
+    /// An item of a list, as a tuple. It is equal to each list that has it.
+    Item(Kind, Vec<u8>),
     Float(f64),
     Json(Value),
     /// The start of a value's plain text.
@@ -46,12 +48,6 @@ pub(crate) struct Filter {
     pub(crate) field: String,
     operator: Operator,
     operand: Operand,
-}
-
-fn packed(element: Element) -> Vec<u8> {
-    let mut tuple = Vec::new();
-    element.pack(&mut tuple);
-    tuple
 }
 
 impl Filter {
@@ -83,6 +79,7 @@ impl Filter {
             [EQUAL, UNEQUAL].contains(&operator),
         );
         let plain = plain.as_deref().unwrap_or(value);
+        let item = column.item.filter(|_| !value.starts_with('['));
         let operand = match (column.r#type.kind(), operator) {
             _ if value == "null" && column.nullable && is_equality => Some(Operand::Null),
             (Some(kind), Operator::BeginsWith) => Some(Operand::Start(kind, plain.to_owned())),
@@ -92,9 +89,16 @@ impl Filter {
             (None, Operator::Compares(_)) if column.r#type == Type::Float => {
                 plain.parse().ok().map(Operand::Float)
             }
-            (None, _) if is_equality => Some(Operand::Json(
-                serde_json::from_str(value).unwrap_or_else(|_| plain.into()),
-            )),
+            (None, _) if is_equality => match item {
+                Some(kind) => {
+                    let other = || wrong(format!("the items have the type {}", kind.name()));
+                    let element = kind.parse(plain).ok_or_else(other)?;
+                    Some(Operand::Item(kind, packed(element)))
+                }
+                None => Some(Operand::Json(
+                    serde_json::from_str(value).unwrap_or_else(|_| plain.into()),
+                )),
+            },
             (None, _) => {
                 return Err(wrong(
                     "this comparison does not apply to the field's type".to_owned(),
@@ -109,14 +113,13 @@ impl Filter {
         })
     }
 
-    pub(crate) fn wants_null(&self) -> bool {
-        matches!(self.operand, Operand::Null) && self.operator == EQUAL
-    }
-
-    /// The packed value, if only rows with that value match.
-    pub(crate) fn only_value(&self) -> Option<&[u8]> {
+    /// The packed value that each matching row has in an index on the field, if there is such a value.
+    pub(crate) fn only_value(&self) -> Option<Vec<u8>> {
         match &self.operand {
-            Operand::Packed(_, tuple) if self.operator == EQUAL => Some(tuple),
+            _ if self.operator != EQUAL => None,
+            Operand::Packed(_, tuple) | Operand::Item(_, tuple) => Some(tuple.clone()),
+            Operand::Null => Some(packed(Element::Null)),
+            Operand::Json(Value::Array(items)) if items.is_empty() => Some(packed(Element::Null)),
             _ => None,
         }
     }
@@ -132,6 +135,7 @@ impl Filter {
             }
             Operand::Null => equal(json == "null"),
             Operand::Packed(kind, tuple) => element(kind).map(|it| packed(it).cmp(tuple)),
+            Operand::Item(kind, tuple) => equal(packed_items(*kind, json).any(|it| it == *tuple)),
             Operand::Float(number) => json
                 .parse::<f64>()
                 .ok()

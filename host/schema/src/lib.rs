@@ -10,6 +10,7 @@ mod listing;
 mod openapi;
 mod plan;
 mod rows;
+mod schedules;
 mod schema;
 mod service;
 mod setback;
@@ -21,11 +22,12 @@ mod versions;
 
 pub use listing::{Page, Selection};
 pub use plan::Outlook;
+pub use schedules::Schedule;
 pub use schema::{Kind, Schema, is_name, message};
 pub use service::{Pairs, Service, Visit, get};
 pub use setback::Setback;
 pub use status::{Backlog, Catalog, Status, Timers};
-pub use versions::{FailedTimer, Mismatch, Versions, timer_progress};
+pub use versions::{FailedTimer, Mismatch, Rescheduled, Versions, timer_progress};
 
 /// The protocol of a module that writes a schema.
 pub const PROTOCOL: &str = "rkv:tables@1";

@@ -1,10 +1,10 @@
 //! Lists and counts the rows of a table, page by page.
 
-use rkv_tuple::{TAG, end_of, numbered, skip};
+use rkv_tuple::{Element, Kind, TAG, end_of, numbered, skip};
 use serde::Serialize;
 
 use crate::filter::Filter;
-use crate::rows::{Row, Rows, raw};
+use crate::rows::{Row, Rows, packed_items, raw};
 use crate::service::get;
 use crate::{Error, Pairs, Service, listed};
 
@@ -49,6 +49,15 @@ pub struct Page {
     bytes: Option<u64>,
 }
 
+/// A field of an index that gives a row one entry for each item.
+#[derive(Clone, Copy)]
+struct List<'a> {
+    /// Its position among the fields of the index.
+    at: usize,
+    field: &'a str,
+    kind: Kind,
+}
+
 impl<P: Pairs> Service<P> {
     /// The next page of a table's rows.
     ///
@@ -63,16 +72,7 @@ impl<P: Pairs> Service<P> {
         }
         let filters = selection.filters.iter().map(|it| Filter::parse(&rows, it));
         let filters = filters.collect::<Result<Vec<_>, _>>()?;
-        let (id, index_fields) = self.order(&rows, selection.index.as_deref())?;
-        if index_fields.first().is_some_and(|first| {
-            filters
-                .iter()
-                .any(|it| it.field == *first && it.wants_null())
-        }) {
-            return Err(Error::Request(
-                "an index has no rows whose first field is null: leave out the index".to_owned(),
-            ));
-        }
+        let (id, index_fields, has_nulls) = self.order(&rows, selection.index.as_deref())?;
         let fields = [index_fields, &rows.table.key].concat();
         let mut prefix = [
             numbered(id),
@@ -86,6 +86,19 @@ impl<P: Pairs> Service<P> {
             };
             prefix.extend(value);
         }
+        if !has_nulls && rkv_tuple::elements(&prefix).nth(1) == Some(Element::Null) {
+            return Err(Error::Request(
+                "this index has no rows whose first field is null or an empty list: leave out the index, or declare it \
+                 with `nulls`"
+                    .to_owned(),
+            ));
+        }
+        let fixed = rkv_tuple::elements(&prefix).count() - 1;
+        let mut open_fields = index_fields.iter().enumerate().skip(fixed);
+        let list = open_fields.find_map(|(at, field)| {
+            let kind = rows.column(field)?.item?;
+            Some(List { at, field, kind })
+        });
         let after = [
             numbered(id),
             rows.pack("after", &fields, &selection.after)?,
@@ -116,10 +129,12 @@ impl<P: Pairs> Service<P> {
                 map_key.clone_into(&mut last);
                 examined.0 += 1;
                 if let Some(count) = page.count.as_mut().filter(|_| filters.is_empty()) {
-                    *count += 1;
                     *page.bytes.get_or_insert(0) +=
                         (map_key.len() + value.len()) as u64 + rkv_map::PAIR_BYTES;
-                    return true;
+                    if list.is_none() {
+                        *count += 1;
+                        return true;
+                    }
                 }
                 let key = skip(map_key, 1 + index_fields.len());
                 let found = match index_fields {
@@ -131,9 +146,16 @@ impl<P: Pairs> Service<P> {
                 };
                 examined.1 += stored.len();
                 let mut row = rows.present(key, &stored);
-                if filters
-                    .iter()
-                    .all(|it| it.matches(rows.field(&row, &it.field)))
+                let is_repeated = list.map_or(Ok(false), |list| {
+                    self.has_earlier_entry(map_key, list, rows.field(&row, list.field))
+                });
+                let Ok(is_repeated) = is_repeated.map_err(|error| failure = Some(error)) else {
+                    return false;
+                };
+                if !is_repeated
+                    && filters
+                        .iter()
+                        .all(|it| it.matches(rows.field(&row, &it.field)))
                 {
                     match &mut page.count {
                         Some(count) => *count += 1,
@@ -151,14 +173,24 @@ impl<P: Pairs> Service<P> {
         failure.map_or(Ok(page), Err)
     }
 
-    /// The id and the fields of an index. Without an index, the table's id and no fields.
+    /// Whether the row of `entry`, whose list has this JSON, has an entry for a smaller item. The row is listed only there.
+    fn has_earlier_entry(&self, entry: &[u8], list: List<'_>, json: &str) -> Result<bool, Error> {
+        let Some(smallest) = packed_items(list.kind, json).min() else {
+            return Ok(false);
+        };
+        let before = &entry[..entry.len() - skip(entry, 1 + list.at).len()];
+        let first = [before, smallest.as_slice(), skip(entry, 2 + list.at)].concat();
+        Ok(first.as_slice() < entry && get(&self.pairs, &first)?.is_some())
+    }
+
+    /// The id and the fields of an index, and whether it has nulls. Without an index, the table's id and no fields.
     fn order<'a>(
         &self,
         rows: &Rows<'a>,
         index: Option<&str>,
-    ) -> Result<(u32, &'a [String]), Error> {
+    ) -> Result<(u32, &'a [String], bool), Error> {
         let Some(name) = index else {
-            return Ok((rows.place.id, &[]));
+            return Ok((rows.place.id, &[], true));
         };
         let (table, indexes) = (rows.name, &rows.table.indexes);
         let found = indexes
@@ -166,9 +198,9 @@ impl<P: Pairs> Service<P> {
             .filter(|it| !it.fields.is_empty())
             .and_then(|index| {
                 let stored = index.stored.as_deref().unwrap_or(name);
-                Some((stored, *rows.place.indexes.get(stored)?, &index.fields[..]))
+                Some((stored, *rows.place.indexes.get(stored)?, index))
             });
-        let Some((stored, id, fields)) = found else {
+        let Some((stored, id, index)) = found else {
             let names = listed(indexes.keys().map(String::as_str));
             return Err(Error::Request(format!(
                 "{table} has no index `{name:.200}`. Its indexes: {names}"
@@ -178,7 +210,7 @@ impl<P: Pairs> Service<P> {
             true => Err(Error::Request(format!(
                 "the index {table}.{name} is still being built: wait, or leave it out"
             ))),
-            false => Ok((id, fields)),
+            false => Ok((id, &index.fields[..], index.nulls)),
         }
     }
 

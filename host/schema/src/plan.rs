@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::columns::Type;
 use crate::rows::{self, Row, Rows};
 use crate::status::Job;
-use crate::{Error, Pairs, Service};
+use crate::{Error, Pairs, Schema, Service};
 
 /// Counting stops after this many rows or bytes of one table.
 const MAX_COUNTED_ROWS: u64 = 1_000_000;
@@ -80,6 +80,7 @@ impl Outlook {
             types_changed: false,
         };
         let Some(before) = before else {
+            outlook.name_schedules(&Schema::default(), after, now)?;
             return Ok(outlook);
         };
         for stored in after.catalog.tables.keys() {
@@ -94,7 +95,11 @@ impl Outlook {
                 ));
             }
         }
+        outlook.name_schedules(&before.schema, after, now)?;
         for (stored, place) in &before.catalog.tables {
+            if before.schema.is_schedules(&after.schema, stored) {
+                continue;
+            }
             let (old, new) = (before.stored_as(stored)?, after.stored_as(stored)?);
             let name = new
                 .as_ref()
@@ -144,6 +149,30 @@ impl Outlook {
             table.timers(old.as_ref(), new.as_ref(), now)?;
         }
         Ok(outlook)
+    }
+
+    /// Replaces the lines about the table of the schedules with lines about the schedules.
+    fn name_schedules<P: Pairs>(
+        &mut self,
+        before: &Schema,
+        after: &Service<P>,
+        now: Time,
+    ) -> Result<(), Error> {
+        let is_table = |name: &str| before.is_schedules(&after.schema, name);
+        for lines in [&mut self.changes, &mut self.warnings, &mut self.way_back] {
+            lines.retain(|line| !line.split([' ', '.', ',']).any(is_table));
+        }
+        self.jobs.retain(|job| !is_table(&job.table));
+        let mut lines = before.rescheduled(&after.schema);
+        for (name, schedule) in after.schedules()? {
+            if let Some(line) = lines.get_mut(name.as_str())
+                && schedule.is_due(now)
+            {
+                line.push_str(". It has missed a run, and runs at once");
+            }
+        }
+        self.changes.extend(lines.into_values());
+        Ok(())
     }
 
     /// The effects that delete data or run overdue timers.

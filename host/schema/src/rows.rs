@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rkv_tuple::Kind;
+use rkv_tuple::{Element, Kind};
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::Error;
@@ -18,6 +18,19 @@ const DAMAGED: &str = "$damaged";
 
 /// The fields of a row. The values stay text, so that no digit of a number is lost.
 pub(crate) type Row = BTreeMap<String, Box<RawValue>>;
+
+/// The items of a list, each as a tuple. Empty if `json` is no list.
+pub(crate) fn packed_items(kind: Kind, json: &str) -> impl Iterator<Item = Vec<u8>> {
+    let items: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
+    let items = items.into_iter();
+    items.filter_map(move |it| kind.parse_json(it.get()).map(packed))
+}
+
+pub(crate) fn packed(element: Element) -> Vec<u8> {
+    let mut tuple = Vec::new();
+    element.pack(&mut tuple);
+    tuple
+}
 
 /// One table of a service.
 #[derive(Debug)]
@@ -52,7 +65,7 @@ impl Rows<'_> {
 
     fn kind_of(&self, field: &str) -> Kind {
         self.column(field)
-            .and_then(|it| it.r#type.kind())
+            .and_then(|it| it.r#type.kind().or(it.item))
             .unwrap_or(Kind::Text)
     }
 

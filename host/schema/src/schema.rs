@@ -6,6 +6,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::schedules::Cron;
 use crate::{Broken, parse};
 
 const MAX_SCHEMA_BYTES: usize = 1 << 20;
@@ -46,6 +47,9 @@ pub struct Schema {
     /// The options of the tables that are outboxes.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub(crate) outboxes: Map<String, Value>,
+    /// Clients get these together with their runs, from [`Schema::schedules`].
+    #[serde(skip_serializing)]
+    pub(crate) schedules: BTreeMap<String, Cron>,
     pub(crate) types: Map<String, Value>,
     /// Human-readable descriptions of the changes that the last activation made.
     pub(crate) changes: Vec<String>,
@@ -97,6 +101,9 @@ pub(crate) struct Index {
     pub(crate) fields: Vec<String>,
     unique: bool,
     pub(crate) timer: bool,
+    /// Whether the rows whose first field is null have entries.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) nulls: bool,
     /// The name in the catalog, if the index's field was renamed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stored: Option<String>,

@@ -45,6 +45,7 @@ impl Setback {
             setback: Self::default(),
         };
         let names = states.into_iter().flat_map(|it| it.catalog.tables.keys());
+        let names = names.filter(|it| !present.schema.is_schedules(&kept.schema, it));
         let names: BTreeSet<&str> = names.map(String::as_str).collect();
         let (outboxes, tables): (Vec<&str>, Vec<&str>) = names
             .into_iter()
@@ -53,7 +54,7 @@ impl Setback {
         for stored in outboxes {
             plan.outbox(stored)?;
         }
-        let mut overdue = 0;
+        let mut overdue = plan.schedules(now)?;
         for stored in &tables {
             overdue += plan.timers(stored, now)?;
         }
@@ -170,6 +171,25 @@ impl<P: Pairs> Plan<'_, P> {
         ];
         self.add(&format!("table {}", self.name_of(stored)), "row", counts);
         Ok(())
+    }
+
+    /// Returns the number of schedules that run at once.
+    fn schedules(&mut self, now: Time) -> Result<u64, Error> {
+        let [present, kept] = self.states;
+        let changes = present.schema.rescheduled(&kept.schema);
+        self.setback.effects.extend(changes.into_values());
+        let (runs, mut overdue) = (present.schedules()?, 0);
+        for (name, schedule) in kept.schedules()?.iter().filter(|it| it.1.is_due(now)) {
+            let text = match runs.get(name).is_some_and(|it| it.last > schedule.last) {
+                true => "runs AGAIN at once, although it has run since",
+                false => "runs at once",
+            };
+            self.setback
+                .effects
+                .push(format!("schedule {name}: {text}"));
+            overdue += 1;
+        }
+        Ok(overdue)
     }
 
     /// Returns the number of rows whose timers run at once.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::timers::WALL_CLOCK;
-use crate::{Broken, Schema, parse};
+use crate::{Broken, Schema, parse, schedules};
 
 /// The id of each table in the map, and the background jobs.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) struct Place {
 #[serde(default)]
 pub(crate) struct Job {
     kind: String,
-    table: String,
+    pub(crate) table: String,
     index: Option<String>,
     state: String,
     rows: u64,
@@ -50,9 +50,10 @@ impl Catalog {
         parse("its catalog", json.unwrap_or(b"{}"))
     }
 
-    /// The tables that have rows, and that the active module does not use.
+    /// The author's tables that have rows, and that the active module does not use.
     pub fn unused<'a>(&'a self, schema: &'a Schema) -> impl Iterator<Item = &'a str> {
         let names = self.tables.keys().map(String::as_str);
+        let names = names.filter(move |it| *it != schedules::TABLE || self.schedules().is_none());
         names.filter(|stored| {
             schema
                 .tables
@@ -148,6 +149,14 @@ impl Timers {
             }
         }
         Ok(timers)
+    }
+
+    /// The keys, as JSON, of the listed rows of a table on which a timer has trapped or failed.
+    pub(crate) fn failed_rows<'a>(&'a self, table: &'a str) -> impl Iterator<Item = &'a str> {
+        let aside = self.aside.iter().map(|it| (&it.table, &it.key));
+        let retries = self.retries.next.iter().map(|it| (&it.table, &it.key));
+        let own = aside.chain(retries).filter(move |it| it.0 == table);
+        own.filter_map(|it| it.1.as_deref().map(RawValue::get))
     }
 }
 

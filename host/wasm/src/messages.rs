@@ -35,7 +35,8 @@ impl Messages {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn add(&self, module: ModuleId, level: &'static str, text: &str) {
+    /// Adds a message of a module, or about it.
+    pub fn add(&self, module: ModuleId, level: &'static str, text: &str) {
         let (time_ms, mut kept) = (now_ms(), self.kept());
         if kept.len() == MAX_KEPT {
             kept.pop_front();

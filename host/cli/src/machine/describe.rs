@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rkv_client::Client;
-use rkv_client::tables::{Outbox, Schema, Table};
+use rkv_client::tables::{Outbox, Schedule, Schema, Table};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -21,9 +21,11 @@ fn text(schema: &Schema) -> String {
     for (name, table) in &schema.tables {
         match schema.outboxes.get(name) {
             Some(outbox) => lines.extend(outbox_lines(schema, name, outbox)),
+            None if name == "_schedules" && !schema.schedules.is_empty() => {}
             None => lines.extend(table_lines(schema, name, table)),
         }
     }
+    lines.extend(schema.schedules.iter().map(schedule_line));
     for (kind, functions) in [("command", &schema.commands), ("query", &schema.queries)] {
         for (name, function) in functions {
             let result = Some(type_of(&function.result)).filter(|it| it != "null");
@@ -86,6 +88,15 @@ fn text(schema: &Schema) -> String {
     lines.join("\n")
 }
 
+fn schedule_line((name, schedule): (&String, &Schedule)) -> String {
+    let [last, next] = [&schedule.last, &schedule.next].map(|it| it.as_deref().unwrap_or("never"));
+    let failing = if schedule.failing { ", failing" } else { "" };
+    format!(
+        "schedule {name}: `{}` in UTC, last run {last}, next run {next}{failing}",
+        schedule.cron
+    )
+}
+
 fn outbox_lines(schema: &Schema, name: &str, outbox: &Outbox) -> Vec<String> {
     let backlog = schema.backlogs.get(schema.stored_name(name));
     let (messages, dead) = backlog.map_or((0, 0), |it| (it.messages, it.dead));
@@ -98,6 +109,9 @@ fn outbox_lines(schema: &Schema, name: &str, outbox: &Outbox) -> Vec<String> {
             "  has the changes of {}",
             outbox.changes.join(", ")
         ));
+    }
+    if outbox.failed {
+        lines.push("  reports failed messages to the service".to_owned());
     }
     if dead > 0 {
         lines.push(format!(
@@ -120,7 +134,11 @@ fn table_lines(schema: &Schema, name: &str, table: &Table) -> Vec<String> {
             (_, true) => "unique",
             _ => "index",
         };
-        lines.push(format!("  {kind} {name}({})", index.fields.join(", ")));
+        let nulls = if index.nulls { ", with nulls" } else { "" };
+        lines.push(format!(
+            "  {kind} {name}({}){nulls}",
+            index.fields.join(", ")
+        ));
     }
     lines
 }
@@ -172,5 +190,23 @@ fn type_of(schema: &Value) -> String {
         own + " | null"
     } else {
         own
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schedules_are_listed_in_place_of_their_table() {
+        let schema = serde_json::json!({
+            "tables": {"_schedules": {"row": {}, "key": ["name"], "version": 1, "indexes": {}}},
+            "schedules": {"digest": {"cron": "0 9 * * *", "last": null, "next": "2027-01-01T09:00:00.000Z", "failing": true}},
+            "commands": {}, "queries": {}, "events": {}, "types": {}, "unused_tables": [], "jobs": [], "set_aside": [],
+        });
+        assert_eq!(
+            text(&Schema::deserialize(&schema).unwrap()),
+            "schedule digest: `0 9 * * *` in UTC, last run never, next run 2027-01-01T09:00:00.000Z, failing"
+        );
     }
 }

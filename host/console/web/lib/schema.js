@@ -48,8 +48,9 @@ export function choicesOf(type) {
 /**
  * Indented JSON with the shape of a type, for the user to fill in.
  * @param {Schema} schema @param {Type} type
+ * @param {boolean} emptiesPartials Leaves an object without required fields empty, since each of its fields would be a change.
  */
-export function sampleOf(schema, type) {
+export function sampleOf(schema, type, emptiesPartials = false) {
   /** @param {Type} declared @param {number} depth @returns {unknown} */
   const sample = (declared, depth) => {
     if (declared.default !== undefined) return declared.default;
@@ -59,6 +60,7 @@ export function sampleOf(schema, type) {
     if (inner.enum) return inner.enum[0];
     if (inner.oneOf?.length) return sample(inner.oneOf[0], depth + 1);
     if (inner.type === "array") return inner.items ? [sample(inner.items, depth + 1)] : [];
+    if (inner.type === "object" && emptiesPartials && !inner.required?.length) return {};
     if (inner.type === "object")
       return Object.fromEntries(fieldsOf(schema, inner).map(([name, it]) => [name, sample(it, depth + 1)]));
     return { string: "", integer: 0, number: 0, boolean: false }[inner.type ?? ""] ?? null;

@@ -4,6 +4,7 @@
 //! released, so no write can fall between the two. Commands only record the keys that they write. Matching these keys and
 //! running the queries again happens in slices, between which the handle pauses.
 
+mod costs;
 mod queries;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::apply::{Machine, QueryError};
 use crate::events::KeyRange;
+use costs::Costs;
 use queries::Queries;
 
 /// The largest result of a live query, in bytes.
@@ -88,6 +90,7 @@ type Outcome = Result<LiveResult, LiveError>;
 #[derive(Debug, Default)]
 pub(crate) struct Live {
     queries: Mutex<Queries>,
+    costs: Mutex<Costs>,
     /// Notified when there may be work for a slice.
     pub(crate) wake: Notify,
 }
@@ -134,7 +137,7 @@ impl Live {
         source: Source,
     ) -> Result<LiveQuery, LiveError> {
         self.queries.lock().match_writes(machine);
-        let run = run(machine, index, &source);
+        let run = run(machine, index, &source, &self.costs);
         let subscribed = self.queries.lock().subscribe(source, run);
         // The writes may have made other queries stale.
         self.note_change();
@@ -154,7 +157,7 @@ impl Live {
         // The list is not locked during a run, because subscribers lock it on threads of the runtime.
         let next = || self.queries.lock().next_stale();
         while let Some((id, source)) = next() {
-            let run = run(machine, index, &source);
+            let run = run(machine, index, &source, &self.costs);
             self.queries.lock().finish(id, run);
             if started.elapsed() >= SLICE {
                 self.wake.notify_one();
@@ -177,7 +180,7 @@ struct Run {
     fuel: u64,
 }
 
-fn run(machine: &mut Machine, index: LogIndex, source: &Source) -> Run {
+fn run(machine: &mut Machine, index: LogIndex, source: &Source, costs: &Mutex<Costs>) -> Run {
     let before = machine.usage().fuel_burnt;
     let (answer, reads) = match source {
         // Another kind of module could take the message for a request that the caller has no right to.
@@ -189,6 +192,15 @@ fn run(machine: &mut Machine, index: LogIndex, source: &Source) -> Run {
         Source::AnyChange => (Ok(index.to_string().into()), vec![KeyRange::prefix("")]),
     };
     let fuel = machine.usage().fuel_burnt.saturating_sub(before);
+    if let (Source::Query { message, .. }, Some(active)) = (source, &machine.meta.active) {
+        let (module, bytes) = (active.module, answer.as_ref().map_or(0, Bytes::len));
+        let warning = costs.lock().warning(module, message, fuel, bytes);
+        if let Some(warning) = warning {
+            let messages = machine.context.catalog.stores.registry.messages();
+            messages.add(module, "warn", &warning);
+            tracing::warn!(target: "rkv::module", %module, "{warning}");
+        }
+    }
     let answer = match answer {
         Ok(bytes) if bytes.len() > MAX_LIVE_BYTES => Err(LiveError::TooLarge(bytes.len())),
         Ok(_) | Err(LiveError::Query(QueryError::Refused(_))) if fuel > MAX_FUEL => {

@@ -1,5 +1,7 @@
+mod indexes;
 mod plans;
 mod rows;
+mod schedules;
 mod setbacks;
 mod versions;
 

@@ -3,6 +3,7 @@
 mod conversion;
 mod declared;
 mod queries;
+mod schedules;
 mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use crate::setback::can_change_ids;
 use crate::{Error, Kind, OUTBOX_VERBS, Service};
 use conversion::Conversion;
 use declared::Declared;
+pub use schedules::Rescheduled;
 pub use timers::{FailedTimer, timer_progress};
 
 /// Where two results differ, and the value of each there.
@@ -65,6 +67,7 @@ pub struct Versions {
     reshaped: BTreeSet<u32>,
     /// The table and the field of each timer of either version, by the id of its index. The new names take precedence.
     timers: BTreeMap<u32, (String, String)>,
+    rescheduled: Rescheduled,
 }
 
 /// The id of the table or index to which a key belongs. 0 for the library's own keys.
@@ -108,6 +111,7 @@ impl Versions {
         Ok(Self {
             declared: Declared::between(&old.schema, &new.schema),
             timers: timers.collect(),
+            rescheduled: Rescheduled::between(&old, &new),
             tables,
             reshaped,
             old,
@@ -130,15 +134,29 @@ impl Versions {
 
     fn is_generated(&self, function: &str) -> bool {
         let (outbox, verb) = function.rsplit_once('_').unwrap_or_default();
-        let runs_replies = |outbox: &Value| verb == "ack" && outbox["replies"] == true;
+        let runs_own_code = |outbox: &Value| match verb {
+            "ack" => outbox["replies"] == true,
+            "fail" => outbox["failed"] == true,
+            _ => false,
+        };
         (self.new.schema.outboxes.get(outbox))
-            .is_some_and(|it| OUTBOX_VERBS.contains(&verb) && !runs_replies(it))
+            .is_some_and(|it| OUTBOX_VERBS.contains(&verb) && !runs_own_code(it))
     }
 
     /// Says which fields are not compared, because the new version converts them.
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
         let conversions = self.tables.values().flat_map(|it| &it.conversion);
         conversions.flat_map(|it| &it.warnings)
+    }
+
+    /// The schedules that do not run at the same times in both versions.
+    pub fn rescheduled(&self) -> &Rescheduled {
+        &self.rescheduled
+    }
+
+    /// Whether the activation of the new version runs `init`.
+    pub fn runs_init(&self) -> bool {
+        self.new.schema.changes.iter().any(|it| it == "`init` runs")
     }
 
     /// Whether the versions store this row or entry differently, so that a write of one is not valid for the other.

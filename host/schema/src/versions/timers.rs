@@ -16,7 +16,7 @@ use crate::{Pairs, TIMERS_KEY};
 
 /// The tuples `(0, "passed")` and `(0, "retry")`.
 const PASSED: &[u8] = b"\x14\x02passed\0";
-const RETRY: &[u8] = b"\x14\x02retry\0";
+pub(super) const RETRY: &[u8] = b"\x14\x02retry\0";
 
 /// The first entries of a timer that are tried before they are due.
 const MAX_WAITING: usize = 200;

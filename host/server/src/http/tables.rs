@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use rkv_raft::RaftMachine;
 use rkv_schema::{
-    Backlog, CATALOG_KEY, Catalog, Kind, SCHEMA_KEY, Schema, TIMERS_KEY, Timers, listed,
+    Backlog, CATALOG_KEY, Catalog, Kind, SCHEMA_KEY, Schedule, Schema, TIMERS_KEY, Timers, listed,
 };
 use rkv_types::LogIndex;
 use serde::Serialize;
@@ -197,6 +197,8 @@ pub(super) async fn schema(
         #[serde(flatten)]
         timers: Timers,
         backlogs: &'a BTreeMap<String, Backlog>,
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        schedules: BTreeMap<String, Schedule>,
         columns: Columns,
         /// The clocks at the last command, which turn a steady time into a time of day.
         steady_ms: u64,
@@ -205,6 +207,14 @@ pub(super) async fn schema(
     let schema = &described(&api, &machine, &parameters).await?;
     let catalog = &Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
     let timers = value(&machine, TIMERS_KEY).await?;
+    let runs = match catalog.schedules_prefix() {
+        Some(prefix) => pairs(&machine, &prefix, None, Schedule::MAX_READ).await?.0,
+        None => Vec::new(),
+    };
+    let schedules = schema.schedules(
+        runs.iter().map(|it| it.1.as_slice()),
+        &Timers::parse(timers.as_deref(), true)?,
+    );
     let may_read_rows = api.caller().expect(&api.consensus.auth(), Needs::Root);
     let view = machine.handle.view();
     let status = Status {
@@ -214,6 +224,7 @@ pub(super) async fn schema(
         hidden_fields: catalog.hidden_fields(schema),
         timers: Timers::parse(timers.as_deref(), may_read_rows.is_ok())?,
         backlogs: &view.of_tables.backlogs,
+        schedules,
         columns: schema.columns(),
         steady_ms: view.steady_ms,
         time_ms: view.wall_ms,

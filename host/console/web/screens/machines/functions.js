@@ -10,6 +10,9 @@ import { every } from "../../lib/time.js";
 import { empty, forbidden, input, prose, table } from "../../ui/parts.js";
 import { sender } from "./sender.js";
 
+/** An outbox `mail` has a generated function for each of these, such as `mail_take`. */
+const OUTBOX_VERBS = ["take", "ack", "fail", "retry", "discard", "dead", "backlog"];
+
 /**
  * The field of an argument, and what makes JSON of its text.
  * @param {Schema} schema @param {ReturnType<typeof fieldsOf>[0]} argument @param {number} at
@@ -30,7 +33,9 @@ function fieldOf(schema, [label, declared, isRequired], at) {
         ? `JSON, as in ${example}`
         : (type.format ?? type.type ?? "JSON");
   const optional = declared.default === undefined ? "Optional" : `Default: ${JSON.stringify(declared.default)}`;
-  const hint = [declared.description?.replace(/\.$/, ""), !choices && kind, !isRequired && optional];
+  const names = type.required?.length ? [] : Object.keys(type.properties ?? {});
+  const partial = names.length > 0 && `Any of ${names.join(", ")}`;
+  const hint = [declared.description?.replace(/\.$/, ""), !choices && kind, partial, !isRequired && optional];
   /** @type {[string, string][] | undefined} */
   const options = choices?.map((it) => [JSON.stringify(it), String(it)]);
   if (!isRequired) options?.unshift(["", "(none)"]);
@@ -47,7 +52,7 @@ function fieldOf(schema, [label, declared, isRequired], at) {
     name: `argument-${at}`,
     label,
     type: sample ? "textarea" : "text",
-    value: isRequired ? sample : "",
+    value: isRequired && sample ? sampleOf(schema, declared, true) : "",
     options,
     required,
     hint: prose(hint.filter(Boolean).join(". ")),
@@ -105,6 +110,8 @@ export async function functions(machine, signal) {
   const options = [];
   for (const name of Object.keys(schema.queries)) options.push([name, `${name}: query`]);
   for (const name of Object.keys(schema.commands)) options.push([name, `${name}: command`]);
+  const generated = Object.keys(schema.outboxes ?? {}).flatMap((name) => OUTBOX_VERBS.map((it) => `${name}_${it}`));
+  options.sort(([a], [b]) => Number(generated.includes(a)) - Number(generated.includes(b)));
   if (!options.length) return empty("This service has no commands or queries");
   const chosen = h("div", "stack", formOf(machine, schema, options[0][0]));
   /** @param {{ target: HTMLSelectElement }} event */

@@ -15,7 +15,7 @@ import { callTab } from "./call.js";
 import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
 import { shipTab } from "./ship.js";
 import { stateTab } from "./state.js";
-import { tablesTab } from "./tables.js";
+import { isTrouble, tablesTab } from "./tables.js";
 import { isStore, moduleName, versionsTab } from "./versions.js";
 
 /** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
@@ -122,7 +122,8 @@ const detail = (name) =>
           name: `Remove ${name}`,
         }),
     );
-    onLook(signal, () => {
+    let shown = "";
+    const draw = () => {
       const nodes = machines().find(([known]) => known === name)?.[1];
       for (const part of [status, nav, content, removal]) part.hidden = !nodes && monitor.time > 0;
       if (!nodes) return patch(summary, monitor.time ? empty("There is no such state machine") : loading());
@@ -130,21 +131,23 @@ const detail = (name) =>
       const { map } = nodes[0];
       const warnings = new Set(nodes.flatMap((it) => [...it.warnings, it.quarantine ?? []].flat()));
       const room = map ? `${size(map.used_bytes)} of ${size(map.quota_bytes)} on disk` : `${memory} in memory`;
+      const showsTroubles = shown === "tables" && !forFunction(name);
       patch(status, stateOf(nodes), h("span", "hint", `${moduleOf(nodes)} · ${room}`));
       patch(
         summary,
-        [...warnings].map((it) => notice("warn", it)),
+        [...warnings].filter((it) => !(showsTroubles && isTrouble(it))).map((it) => notice("warn", it)),
       );
-    });
+    };
+    onLook(signal, draw);
     /** @param {Activation | null} active */
     const begin = (active) => {
       const first = hasTables(active) && !forFunction(name) ? "tables" : "versions";
       const offered = TABS.filter(([id]) => id !== "tables" || !isStore(active));
-      let shown = "";
       follow(signal, ["tab"], ({ tab }) => {
         const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];
         if (chosen === shown) return;
         shown = chosen;
+        draw();
         fill(
           nav,
           tabs(

@@ -14,6 +14,7 @@ import { badge, button, empty, forbidden, loadInto, notice, table, tabs } from "
 import { outboxesTable } from "./outboxes.js";
 import { rowBrowser } from "./rows/browser.js";
 import { followRows, noteRowWrite, rowChanges } from "./rows/source.js";
+import { schedulesTable } from "./schedules.js";
 
 /** Rows that a notice about timers names. */
 const MAX_NAMED = 5;
@@ -66,6 +67,12 @@ function retry(machine) {
   });
 }
 
+/**
+ * Whether the tab shows this warning of the machine itself, with its rows and a button.
+ * @param {string} warning
+ */
+export const isTrouble = (warning) => /^(jobs:|import:|timers: .*(panicked|has returned an error))/.test(warning);
+
 /** @param {string} machine @param {Schema} schema */
 function troubles(machine, { set_aside: aside, retries, jobs, import: importing }) {
   /** @param {{ table: string, timer: string, key: string | null }} row @param {Child} more */
@@ -103,7 +110,7 @@ function troubles(machine, { set_aside: aside, retries, jobs, import: importing 
 /** @param {string} machine @param {Schema} schema Stays current. */
 const chooser = (machine, schema) =>
   view("stack", (signal) => {
-    const names = Object.keys(schema.tables);
+    const names = Object.keys(schema.tables).sort((a, b) => Number(a === "_schedules") - Number(b === "_schedules"));
     const [nav, content] = [h("div", "pills"), h("div")];
     if (!names.length) return empty("This service lists no table");
     let shown = "";
@@ -145,7 +152,7 @@ const service = (machine, schema) =>
       }
       Object.assign(schema, now);
       const outboxes = outboxesTable(machine, schema, (query) => tablesLink(machine, query));
-      patch(status, troubles(machine, schema), jobsTable(schema.jobs), outboxes);
+      patch(status, troubles(machine, schema), jobsTable(schema.jobs), schedulesTable(schema), outboxes);
       // Another module has been activated.
       if (shape() !== before) draw();
       return true;

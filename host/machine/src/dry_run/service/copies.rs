@@ -3,6 +3,8 @@
 //! The recorded changes also fit the new module's copy, except in tables that this module converts or indexes differently. For
 //! these tables the copy keeps the module's own writes, if they agree with the recorded ones. Otherwise the module takes over
 //! the other copy again.
+//!
+//! Neither copy has the schedules that the new module adds, changes or removes.
 
 use std::time::{Duration, Instant};
 
@@ -69,18 +71,32 @@ impl Copies {
         };
         let saved = Saved::of_map(view.clone(), modules.old.clone());
         let new = modules.take_over(view.clone(), source.now())?;
-        Ok(Self {
+        let mut copies = Self {
             old: Stored::open(modules.old.clone(), Some(saved), Opening::Resumption)?,
             versions: Versions::new(view.clone(), new.map().view())?,
             new,
             modules,
             is_stale: false,
             takeovers: Duration::ZERO,
-        })
+        };
+        copies.remove_rescheduled()?;
+        Ok(copies)
+    }
+
+    fn remove_rescheduled(&mut self) -> Result<(), Stop> {
+        for copy in [&mut self.old, &mut self.new] {
+            let keys = self.versions.rescheduled().keys(&copy.map().view())?;
+            for key in keys {
+                (copy.map_mut().set(&key, None)).map_err(StateError::from)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether both copies are at the same state. The time limit does not apply to the present state.
     pub(super) fn prepare(&mut self, now: Context, is_present: bool) -> Result<bool, Stop> {
+        // The recorded changes may have overwritten rows and counters that `init` wrote.
+        self.is_stale |= is_present && self.versions.runs_init();
         if self.is_stale && (is_present || self.takeovers < LONGEST_TAKEOVERS) {
             let started = Instant::now();
             match self.modules.take_over(self.old.map().view(), now) {
@@ -89,6 +105,7 @@ impl Copies {
                 Err(Stop::Refused(_)) if !is_present => {}
                 Err(stop) => return Err(stop),
             }
+            self.remove_rescheduled()?;
             self.takeovers += started.elapsed();
         }
         Ok(!self.is_stale)
@@ -97,8 +114,10 @@ impl Copies {
     /// Reverts recorded changes.
     pub(super) fn go_back(&mut self, changes: &Changes) -> Result<(), StateError> {
         self.is_stale |= changes.iter().any(|it| self.versions.is_reshaped(it.0));
-        write(&mut self.old, changes.iter(), |it| &it.old)?;
-        write(&mut self.new, changes.iter(), |it| &it.old)
+        let rescheduled = self.versions.rescheduled();
+        let kept = || changes.iter().filter(|it| !rescheduled.has(it.0));
+        write(&mut self.old, kept(), |it| &it.old)?;
+        write(&mut self.new, kept(), |it| &it.old)
     }
 
     /// Applies recorded changes. `agreed` has the effects of their call in both modules, if these agree.
@@ -107,9 +126,11 @@ impl Copies {
         changes: &Changes,
         agreed: Option<[Effects; 2]>,
     ) -> Result<(), StateError> {
-        write(&mut self.old, changes.iter(), |it| &it.new)?;
+        let rescheduled = self.versions.rescheduled();
+        let kept = || changes.iter().filter(|it| !rescheduled.has(it.0));
+        write(&mut self.old, kept(), |it| &it.new)?;
         let is_reshaped = |it: &(&Data, &Change)| self.versions.is_reshaped(it.0);
-        let others = changes.iter().filter(|it| !is_reshaped(it));
+        let others = kept().filter(|it| !is_reshaped(it));
         write(&mut self.new, others, |it| &it.new)?;
         let [old, new] = agreed.map_or_else(Default::default, |both| {
             both.map(|it| it.changes.unwrap_or_default())

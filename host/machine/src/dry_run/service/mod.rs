@@ -203,6 +203,10 @@ impl Replay<'_> {
         if difference.what == Differing::Trap && matches!(new.response, Err(Failed::Trapped(_))) {
             difference.new.extend(self.logged_error(started_ms));
         }
+        if self.copies.versions.runs_init() {
+            let warning = "only the new version has the rows that `init` writes, which may explain differences";
+            self.comparison.warnings.insert(warning.to_owned());
+        }
         self.comparison
             .add_of_function(call.kind, &name, difference);
         Ok(None)

@@ -6,6 +6,7 @@ import * as calls from "../../../lib/calls.js";
 import { fill, h, patch, view } from "../../../lib/dom.js";
 import { counted, duration } from "../../../lib/formats.js";
 import { follow, go, link, route } from "../../../lib/route.js";
+import { resolved } from "../../../lib/schema.js";
 import { every, refresh } from "../../../lib/time.js";
 import { asCommand, badge, button, empty, loading, problem } from "../../../ui/parts.js";
 import { cell, isNumeric } from "./cells.js";
@@ -189,6 +190,20 @@ function orderChoice(table) {
   return choice;
 }
 
+/** @param {Table} table @param {string} index */
+function orderHints({ schema, row, columns, indexes }, index) {
+  const { fields = [], nulls = false } = indexes[index] ?? {};
+  const { properties = {} } = resolved(schema, row);
+  const list = fields.find((it) => resolved(schema, properties[it] ?? {}).type === "array");
+  const isNullable = columns.some((it) => it.name === fields[0] && it.nullable);
+  const missing = [isNullable && "null", list && list === fields[0] && "empty"].filter(Boolean).join(" or ");
+  const hints = [
+    missing && !nulls && `This order leaves out the rows whose ${fields[0]} is ${missing}.`,
+    list && `A row appears once, at its smallest item. The filter ${list} = ITEM finds the rows with an item.`,
+  ];
+  return hints.map((it) => it && h("span", "hint", ` ${it}`));
+}
+
 /** @param {Table} table */
 export const rowBrowser = (table) =>
   view("stack", (signal) => {
@@ -204,14 +219,9 @@ export const rowBrowser = (table) =>
 
     follow(signal, ["where", "index"], () => {
       const { where, index } = selected();
-      const first = table.columns.find((it) => it.name === table.indexes[index]?.fields[0]);
       earlier.clear();
       order.value = index;
-      fill(
-        chips,
-        filterChips(where, filter),
-        first?.nullable && h("span", "hint", ` This order leaves out the rows whose ${first.name} is null.`),
-      );
+      fill(chips, filterChips(where, filter), orderHints(table, index));
     });
     follow(signal, ["where", "index", "after"], () => fill(rows, page(table, earlier, counter(table))));
     let last = "";
