@@ -1,11 +1,20 @@
 //! The macros of `rkv-tables`, which exports them. An error points at the author's token, and names the fix.
 
+// A dependency on `rkv-tuple` would make each service compile serde twice.
+#[path = "../../tuple/src/cron.rs"]
+#[expect(dead_code, unreachable_pub, reason = "only the parser is needed")]
+mod cron;
 mod data;
 mod heuristics;
+mod index;
 mod outbox;
+mod schedule;
 mod service;
 mod syntax;
 mod table;
+#[path = "../../tuple/src/time.rs"]
+#[expect(dead_code, unreachable_pub, reason = "for `cron`")]
+mod time;
 
 use proc_macro::TokenStream;
 use proc_macro2::TokenStream as Tokens;
@@ -18,7 +27,8 @@ use syn::{Error, Ident, Item, Result, parse_macro_input};
 /// | on a field | |
 /// | --- | --- |
 /// | `#[key]` | part of the key, in the order of the fields |
-/// | `#[index]`, `#[unique]` | an index with the constant `BY_FIELD`. A row whose first field is `None` is not in it |
+/// | `#[index]`, `#[unique]` | an index with the constant `BY_FIELD`. A row whose first field is `None` is not in it. A `Vec` or `BTreeSet` has an entry for each item |
+/// | `#[index(nulls)]`, `#[unique(nulls)]` | an index that also has the rows with `None` or an empty list |
 /// | `#[timer(function)]` | an index on an `Option<Steady>` or `Option<Timestamp>`. At that time the field is cleared, and the function gets the row |
 /// | `#[serde(default)]`, `#[serde(rename = "..")]` | the value of rows without the field, and its name in JSON |
 /// | `#[serde(alias = "..")]` | the name under which a renamed field is stored |
@@ -26,6 +36,7 @@ use syn::{Error, Ident, Item, Result, parse_macro_input};
 /// | after the name | |
 /// | --- | --- |
 /// | `index(name(a, b))`, `unique(name(a, b))` | an index of several fields, with the constant `BY_NAME` |
+/// | `nulls(name)` | that index also has the rows whose first field is `None` |
 /// | `alias = old` | the name under which a renamed table is stored |
 /// | `changes` | each write is an event |
 /// | `version = 2, from = Old` | stored rows are read as an `Old`, and converted by `From<Old>` |
@@ -48,7 +59,9 @@ pub fn table(options: TokenStream, item: TokenStream) -> TokenStream {
 /// | --- | --- |
 /// | `tables(Booking, Show)` | the tables that it uses |
 /// | `events(sold = Booking)` | kinds of events with their data, each with a constant such as `SOLD` |
-/// | `outboxes(mail = Mail)` | outboxes with the data of their messages, each with a constant such as `MAIL`. With options: `mail(data = Mail, reply = Self::mailed, attempts = 5, alias = old)`, or `feed(changes(Booking))` |
+/// | `outboxes(mail = Mail)` | outboxes with the data of their messages, each with a constant such as `MAIL`. With options: `mail(data = Mail, reply = Self::mailed, failed = Self::bounced, attempts = 5, alias = old)`, or `feed(changes(Booking))` |
+/// | `crons(digest("0 9 * * *") = Self::digest)` | functions that run on a schedule, in UTC |
+/// | `init = Self::seed` | a function that runs once for each machine |
 /// | `drop(old_bookings)` | tables whose rows are deleted at the activation |
 /// | `name = ".."` | instead of the package's. All versions need the same |
 /// | `protocols("..")` | further protocols for its description |

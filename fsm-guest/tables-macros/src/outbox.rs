@@ -15,6 +15,7 @@ pub(crate) struct Outbox {
     ident: Ident,
     data: Option<Type>,
     reply: Option<Path>,
+    failed: Option<Path>,
     attempts: Option<LitInt>,
     alias: Option<Ident>,
     changes: Vec<Path>,
@@ -26,6 +27,7 @@ impl Outbox {
             ident: item.path.require_ident()?.clone(),
             data: None,
             reply: None,
+            failed: None,
             attempts: None,
             alias: None,
             changes: Vec::new(),
@@ -35,11 +37,16 @@ impl Outbox {
         } else if item.input.peek(syn::token::Paren) {
             item.parse_nested_meta(|option| outbox.add(&option))?;
         }
-        match (outbox.changes.is_empty(), &outbox.data, &outbox.reply) {
+        match (
+            outbox.changes.is_empty(),
+            &outbox.data,
+            outbox.reply.as_ref().or(outbox.failed.as_ref()),
+        ) {
             (true, Some(_), _) | (false, None, None) => Ok(outbox),
-            (false, None, Some(reply)) => {
-                misplaced(reply, "an outbox with `changes` takes no replies")
-            }
+            (false, None, Some(reply)) => misplaced(
+                reply,
+                "an outbox with `changes` takes no replies, and has no `failed`",
+            ),
             _ => misplaced(&outbox.ident, USAGE),
         }
     }
@@ -48,11 +55,12 @@ impl Outbox {
         match option.path.require_ident()?.to_string().as_str() {
             "data" => self.data = Some(option.value()?.parse()?),
             "reply" => self.reply = Some(option.value()?.parse()?),
+            "failed" => self.failed = Some(option.value()?.parse()?),
             "attempts" => self.attempts = Some(option.value()?.parse()?),
             "alias" => self.alias = Some(option.value()?.parse()?),
             "changes" => self.changes.extend(list::<Path>(option)?),
             _ => return Err(option.error(
-                "unknown option; there are `data = Type`, `reply = function`, `attempts = 100`, `changes(..)` and `alias = old`",
+                "unknown option; there are `data = Type`, `reply = function`, `failed = function`, `attempts = 100`, `changes(..)` and `alias = old`",
             )),
         }
         Ok(())
@@ -88,20 +96,29 @@ impl Outbox {
             .attempts
             .as_ref()
             .map_or(quote!(#info::ATTEMPTS), |it| quote!(#it));
-        let reply = self.reply.as_ref().map_or(quote!(None), |function| quote!(Some(::rkv_tables::untyped::Reply {
-            describe: &|generator| ::rkv_tables::generated::describe_reply::<#data, _>(#function, generator),
-            read: &|json| ::rkv_tables::generated::parse::<#data>(json.as_bytes()).map(|_| ()),
-            check: &::rkv_tables::generated::check_data::<#data>,
-            run: &|tx, json| ::rkv_tables::generated::run_reply::<#data, _>(#function, tx, json),
-        })));
+        let reply_of = |function: &Path, reply: TokenStream| {
+            quote!(::rkv_tables::untyped::Reply {
+                describe: &|generator| ::rkv_tables::generated::describe_reply::<#data, #reply>(#function, generator),
+                read: &|json| ::rkv_tables::generated::parse::<#data>(json.as_bytes()).map(|_| ()),
+                check: &::rkv_tables::generated::check_data::<#data>,
+                run: &|tx, json| ::rkv_tables::generated::run_reply::<#data, #reply>(#function, tx, json),
+            })
+        };
+        let reply = self.reply.as_ref().map(|it| reply_of(it, quote!(_)));
+        let reply = reply.map_or(quote!(None), |it| quote!(Some(#it)));
+        let mut rows = quote!(#info {
+            data: #describe,
+            reply: #reply,
+            attempts: #attempts,
+            changes: &[#(<#changes as ::rkv_tables::Table>::LAYOUT.name),*],
+        });
+        if let Some(function) = &self.failed {
+            let failed = reply_of(function, quote!(::std::string::String));
+            rows = quote!(::rkv_tables::untyped::WithFailed(#rows, #failed));
+        }
         Ok(quote!(::rkv_tables::untyped::TableInfo {
             layout: &#info::layout(#name, #stored),
-            rows: &#info {
-                data: #describe,
-                reply: #reply,
-                attempts: #attempts,
-                changes: &[#(<#changes as ::rkv_tables::Table>::LAYOUT.name),*],
-            },
+            rows: &#rows,
         }))
     }
 }

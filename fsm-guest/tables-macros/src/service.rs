@@ -12,6 +12,7 @@ use syn::{
 
 use crate::heuristics::{flattened, notes};
 use crate::outbox::Outbox;
+use crate::schedule::Schedules;
 use crate::syntax::list;
 use crate::{constant, misplaced, name_of};
 
@@ -26,6 +27,8 @@ struct Options {
     dropped: Vec<String>,
     events: Vec<(Ident, Type)>,
     outboxes: Vec<Outbox>,
+    schedules: Schedules,
+    init: Option<Path>,
 }
 
 impl Options {
@@ -48,8 +51,10 @@ impl Options {
                 Ok(())
             })?,
             "outboxes" => option.parse_nested_meta(|item| Outbox::parse(&item).map(|it| self.outboxes.push(it)))?,
+            "crons" => option.parse_nested_meta(|item| self.schedules.add(&item))?,
+            "init" => self.init = Some(option.value()?.parse()?),
             _ => return Err(option.error(
-                "unknown option; there are `tables(..)`, `events(..)`, `outboxes(..)`, `drop(..)`, `protocols(..)` and `name = \"..\"`",
+                "unknown option; there are `tables(..)`, `events(..)`, `outboxes(..)`, `crons(..)`, `init = function`, `drop(..)`, `protocols(..)` and `name = \"..\"`",
             )),
         }
         Ok(())
@@ -88,11 +93,13 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
         });
         events.push(quote!((#name, &::rkv_tables::generated::referenced::<#data>)));
     }
-    let mut outboxes = Vec::new();
+    let mut built_in = Vec::new();
     for outbox in &parsed.outboxes {
         constants.extend(outbox.constant()?);
-        outboxes.push(outbox.table()?);
+        built_in.push(outbox.table()?);
     }
+    built_in.extend(parsed.schedules.table());
+    let init = parsed.init.iter();
     let name = parsed.name.as_ref();
     let name = name.map_or(quote!(env!("CARGO_PKG_NAME")), |name| quote!(#name));
     let (protocols, tables, dropped) = (&parsed.protocols, &parsed.tables, &parsed.dropped);
@@ -112,13 +119,17 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
                         version: env!("CARGO_PKG_VERSION"),
                         language: ::rkv_tables::untyped::Language::Rust,
                         protocols: &[#(#protocols),*],
-                        tables: &[#(::rkv_tables::generated::table_of::<#tables>(),)* #(#outboxes),*],
+                        tables: &[#(::rkv_tables::generated::table_of::<#tables>(),)* #(#built_in),*],
                         dropped: &[#(#dropped),*],
                         commands: &[#(#commands),*],
                         queries: &[#(#queries),*],
                         events: &[#(#events),*],
                     } }
                 }
+
+                #(fn init() -> Option<::rkv_tables::untyped::Routine> {
+                    Some(&|tx| #init(tx))
+                })*
             }
         };
 

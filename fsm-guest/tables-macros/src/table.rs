@@ -8,31 +8,14 @@ use syn::parse::Parser;
 use syn::spanned::Spanned;
 use syn::{Attribute, Error, Ident, ItemStruct, LitInt, LitStr, Path, Result, Token, Type};
 
-use crate::syntax::{last_segment, type_arguments};
+use crate::index::{Field, Index, optional, parts};
+use crate::syntax::list;
 use crate::{constant, data, misplaced, name_of};
 
 /// The maximum number of fields in a key or an index. `rkv_tables::Prefix` is implemented for tuples up to this size.
 const MAX_PARTS: usize = 5;
 
 const MARKS: [&str; 4] = ["key", "index", "unique", "timer"];
-
-#[derive(Clone)]
-struct Field {
-    ident: Ident,
-    /// The name in JSON, and the name in stored rows. They differ after a rename.
-    name: String,
-    stored: String,
-    ty: Type,
-}
-
-struct Index {
-    ident: Ident,
-    name: String,
-    stored: String,
-    fields: Vec<Field>,
-    unique: bool,
-    timer: Option<Path>,
-}
 
 #[derive(Default)]
 struct Table {
@@ -44,6 +27,8 @@ struct Table {
     fields: Vec<Field>,
     key: Vec<Field>,
     indexes: Vec<Index>,
+    /// The indexes that the option `nulls` names.
+    with_nulls: Vec<Ident>,
 }
 
 pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<TokenStream> {
@@ -68,6 +53,16 @@ pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<Token
         .iter_mut()
         .for_each(crate::heuristics::notes::add_map_keys);
     syn::meta::parser(|option| table.add_option(&option)).parse2(options)?;
+    for name in &table.with_nulls {
+        match table
+            .indexes
+            .iter_mut()
+            .find(|it| it.ident == *name && it.timer.is_none())
+        {
+            Some(index) => index.nulls = true,
+            None => return misplaced(name, "there is no such index"),
+        }
+    }
     table.check(&row.ident)?;
     table.implement(row)
 }
@@ -93,10 +88,13 @@ impl Table {
             return misplaced(float, message);
         }
         for mark in marks {
+            let is_index = mark.path().is_ident("index") || mark.path().is_ident("unique");
+            let nulls = is_index && mark.parse_args::<Ident>().is_ok_and(|it| it == "nulls");
             let timer = match mark.path().is_ident("timer") {
                 true => Some(timer_of(mark, &field)?),
+                false if nulls => None,
                 false => mark.meta.require_path_only().map(|_| None).map_err(|_| {
-                    let fix = "this takes no options; for several fields write `#[table(.., index(name(a, b)))]`";
+                    let fix = "only an index takes an option, `nulls`; for several fields write `#[table(.., index(name(a, b)))]`";
                     Error::new_spanned(mark, fix)
                 })?,
             };
@@ -110,6 +108,7 @@ impl Table {
                 stored: field.stored.clone(),
                 fields: vec![field.clone()],
                 unique: mark.path().is_ident("unique"),
+                nulls,
                 timer,
             });
         }
@@ -125,12 +124,13 @@ impl Table {
             "changes" if is_word => self.emits_changes = true,
             "version" => self.version = Some(option.value()?.parse()?),
             "alias" => self.alias = Some(option.value()?.parse()?),
+            "nulls" => self.with_nulls.extend(list::<Ident>(option)?),
             "from" => self.from = Some(option.value()?.parse()?),
             kind @ ("index" | "unique") => {
                 option.parse_nested_meta(|index| self.add_index(&index, kind == "unique"))?;
             }
             _ => return Err(option.error(
-                "unknown option; there are `index(name(a, b))`, `unique(name(a, b))`, `changes`, `alias = old`, `version = 2` and `from = Old`",
+                "unknown option; there are `index(name(a, b))`, `unique(name(a, b))`, `nulls(name)`, `changes`, `alias = old`, `version = 2` and `from = Old`",
             )),
         }
         Ok(())
@@ -159,6 +159,7 @@ impl Table {
             ident,
             fields,
             unique,
+            nulls: false,
             timer: None,
         });
         Ok(())
@@ -183,6 +184,7 @@ impl Table {
             return misplaced(&field.ident, message);
         }
         for (at, index) in self.indexes.iter().enumerate() {
+            index.check()?;
             let is_same = |it: &Index| it.ident == index.ident || it.stored == index.stored;
             if self.indexes[..at].iter().any(is_same) {
                 let fix = "there is an index of this name already; `#[unique]` and `#[timer]` are indexes, too";
@@ -247,7 +249,7 @@ impl Table {
         });
         let [mut infos, mut constants, mut packs, mut timers] = [const { Vec::new() }; 4];
         for (at, index) in self.indexes.iter().enumerate() {
-            let (names, types, pack) = parts(&index.fields);
+            let (names, types, pack) = index.parts();
             let (name, stored, unique, timer) = (
                 &index.name,
                 &index.stored,
@@ -276,6 +278,7 @@ impl Table {
                 }));
             }
         }
+        let options = self.indexes.iter().map(Index::options);
         Ok(quote! {
             #[allow(dead_code, reason = "a timer or a unique index needs no query")]
             impl #ident {
@@ -298,6 +301,7 @@ impl Table {
                     emits_changes: #emits_changes,
                 };
                 const FORMER: Option<::rkv_tables::generated::Former<Self>> = #former;
+                const INDEX_OPTIONS: &'static [::rkv_tables::untyped::IndexOptions] = &[#(#options),*];
 
                 fn pack_key(&self, key: &mut Vec<u8>) {
                     #pack_key
@@ -315,37 +319,6 @@ impl Table {
             }
         })
     }
-}
-
-/// Returns the names of `fields`, the tuple of their types, and the statements that append their values to `key`. The
-/// statements return `None` if the first field is `None`.
-fn parts(fields: &[Field]) -> (TokenStream, TokenStream, TokenStream) {
-    let names = fields.iter().map(|field| &field.name);
-    let types = fields.iter().map(|it| optional(&it.ty).unwrap_or(&it.ty));
-    let packs = fields
-        .iter()
-        .enumerate()
-        .map(|(at, Field { ident, ty, .. })| match optional(ty) {
-            None => quote!(<#ty as ::rkv_tables::KeyPart>::pack(&self.#ident, key);),
-            Some(ty) if at == 0 => {
-                quote!(<#ty as ::rkv_tables::KeyPart>::pack(self.#ident.as_ref()?, key);)
-            }
-            Some(ty) => quote!(match &self.#ident {
-                Some(value) => <#ty as ::rkv_tables::KeyPart>::pack(value, key),
-                None => ::rkv_tables::untyped::tuple::pack_null(key),
-            }),
-        });
-    (
-        quote!(&[#(#names),*]),
-        quote!((#(#types,)*)),
-        quote!(#(#packs)*),
-    )
-}
-
-/// The `T` of an `Option<T>`.
-fn optional(ty: &Type) -> Option<&Type> {
-    let option = last_segment(ty).filter(|it| it.ident == "Option")?;
-    type_arguments(&option.arguments).next()
 }
 
 fn float_in(tokens: TokenStream) -> Option<Ident> {

@@ -7,7 +7,9 @@ use std::fmt;
 use schemars::{Schema, SchemaGenerator};
 use serde::Serialize;
 
+use crate::index::IndexOptions;
 use crate::language::Language;
+use crate::schedules::Routine;
 use crate::{Db, Result, Tx};
 
 /// Returns the JSON Schema of a type. It may refer to definitions that it adds to the generator.
@@ -20,7 +22,8 @@ pub struct Row {
     pub json: Vec<u8>,
     /// The key, as a tuple.
     pub key: Vec<u8>,
-    /// The values for each index of the table, as tuples. `None` if the first field of the index is null.
+    /// The values for each index of the table, as tuples. `None` if the row is not in the index. An index on a list has one
+    /// tuple after the other.
     pub values: Vec<Option<Vec<u8>>>,
 }
 
@@ -76,6 +79,47 @@ pub trait RowType: Any {
     ///
     /// The error that the timer's function returns.
     fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()>;
+
+    /// How [`read`](Self::read) derives the values for the index at this position.
+    fn index_options(&self, index: usize) -> IndexOptions {
+        _ = index;
+        IndexOptions::default()
+    }
+}
+
+/// A declaration, such as an outbox, that stands in for the row type of a table of this crate.
+pub(crate) trait BuiltIn: Any {
+    const ROWS: &'static dyn RowType;
+}
+
+impl<T: BuiltIn> RowType for T {
+    fn describe(&self, generator: &mut SchemaGenerator) -> Schema {
+        T::ROWS.describe(generator)
+    }
+
+    fn describe_former(&self, _: &mut SchemaGenerator) -> Option<Schema> {
+        None
+    }
+
+    fn read(&self, json: &[u8]) -> Result<Row, String> {
+        T::ROWS.read(json)
+    }
+
+    fn read_strictly(&self, json: &str) -> Result<Row, String> {
+        T::ROWS.read_strictly(json)
+    }
+
+    fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        T::ROWS.convert(json)
+    }
+
+    fn check_former(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()> {
+        T::ROWS.fire(tx, index, json)
+    }
 }
 
 /// The declaration of a table. Fields are listed by their declared names.
@@ -224,6 +268,12 @@ impl Definition {
 pub trait Service: 'static {
     /// The declaration, which must be the same at every call.
     fn definition() -> &'static Definition;
+
+    /// The function that runs once for each machine, in the first activation of a version that has one.
+    #[must_use]
+    fn init() -> Option<Routine> {
+        None
+    }
 }
 
 impl fmt::Debug for TableInfo {

@@ -95,17 +95,17 @@ impl Job {
         // One damaged row must not keep the index from the others. `rkv machine verify` lists such rows.
         let row = table.rows.read(stored);
         let row = row.inspect_err(|reason| log::error(&row::unreadable(layout, key, reason)));
-        let Some(values) = row.ok().and_then(|mut it| it.values.swap_remove(at)) else {
-            return Ok(());
-        };
-        let checked = tx.check_entry((layout, index, self.id), &values, key);
-        checked.map_err(|failure| match failure.code {
-            DUPLICATE => not_unique(layout, index, &values),
-            _ => format!("{}, in the row {}", failure.message, shown(key)),
-        })?;
-        // A write may have added the entry already, and the entry of a timer may have the mark of a retry by now.
-        if !index.timer || tx.map().get(&entry(self.id, &values, key)).is_none() {
-            tx.add_entry(index, self.id, &values, key);
+        let values = row.ok().and_then(|mut it| it.values.swap_remove(at));
+        for values in table.tuples(at, values.as_deref()) {
+            let checked = tx.check_entry((layout, index, self.id), values, key);
+            checked.map_err(|failure| match failure.code {
+                DUPLICATE => not_unique(layout, index, values),
+                _ => format!("{}, in the row {}", failure.message, shown(key)),
+            })?;
+            // A write may have added the entry already, and the entry of a timer may have the mark of a retry by now.
+            if !index.timer || tx.map().get(&entry(self.id, values, key)).is_none() {
+                tx.add_entry(index, self.id, values, key);
+            }
         }
         Ok(())
     }

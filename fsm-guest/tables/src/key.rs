@@ -1,7 +1,9 @@
 //! The types that can be part of a key, and the keys of the map.
 
+use std::collections::BTreeSet;
+
 use rkv_fsm::stored::Span;
-use rkv_tuple::{Element, end_of, numbered, pack_bool, pack_integer, pack_text};
+use rkv_tuple::{Element, end_of, numbered, pack_bool, pack_integer, pack_null, pack_text};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -54,7 +56,19 @@ pub fn pack_variant(variant: &impl Serialize, key: &mut Vec<u8>) {
     }
 }
 
-/// A value that can be passed for a part of a key: the type itself, a reference to it, or `&str` for a `String`.
+/// Packs each of the values that a field has for an index.
+pub fn pack_each<'a, T: KeyPart + 'a>(
+    values: impl IntoIterator<Item = &'a T>,
+) -> BTreeSet<Vec<u8>> {
+    let packed = |value: &T| {
+        let mut tuple = Vec::new();
+        value.pack(&mut tuple);
+        tuple
+    };
+    values.into_iter().map(packed).collect()
+}
+
+/// A value that can be passed for a part of a key: the type itself, a reference to it, `&str` for a `String`, or an `Option`.
 #[diagnostic::on_unimplemented(message = "this part of the key is a `{Part}`, not a `{Self}`")]
 pub trait Like<Part> {
     /// Appends the value to `key` as a `Part`.
@@ -70,6 +84,15 @@ impl<T: KeyPart> Like<T> for T {
 impl<T: KeyPart> Like<T> for &T {
     fn pack_like(&self, key: &mut Vec<u8>) {
         KeyPart::pack(*self, key);
+    }
+}
+
+impl<T: KeyPart> Like<T> for Option<T> {
+    fn pack_like(&self, key: &mut Vec<u8>) {
+        match self {
+            Some(value) => value.pack(key),
+            None => pack_null(key),
+        }
     }
 }
 

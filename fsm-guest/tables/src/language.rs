@@ -25,6 +25,13 @@ impl Language {
         self.choose("`#[index]`", "`index`")
     }
 
+    pub(crate) fn nulls(self, index: &str) -> String {
+        self.choose(
+            format!("`#[index(nulls)]`, or `nulls({index})` in `#[table]`"),
+            format!("`{{ {index}: {{ fields: [..], nulls: true }} }}`"),
+        )
+    }
+
     pub(crate) fn optional(self) -> &'static str {
         self.choose(
             "an `Option` or `#[serde(default)]`",

@@ -6,6 +6,7 @@
 //! | `(0, "catalog")` | the [`Catalog`], which each call reads |
 //! | `(0, "id")` | the last number of `next_id` |
 //! | `(0, "id", table)` | the last number of a table's own counter |
+//! | `(0, "init")` | exists once [`init`](crate::init) has run: its events that were not emitted yet |
 //! | `(0, "next")` | no timer is due before this steady time |
 //! | `(0, "outboxes")` | the backlog of each [outbox](crate::outbox), by the id of its table |
 //! | `(0, "passed", index)` | not JSON: a timer has handled all entries before this key |
@@ -32,6 +33,7 @@ use crate::key::span_of;
 
 pub(crate) const ARMED: &[u8] = b"\x14\x02armed\0";
 pub(crate) const CATALOG: &[u8] = b"\x14\x02catalog\0";
+pub(crate) const INIT: &[u8] = b"\x14\x02init\0";
 pub(crate) const LAST_ID: &[u8] = b"\x14\x02id\0";
 pub(crate) const NEXT_TIMER: &[u8] = b"\x14\x02next\0";
 pub(crate) const OUTBOXES: &[u8] = b"\x14\x02outboxes\0";

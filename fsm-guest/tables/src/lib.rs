@@ -48,6 +48,8 @@ mod db;
 mod definition;
 mod front_end;
 mod heuristics;
+mod index;
+mod init;
 mod jobs;
 mod json_schema;
 mod key;
@@ -59,6 +61,7 @@ mod operator;
 mod outbox;
 mod row;
 mod scan;
+mod schedules;
 mod schema;
 mod shape;
 #[cfg(not(target_arch = "wasm32"))]
@@ -73,7 +76,7 @@ mod write;
 
 pub use db::Db;
 pub use definition::Service;
-pub use front_end::{Index, Outbox, Rows};
+pub use front_end::{Filtered, Index, Outbox, Partial, Rows};
 pub use key::{KeyPart, Like, Parts, Prefix};
 pub use machine::Machine;
 pub use rkv_fsm::{self, Failure, log};
@@ -94,8 +97,8 @@ pub mod prelude {
     #[cfg(feature = "decimal")]
     pub use crate::Decimal;
     pub use crate::{
-        Cursor, Db, Failure, Finite, Page, Result, Steady, Timestamp, Tx, data, refuse, service,
-        table,
+        Cursor, Db, Failure, Finite, Page, Partial, Result, Steady, Timestamp, Tx, data, refuse,
+        service, table,
     };
 }
 
@@ -111,10 +114,12 @@ pub mod untyped {
         Call, Command, Definition, Describe, FieldInfo, IndexInfo, Layout, Query, Row, RowType,
         TableInfo,
     };
+    pub use crate::index::IndexOptions;
     pub use crate::language::Language;
-    pub use crate::outbox::{OutboxInfo, Reply};
+    pub use crate::outbox::{OutboxInfo, Reply, WithFailed};
     pub use crate::row::{missing, unreadable_with_advice};
     pub use crate::scan::{Found, Scan};
+    pub use crate::schedules::{Routine, Schedule, Schedules};
     pub use crate::text::list;
 }
 
@@ -145,7 +150,7 @@ pub mod generated {
     pub use crate::heuristics::readers::{read_variant, variant_note};
     pub use crate::heuristics::untagged::note_checked;
     pub use crate::heuristics::watched::may_have_flattened;
-    pub use crate::key::pack_variant;
+    pub use crate::key::{pack_each, pack_variant};
     pub use crate::typed::{
         Former, Outcome, Rewriter, Timer, Unreadable, WithoutSerialize, arguments, check,
         check_data, inline, parse, parse_former, referenced, reply, table_of,

@@ -11,7 +11,7 @@ use crate::failure::BUILDING;
 use crate::heuristics::flattened_reader::Caches;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
 use crate::timers::{self, Timers};
-use crate::{Db, Result, Service, Tx, adopt, jobs, operator, outbox, refuse};
+use crate::{Db, Result, Service, Tx, adopt, init, jobs, operator, outbox, refuse};
 
 const PROTOCOL: &str = "rkv:tables@1";
 
@@ -62,7 +62,7 @@ impl<S: Service> StoredMachine for Machine<S> {
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
         let _caches = Caches;
         check_adoptable(&Self::describe(), before)?;
-        adopt::adopt(map, now, S::definition())
+        adopt::adopt(map, now, S::definition(), S::init())
     }
 
     fn apply(
@@ -95,6 +95,9 @@ impl<S: Service> StoredMachine for Machine<S> {
     /// to one row, which is set aside.
     fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
         let _caches = Caches;
+        if S::init().is_some() {
+            init::emit_waiting(map, events);
+        }
         let definition = S::definition();
         let mut catalog: Catalog = layout::read(map, CATALOG);
         let mut tx = Tx::new(map, now, definition, &catalog).of_timers();

@@ -6,12 +6,15 @@ use rkv_fsm::stored::{self, Span};
 use rkv_tuple::{end_of, numbered, pack_null, skip};
 
 use crate::definition::{IndexInfo, TableInfo};
-use crate::failure::MALFORMED;
 use crate::key::{shown, span_of, within};
-use crate::{Cursor, Db, Result, refuse, row};
+use crate::text::malformed;
+use crate::{Cursor, Db, Failure, Result, row};
 
 /// A page takes no further row once it has this many bytes.
 const FULL_PAGE_BYTES: usize = 4 << 20;
+
+/// A packed null.
+const NULL: &[u8] = &[0];
 
 /// A row that a [`Scan`] has found.
 #[derive(Debug)]
@@ -87,20 +90,28 @@ impl<'a> Scan<'a> {
     ///
     /// # Errors
     ///
-    /// [`MALFORMED`] if the cursor is from another table or index.
-    pub fn page(
+    /// [`MALFORMED`](crate::failure::MALFORMED) if the cursor is from another table or index.
+    pub fn page(self, after: Option<Cursor>, limit: usize) -> Result<(Vec<Found>, Option<Cursor>)> {
+        self.page_of(after, limit, |found| Ok(Some(found)))
+    }
+
+    /// Like [`page`](Self::page), with only the rows that `pick` accepts, in the form that it gives them. The last page may be empty.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`page`](Self::page) and of `pick`.
+    pub fn page_of<T, E: From<Failure>>(
         mut self,
         after: Option<Cursor>,
         limit: usize,
-    ) -> Result<(Vec<Found>, Option<Cursor>)> {
+        mut pick: impl FnMut(Found) -> Result<Option<T>, E>,
+    ) -> Result<(Vec<T>, Option<Cursor>), E> {
         // A cursor has a tag instead of the id of the index, so that it stays valid when the index is rebuilt.
         let (tag, id_bytes) = (self.tag(), numbered(self.id).len());
         if let Some(Cursor(cursor)) = after {
             let Some(last) = cursor.strip_prefix(&tag).map(|it| within(self.id, it)) else {
-                return refuse(
-                    MALFORMED,
-                    "the cursor is not the `next` of this query: begin without a cursor",
-                );
+                let message = "the cursor is not the `next` of this query: begin without a cursor";
+                return Err(malformed(message.to_owned()).into());
             };
             match self.is_backwards {
                 true => self.end_before(last),
@@ -113,9 +124,12 @@ impl<'a> Scan<'a> {
                 return Ok((rows, last));
             }
             let found = self.found(&key, value);
-            bytes += found.json.len();
-            rows.push(found);
-            last = Some(Cursor([&tag, &key[id_bytes..]].concat()));
+            let length = found.json.len();
+            if let Some(row) = pick(found)? {
+                bytes += length;
+                rows.push(row);
+                last = Some(Cursor([&tag, &key[id_bytes..]].concat()));
+            }
         }
         Ok((rows, None))
     }
@@ -194,13 +208,23 @@ impl Db<'_> {
     ///
     /// # Errors
     ///
-    /// [`BUILDING`](crate::failure::BUILDING).
+    /// [`BUILDING`](crate::failure::BUILDING). [`MALFORMED`](crate::failure::MALFORMED) if the prefix begins with null, and the
+    /// index lacks such rows.
     pub fn scan(
         &self,
         table: &'static TableInfo,
         index: Option<usize>,
         prefix: &[u8],
     ) -> Result<Scan<'_>> {
+        let lacks_nulls =
+            |at: &usize| prefix.starts_with(NULL) && !table.rows.index_options(*at).nulls;
+        if let Some(at) = index.filter(lacks_nulls) {
+            let (table, index) = (table.layout.name, table.layout.indexes[at].name);
+            let declaration = self.definition.language.nulls(index);
+            return Err(malformed(format!(
+                "the index {table}.{index} lacks the rows whose first field is null: declare it with {declaration}"
+            )));
+        }
         let index = index.map(|at| &table.layout.indexes[at]);
         let id = match index {
             Some(index) => self.complete_index(table, index)?,

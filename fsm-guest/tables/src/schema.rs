@@ -11,14 +11,15 @@ use crate::definition::{Call, Definition, Describe, TableInfo};
 use crate::heuristics::notes;
 use crate::heuristics::untagged::{self, Risk};
 use crate::language::Language;
-use crate::outbox;
 use crate::outbox::calls::{COMMANDS, QUERIES};
+use crate::outbox::{self, WithFailed};
+use crate::schedules;
 use crate::shape::{Fields, fields, stored_fields};
 
 /// A service's types.
 #[derive(Debug)]
 pub(crate) struct Described {
-    /// `tables`, `commands`, `queries`, `events`, `types`, and any `outboxes`.
+    /// `tables`, `commands`, `queries`, `events`, `types`, and any `outboxes` and `schedules`.
     pub(crate) schema: Value,
     /// In the order of the definition.
     pub(crate) tables: Vec<TableFields>,
@@ -71,6 +72,9 @@ impl Generator {
         for (table, info) in outbox::all(definition) {
             let name = table.layout.name;
             schema["outboxes"][name] = json!({ "attempts": info.attempts, "replies": info.reply.is_some(), "changes": info.changes, "stable_ids": true });
+            if WithFailed::of(table).is_some() {
+                schema["outboxes"][name]["failed"] = true.into();
+            }
             let reply = info
                 .reply
                 .as_ref()
@@ -194,6 +198,11 @@ fn schema(definition: &Definition) -> Value {
         for index in layout.indexes.iter().filter(|it| it.stored != it.name) {
             described["indexes"][index.name]["stored"] = index.stored.into();
         }
+        for (at, index) in layout.indexes.iter().enumerate() {
+            if table.rows.index_options(at).nulls {
+                described["indexes"][index.name]["nulls"] = true.into();
+            }
+        }
         tables.insert(layout.name.to_owned(), described);
     }
     let events = definition.events.iter();
@@ -206,6 +215,9 @@ fn schema(definition: &Definition) -> Value {
         "events": events,
     });
     generator.add_outboxes(definition, &mut schema);
+    for schedule in schedules::of(definition).into_iter().flat_map(|it| it.1) {
+        schema["schedules"][schedule.name] = json!({ "cron": schedule.cron });
+    }
     schema["types"] = generator.0.take_definitions(true).into();
     schema
 }

@@ -150,6 +150,15 @@ impl<S: Service> Test<S> {
         self.run(|tx| delivery::acknowledge_first(tx, outbox, &reply))
     }
 
+    /// Rejects the oldest message of an outbox, and passes `error` to the outbox's function `failed`.
+    ///
+    /// # Errors
+    ///
+    /// If there is no message or no such function, and those of the function.
+    pub fn fail(&mut self, outbox: &str, error: &str) -> Result<()> {
+        self.run(|tx| delivery::reject_first(tx, outbox, error))
+    }
+
     /// Activates another version on a copy of the tables. That is also how a rollback works.
     ///
     /// # Errors

@@ -191,6 +191,10 @@ impl<'a> Tx<'a> {
         }
     }
 
+    pub(crate) fn into_events(self) -> Vec<(String, Vec<u8>)> {
+        self.events
+    }
+
     pub(crate) fn map_mut(&mut self) -> &mut Map {
         match &mut self.db.access {
             Access::Write(map) => map,

@@ -80,8 +80,9 @@ pub(crate) fn row(
             ..fault
         }];
     }
-    let of_index = |(index, values): (&IndexInfo, &Option<Vec<u8>>)| {
-        let (values, id) = (values.as_ref()?, db.index_id(table, index));
+    let of_entry = |(at, values): (usize, &[u8])| {
+        let index = &layout.indexes[at];
+        let id = db.index_id(table, index);
         let job = db.catalog.jobs.iter().find(|job| job.id == id);
         if job.is_some_and(|job| *map_key >= *job.rest(db.catalog).start) {
             return None;
@@ -95,12 +96,7 @@ pub(crate) fn row(
             false,
         ))
     };
-    layout
-        .indexes
-        .iter()
-        .zip(&row.values)
-        .filter_map(of_index)
-        .collect()
+    table.entries(&row.values).filter_map(of_entry).collect()
 }
 
 /// The fault of a message whose data the function for replies cannot read.
@@ -129,7 +125,7 @@ pub(crate) fn index_entry(
     let values = row::inspected(table, db.catalog, &stored)?
         .values
         .swap_remove(at);
-    let own = values.map(|it| entry(db.index_id(table, index), &it, key));
-    (own.as_deref() != Some(map_key))
+    let mut own = table.tuples(at, values.as_deref());
+    own.all(|it| entry(db.index_id(table, index), it, key) != map_key)
         .then(|| Fault::of_index(table, index, "has a wrong entry for", key))
 }

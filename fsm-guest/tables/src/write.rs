@@ -1,12 +1,16 @@
 //! Writes rows and updates their indexes, without Rust types.
 
+use std::collections::BTreeSet;
+
 use rkv_tuple::{Element, skip};
 
 use crate::definition::{IndexInfo, Layout, Row, TableInfo};
 use crate::failure::{DUPLICATE, TOO_LONG};
 use crate::key::{entry, has_null, path_of, shown, span_of, within};
+use crate::layout::json;
 use crate::outbox::{self, Change};
 use crate::row::{self, Object};
+use crate::text::malformed;
 use crate::{Db, Result, Tx, refuse, timers};
 
 const MAX_KEY_BYTES: usize = 4 << 10;
@@ -15,6 +19,32 @@ const MAX_KEY_BYTES: usize = 4 << 10;
 type Values<'a> = &'a [Option<Vec<u8>>];
 
 impl Db<'_> {
+    /// The row with a packed key, with the members of the JSON object `fields` in place of its own, for [`Tx::store`].
+    ///
+    /// # Errors
+    ///
+    /// [`NOT_FOUND`](crate::failure::NOT_FOUND). [`MALFORMED`](crate::failure::MALFORMED) if the result is not a row, or has
+    /// another key.
+    pub fn patched(&self, table: &TableInfo, key: &[u8], fields: &[u8]) -> Result<Row> {
+        let layout = table.layout;
+        let Some(old) = self.get_json(table, key) else {
+            return row::missing(layout, key);
+        };
+        let old = row::expect(layout, key, table.rows.read(&old));
+        let patch = || {
+            let mut all = row::object(&old.json)?;
+            all.extend(row::object(fields)?);
+            let new = table
+                .rows
+                .read_strictly(&String::from_utf8_lossy(&json(&all)))?;
+            match new.key == key {
+                true => Ok(new),
+                false => Err("it changes the key: delete the row, and insert another".to_owned()),
+            }
+        };
+        patch().map_err(|reason: String| malformed(format!("a patch of {}: {reason}", layout.name)))
+    }
+
     /// Fails unless the row with `key` can have an entry with `values` in the index with this id.
     pub(crate) fn check_entry(
         &self,
@@ -60,7 +90,7 @@ impl Tx<'_> {
         }
         let before = self.entries_of(table, &row.key, old.as_deref());
         // A partial index cannot prove that a value is unique.
-        for (index, _, new) in moves(layout, &before, &row.values) {
+        for (index, _, new) in moves(table, &before, &row.values) {
             if index.unique && new.is_some_and(|values| !has_null(values)) {
                 self.complete_index(table, index)?;
             }
@@ -93,7 +123,7 @@ impl Tx<'_> {
         let (layout, place, key) = (table.layout, self.place(table), &row.key);
         check_length(layout, "the key", key.len())?;
         self.check_feeds(layout, row)?;
-        for (index, _, new) in moves(layout, before, &row.values) {
+        for (index, _, new) in moves(table, before, &row.values) {
             let Some(values) = new else { continue };
 
             self.check_entry((layout, index, self.index_id(table, index)), values, key)?;
@@ -143,7 +173,7 @@ impl Tx<'_> {
         before: Values<'_>,
         after: Values<'_>,
     ) {
-        for (index, old, new) in moves(table.layout, before, after) {
+        for (index, old, new) in moves(table, before, after) {
             let id = self.index_id(table, index);
             if let Some(old) = old.map(|values| entry(id, values, key)) {
                 if index.timer {
@@ -195,17 +225,30 @@ impl Tx<'_> {
     }
 }
 
-/// The indexes in which a row's values change, with the old and the new values.
+/// The entries of a row that change, each with its index, its old tuple and its new tuple.
 fn moves<'a>(
-    layout: &'a Layout,
+    table: &'a TableInfo,
     before: Values<'a>,
     after: Values<'a>,
 ) -> impl Iterator<Item = (&'a IndexInfo, Option<&'a [u8]>, Option<&'a [u8]>)> {
-    let all = layout.indexes.iter().enumerate().map(move |(at, index)| {
-        let [old, new] = [before, after].map(|it| it.get(at).and_then(Option::as_deref));
-        (index, old, new)
-    });
-    all.filter(|(_, old, new)| old != new)
+    table
+        .layout
+        .indexes
+        .iter()
+        .enumerate()
+        .flat_map(move |(at, index)| {
+            let [old, new] = [before, after].map(|it| it.get(at).and_then(Option::as_deref));
+            let (mut whole, mut items) = ((old != new).then_some((index, old, new)), Vec::new());
+            if whole
+                .take_if(|_| table.rows.index_options(at).has_list)
+                .is_some()
+            {
+                let [old, new] = [old, new].map(|it| BTreeSet::from_iter(table.tuples(at, it)));
+                items.extend(old.difference(&new).map(|it| (index, Some(*it), None)));
+                items.extend(new.difference(&old).map(|it| (index, None, Some(*it))));
+            }
+            whole.into_iter().chain(items)
+        })
 }
 
 pub(crate) fn check_length(layout: &Layout, what: &str, bytes: usize) -> Result<()> {

@@ -3,6 +3,7 @@
 //! The encoding is that of [FoundationDB](https://github.com/apple/foundationdb/blob/main/design/tuple.md), with an
 //! additional type for decimals. Modules and the host share this crate, so that both derive the same key from a value.
 
+pub mod cron;
 mod decimal;
 mod kind;
 pub mod text;

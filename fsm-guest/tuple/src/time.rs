@@ -70,7 +70,7 @@ pub fn format(ms: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
-fn number(digits: &str) -> Option<u32> {
+pub(crate) fn number(digits: &str) -> Option<u32> {
     let is_plain = digits.bytes().all(|it| it.is_ascii_digit());
     digits.parse().ok().filter(|_| is_plain)
 }

@@ -4,7 +4,7 @@ use rkv_tuple::{numbered, skip};
 
 use super::{AT_ONCE, Adoption};
 use crate::columns::{Stored, StoredIndex};
-use crate::definition::{IndexInfo, Layout};
+use crate::definition::{IndexInfo, Layout, TableInfo};
 use crate::jobs::not_unique;
 use crate::key::{has_null, span_of};
 use crate::shape::Fields;
@@ -13,11 +13,17 @@ use crate::shape::Fields;
 /// marker makes a module of either kind rebuild an index that the other kind has written.
 const WITH_NULLS: &str = "$null";
 
-fn stored_fields(layout: &Layout, index: &IndexInfo, fields: &Fields) -> Vec<String> {
-    let mut names = layout.stored_names(index.fields);
+/// Likewise for an index that also has the rows whose first field is null.
+const FROM_NULL: &str = "$first_null";
+
+fn stored_fields(table: &TableInfo, at: usize, fields: &Fields) -> Vec<String> {
+    let mut names = table.layout.stored_names(table.layout.indexes[at].fields);
     let is_optional = |name: &String| fields.get(name).is_some_and(|it| it.shape.has_null());
     if names.iter().skip(1).any(is_optional) {
         names.push(WITH_NULLS.to_owned());
+    }
+    if table.rows.index_options(at).nulls {
+        names.push(FROM_NULL.to_owned());
     }
     names
 }
@@ -27,17 +33,18 @@ impl Adoption<'_> {
     /// `renamed` has the fields whose variants get former names back, which `stored` no longer shows.
     pub(super) fn remove_indexes(
         &mut self,
-        layout: &Layout,
+        table: &TableInfo,
         fields: &Fields,
         renamed: &[String],
         stored: &mut Stored,
     ) {
+        let layout = table.layout;
         let packs_alike =
             |name: &String| !renamed.contains(name) && stored.packs_alike(layout, name, fields);
         let is_kept = |(name, old): &(&String, &StoredIndex)| {
-            layout.indexes.iter().any(|new| {
+            layout.indexes.iter().enumerate().any(|(at, new)| {
                 new.stored == *name
-                    && stored_fields(layout, new, fields) == old.fields
+                    && stored_fields(table, at, fields) == old.fields
                     && layout.stored_names(new.fields).iter().all(packs_alike)
             })
         };
@@ -54,13 +61,14 @@ impl Adoption<'_> {
 
     pub(super) fn take_index(
         &mut self,
-        (layout, index): (&Layout, &IndexInfo),
+        (table, at): (&TableInfo, usize),
         fields: &Fields,
         stored: &mut Stored,
         is_empty: bool,
     ) {
+        let (layout, index) = (table.layout, &table.layout.indexes[at]);
         let new = StoredIndex {
-            fields: stored_fields(layout, index, fields),
+            fields: stored_fields(table, at, fields),
             unique: index.unique,
         };
         match stored.indexes.insert(index.stored.to_owned(), new) {
@@ -89,8 +97,12 @@ impl Adoption<'_> {
     pub(super) fn expect_unique(&mut self, layout: &Layout, before: &Stored) {
         for index in layout.indexes.iter().filter(|it| it.unique) {
             let fields = layout.stored_names(index.fields);
-            let is_same =
-                |old: &StoredIndex| old.fields.iter().filter(|it| *it != WITH_NULLS).eq(&fields);
+            let is_same = |old: &StoredIndex| {
+                old.fields
+                    .iter()
+                    .filter(|it| ![WITH_NULLS, FROM_NULL].contains(&it.as_str()))
+                    .eq(&fields)
+            };
             if !before
                 .indexes
                 .get(index.stored)

@@ -21,9 +21,10 @@ use crate::heuristics::earlier_maps::lacks_map;
 use crate::layout::{
     self, CATALOG, Catalog, Job, Kind, LAST_ID, Place, SCHEMA, SHAPES, State, json, own_key,
 };
+use crate::schedules::Routine;
 use crate::schema::{self, Described, TableFields};
 use crate::timers::Timers;
-use crate::{Result, Tx, jobs, refuse};
+use crate::{Result, Tx, init, jobs, refuse};
 
 /// The number of rows that the activation itself migrates, while commands wait. Larger jobs run in the background.
 const AT_ONCE: u64 = 10_000;
@@ -49,7 +50,12 @@ struct Adoption<'a> {
     lost_fields: BTreeMap<&'static str, Vec<String>>,
 }
 
-pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definition) -> Result<()> {
+pub(crate) fn adopt(
+    map: &mut Map,
+    now: &Context,
+    definition: &'static Definition,
+    init: Option<Routine>,
+) -> Result<()> {
     if map.get(SHAPES).is_none() && map.count(&Span::all(), 1) > 0 {
         return refuse(FOREIGN_SNAPSHOT, "the state was not written with tables");
     }
@@ -83,6 +89,10 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
     if !adoption.reasons.is_empty() {
         return refuse(FOREIGN_SNAPSHOT, all_of(&adoption.reasons));
     }
+    let init = init.filter(|_| !init::has_run(adoption.map));
+    adoption
+        .changes
+        .extend(init.map(|_| "`init` runs".to_owned()));
     described.schema["changes"] = adoption.changes.into();
     described.schema["warnings"] = adoption.warnings.into();
     described.schema["way_back"] = adoption.way_back.into();
@@ -93,7 +103,7 @@ pub(crate) fn adopt(map: &mut Map, now: &Context, definition: &'static Definitio
     map.set(SHAPES, &json(&shapes));
     map.set(CATALOG, &json(&catalog));
     Timers::restart(&mut Tx::new(map, now, definition, &catalog));
-    Ok(())
+    init.map_or(Ok(()), |it| init::run(map, now, definition, &catalog, it))
 }
 
 /// Joins the reasons into one line, and logs the reasons that do not fit.
@@ -212,7 +222,7 @@ impl Adoption<'_> {
         }
         let before = stored.clone();
         self.note_way_back(layout, fields, &before);
-        self.remove_indexes(layout, fields, &renamed, stored);
+        self.remove_indexes(table, fields, &renamed, stored);
         if layout.version > stored.version {
             self.begin_conversion(layout, new, stored);
         } else if let Some(former) = new.former.as_ref().filter(|_| is_converting) {
@@ -245,8 +255,8 @@ impl Adoption<'_> {
             job.carried
                 .retain(|name, _| stored.carried().any(|it| it == name));
         }
-        for index in layout.indexes {
-            self.take_index((layout, index), fields, stored, is_new);
+        for at in 0..layout.indexes.len() {
+            self.take_index((table, at), fields, stored, is_new);
         }
         if !is_new {
             self.survey(table, fields, &before);

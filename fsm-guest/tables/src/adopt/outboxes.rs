@@ -126,8 +126,9 @@ impl Adoption<'_> {
         let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
         let (new, flattened) = fields_of(info);
         self.note_way_back_of_messages(table.layout, &new, stored);
-        let adds_replies = info.reply.is_some() && !stored.takes_replies;
-        stored.takes_replies = info.reply.is_some();
+        let has_reader = Reply::of(table).is_some();
+        let adds_replies = has_reader && !stored.takes_replies;
+        stored.takes_replies = has_reader;
         stored.has_replies |= adds_replies;
         let former = std::mem::replace(&mut stored.flattened, flattened);
         let earlier = std::mem::replace(&mut stored.last_message, newest);
@@ -152,7 +153,7 @@ impl Adoption<'_> {
             true => old.unread(&new),
             false => old.removed(&new),
         };
-        self.warnings.extend(removed.iter().filter(|_| info.reply.is_some()).map(|field| {
+        self.warnings.extend(removed.iter().filter(|_| has_reader).map(|field| {
             format!("the function for replies no longer gets `{field}` of the messages that wait in {name}")
         }));
         let misfit = self.narrow_messages(table.layout, &new, old);
@@ -176,7 +177,7 @@ impl Adoption<'_> {
             }));
         }
         let renamed = match read.misreading {
-            Some(it) => (may_rename || info.reply.is_some() || is_forgotten).then_some(it),
+            Some(it) => (may_rename || has_reader || is_forgotten).then_some(it),
             None if !may_rename => None,
             None if has_edited && adds_replies => {
                 Some("too many of them may be from an import or an edit to be checked".to_owned())
@@ -187,14 +188,14 @@ impl Adoption<'_> {
             }),
         };
         // A version that adds a function for replies must not inherit a change that was only warned about.
-        let inherited = stored.misread.clone().filter(|_| info.reply.is_some());
+        let inherited = stored.misread.clone().filter(|_| has_reader);
         // A later activation finds these again, unless its type has corrected them.
         let recurring = old.misreadings(name, &new, language);
         let lasting = misreadings.iter().find(|it| !recurring.contains(it));
         stored.misread = lasting.cloned().or(stored.misread.take());
         let misread = misreadings.into_iter().next().or(renamed);
         // Without a function for replies, only the receiver reads the data, and may know both types.
-        let messages = if info.reply.is_some() {
+        let messages = if has_reader {
             &mut self.reasons
         } else {
             &mut self.warnings

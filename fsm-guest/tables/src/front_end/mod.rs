@@ -1,6 +1,7 @@
 //! The front end for Rust: the methods of [`Db`] and [`Tx`] for tables whose rows are structs, and for outboxes.
 
 mod outboxes;
+mod partial;
 mod rows;
 
 use std::any::Any;
@@ -15,7 +16,8 @@ use crate::scan::Scan;
 use crate::typed::{Table, Typed, key_of, parse, read_back};
 use crate::{Db, Parts, Prefix, Result, Tx, refuse, row};
 pub use outboxes::{Outbox, describe_reply, run_reply};
-pub use rows::Rows;
+pub use partial::Partial;
+pub use rows::{Filtered, Rows};
 
 fn packed<Key, Rest>(prefix: &impl Prefix<Key, Rest>) -> Vec<u8> {
     let mut tuple = Vec::with_capacity(32);

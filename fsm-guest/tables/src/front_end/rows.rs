@@ -1,5 +1,6 @@
 //! Iterates over rows as structs.
 
+use std::fmt;
 use std::marker::PhantomData;
 use std::ops::RangeBounds;
 
@@ -46,6 +47,12 @@ impl<'a, T: Table, Rest> Rows<'a, T, Rest> {
         Self::new(self.scan.backwards())
     }
 
+    /// Only the rows that `keep` accepts. All other rows are still read, so prefer an index for a large table.
+    pub fn filter<F: FnMut(&T) -> bool>(self, keep: F) -> Filtered<'a, T, F> {
+        let rows = Rows::new(self.scan);
+        Filtered { rows, keep }
+    }
+
     /// Up to `limit` rows after a cursor: at least one if there is any, and fewer if they have more than 4 MiB.
     ///
     /// # Errors
@@ -68,5 +75,39 @@ impl<T: Table, Rest> Iterator for Rows<'_, T, Rest> {
     /// Counts without decoding rows. The time is still proportional to their number.
     fn count(self) -> usize {
         self.scan.count()
+    }
+}
+
+/// The result of [`Rows::filter`].
+#[must_use = "rows are read only when they are iterated"]
+pub struct Filtered<'a, T, F> {
+    rows: Rows<'a, T, ()>,
+    keep: F,
+}
+
+impl<T: Table, F: FnMut(&T) -> bool> Filtered<'_, T, F> {
+    /// Like [`Rows::page`]. The last page may be empty.
+    ///
+    /// # Errors
+    ///
+    /// As [`Rows::page`].
+    pub fn page(mut self, after: Option<Cursor>, limit: usize) -> Result<Page<T>> {
+        let pick = |found| -> Result<_> { Ok(Some(decode::<T>(found)).filter(&mut self.keep)) };
+        let (items, next) = self.rows.scan.page_of(after, limit, pick)?;
+        Ok(Page { items, next })
+    }
+}
+
+impl<T: Table, F: FnMut(&T) -> bool> Iterator for Filtered<'_, T, F> {
+    type Item = T;
+
+    fn next(&mut self) -> Option<T> {
+        self.rows.find(&mut self.keep)
+    }
+}
+
+impl<T, F> fmt::Debug for Filtered<'_, T, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Filtered").finish_non_exhaustive()
     }
 }

@@ -236,8 +236,8 @@ impl Batch<'_> {
         self.check_kept(db, layout, &kept)?;
         check_length(layout, "the key", row.key.len())?;
         let mut claims = vec![format!("key {}", rkv_tuple::to_json(&row.key))];
-        for (index, values) in layout.indexes.iter().zip(&row.values) {
-            let Some(values) = values else { continue };
+        for (at, values) in table.entries(&row.values) {
+            let index = &layout.indexes[at];
             check_length(layout, index.name, values.len() + row.key.len())?;
             if index.unique && !has_null(values) {
                 claims.push(format!("{} {}", index.name, rkv_tuple::to_json(values)));
@@ -256,7 +256,10 @@ impl Batch<'_> {
             }
         }
         let bytes = |stored: &[u8], values: &[Option<Vec<u8>>]| {
-            let pairs = values.iter().flatten().map(Vec::len).chain([stored.len()]);
+            let pairs = table
+                .entries(values)
+                .map(|it| it.1.len())
+                .chain([stored.len()]);
             pairs
                 .map(|it| (PAIR_BYTES + row.key.len() + it) as i64)
                 .sum::<i64>()

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, IndexInfo, Layout, TableInfo};
 use crate::failure::MALFORMED;
+use crate::index::IndexOptions;
 use crate::key::{entry, span_of};
 use crate::layout::{self, CATALOG, Catalog, LAST_ID, State, json, own_key};
 use crate::row::{self, Object};
@@ -300,9 +301,16 @@ fn entries(
         let id = db.index_id(table, index);
         let values = match &read {
             Some(values) => Some(values[at].clone()),
-            None => guess_values(stored, &layout.stored_names(index.fields)),
+            None => guess_values(
+                stored,
+                &layout.stored_names(index.fields),
+                table.rows.index_options(at),
+            ),
         };
-        let exists = |values: &Vec<u8>| db.map().get(&entry(id, values, key)).is_some();
+        let exists = |values: &[u8]| {
+            let mut tuples = table.tuples(at, Some(values));
+            tuples.all(|it| db.map().get(&entry(id, it, key)).is_some())
+        };
         match values {
             Some(None) => return None,
             Some(Some(values)) if exists(&values) => return Some(values),
@@ -317,11 +325,15 @@ fn entries(
 }
 
 /// Packs fields of a row by their JSON types. The inner `None` means that the row is not in the index.
-fn guess_values(stored: &[u8], fields: &[String]) -> Option<Option<Vec<u8>>> {
+fn guess_values(
+    stored: &[u8],
+    fields: &[String],
+    options: IndexOptions,
+) -> Option<Option<Vec<u8>>> {
     let (row, mut values) = (row::object(stored).ok()?, Vec::new());
     for name in fields {
         let json = row.get(name.as_str())?.get();
-        if json == "null" && values.is_empty() {
+        if json == "null" && values.is_empty() && !options.nulls {
             return Some(None);
         }
         let mut kinds = [KeyKind::Integer, KeyKind::Bool, KeyKind::Text].into_iter();

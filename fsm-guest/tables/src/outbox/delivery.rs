@@ -8,6 +8,7 @@ use super::calls::{
     Ack, Acknowledged, After, Discard, Fail, Handled, Leased, Nothing, Refused, Retry, Status,
     Take, Taken,
 };
+use super::failure::{WithFailed, conclude, give_up};
 use super::{DEAD, ORDER, OutboxInfo, OutboxMessage, READY, backlog, decode, packed, room};
 use crate::definition::TableInfo;
 use crate::failure::{MALFORMED, NOT_FOUND};
@@ -118,8 +119,8 @@ pub(super) fn take(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Take) -> R
             // An operator has written an earlier message with this key.
             message.ready = None;
         } else if message.attempts >= info(table).attempts {
-            (message.ready, message.dead) = (None, Some(tx.timestamp()));
-            message.error = Some("the lease has ended".to_owned());
+            give_up(tx, table, message, "the lease has ended", false);
+            continue;
         } else {
             (message.ready, message.attempts) = (Some(until), message.attempts + 1);
         }
@@ -171,25 +172,13 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
             tx.remove(table, &packed(message.number));
             continue;
         };
-        let before = tx.usage().used_bytes;
-        let done = tx.attempt(|tx| {
-            if !receipt.wants_reply && delivered.reply.is_none() {
-                return refuse(
-                    0,
-                    "it is missing, because the outbox took no replies when the message was taken",
-                );
-            }
-            tx.remove(table, &packed(message.number));
-            let reply = delivered.reply.as_deref().map_or("null", RawValue::get);
-            tx.run_as(message.id, |tx| {
-                (function.run)(tx, [message.data.get(), reply])
-            })?;
-            // The host would undo the other acknowledgements too.
-            match room::is_exceeded(tx, before) {
-                true => refuse(0, "the quota or the disks are full"),
-                false => Ok(()),
-            }
-        });
+        let done = match delivered.reply.as_deref().map(RawValue::get) {
+            None if !receipt.wants_reply => refuse(
+                0,
+                "it is missing, because the outbox took no replies when the message was taken",
+            ),
+            reply => conclude(tx, table, &message, function, reply.unwrap_or("null")),
+        };
         if let Err(failure) = done {
             let error = format!("the service has refused the reply: {}", failure.message);
             give_back(tx, table, (message, &receipt), &error, Next::Backoff);
@@ -205,6 +194,9 @@ pub(super) fn ack(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Ack) -> Res
 
 pub(super) fn fail(tx: &mut Tx<'_>, table: &'static TableInfo, asked: Fail) -> Result<()> {
     expect_few(&asked.messages)?;
+    if WithFailed::of(table).is_some() {
+        expect_order(tx, table)?;
+    }
     for failed in asked.messages {
         expect_within(
             "after_ms",
@@ -251,9 +243,10 @@ fn give_back(
         Next::After(ms) => Some(ms),
         Next::Never => None,
     };
-    let delay_ms = delay_ms.filter(|_| message.attempts < info(table).attempts);
-    message.ready = delay_ms.map(|ms| tx.now() + Duration::from_millis(ms.into()));
-    message.dead = delay_ms.is_none().then(|| tx.timestamp());
+    let Some(delay_ms) = delay_ms.filter(|_| message.attempts < info(table).attempts) else {
+        return give_up(tx, table, message, error, delay_ms.is_none());
+    };
+    message.ready = Some(tx.now() + Duration::from_millis(delay_ms.into()));
     message.error = Some(brief(error));
     room::update(tx, table, &mut message);
 }
@@ -351,13 +344,37 @@ pub(crate) fn waiting(db: &Db<'_>, outbox: &str) -> Result<Vec<Box<RawValue>>> {
         .collect())
 }
 
+/// The oldest message, for tests.
+#[cfg(not(target_arch = "wasm32"))]
+fn oldest(db: &Db<'_>, table: &'static TableInfo) -> Result<OutboxMessage> {
+    match first_messages(table, db.scan(table, None, &[])?, 1).pop() {
+        Some(message) => Ok(message),
+        None => refuse(NOT_FOUND, format!("{} has no message", table.layout.name)),
+    }
+}
+
+/// Rejects the oldest message, for tests.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn reject_first(tx: &mut Tx<'_>, outbox: &str, error: &str) -> Result<()> {
+    let table = tx.outbox(outbox)?;
+    let message = oldest(tx, table)?;
+    let Some(WithFailed(_, failed)) = WithFailed::of(table) else {
+        return refuse(MALFORMED, format!("{outbox} has no function `failed`"));
+    };
+    conclude(
+        tx,
+        table,
+        &message,
+        failed,
+        &serde_json::Value::from(error).to_string(),
+    )
+}
+
 /// Acknowledges the oldest message, for tests.
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) fn acknowledge_first(tx: &mut Tx<'_>, outbox: &str, reply: &RawValue) -> Result<()> {
     let table = tx.outbox(outbox)?;
-    let Some(message) = first_messages(table, tx.scan(table, None, &[])?, 1).pop() else {
-        return refuse(NOT_FOUND, format!("{outbox} has no message"));
-    };
+    let message = oldest(tx, table)?;
     tx.remove(table, &packed(message.number));
     info(table).reply.iter().try_for_each(|it| {
         tx.run_as(message.id, |tx| {

@@ -6,6 +6,7 @@
 mod backlog;
 pub(crate) mod calls;
 pub(crate) mod delivery;
+mod failure;
 pub(crate) mod ids;
 pub(crate) mod operator;
 mod room;
@@ -14,17 +15,18 @@ use std::any::Any;
 use std::fmt;
 
 use rkv_tuple::{Element, pack_text, skip};
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::definition::{Definition, Describe, Layout, Row, RowType, TableInfo};
+use crate::definition::{BuiltIn, Definition, Describe, Layout, Row, RowType, TableInfo};
 use crate::failure::TOO_LONG;
 use crate::key::{path_of, span_of, within};
 use crate::layout::json;
 use crate::text::{brief, malformed};
 use crate::typed::{self, parse, table_of};
 use crate::{Db, Result, Steady, Table, Timestamp, Tx, Uuid, refuse, row, table};
+pub use failure::WithFailed;
 
 /// The largest data of a message, in bytes.
 const MAX_DATA_BYTES: usize = 1 << 20;
@@ -100,8 +102,10 @@ pub struct Reply {
 }
 
 impl Reply {
+    /// A function that reads the data of messages: that for replies, or else that for failures.
     pub(crate) fn of(table: &TableInfo) -> Option<&'static Self> {
-        OutboxInfo::of(table)?.reply.as_ref()
+        let reply = OutboxInfo::of(table)?.reply.as_ref();
+        reply.or_else(|| Some(&WithFailed::of(table)?.1))
     }
 }
 
@@ -123,40 +127,17 @@ impl OutboxInfo {
     }
 
     pub(crate) fn of(table: &TableInfo) -> Option<&'static Self> {
-        (table.rows as &dyn Any).downcast_ref()
+        let plain = (table.rows as &dyn Any).downcast_ref();
+        plain.or_else(|| Some(&WithFailed::of(table)?.0))
     }
 }
 
-const MESSAGES: TableInfo = table_of::<OutboxMessage>();
+impl BuiltIn for OutboxInfo {
+    const ROWS: &'static dyn RowType = table_of::<OutboxMessage>().rows;
+}
 
-impl RowType for OutboxInfo {
-    fn describe(&self, generator: &mut SchemaGenerator) -> Schema {
-        MESSAGES.rows.describe(generator)
-    }
-
-    fn describe_former(&self, _: &mut SchemaGenerator) -> Option<Schema> {
-        None
-    }
-
-    fn read(&self, json: &[u8]) -> Result<Row, String> {
-        MESSAGES.rows.read(json)
-    }
-
-    fn read_strictly(&self, json: &str) -> Result<Row, String> {
-        MESSAGES.rows.read_strictly(json)
-    }
-
-    fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        MESSAGES.rows.convert(json)
-    }
-
-    fn check_former(&self, _: &str) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn fire(&self, _: &mut Tx<'_>, _: usize, _: &[u8]) -> Result<()> {
-        unreachable!("an outbox has no timer")
-    }
+impl BuiltIn for WithFailed {
+    const ROWS: &'static dyn RowType = OutboxInfo::ROWS;
 }
 
 /// The outboxes of a service.

@@ -19,7 +19,7 @@ use crate::failure::MALFORMED;
 use crate::key::{entry, shown};
 use crate::layout::{self, NEXT_TIMER, PASSED, Pace, TIMERS, json, own_key};
 use crate::tx::DueTime;
-use crate::{Cursor, Db, Failure, Result, Tx, refuse, row};
+use crate::{Cursor, Db, Failure, Result, Tx, refuse, row, schedules};
 use armed::{Armed, Late, Slot};
 pub(crate) use due::Due;
 pub(crate) use retries::cancel as cancel_retry;
@@ -148,6 +148,7 @@ impl Timers {
 
     /// Makes all timers that have failed or trapped due again.
     pub(crate) fn restart(tx: &mut Tx<'_>) {
+        schedules::restart(tx);
         let cursors: Vec<_> = tx.map().scan(Span::prefix(PASSED)).collect();
         for (key, _) in cursors {
             tx.write(key, None);

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 
 use crate::definition::{Layout, Row, RowType, TableInfo};
 use crate::heuristics::{flattened_names, lost, strict};
+use crate::index::IndexOptions;
 use crate::layout::json;
 use crate::{Result, Tx};
 pub use arguments::{Outcome, arguments, reply};
@@ -44,6 +45,9 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
     const LAYOUT: &'static Layout;
     #[doc(hidden)]
     const FORMER: Option<Former<Self>>;
+    /// For each index. May be shorter.
+    #[doc(hidden)]
+    const INDEX_OPTIONS: &'static [IndexOptions] = &[];
     #[doc(hidden)]
     fn pack_key(&self, key: &mut Vec<u8>);
     /// Appends the row's values for an index. Returns `None` if the row is not in that index.
@@ -141,5 +145,9 @@ impl<T: Table> RowType for Typed<T> {
     fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()> {
         let function = T::timer(index).expect("the index is a timer");
         function(tx, parse(json).expect("the row was just written"))
+    }
+
+    fn index_options(&self, index: usize) -> IndexOptions {
+        T::INDEX_OPTIONS.get(index).copied().unwrap_or_default()
     }
 }
