@@ -39,27 +39,37 @@ function idOf(options: unknown): string | null {
 
 type Selection = [table: number, index: string, prefix: unknown[], ranges: unknown[], isBackwards: boolean];
 
+type Filter<Row> = (row: Row) => unknown;
+
 class Rows<Row> implements Api.Rows<Row, unknown> {
   readonly #selection: Selection;
+  readonly #keep: Filter<Row> | undefined;
 
-  constructor(...selection: Selection) {
+  constructor(selection: Selection, keep?: Filter<Row>) {
     this.#selection = selection;
+    this.#keep = keep;
+  }
+
+  filter(keep: Filter<Row>): Rows<Row> {
+    expectPlain(keep, "the argument of `filter`");
+    const earlier = this.#keep;
+    return new Rows(this.#selection, earlier ? (row) => earlier(row) && keep(row) : keep);
   }
 
   range(bounds: object): Rows<Row> {
     // It may be a misspelt property, and would select all rows.
     if (Object.values(bounds).includes(undefined)) throw new TypeError("a bound is undefined: pass null for no bound");
     const [table, index, prefix, ranges, isBackwards] = this.#selection;
-    return new Rows(table, index, prefix, [...ranges, bounds], isBackwards);
+    return new Rows([table, index, prefix, [...ranges, bounds], isBackwards], this.#keep);
   }
 
   backwards(): Rows<Row> {
     const [table, index, prefix, ranges] = this.#selection;
-    return new Rows(table, index, prefix, ranges, true);
+    return new Rows([table, index, prefix, ranges, true], this.#keep);
   }
 
   page(after: string | null, limit: number): Api.Page<Row> {
-    return host.page(...this.#selection, after, limit);
+    return host.page(...this.#selection, after, limit, this.#keep);
   }
 
   first(): Row | null {
@@ -83,16 +93,20 @@ class Rows<Row> implements Api.Rows<Row, unknown> {
   }
 
   count(): number {
-    return host.count(...this.#selection);
+    if (!this.#keep) return host.count(...this.#selection);
+    let count = 0;
+    for (const _ of this) count++;
+    return count;
   }
 
   *[Symbol.iterator](): Iterator<Row> {
     const table = this.#selection[0];
     const before = writes[table];
     for (let after: string | null = null, limit = FIRST_BATCH; ; limit = Math.min(4 * limit, LAST_BATCH)) {
-      const { items, next } = this.page(after, limit);
+      // The filter runs here, so that a loop which ends early reads no rows far ahead.
+      const { items, next }: Api.Page<Row> = host.page(...this.#selection, after, limit);
       for (const row of items) {
-        yield row;
+        if (!this.#keep || this.#keep(row)) yield row;
         // The loop could otherwise see an outdated row, or see a row twice.
         if (writes[table] !== before) {
           throw new TypeError("the table was written during a loop over its rows: loop over `toArray()` or `take(n)`");
@@ -138,7 +152,10 @@ class Db {
   }
 
   find(table: unknown, index: string, ...prefix: unknown[]): Rows<unknown> {
-    return new Rows(tableOf(table), index, prefix, [], false);
+    // It may be a misspelt property, and would select the rows with null.
+    if (prefix.includes(undefined))
+      throw new TypeError("a value for `find` is undefined: pass null for rows with null");
+    return new Rows([tableOf(table), index, prefix, [], false]);
   }
 
   all(table: unknown): Rows<unknown> {
@@ -157,6 +174,10 @@ class Tx extends Db {
 
   put(table: unknown, row: unknown): void {
     host.put(written(table), row);
+  }
+
+  patch(table: unknown, key: unknown, fields: unknown): unknown {
+    return host.patch(written(table), key, fields);
   }
 
   delete(table: unknown, row: unknown): void {

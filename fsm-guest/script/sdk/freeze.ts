@@ -22,7 +22,7 @@ export function withNewExpressions<A>(run: (argument: A) => unknown, argument: A
   }
 }
 
-function frozen(): never {
+export function frozen(): never {
   throw new TypeError("a value of the top level cannot change, because it would be lost: keep state in a table");
 }
 
@@ -49,6 +49,19 @@ function disable(value: object, method: string): void {
   guarded.add(prototype[method]);
 }
 
+/** The globals that packages have added. `null` in a script without packages. */
+let ofPackages: string[] | null = null;
+
+export function exemptGlobals(names: string[]): void {
+  ofPackages = names;
+}
+
+/** A package keeps caches in its functions and in the instances of its classes, such as a schema of zod. */
+function isOfPackage(value: object): boolean {
+  const maker = typeof value === "function" ? value : value.constructor;
+  return typeof maker === "function" && String(Reflect.get(maker, "fileName")).startsWith("npm:");
+}
+
 function freezeKept(): void {
   const seen = new Set<unknown>([globalThis]);
   while (kept.length > 0) {
@@ -56,6 +69,7 @@ function freezeKept(): void {
     const isObject = (typeof value === "object" && value !== null) || typeof value === "function";
     if (!isObject || seen.has(value) || ArrayBuffer.isView(value)) continue;
     seen.add(value);
+    if (ofPackages && isOfPackage(value)) continue;
     if (value instanceof RegExp && (value.global || value.sticky)) {
       expressions.push(value);
       continue;
@@ -94,12 +108,14 @@ export function seal(): void {
   }
   allowOverriding(Function.prototype, ["constructor", "toString", "apply", "bind", "call"]);
   // The enumerable globals are those of the SDK and of the author.
-  keep(Object.values(globalThis));
+  for (const [name, value] of Object.entries(globalThis)) {
+    if (!ofPackages?.includes(name)) kept.push(value);
+  }
   freezeKept();
   // One level is enough to stop accidents. A deep walk would make each start of an instance much slower.
   for (const name of Object.getOwnPropertyNames(globalThis)) {
     const value = Reflect.get(globalThis, name);
-    if (value instanceof RegExp || ArrayBuffer.isView(value)) continue;
+    if (value instanceof RegExp || ArrayBuffer.isView(value) || ofPackages?.includes(name)) continue;
     Object.freeze(value);
     Object.freeze(value?.prototype);
   }

@@ -6,9 +6,11 @@ export const RealDate = Date;
 
 let isLoading = false;
 
-/** While a bundle is loading, the clock stands at 0 and `Math.random` repeats itself, instead of throwing. */
-export function setLoading(value: boolean): void {
+/** While a bundle is loading, the clock stands at 0 and `Math.random` repeats itself, instead of throwing. Returns the value before. */
+export function setLoading(value: boolean): boolean {
+  const before = isLoading;
   isLoading = value;
+  return before;
 }
 
 const present = (): Date => (isLoading ? new RealDate(0) : host.timestamp());
@@ -89,5 +91,7 @@ const levels = ["log", "info", "warn", "error", "debug"].map((level) => [level, 
 Object.assign(globalThis, { Date: LogDate, TextEncoder, TextDecoder, console: Object.fromEntries(levels) });
 for (const name of ["Atomics", "SharedArrayBuffer", "queueMicrotask"]) Reflect.deleteProperty(globalThis, name);
 Reflect.deleteProperty(JSON, "rawJSON");
+// The line of the author can be far below a package that throws.
+Reflect.set(Error, "stackTraceLimit", 64);
 // These are setters, so freezing would not stop a call from changing them for the next.
 for (const name of ["prepareStackTrace", "stackTraceLimit"]) Reflect.deleteProperty(Error, name);

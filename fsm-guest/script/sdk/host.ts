@@ -2,10 +2,22 @@
 
 type Native = (...args: unknown[]) => never;
 
-type Declaring = "type" | "table" | "outbox" | "service";
+type Declaring = "type" | "table" | "outbox" | "cron" | "service";
 type Reading = "now" | "timestamp" | "caller" | "context" | "usage" | "get" | "require" | "page" | "count";
-type Writing = "insert" | "put" | "delete" | "nextId" | "setLastId" | "uuid" | "due" | "emit" | "send" | "attempt";
+type Writing =
+  | "insert"
+  | "put"
+  | "patch"
+  | "delete"
+  | "nextId"
+  | "setLastId"
+  | "uuid"
+  | "due"
+  | "emit"
+  | "send"
+  | "attempt";
 type Library = "decimal" | "calculate" | "round" | "compare" | "log" | "encode" | "decode" | "random";
+type Web = "parseUrl" | "changeUrl" | "parseForm" | "encodeForm" | "sha256" | "hmacSha256";
 type Testing =
   | "start"
   | "run"
@@ -15,10 +27,11 @@ type Testing =
   | "events"
   | "messages"
   | "acknowledge"
+  | "fail"
   | "activate";
 
 // The result `never` can be assigned to any type: the declarations in rkv.d.ts say what each caller returns.
-export const host: Record<Declaring | Reading | Writing | Library | Testing, Native> = Object.freeze(
+export const host: Record<Declaring | Reading | Writing | Library | Web | Testing, Native> = Object.freeze(
   Reflect.get(globalThis, "rkvHost"),
 );
 Reflect.deleteProperty(globalThis, "rkvHost");

@@ -29,9 +29,11 @@ function listOf<T>(value: readonly T[], what: string): readonly T[] {
 /** See `Index` in declare/tables.rs. */
 function indexesOf(all: readonly (string | Fields)[], what: string): unknown[] {
   return listOf(all, what).flatMap((it): unknown[] => {
-    if (typeof it === "string") return [[it, null]];
+    if (typeof it === "string") return [{ name: it }];
     if (Array.isArray(it)) throw new TypeError(`name an index of several fields, as in { place: ["hall", "row"] }`);
-    return entriesOf(it, "an index");
+    return entriesOf(it, "an index").map(([name, own]) =>
+      typeof own === "object" && !Array.isArray(own) ? { ...own, name } : { name, fields: own },
+    );
   });
 }
 
@@ -63,18 +65,20 @@ export function table(
 interface OutboxOptions {
   data?: unknown;
   reply?: { type: unknown; run: unknown };
+  failed?: unknown;
   changes?: unknown[];
 }
 
-export function outbox(name: string, { data, reply, changes = [], ...rest }: OutboxOptions): object {
-  const callbackOfReply = (run: unknown): number => {
-    expectPlain(run, "`reply.run`");
+export function outbox(name: string, { data, reply, failed, changes = [], ...rest }: OutboxOptions): object {
+  const callbackOfReply = (run: unknown, what: string): number => {
+    expectPlain(run, what);
     return register((both: unknown[]) => run(tx, ...both));
   };
   const options = {
     ...rest,
     data: data && typeOf(data, "`data`"),
-    reply: reply && [typeOf(reply.type, "`reply.type`"), callbackOfReply(reply.run)],
+    reply: reply && [typeOf(reply.type, "`reply.type`"), callbackOfReply(reply.run, "`reply.run`")],
+    failed: failed && callbackOfReply(failed, "`failed`"),
     changes: listOf(changes, "`changes`").map((it) => numberOf(it, "table", "an item of `changes`")),
   };
   return declared({ name }, "declared outbox", host.outbox(name, options));
@@ -112,6 +116,13 @@ const declaring =
 export const command = declaring("command", tx);
 export const query = declaring("query", db);
 
+const schedules: [expression: string, callback: number][] = [];
+
+export function cron(expression: string, run: unknown): object {
+  const schedule: [string, number] = [host.cron(expression), callbackOf(run, tx, "the second argument of `cron`")];
+  return declared({}, "cron(..)", schedules.push(schedule) - 1);
+}
+
 interface ServiceOptions {
   name: string;
   tables?: unknown[];
@@ -119,6 +130,8 @@ interface ServiceOptions {
   events?: Api.Event[];
   commands?: Fields;
   queries?: Fields;
+  crons?: Fields;
+  init?: unknown;
 }
 
 export function service({
@@ -127,6 +140,8 @@ export function service({
   events = [],
   commands = {},
   queries = {},
+  crons = {},
+  init,
   ...rest
 }: ServiceOptions): object {
   const named = (all: Fields, kind: string): (FunctionOptions & { name: string })[] =>
@@ -138,12 +153,18 @@ export function service({
     events: listOf(events, "`events`").map((it) => [it?.name, numberOf(it, "kind of event", "an item of `events`")]),
     commands: named(commands, "command"),
     queries: named(queries, "query"),
+    crons: entriesOf(crons, "`crons`").map(([name, it]) => [name, ...schedules[numberOf(it, "cron(..)", name)]]),
+    init: init && callbackOf(init, tx, "`init`"),
   };
   const names = { commands: Object.keys(commands), queries: Object.keys(queries) };
   return declared({ name: rest.name, names }, "service", host.service(options));
 }
 
 export const decimal: typeof Api.decimal = (value) => host.decimal(value);
+
+export const sha256: typeof Api.sha256 = (data) => host.sha256(data);
+export const hmacSha256: typeof Api.hmacSha256 = (key, data) => host.hmacSha256(key, data);
+export const hex: typeof Api.hex = (bytes) => Reflect.get(Uint8Array.prototype, "toHex").call(bytes);
 
 export const startOfMonth: typeof Api.startOfMonth = (date) => {
   const start = new Date(date);

@@ -86,6 +86,8 @@ declare module "rkv" {
       value: T,
     ): Type<Record<string, Infer<T>>, Record<string, Input<T>>>;
     object<F extends Fields>(fields: F): Type<Read<F>, Written<F>>;
+    /** An object whose fields may be left out, and then stay absent. For an argument of `tx.patch`. */
+    partial<F extends Fields>(fields: F): Type<Flat<Partial<Read<F>>>, Flat<Partial<Complete<F>>>>;
     /** One of these strings. */
     enum<const Names extends string[]>(...names: Names): Type<Names[number]>;
     /** An object whose field `tag` names its variant: `{ kind: "card", digits: "1234" }`. */
@@ -109,8 +111,8 @@ declare module "rkv" {
 
   type Name<F> = keyof F & string;
   type Parts<F> = readonly [Name<F>, ...Name<F>[]];
-  /** A field, or `{ name: [fields] }`. */
-  type Index<F> = Name<F> | Record<string, Parts<F>>;
+  /** A field, `{ name: [fields] }`, or `{ name: { fields, nulls: true } }` to also find rows whose first field is null. */
+  type Index<F> = Name<F> | Record<string, Parts<F> | { fields: Parts<F>; nulls?: boolean }>;
 
   export interface Table<F extends Fields = Fields, Key = unknown, Indexes = unknown> {
     readonly name: string;
@@ -154,7 +156,21 @@ declare module "rkv" {
   type Values<F extends Fields, P> = { -readonly [I in keyof P]: NonNullable<Input<F[P[I] & keyof F]>> };
   type KeyOf<F extends Fields, P> = Values<F, P> extends [infer Only] ? Only | readonly [Only] : Readonly<Values<F, P>>;
   type IndexName<I> = I extends string ? I : keyof I & string;
-  type PartsOf<I, N extends string> = I extends N ? [N] : I extends Record<N, infer P> ? P : never;
+  type Item<V> = V extends readonly (infer It)[] ? It : V;
+  type Nullish<V> = [V] extends [Item<V> & {}] ? never : null;
+  /** The values by which an index finds rows. The first can be null only if the index says so. */
+  type Lookup<F extends Fields, P, Nulls = false> = {
+    -readonly [I in keyof P]:
+      | Item<NonNullable<Input<F[P[I] & keyof F]>>>
+      | ([I, Nulls] extends ["0", false] ? never : Nullish<Infer<F[P[I] & keyof F]>>);
+  };
+  type ValuesOf<F extends Fields, I, N extends string> = I extends N
+    ? Lookup<F, [N]>
+    : I extends Record<N, infer D>
+      ? D extends { fields: infer P }
+        ? Lookup<F, P, D extends { nulls: true } ? true : false>
+        : Lookup<F, D>
+      : never;
   type Prefixes<V> = V extends [...infer Rest, unknown] ? V | Prefixes<Rest> : [];
   type At<V, I> = I extends keyof V ? V[I] : never;
 
@@ -171,6 +187,8 @@ declare module "rkv" {
     /** Only the rows whose next field after the prefix is in a range. */
     range(bounds: Range<Next>): Rows<Row, Next>;
     backwards(): Rows<Row, Next>;
+    /** Only the rows that `keep` accepts. All other rows are still read, so prefer an index for a large table. */
+    filter(keep: (row: Row) => unknown): Rows<Row, Next>;
     /** Up to `limit` rows after a cursor, and fewer if they have more than 4 MiB. */
     page(after: string | null, limit: number): Page<Row>;
     first(): Row | null;
@@ -193,23 +211,29 @@ declare module "rkv" {
     /** Like `get`, but refuses with code 7 if there is no such row. */
     require<F extends Fields, K>(table: Table<F, K>, key: NoInfer<KeyOf<F, K>>): Read<F>;
     /** The rows whose first values in an index are `prefix`. The index "key" is the table's own key. */
-    find<F extends Fields, I, N extends IndexName<I>, const P extends Prefixes<Values<F, PartsOf<I, N>>>>(
+    find<F extends Fields, I, N extends IndexName<I>, const P extends Prefixes<ValuesOf<F, I, N>>>(
       table: Table<F, unknown, I>,
       index: N,
       ...prefix: P
-    ): Rows<Read<F>, At<Values<F, PartsOf<I, N>>, P["length"]>>;
+    ): Rows<Read<F>, At<ValuesOf<F, I, N>, P["length"]>>;
     /** All rows, in the order of their keys. */
     all<F extends Fields, K>(table: Table<F, K>): Rows<Read<F>, At<Values<F, K>, 0>>;
   }
 
   /** The transaction of a command or timer. A refusal or an exception undoes its writes and events. */
   export interface Tx extends Db {
-    /** In a timer, the time for which the timer was set. Otherwise null. */
+    /** In a timer or a schedule, the time for which it was set. Otherwise null. */
     readonly due: number | Date | null;
     /** Adds a row. Refuses with code 6 if another row has its key. */
     insert<F extends Fields>(table: Table<F>, row: NoInfer<Written<F>>): void;
     /** Adds a row, or replaces the row with its key. */
     put<F extends Fields>(table: Table<F>, row: NoInfer<Written<F>>): void;
+    /** Changes the given fields of a row, and returns the new row. Refuses with code 7 if there is no such row. */
+    patch<F extends Fields, K>(
+      table: Table<F, K>,
+      key: NoInfer<KeyOf<F, K>>,
+      fields: NoInfer<{ [N in keyof F]?: Input<F[N]> }>,
+    ): Read<F>;
     /** Deletes the row that has the key of this one, if there is any. */
     delete<F extends Fields, K extends readonly (keyof F)[]>(
       table: Table<F, K>,
@@ -265,6 +289,8 @@ declare module "rkv" {
       data: D;
       /** Runs once for each message, when it is acknowledged. Give `run` a body in braces. */
       reply?: { type: R; run: (tx: Tx, data: Infer<D>, reply: Infer<R>) => void };
+      /** Runs instead if a consumer rejects the message, or if its attempts run out. Give it a body in braces. */
+      failed?: (tx: Tx, data: Infer<D>, error: string) => void;
     },
   ): Outbox<Infer<D>, Input<D>>;
   /** Declares an outbox that gets a message for each write of these tables. */
@@ -302,6 +328,14 @@ declare module "rkv" {
   export const command: Declare<"command", Tx>;
   export const query: Declare<"query", Db>;
 
+  export interface Cron {
+    /** Exists only for the compiler. */
+    readonly "~cron": true;
+  }
+
+  /** A function that runs at the times of a cron expression, in UTC. List it in the `crons` of the service. */
+  export function cron(expression: string, run: (tx: Tx) => void): Cron;
+
   export interface Service<Commands = unknown, Queries = unknown> {
     readonly name: string;
     /** Exists only for the compiler. */
@@ -321,6 +355,9 @@ declare module "rkv" {
     events?: readonly Event[];
     commands?: Commands;
     queries?: Queries;
+    crons?: Record<string, Cron>;
+    /** Runs once for each machine, in the first activation of a version that has it. */
+    init?: (tx: Tx) => void;
     /** The names of tables whose rows the activation deletes. */
     drop?: readonly string[];
     protocols?: readonly string[];
@@ -351,6 +388,12 @@ declare module "rkv" {
   }
 
   export function decimal(value: Exact): Decimal;
+
+  /** A string is hashed as UTF-8. */
+  export function sha256(data: string | Uint8Array): Uint8Array;
+  export function hmacSha256(key: string | Uint8Array, data: string | Uint8Array): Uint8Array;
+  /** Bytes as hexadecimal digits in lower case. */
+  export function hex(bytes: Uint8Array): string;
 
   /** Midnight at the start of the month, in UTC. */
   export function startOfMonth(date: Date): Date;
@@ -387,6 +430,8 @@ declare module "rkv/test" {
     messages<Out>(outbox: Outbox<Out>): Out[];
     /** Acknowledges the oldest message of an outbox, with a reply if the outbox takes one. */
     acknowledge(outbox: Outbox, reply?: unknown): void;
+    /** Rejects the oldest message of an outbox, so that its `failed` runs. */
+    fail(outbox: Outbox, error: string): void;
     /** Switches to another version. Throws a `Refusal` if that version cannot use the rows. */
     activate<C, Q>(next: Service<C, Q>): Running<C, Q>;
   }
@@ -416,4 +461,44 @@ declare class TextEncoder {
 declare class TextDecoder {
   constructor(encoding?: string, options?: { fatal?: boolean });
   decode(bytes?: Uint8Array): string;
+}
+
+declare function structuredClone<T>(value: T): T;
+declare function atob(base64: string): string;
+declare function btoa(latin1: string): string;
+
+declare class URL {
+  constructor(url: string | URL, base?: string | URL);
+  static canParse(url: string | URL, base?: string | URL): boolean;
+  static parse(url: string | URL, base?: string | URL): URL | null;
+  href: string;
+  protocol: string;
+  username: string;
+  password: string;
+  host: string;
+  hostname: string;
+  port: string;
+  pathname: string;
+  search: string;
+  hash: string;
+  readonly origin: string;
+  readonly searchParams: URLSearchParams;
+  toJSON(): string;
+}
+
+declare class URLSearchParams {
+  constructor(init?: string | Record<string, string> | Iterable<readonly [string, string]>);
+  readonly size: number;
+  append(name: string, value: string): void;
+  delete(name: string, value?: string): void;
+  get(name: string): string | null;
+  getAll(name: string): string[];
+  has(name: string, value?: string): boolean;
+  set(name: string, value: string): void;
+  sort(): void;
+  forEach(visit: (value: string, name: string) => void): void;
+  entries(): IterableIterator<[string, string]>;
+  keys(): IterableIterator<string>;
+  values(): IterableIterator<string>;
+  [Symbol.iterator](): IterableIterator<[string, string]>;
 }

@@ -42,6 +42,8 @@ function running(number: number, service: Service, user: string): Record<keyof A
     messages: (outbox: unknown): unknown => host.messages(number, numberOf(outbox, "declared outbox", "the argument")),
     acknowledge: (outbox: unknown, reply: unknown): void =>
       host.acknowledge(number, numberOf(outbox, "declared outbox", "the first argument"), reply),
+    fail: (outbox: unknown, error: string): void =>
+      host.fail(number, numberOf(outbox, "declared outbox", "the first argument"), error),
     activate(next: Service): unknown {
       host.activate(number, serviceOf(next));
       return running(number, next, user);

@@ -39,8 +39,12 @@ export function entriesOf<T>(value: Record<string, T>, what: string): [string, T
   return Object.entries(value);
 }
 
+function fieldsOf(fields: Record<string, unknown>, what: string): unknown[] {
+  return entriesOf(fields, what).map(([name, it]) => [name, typeOf(it, `the field ${name}`)]);
+}
+
 export function object(fields: Record<string, unknown>, what = "the fields"): Type {
-  return declare({ object: entriesOf(fields, what).map(([name, it]) => [name, typeOf(it, `the field ${name}`)]) });
+  return declare({ object: fieldsOf(fields, what) });
 }
 
 const SCALARS =
@@ -56,6 +60,7 @@ const composites = {
   record: (key: unknown, value: unknown): Type =>
     declare({ record: [typeOf(key), typeOf(value, "the second argument")] }),
   object: (fields: Record<string, unknown>): Type => object(fields),
+  partial: (fields: Record<string, unknown>): Type => declare({ partial: fieldsOf(fields, "the fields") }),
   enum: (...names: string[]): Type => declare({ variants: [null, names.map((name) => [name, null])] }),
   union(tag: string, variants: Record<string, Record<string, unknown>>): Type {
     const all = entriesOf(variants, "the variants").map(([name, fields]) => [name, typeOf(object(fields, name))]);

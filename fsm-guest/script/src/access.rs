@@ -4,17 +4,17 @@ use std::any::Any;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use rkv_tables::failure::MALFORMED;
-use rkv_tables::untyped::{Scan, TableInfo, missing, unreadable_with_advice};
+use rkv_tables::untyped::{Found, Scan, TableInfo, missing, unreadable_with_advice};
 use rkv_tables::{Cursor, Db, Failure, refuse};
-use rquickjs::Function;
+use rquickjs::{Coerced, Function};
 
 use crate::data::{Data, Fault};
 use crate::declare::{self, KEY};
-use crate::engine::{Arguments, Native};
-use crate::lend::{Access, lend, with_db, with_tx};
+use crate::engine::{Arguments, Native, values};
+use crate::lend::{Access, lend, with_db, with_tx, with_view};
 use crate::rows::Rows;
 use crate::service::Script;
-use crate::types::{Origin, listed};
+use crate::types::{Kind, Origin, Type, listed};
 use crate::values::{Thrown, mistake};
 
 pub(crate) const NATIVES: &[(&str, Native)] = &[
@@ -29,10 +29,12 @@ pub(crate) const NATIVES: &[(&str, Native)] = &[
     ("require", |arguments| get(arguments, true)),
     ("page", page),
     ("count", |mut arguments| {
-        Selection::of(&mut arguments)?.with(|scan| Ok(Data::of_count(scan.count())))
+        let selection = Selection::of(&mut arguments)?;
+        with_db(|db| Ok(Data::of_count(selection.scan(db)?.count())))
     }),
     ("insert", |arguments| store(arguments, false)),
     ("put", |arguments| store(arguments, true)),
+    ("patch", patch),
     ("delete", delete),
     ("nextId", next_id),
     ("setLastId", set_last_id),
@@ -88,6 +90,19 @@ impl Table {
         Ok(tuple)
     }
 
+    /// Packs a whole key: one value, or a list of them.
+    fn key(self, key: Data) -> Result<Vec<u8>, Thrown> {
+        let (name, fields, values) = (self.0.layout.name, self.0.layout.key, as_list(key));
+        if values.len() != fields.len() {
+            return mistake(format!(
+                "the key of {name} is [{}], not {}",
+                fields.join(", "),
+                Data::List(values).shown()
+            ));
+        }
+        Ok(self.pack(fields, values)?)
+    }
+
     fn decode(self, key: &[u8], json: &[u8]) -> Result<Data, Thrown> {
         self.1.decode(json).or_else(|fault| {
             mistake(unreadable_with_advice(
@@ -129,16 +144,8 @@ fn as_list(data: Data) -> Vec<Data> {
 }
 
 fn get(mut arguments: Arguments, is_required: bool) -> Result<Data, Thrown> {
-    let (table, values) = (Table::of(&mut arguments)?, as_list(arguments.data()?));
-    let (name, fields) = (table.0.layout.name, table.0.layout.key);
-    if values.len() != fields.len() {
-        return mistake(format!(
-            "the key of {name} is [{}], not {}",
-            fields.join(", "),
-            Data::List(values).shown()
-        ));
-    }
-    let key = table.pack(fields, values)?;
+    let table = Table::of(&mut arguments)?;
+    let key = table.key(arguments.data()?)?;
     match with_db(|db| Ok(db.get_json(table.0, &key)))? {
         Some(json) => table.decode(&key, &json),
         None if is_required => Ok(missing(table.0.layout, &key)?),
@@ -220,10 +227,6 @@ impl Selection {
             scan
         })
     }
-
-    fn with<T>(self, work: impl FnOnce(Scan<'_>) -> Result<T, Failure>) -> Result<T, Thrown> {
-        with_db(|db| Ok(work(self.scan(db)?)?))
-    }
 }
 
 fn page(mut arguments: Arguments) -> Result<Data, Thrown> {
@@ -242,11 +245,22 @@ fn page(mut arguments: Arguments) -> Result<Data, Thrown> {
         }
     };
     let (table, limit) = (selection.table, arguments.number::<u32>()?);
-    let (rows, next) = selection.with(|scan| scan.page(after, limit as usize))?;
-    let items = rows
-        .iter()
-        .map(|it| table.decode(&it.key, &it.json))
-        .collect::<Result<_, _>>()?;
+    let keep: Option<Function<'static>> = arguments.js().get()?;
+    let (items, next) = with_view(|db, tx| {
+        let pick = |found: Found| -> Result<Option<Data>, Thrown> {
+            let row = table.decode(&found.key, &found.json)?;
+            let Some(keep) = &keep else {
+                return Ok(Some(row));
+            };
+            let call = || keep.call::<_, Coerced<bool>>((values().to_js(&row)?,));
+            let is_kept = match tx {
+                Some(tx) => lend(Access::Filter(tx), call),
+                None => lend(Access::Read(db), call),
+            };
+            Ok(is_kept?.0.then_some(row))
+        };
+        selection.scan(db)?.page_of(after, limit as usize, pick)
+    })?;
     Ok(Data::object([
         ("items", Data::List(items)),
         ("next", next.map_or(Data::Null, |it| Data::Text(it.into()))),
@@ -261,6 +275,23 @@ fn store(mut arguments: Arguments, replaces: bool) -> Result<Data, Thrown> {
     let row = rows.encode(&row.map_err(|it| it.within(info.layout.name))?);
     with_tx(|tx| Ok(tx.store(info, &row, replaces)?))?;
     Ok(Data::Null)
+}
+
+fn patch(mut arguments: Arguments) -> Result<Data, Thrown> {
+    let table = Table::of(&mut arguments)?;
+    let (key, partial) = (
+        table.key(arguments.data()?)?,
+        Type::from(Kind::Partial(table.1.row.fields())),
+    );
+    let fields = arguments
+        .data()
+        .and_then(|it| Ok(partial.accept(it, Origin::Input)?));
+    let fields = fields.map_err(|it| it.within(table.0.layout.name))?.json();
+    with_tx(|tx| {
+        let row = tx.patched(table.0, &key, &fields)?;
+        tx.store(table.0, &row, true)?;
+        table.decode(&key, &row.json)
+    })
 }
 
 fn delete(mut arguments: Arguments) -> Result<Data, Thrown> {
@@ -304,10 +335,10 @@ fn set_last_id(mut arguments: Arguments) -> Result<Data, Thrown> {
 }
 
 fn due(_: Arguments) -> Result<Data, Thrown> {
-    with_tx(|tx| {
-        let steady = tx.due().map(|it| Data::of_count(it.0));
+    with_view(|_, tx| {
+        let steady = tx.and_then(|it| it.due()).map(|it| Data::of_count(it.0));
         Ok(steady
-            .or(tx.due_timestamp().map(Data::Time))
+            .or(tx.and_then(|it| it.due_timestamp()).map(Data::Time))
             .unwrap_or_default())
     })
 }

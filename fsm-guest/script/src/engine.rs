@@ -15,7 +15,7 @@ use rquickjs::{Coerced, Context, Ctx, Exception, Function, Runtime, qjs};
 
 use crate::data::{Data, Fault};
 use crate::lend::{Access, lend};
-use crate::program::{Program, SDK_PREFIX};
+use crate::program::{PACKAGE_PREFIX, Program, SDK_PREFIX};
 use crate::values::{Js, Thrown, Values, mistake};
 
 /// Without `Eval`, `Performance` and `WeakRef`, which would show the garbage collector.
@@ -280,7 +280,7 @@ fn refusal_in(error: &Js) -> Option<Failure> {
 
 fn is_authors(frame: &str) -> bool {
     let place = place_of(frame);
-    place.contains(':') && !place.starts_with(SDK_PREFIX)
+    place.contains(':') && !place.starts_with(SDK_PREFIX) && !place.starts_with(PACKAGE_PREFIX)
 }
 
 /// The file, line and column in a line of a stack, such as `at hold (seats.ts:3:7)`.
@@ -305,7 +305,13 @@ fn located(error: &rquickjs::Value<'_>) -> (String, String) {
         .as_object()
         .and_then(|it| Exception::from_object(it.clone()));
     let stack = exception.and_then(|it| it.stack()).unwrap_or_default();
-    let message = match stack.lines().find(|it| is_authors(it)) {
+    // While a package is loading, the stack has no line of the author.
+    let of_package = || {
+        stack
+            .lines()
+            .find(|it| place_of(it).starts_with(PACKAGE_PREFIX))
+    };
+    let message = match stack.lines().find(|it| is_authors(it)).or_else(of_package) {
         Some(frame) => format!("{}: {text}", place_of(frame)),
         // QuickJS throws null if it has no memory for an error.
         None if error.is_null() => format!("`throw null`, or {OUT_OF_MEMORY}"),

@@ -14,6 +14,8 @@ pub(crate) enum Access<'a, 'b> {
     None,
     Read(&'a Db<'b>),
     Write(&'a mut Tx<'b>),
+    /// That of a filter in a transaction, whose writes would disturb the scan.
+    Filter(&'a Tx<'b>),
 }
 
 impl Access<'_, '_> {
@@ -23,6 +25,7 @@ impl Access<'_, '_> {
             Self::None => 0,
             Self::Read(db) => db.context().seed,
             Self::Write(tx) => tx.context().seed,
+            Self::Filter(tx) => tx.context().seed,
         }
     }
 }
@@ -59,9 +62,17 @@ fn borrow<T>(work: impl FnOnce(&mut Access<'_, '_>) -> T) -> T {
 }
 
 pub(crate) fn with_db<T>(work: impl FnOnce(&Db<'_>) -> Result<T, Thrown>) -> Result<T, Thrown> {
+    with_view(|db, _| work(db))
+}
+
+/// Like [`with_db`], also with the transaction if there is one.
+pub(crate) fn with_view<T>(
+    work: impl FnOnce(&Db<'_>, Option<&Tx<'_>>) -> Result<T, Thrown>,
+) -> Result<T, Thrown> {
     borrow(|access| match access {
-        Access::Read(db) => work(db),
-        Access::Write(tx) => work(tx),
+        Access::Read(db) => work(db, None),
+        Access::Write(tx) => work(tx, Some(tx)),
+        Access::Filter(tx) => work(tx, Some(tx)),
         Access::None => mistake(
             "only commands, queries and timers can use tables, the clock and random numbers",
         ),
@@ -71,6 +82,7 @@ pub(crate) fn with_db<T>(work: impl FnOnce(&Db<'_>) -> Result<T, Thrown>) -> Res
 pub(crate) fn with_tx<T>(work: impl FnOnce(&mut Tx<'_>) -> Result<T, Thrown>) -> Result<T, Thrown> {
     borrow(|access| match access {
         Access::Write(tx) => work(tx),
+        Access::Filter(_) => mistake("a filter cannot write: loop over its `toArray()`"),
         _ => mistake("only commands and timers can write"),
     })
 }

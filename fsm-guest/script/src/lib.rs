@@ -7,6 +7,7 @@
 //! guest, testing            the exports of the component; the functions behind "rkv/test"
 //! start                     loads a program
 //! declare, access, library  the functions that the SDK calls: declarations; tables; decimals, text and the log
+//! web                       more such functions: URLs and hashes
 //! service, rows             a service and its tables, as `rkv-tables` sees them
 //! engine, lend              calls into JavaScript; the transaction of the running call
 //! values                    converts between JavaScript values and `Data`
@@ -31,12 +32,13 @@ mod start;
 mod testing;
 mod types;
 mod values;
+mod web;
 
 pub use engine::explain;
-pub use program::{Program, RUNTIME, SDK_PREFIX};
+pub use program::{PACKAGE_PREFIX, Program, RUNTIME, SDK_PREFIX};
 pub use service::Script;
-#[cfg(not(target_arch = "wasm32"))]
-pub use start::load_factory;
 pub use start::load_service;
+#[cfg(not(target_arch = "wasm32"))]
+pub use start::{has_global, load_factory};
 #[cfg(not(target_arch = "wasm32"))]
 pub use testing::run_tests;

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 /// The start of the names of the SDK's modules.
 pub const SDK_PREFIX: &str = "rkv:";
 
+/// The start of the names of the modules with npm packages. `sdk/freeze.ts` has it too.
+pub const PACKAGE_PREFIX: &str = "npm:";
+
 /// The module of the SDK that runs before any other.
 pub const RUNTIME: &str = "rkv:runtime.ts";
 

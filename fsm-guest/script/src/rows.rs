@@ -1,7 +1,9 @@
 //! The rows of a table whose type is declared in TypeScript.
 
+use std::collections::BTreeSet;
+
 use rkv_tables::schemars::{Schema, SchemaGenerator};
-use rkv_tables::untyped::{Layout, Row, RowType};
+use rkv_tables::untyped::{IndexInfo, IndexOptions, Layout, Row, RowType};
 use rkv_tables::{Result, Tx};
 
 use crate::data::{Data, Fault};
@@ -17,6 +19,23 @@ pub(crate) struct Rows {
     pub(crate) former: Option<(&'static Type, u32)>,
     /// The callback of each index that is a timer.
     pub(crate) timers: Vec<Option<u32>>,
+    /// For each index.
+    pub(crate) options: Vec<IndexOptions>,
+}
+
+/// Packs each of the values that a field has for an index.
+fn pack_each(field: &Data) -> BTreeSet<Vec<u8>> {
+    let values = match field {
+        Data::Null => &[][..],
+        Data::List(items) => items,
+        one => std::slice::from_ref(one),
+    };
+    let packed = |value: &Data| {
+        let mut tuple = Vec::new();
+        value.pack(&mut tuple);
+        tuple
+    };
+    values.iter().map(packed).collect()
 }
 
 impl Rows {
@@ -31,12 +50,23 @@ impl Rows {
             fields.iter().for_each(|it| row.get(it).pack(&mut tuple));
             tuple
         };
-        let indexes = self.layout.indexes.iter();
+        let of_index = |(index, options): (&IndexInfo, &IndexOptions)| match *options
+            == IndexOptions::default()
+        {
+            true => (*row.get(index.fields[0]) != Data::Null).then(|| packed(index.fields)),
+            false => options.values(&Vec::from_iter(
+                index.fields.iter().map(|it| pack_each(row.get(it))),
+            )),
+        };
         Row {
             json: row.json(),
             key: packed(self.layout.key),
-            values: indexes
-                .map(|it| (*row.get(it.fields[0]) != Data::Null).then(|| packed(it.fields)))
+            values: self
+                .layout
+                .indexes
+                .iter()
+                .zip(&self.options)
+                .map(of_index)
                 .collect(),
         }
     }
@@ -49,7 +79,10 @@ impl Rows {
             .iter()
             .find(|it| it.0 == field)
             .expect("the declaration was checked");
-        let value = own.1.required().accept(value, Origin::Input);
+        let value = match (value, own.1.item()) {
+            (Data::Null, item) if item.is_some() || own.1.is_optional() => Ok(Data::Null),
+            (value, item) => item.unwrap_or(own.1).accept(value, Origin::Input),
+        };
         value
             .map_err(|it| it.within(field).within(self.layout.name))?
             .pack(tuple);
@@ -106,5 +139,9 @@ impl RowType for Rows {
             Ok(Data::Null)
         })
         .map(drop)
+    }
+
+    fn index_options(&self, index: usize) -> IndexOptions {
+        self.options[index]
     }
 }

@@ -81,6 +81,12 @@ impl Kind {
                 json_schema!({"type": "object", "additionalProperties": false, "patternProperties": {pattern: value.describe(generator)}})
             }
             Self::Object(fields) => object(None, fields, generator),
+            Self::Partial(fields) => {
+                let properties = fields
+                    .iter()
+                    .map(|(name, it)| ((*name).to_owned(), it.describe(generator).into()));
+                json_schema!({"type": "object", "properties": Map::<String, Value>::from_iter(properties)})
+            }
             Self::Variants(tag, variants) => choice(tag, variants, generator),
         }
     }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use rkv_tables::failure::MALFORMED;
 use rkv_tables::schemars::SchemaGenerator;
-use rkv_tables::untyped::{Call, Command, Definition, Describe, Query, TableInfo};
+use rkv_tables::untyped::{Call, Command, Definition, Describe, Query, Routine, TableInfo};
 use rkv_tables::{Db, Result, Tx, refuse};
 use serde_json::Value;
 
@@ -33,11 +33,15 @@ impl rkv_tables::Service for Script {
     fn definition() -> &'static Definition {
         &Self::selected().definition
     }
+
+    fn init() -> Option<Routine> {
+        Self::selected().init
+    }
 }
 
-#[derive(Debug)]
 pub(crate) struct Service {
     pub(crate) definition: Definition,
+    pub(crate) init: Option<Routine>,
     #[cfg_attr(
         target_arch = "wasm32",
         expect(dead_code, reason = "for the author's tests")

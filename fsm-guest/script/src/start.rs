@@ -8,7 +8,7 @@ use crate::engine::{self, Native, explain, values};
 use crate::program::{Program, RUNTIME};
 use crate::service::Script;
 use crate::values::{Js, Values};
-use crate::{access, declare, library};
+use crate::{access, declare, library, web};
 
 /// Runs the top level of a program, and then freezes all that later calls could use to keep state. Returns the exports of the
 /// author's first module.
@@ -20,8 +20,14 @@ pub(crate) fn load(
     let context = engine::create(program, configure).map_err(|error| error.to_string())?;
     let run = || {
         let host = Object::new(context.clone())?;
-        for (name, native) in
-            [declare::NATIVES, access::NATIVES, library::NATIVES, further].concat()
+        for (name, native) in [
+            declare::NATIVES,
+            access::NATIVES,
+            library::NATIVES,
+            web::NATIVES,
+            further,
+        ]
+        .concat()
         {
             host.set(name, engine::function(&context, native)?)?;
         }
@@ -65,6 +71,17 @@ pub fn load_service(
     exported
         .and_then(select)
         .ok_or_else(|| format!("{} exports no service: {advice}", program.entry))
+}
+
+/// Whether the program that this thread has loaded can use a global.
+#[cfg(not(target_arch = "wasm32"))]
+#[must_use]
+pub fn has_global(name: &str) -> bool {
+    values()
+        .context
+        .globals()
+        .contains_key(name)
+        .unwrap_or_default()
 }
 
 /// For property tests: loads a program whose default export is a function that makes a service from a text. The result calls

@@ -23,6 +23,7 @@ const NATIVES: &[(&str, Native)] = &[
     ("events", |it| with_running(it, events)),
     ("messages", |it| with_running(it, messages)),
     ("acknowledge", |it| with_running(it, acknowledge)),
+    ("fail", |it| with_running(it, fail)),
     ("activate", |it| with_running(it, activate)),
 ];
 
@@ -181,6 +182,12 @@ fn messages(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Th
 fn acknowledge(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {
     let (name, _) = outbox_of(running, arguments)?;
     running.test.acknowledge(name, &arguments.data()?)?;
+    Ok(Data::Null)
+}
+
+fn fail(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {
+    let (name, _) = outbox_of(running, arguments)?;
+    running.test.fail(name, &arguments.text()?)?;
     Ok(Data::Null)
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct Type {
     /// For a field: its value if it is missing, and its former name.
     pub(crate) default: Option<Data>,
     pub(crate) alias: Option<&'static str>,
+    /// Whether the type is or contains a [`Kind::Partial`].
+    pub(crate) has_partial: bool,
 }
 
 pub(crate) type Fields = &'static [(&'static str, &'static Type)];
@@ -40,6 +42,8 @@ pub(crate) enum Kind {
     /// Has the type of its keys if they are integers.
     Record(Option<&'static Integer>, &'static Type),
     Object(Fields),
+    /// An object whose omitted fields stay absent.
+    Partial(Fields),
     /// The variants of an enum. Without a tag, a variant is its name, or an object with its content under its name.
     Variants(Option<&'static str>, &'static [Variant]),
 }
@@ -115,8 +119,20 @@ fn parsed<T: FromStr<Err = &'static str>>(text: &str) -> Result<T, Fault> {
 
 impl From<Kind> for Type {
     fn from(kind: Kind) -> Self {
+        let has_partial = match kind {
+            Kind::Partial(_) => true,
+            Kind::Optional(it) | Kind::List(it) | Kind::Record(_, it) => it.has_partial,
+            Kind::Tuple(types) => types.iter().any(|it| it.has_partial),
+            Kind::Object(fields) => fields.iter().any(|it| it.1.has_partial),
+            Kind::Variants(_, all) => all
+                .iter()
+                .filter_map(|it| it.content)
+                .any(|it| it.has_partial),
+            _ => false,
+        };
         Self {
             kind,
+            has_partial,
             name: None,
             doc: None,
             default: None,
@@ -142,6 +158,14 @@ impl Type {
         match self.kind {
             Kind::Object(fields) => fields,
             _ => &[],
+        }
+    }
+
+    /// The type of the items, if this is a list or an optional one.
+    pub(crate) fn item(&self) -> Option<&'static Self> {
+        match self.required().kind {
+            Kind::List(item) => Some(item),
+            _ => None,
         }
     }
 
@@ -208,6 +232,9 @@ impl Type {
             }
             (Kind::Object(fields), Data::Object(members) | Data::Record(members)) => {
                 Data::Object(accept_fields(fields, members, origin)?)
+            }
+            (Kind::Partial(fields), Data::Object(members) | Data::Record(members)) => {
+                Data::Object(accept_some_fields(fields, members, origin)?)
             }
             (Kind::Variants(None, variants), data) => accept_variant(variants, data, origin)?,
             (
@@ -302,7 +329,12 @@ fn accept_record(
     Ok(Data::Record(members))
 }
 
-fn accept_fields(fields: Fields, members: Members, origin: Origin) -> Result<Members, Fault> {
+/// The value of each field, or `None` if it is missing.
+fn given_fields(
+    fields: Fields,
+    members: Members,
+    origin: Origin,
+) -> Result<Vec<Option<Data>>, Fault> {
     let mut given = vec![None; fields.len()];
     for (name, value) in members {
         match fields
@@ -326,6 +358,20 @@ fn accept_fields(fields: Fields, members: Members, origin: Origin) -> Result<Mem
             }
         }
     }
+    Ok(given)
+}
+
+fn accept_some_fields(fields: Fields, members: Members, origin: Origin) -> Result<Members, Fault> {
+    let given = fields.iter().zip(given_fields(fields, members, origin)?);
+    let accepted = given.filter_map(|(&(name, own), value)| {
+        let value = own.accept(value?, origin).map_err(|it| it.within(name));
+        Some(value.map(|it| (name.into(), it)))
+    });
+    accepted.collect()
+}
+
+fn accept_fields(fields: Fields, members: Members, origin: Origin) -> Result<Members, Fault> {
+    let given = given_fields(fields, members, origin)?;
     let field = |(&(name, own), given): (&(&'static str, &Type), Option<Data>)| {
         let value = match (given, &own.default) {
             (Some(value), _) => own.accept(value, origin),

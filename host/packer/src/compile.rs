@@ -5,14 +5,20 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use rkv_script::{Program, RUNTIME, SDK_PREFIX, explain};
+use rkv_script::{PACKAGE_PREFIX, Program, RUNTIME, SDK_PREFIX, explain};
 use rquickjs::loader::{ImportAttributes, Loader, Resolver};
 use rquickjs::{Context, Ctx, Error, Module, Runtime, WriteOptions};
 
+use crate::globals::{self, Assumed};
+use crate::npm::{self, BUNDLE, Bundle, Packages};
+use crate::scan::{Scan, place};
 use crate::{source, strip};
 
 /// Also ends a chain of imports through a link to a parent folder.
 const MAX_MODULES: usize = 1_000;
+
+/// An installation of packages changes one of these files.
+const MANIFESTS: [&str; 2] = ["package.json", "node_modules/.package-lock.json"];
 
 const STACK_BYTES: usize = 8 << 20;
 
@@ -26,6 +32,10 @@ pub(crate) struct Compiled {
     count: usize,
     /// The files that were read or looked for.
     pub(crate) files: Vec<PathBuf>,
+    packages: Packages,
+    /// Empty until all files of the author were read.
+    pub(crate) bundle: Bundle,
+    pub(crate) assumed: Vec<Assumed>,
     /// The first error. QuickJS would wrap its message once for each importing module.
     error: Option<String>,
 }
@@ -34,24 +44,73 @@ pub(crate) struct Compiled {
 struct Compiler(Rc<RefCell<Compiled>>);
 
 impl Compiled {
+    /// Compiles the files of the author. [`Self::add_packages`] completes the script.
     pub(crate) fn of(path: &Path) -> Self {
         let entry = path
             .file_name()
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned();
-        let compiler = Compiler(Rc::new(RefCell::new(Self {
+        let compiled = Self {
             folder: path.parent().unwrap_or(path).to_owned(),
             entry: entry.clone(),
             files: vec![path.to_owned()],
             ..Self::default()
-        })));
+        };
+        compiled.compile(&[RUNTIME.to_owned(), entry])
+    }
+
+    pub(crate) fn add_packages(mut self) -> Result<Self, String> {
+        self.error.take().map_or(Ok(()), Err)?;
+        self.bundle = self.packages.bundle(&self.absolute_folder())?;
+        self.assumed.append(&mut self.bundle.assumed);
+        let names = Vec::from_iter(
+            self.bundle
+                .modules
+                .keys()
+                .filter(|it| *it != BUNDLE)
+                .cloned(),
+        );
+        Ok(if names.is_empty() {
+            self
+        } else {
+            self.compile(&names)
+        })
+    }
+
+    fn absolute_folder(&self) -> PathBuf {
+        let folder = self.folder.join(".");
+        folder.canonicalize().unwrap_or(folder)
+    }
+
+    /// Notes the packages and the globals that a file of the author uses.
+    fn scan(&mut self, name: &str, javascript: &str) {
+        let Scan {
+            imports, globals, ..
+        } = Scan::of(javascript);
+        self.packages.read_comments(javascript);
+        for import in imports
+            .into_iter()
+            .filter(|it| npm::is_package(&it.specifier))
+        {
+            self.packages
+                .add(place(name, javascript, import.offset), import);
+        }
+        let assumed = globals::assumed(&Vec::from_iter(&globals));
+        self.assumed.extend(assumed.into_iter().map(|it| Assumed {
+            user: place(name, javascript, it.offset),
+            name: it.name.clone(),
+        }));
+    }
+
+    fn compile(self, names: &[String]) -> Self {
+        let compiler = Compiler(Rc::new(RefCell::new(self)));
         let run = || {
             let runtime = Runtime::new()?;
             runtime.set_max_stack_size(STACK_BYTES);
             runtime.set_loader(compiler.clone(), compiler.clone());
             Context::full(&runtime)?.with(|context| {
-                [RUNTIME, &entry]
+                names
                     .iter()
                     .try_for_each(|name| compiler.clone().load(&context, name, None).map(drop))
             })
@@ -62,17 +121,19 @@ impl Compiled {
         compiler.0.take()
     }
 
-    pub(crate) fn into_program(self) -> Result<Program<'static>, String> {
-        let modules = self
-            .modules
-            .into_iter()
-            .map(|(name, bytecode)| (name, &*bytecode.leak()));
-        let program = Program {
-            entry: self.entry,
-            modules: modules.collect(),
-            imports: self.imports,
-        };
-        self.error.map_or(Ok(program), Err)
+    /// The program is never freed.
+    pub(crate) fn take_program(&mut self) -> Result<&'static Program<'static>, String> {
+        if let Some(error) = self.error.take() {
+            return Err(self.bundle.explain(error));
+        }
+        let modules = std::mem::take(&mut self.modules).into_iter();
+        Ok(Box::leak(Box::new(Program {
+            entry: self.entry.clone(),
+            modules: modules
+                .map(|(name, bytecode)| (name, &*bytecode.leak()))
+                .collect(),
+            imports: std::mem::take(&mut self.imports),
+        })))
     }
 }
 
@@ -84,24 +145,51 @@ impl Compiler {
 
     fn javascript(&self, name: &str) -> Result<String, String> {
         let mut compiled = self.0.borrow_mut();
+        if name.starts_with(PACKAGE_PREFIX) {
+            // QuickJS does not look at the exports before it runs a module, so an empty one can stand in.
+            return Ok(compiled
+                .bundle
+                .modules
+                .get(name)
+                .cloned()
+                .unwrap_or_default());
+        }
         compiled.count += 1;
         if compiled.count > MAX_MODULES {
             return Err(format!(
-                "the script imports more than {MAX_MODULES} files: pass a bundle"
+                "the script imports more than {MAX_MODULES} files: join some of them, or make them an npm package"
             ));
         }
         let text = source::read(&compiled.folder, name)?;
-        match name.ends_with(".json") {
-            true => Ok(strip::json_module(&text)),
-            false => strip::to_javascript(name, &text),
+        if name.ends_with(".json") {
+            return Ok(strip::json_module(&text));
         }
+        let mut javascript = strip::to_javascript(name, &text)?;
+        if !name.starts_with(SDK_PREFIX) {
+            compiled.scan(name, &javascript);
+            javascript += &globals::imports_for(&javascript);
+        }
+        Ok(javascript)
     }
 
     fn find(&self, base: &str, specifier: &str) -> Result<String, String> {
         let mut compiled = self.0.borrow_mut();
-        for name in source::candidates(base, specifier)? {
+        let candidates = match specifier {
+            BUNDLE if base.starts_with(PACKAGE_PREFIX) => vec![BUNDLE.to_owned()],
+            _ if npm::is_package(specifier) && !base.starts_with(PACKAGE_PREFIX) => {
+                let folder = compiled.absolute_folder();
+                compiled.files.extend(
+                    folder
+                        .ancestors()
+                        .flat_map(|it| MANIFESTS.map(|name| it.join(name))),
+                );
+                vec![npm::module_of(specifier)]
+            }
+            _ => source::candidates(base, specifier)?,
+        };
+        for name in candidates {
             let path = compiled.folder.join(&name);
-            let is_own = name.starts_with(SDK_PREFIX);
+            let is_own = name.starts_with(SDK_PREFIX) || name.starts_with(PACKAGE_PREFIX);
             compiled.files.extend((!is_own).then(|| path.clone()));
             if is_own || path.is_file() {
                 compiled

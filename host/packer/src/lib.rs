@@ -1,11 +1,15 @@
-//! Makes a module of a service in TypeScript, and runs its tests. Needs neither Node nor a Rust compiler.
+//! Makes a module of a service in TypeScript, and runs its tests. Needs no Rust compiler, and Node only for npm packages.
 //!
 //! ```text
 //! files --strip--> JavaScript --QuickJS--> bytecode, whose top level is tried
+//! npm packages --esbuild--> one more JavaScript module
 //! interpreter + bytecode = module
 //! ```
 
 mod compile;
+mod globals;
+mod npm;
+mod scan;
 mod source;
 mod strip;
 
@@ -34,6 +38,8 @@ const MAX_PROGRAM_BYTES: usize = 8 << 20;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 const MEMORY_BYTES: usize = 1 << 30;
 
+const MAX_WARNINGS: usize = 20;
+
 /// The parser recurses for each level of nesting.
 const STACK_BYTES: usize = 256 << 20;
 
@@ -48,16 +54,32 @@ pub fn is_script(path: &Path) -> bool {
 /// # Errors
 /// A message that begins with the author's file and line, if the error has any.
 pub fn pack(entry: &Path) -> Result<Vec<u8>, String> {
+    pack_with_warnings(entry).map(|it| it.0)
+}
+
+/// Like [`pack`], and also returns a warning for each global that the script uses and a service lacks.
+///
+/// # Errors
+/// As [`pack`].
+pub fn pack_with_warnings(entry: &Path) -> Result<(Vec<u8>, Vec<String>), String> {
     if INTERPRETER.is_empty() {
         return Err("this rkv was built without clang, so it cannot build services in TypeScript: use a released rkv, or install \
                     clang and build rkv again"
             .to_owned());
     }
-    let script = on_own_thread(|| {
-        let program = program_of(entry)?;
+    let (script, warnings) = on_own_thread(|| {
+        let mut compiled = Compiled::of(entry).add_packages()?;
+        let program = compiled.take_program()?;
         rkv_script::load_service(program, limits(Rc::new(Cell::new(Instant::now()))))
-            .map_err(name_limit)?;
-        Ok(program.encode())
+            .map_err(|it| compiled.bundle.explain(name_limit(it)))?;
+        let missing = compiled
+            .assumed
+            .iter()
+            .filter(|it| !rkv_script::has_global(&it.name));
+        Ok((
+            program.encode(),
+            Vec::from_iter(missing.take(MAX_WARNINGS).map(|it| it.warning())),
+        ))
     })?;
     if script.len() > MAX_PROGRAM_BYTES {
         let bytes = script.len();
@@ -66,7 +88,7 @@ pub fn pack(entry: &Path) -> Result<Vec<u8>, String> {
         ));
     }
     let content = sized(&[&sized(SECTION.as_bytes())[..], &script].concat());
-    Ok([INTERPRETER, &[0], &content].concat())
+    Ok(([INTERPRETER, &[0], &content].concat(), warnings))
 }
 
 /// Runs the tests in a file. Calls `report` with the name of each test, and the reason if the test has failed.
@@ -79,15 +101,16 @@ pub fn test(
 ) -> Result<(), String> {
     on_own_thread(|| {
         let started = Rc::new(Cell::new(Instant::now()));
+        let mut compiled = Compiled::of(file).add_packages()?;
         let done = rkv_script::run_tests(
-            program_of(file)?,
+            compiled.take_program()?,
             limits(Rc::clone(&started)),
             |name, failure| {
                 report(name, failure.map(name_limit));
                 started.set(Instant::now());
             },
         );
-        done.map_err(name_limit)
+        done.map_err(|it| compiled.bundle.explain(name_limit(it)))
     })
 }
 
@@ -96,7 +119,7 @@ pub fn test(
 /// # Errors
 /// As [`pack`].
 pub fn program_of(entry: &Path) -> Result<&'static Program<'static>, String> {
-    Ok(Box::leak(Box::new(Compiled::of(entry).into_program()?)))
+    Compiled::of(entry).add_packages()?.take_program()
 }
 
 /// The files on which a script depends, including the missing ones that its imports could mean.

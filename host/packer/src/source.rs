@@ -18,7 +18,7 @@ macro_rules! sdk {
     };
 }
 
-const SDK: [(&str, &str); 10] = sdk!("access.ts" "bundle.ts" "decimal.ts" "freeze.ts" "globals.ts" "host.ts" "index.ts" "runtime.ts" "test.ts" "types.ts");
+const SDK: [(&str, &str); 13] = sdk!("access.ts" "bundle.ts" "decimal.ts" "freeze.ts" "globals.ts" "host.ts" "index.ts" "packages.ts" "runtime.ts" "test.ts" "types.ts" "url.ts" "web.ts");
 
 /// The names that an import in the module `base` can mean, the preferred one first.
 pub(crate) fn candidates(base: &str, specifier: &str) -> Result<Vec<String>, String> {
@@ -37,8 +37,7 @@ pub(crate) fn candidates(base: &str, specifier: &str) -> Result<Vec<String>, Str
         .any(|it| format!("{specifier}/").starts_with(it))
     {
         return Err(format!(
-            "cannot import {specifier:?}: a service imports \"rkv\", and files by a path that begins with ./ or ../. For an npm \
-             package, pass a bundle"
+            "cannot import {specifier:?}: a service imports \"rkv\", npm packages, and files by a path that begins with ./ or ../"
         ));
     }
     let mut parts: Vec<&str> = base.split('/').collect();
@@ -107,17 +106,11 @@ mod tests {
                 .unwrap()
                 .contains(&"index.ts".to_owned())
         );
-        for foreign in [
-            "zod",
-            "node:fs",
-            "/etc/passwd",
-            "https://example.com/a.ts",
-            ".hidden",
-        ] {
+        for foreign in ["/etc/passwd", "https://example.com/a.ts", ".hidden"] {
             assert!(
                 candidates("a.ts", foreign)
                     .unwrap_err()
-                    .contains("pass a bundle")
+                    .contains("begins with ./")
             );
         }
     }

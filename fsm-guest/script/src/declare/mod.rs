@@ -2,6 +2,7 @@
 //! and returns the number by which the SDK refers to it.
 
 mod outboxes;
+mod schedules;
 mod tables;
 mod types;
 
@@ -20,12 +21,14 @@ use crate::types::Type;
 use crate::values::{Thrown, mistake};
 
 use outboxes::Outbox;
+use schedules::ScheduleOptions;
 pub(crate) use tables::KEY;
 
 pub(crate) const NATIVES: &[(&str, Native)] = &[
     ("type", types::declare),
     ("table", tables::declare),
     ("outbox", outboxes::declare),
+    ("cron", schedules::check),
     ("service", declare),
 ];
 
@@ -78,6 +81,16 @@ fn type_at(number: usize) -> Result<&'static Type, Thrown> {
     registered(&TYPES, number)
 }
 
+/// The type of values that are stored. Other versions could not tell an absent field from a new one.
+fn stored_type_at(number: usize) -> Result<&'static Type, Thrown> {
+    match type_at(number)? {
+        own if own.has_partial => mistake(
+            "`t.partial` cannot be stored: use `t.object` with optional fields, or `t.json`",
+        ),
+        own => Ok(own),
+    }
+}
+
 fn options<T: DeserializeOwned>(arguments: &mut Arguments) -> Result<T, Thrown> {
     let value =
         serde_json::to_value(arguments.data()?).or_else(|error| mistake(error.to_string()))?;
@@ -128,6 +141,8 @@ struct ServiceOptions {
     events: Vec<(String, usize)>,
     commands: Vec<FunctionOptions>,
     queries: Vec<FunctionOptions>,
+    crons: Vec<ScheduleOptions>,
+    init: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -172,7 +187,8 @@ fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         .into_iter()
         .map(table)
         .chain(outboxes)
-        .map(|it| it.map(|&TableInfo { layout, rows }| TableInfo { layout, rows }));
+        .map(|it| it.map(|&TableInfo { layout, rows }| TableInfo { layout, rows }))
+        .chain(schedules::table(options.crons).transpose());
     let definition = Definition {
         name: kept(options.name),
         version: options.version.map_or("1.0.0", kept),
@@ -188,6 +204,9 @@ fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         &SERVICES,
         Service {
             definition,
+            init: options
+                .init
+                .map(|it| schedules::routine("init".to_owned(), it)),
             functions,
             events,
         },

@@ -1,16 +1,16 @@
 //! Declares an outbox.
 
 use rkv_tables::failure::MALFORMED;
-use rkv_tables::untyped::{OutboxInfo, Reply, TableInfo};
+use rkv_tables::untyped::{OutboxInfo, Reply, RowType, TableInfo, WithFailed};
 use rkv_tables::{Result, Tx, refuse};
 use serde::Deserialize;
 
-use super::{OUTBOXES, name_of, options, register, table, type_at};
+use super::{OUTBOXES, name_of, options, register, stored_type_at, table, type_at};
 use crate::data::Data;
 use crate::engine::{self, Arguments, leak};
 use crate::lend::Access;
 use crate::service::describing;
-use crate::types::{Origin, Type};
+use crate::types::{Kind, Origin, Type};
 use crate::values::{Thrown, mistake};
 
 #[derive(Debug)]
@@ -26,6 +26,7 @@ struct OutboxOptions {
     data: Option<usize>,
     /// The type of a reply, and the callback.
     reply: Option<(usize, u32)>,
+    failed: Option<u32>,
     attempts: Option<u32>,
     alias: Option<String>,
     changes: Vec<usize>,
@@ -34,7 +35,7 @@ struct OutboxOptions {
 pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
     let (name, options): (_, OutboxOptions) =
         (name_of(arguments.text()?)?, options(&mut arguments)?);
-    let data = options.data.map(type_at).transpose()?;
+    let data = options.data.map(stored_type_at).transpose()?;
     if data.is_some() != options.changes.is_empty() {
         return mistake(
             r#"an outbox has either `data` or `changes`, as in outbox("mail", { data: t.string })"#,
@@ -42,21 +43,34 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
     }
     let reply = match (options.reply, data) {
         (None, _) => None,
-        (Some((reply, callback)), Some(data)) => {
-            Some(reply_of(name, [data, type_at(reply)?], callback))
-        }
+        (Some((reply, callback)), Some(data)) => Some(reply_of(
+            format!("the reply of {name}"),
+            [data, type_at(reply)?],
+            callback,
+        )),
         (Some(_), None) => return mistake("an outbox with `changes` takes no replies"),
     };
     let changes = options
         .changes
         .into_iter()
         .map(|it| Ok(table(it)?.layout.name));
-    let rows = leak(OutboxInfo {
+    let info = OutboxInfo {
         data: data.map_or(OutboxInfo::CHANGE, describing),
         reply,
         attempts: options.attempts.unwrap_or(OutboxInfo::ATTEMPTS),
         changes: changes.collect::<Result<Vec<_>, Thrown>>()?.leak(),
-    });
+    };
+    let rows: &'static dyn RowType = match (options.failed, data) {
+        (None, _) => leak(info),
+        (Some(callback), Some(data)) => {
+            let types = [data, leak(Type::from(Kind::String))];
+            leak(WithFailed(
+                info,
+                reply_of(format!("`failed` of {name}"), types, callback),
+            ))
+        }
+        (Some(_), None) => return mistake("an outbox with `changes` has no `failed`"),
+    };
     let layout = leak(OutboxInfo::layout(
         name,
         options.alias.map_or(Ok(name), name_of)?,
@@ -71,7 +85,7 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
 }
 
 /// `types` are those of the data and of the reply.
-fn reply_of(outbox: &'static str, types: [&'static Type; 2], callback: u32) -> Reply {
+fn reply_of(name: String, types: [&'static Type; 2], callback: u32) -> Reply {
     let run = move |tx: &mut Tx<'_>, json: [&str; 2]| {
         // Unknown fields are ignored, because the receiver of a message is another program.
         let read = |at: usize, what: &str| {
@@ -80,8 +94,7 @@ fn reply_of(outbox: &'static str, types: [&'static Type; 2], callback: u32) -> R
         };
         let both = Data::List(vec![read(0, "the data")?, read(1, "the reply")?]);
         engine::seed(tx.context().seed, &json.map(str::as_bytes));
-        let name = format_args!("the reply of {outbox}");
-        engine::call((callback, name), Access::Write(tx), &both, |_| {
+        engine::call((callback, &name), Access::Write(tx), &both, |_| {
             Ok(Data::Null)
         })
         .map(drop)

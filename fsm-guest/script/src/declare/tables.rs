@@ -1,9 +1,9 @@
 //! Declares a table.
 
-use rkv_tables::untyped::{FieldInfo, IndexInfo, Layout, TableInfo};
+use rkv_tables::untyped::{FieldInfo, IndexInfo, IndexOptions, Layout, TableInfo};
 use serde::Deserialize;
 
-use super::{TABLES, all_kept, expect_distinct, kept, name_of, options, register, type_at};
+use super::{TABLES, all_kept, expect_distinct, kept, name_of, options, register, stored_type_at};
 use crate::data::Data;
 use crate::engine::{Arguments, leak};
 use crate::rows::Rows;
@@ -16,8 +16,15 @@ const MAX_PARTS: usize = 5;
 /// The name by which `find` knows the table's own key.
 pub(crate) const KEY: &str = "key";
 
-/// The name of an index, and its fields unless it has the name of its only field.
-type Index = (String, Option<Vec<String>>);
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Index {
+    name: String,
+    /// `None` if the index has the name of its only field.
+    fields: Option<Vec<String>>,
+    #[serde(default)]
+    nulls: bool,
+}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -37,8 +44,8 @@ struct TableOptions {
 pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
     let (name, options): (_, TableOptions) =
         (name_of(arguments.text()?)?, options(&mut arguments)?);
-    let row = type_at(options.row)?;
-    let key = parts(row, options.key)?;
+    let row = stored_type_at(options.row)?;
+    let key = parts(row, options.key, 0)?;
     if let Some(field) = row
         .fields()
         .iter()
@@ -49,12 +56,13 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
             field.0
         ));
     }
-    let (mut indexes, mut timers) = (Vec::new(), Vec::new());
+    let (mut indexes, mut timers, mut nulls) = (Vec::new(), Vec::new(), Vec::new());
     for (all, unique) in [(options.index, false), (options.unique, true)] {
         for own in all {
+            nulls.push(own.nulls);
             indexes.push(IndexInfo {
                 unique,
-                ..index(row, own)?
+                ..index(row, own.name, own.fields)?
             });
             timers.push(None);
         }
@@ -73,8 +81,9 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         }
         indexes.push(IndexInfo {
             timer: true,
-            ..index(row, (name, None))?
+            ..index(row, name, None)?
         });
+        nulls.push(false);
         timers.push(Some(callback));
     }
     expect_distinct("indexes or timers", indexes.iter().map(|it| it.name))?;
@@ -89,6 +98,12 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         stored: own.alias.unwrap_or(name),
         type_name: kept(own.rust_name()),
     };
+    let is_list = |name: &&str| field(row, name).is_ok_and(|it| it.item().is_some());
+    let options_of = |(index, nulls): (&IndexInfo, bool)| IndexOptions {
+        nulls,
+        has_list: index.fields.iter().any(is_list),
+    };
+    let index_options = indexes.iter().zip(nulls).map(options_of).collect();
     let layout = leak(Layout {
         name,
         stored: options.alias.map_or(Ok(name), name_of)?,
@@ -100,13 +115,14 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
     });
     let former = options
         .from
-        .map(|(old, callback)| type_at(old).map(|old| (old, callback)))
+        .map(|(old, callback)| stored_type_at(old).map(|old| (old, callback)))
         .transpose()?;
     let rows = leak(Rows {
         layout,
         row,
         former,
         timers,
+        options: index_options,
     });
     register(&TABLES, TableInfo { layout, rows })
 }
@@ -121,8 +137,8 @@ fn field(row: &Type, name: &str) -> Result<&'static Type, Thrown> {
     }
 }
 
-/// The fields of a key or an index.
-fn parts(row: &Type, names: Vec<String>) -> Result<&'static [&'static str], Thrown> {
+/// The fields of a key or an index. Up to `lists` of them may be lists.
+fn parts(row: &Type, names: Vec<String>, mut lists: u8) -> Result<&'static [&'static str], Thrown> {
     if !(1..=MAX_PARTS).contains(&names.len()) {
         return mistake(format!("a key or an index has 1 to {MAX_PARTS} fields"));
     }
@@ -131,16 +147,20 @@ fn parts(row: &Type, names: Vec<String>) -> Result<&'static [&'static str], Thro
         names.iter().map(String::as_str),
     )?;
     for name in &names {
-        if !field(row, name)?.required().is_ordered() {
+        let own = field(row, name)?;
+        let item = own.item().filter(|_| lists > 0);
+        lists -= u8::from(item.is_some());
+        if !item.unwrap_or(own.required()).is_ordered() {
             return mistake(format!(
-                "{name} cannot be part of a key or an index: use an integer, string, bool, enum, time, decimal, UUID or bytes"
+                "{name} cannot be part of a key or an index: use an integer, string, bool, enum, time, decimal, UUID or bytes. \
+                 An index can also have one list of these"
             ));
         }
     }
     Ok(all_kept(names))
 }
 
-fn index(row: &Type, (name, fields): Index) -> Result<IndexInfo, Thrown> {
+fn index(row: &Type, name: String, fields: Option<Vec<String>>) -> Result<IndexInfo, Thrown> {
     if name == KEY {
         return mistake(
             "`find` knows the table's own key as \"key\": name this index, as in `{ by_key: [\"key\"] }`",
@@ -153,7 +173,7 @@ fn index(row: &Type, (name, fields): Index) -> Result<IndexInfo, Thrown> {
     Ok(IndexInfo {
         name,
         stored: stored.unwrap_or(name),
-        fields: parts(row, fields)?,
+        fields: parts(row, fields, 1)?,
         unique: false,
         timer: false,
     })

@@ -21,6 +21,7 @@ enum Declaration {
     Tuple(Vec<usize>),
     Record(usize, usize),
     Object(Vec<(String, usize)>),
+    Partial(Vec<(String, usize)>),
     Variants(Option<String>, Vec<(String, Option<usize>)>),
     /// The default is the next argument.
     Default(usize),
@@ -58,6 +59,7 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
             _ => return mistake("the keys of a record are `t.string` or integers"),
         },
         Declaration::Object(all) => Kind::Object(fields(all)?).into(),
+        Declaration::Partial(all) => Kind::Partial(fields(all)?).into(),
         Declaration::Variants(tag, all) => {
             let variant = |(name, content): (String, Option<usize>)| {
                 Ok(Variant {

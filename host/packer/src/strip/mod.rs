@@ -12,6 +12,7 @@ use oxc_semantic::{Scoping, Semantic, SemanticBuilder};
 use oxc_span::{GetSpan, SourceType};
 use rkv_script::{RUNTIME, SDK_PREFIX};
 
+use crate::scan::place;
 use crate::source::SELF;
 
 /// A comment that exempts a file, such as a bundle with caches, from the rules against state at the top level.
@@ -21,20 +22,8 @@ const ALLOW_STATE: &str = "@rkv-allow-state";
 type Located = (u32, String);
 
 pub(crate) fn to_javascript(name: &str, source: &str) -> Result<String, String> {
-    convert(name, source).map_err(|(offset, message)| {
-        let before = &source[..source.floor_char_boundary(offset as usize)];
-        let (line, column) = (
-            before.split('\n').count(),
-            before
-                .rsplit('\n')
-                .next()
-                .unwrap_or_default()
-                .chars()
-                .count()
-                + 1,
-        );
-        format!("{name}:{line}:{column}: {message}")
-    })
+    convert(name, source)
+        .map_err(|(offset, message)| format!("{}: {message}", place(name, source, offset)))
 }
 
 /// A module whose default export is the content of a JSON file.

@@ -1,0 +1,76 @@
+//! The globals that a script uses. The SDK adds some of them on demand, and a service lacks many others.
+
+use std::collections::BTreeSet;
+
+use rkv_script::SDK_PREFIX;
+
+use crate::scan::{Global, Use};
+
+/// The modules of the SDK that only some scripts need, each with the words that call for it.
+const ON_DEMAND: [(&str, &[&str]); 2] = [
+    ("url.ts", &["URL"]),
+    ("web.ts", &["structuredClone", "atob", "btoa"]),
+];
+
+const NETWORK: [&str; 4] = ["fetch", "XMLHttpRequest", "WebSocket", "EventSource"];
+const NODE: [&str; 4] = ["process", "Buffer", "__dirname", "__filename"];
+
+/// The imports that give a module its globals. A search for words also finds `globalThis["URL"]`.
+pub(crate) fn imports_for(javascript: &str) -> String {
+    let needed = ON_DEMAND
+        .iter()
+        .filter(|it| it.1.iter().any(|word| javascript.contains(word)));
+    needed
+        .map(|it| format!("\n;import \"{SDK_PREFIX}{}\";", it.0))
+        .collect()
+}
+
+/// A global that throws where it is used, if the engine lacks it.
+#[derive(Debug)]
+pub(crate) struct Assumed {
+    /// A place in a file of the author, or a package.
+    pub(crate) user: String,
+    pub(crate) name: String,
+}
+
+impl Assumed {
+    pub(crate) fn warning(&self) -> String {
+        let Self { user, name } = self;
+        let advice = match name.as_str() {
+            "Intl" => "format values in the client",
+            "crypto" => {
+                "use `sha256`, `hmacSha256` or `tx.uuid()`. Nodes cannot agree on a secret random number, so pass one as an argument"
+            }
+            "setTimeout" | "setInterval" | "clearTimeout" | "clearInterval" => {
+                "use a timer or a schedule"
+            }
+            name if NETWORK.contains(&name) => "send a message to an outbox",
+            _ => "avoid that code, or define the name",
+        };
+        format!(
+            "{user} uses `{name}`, which a service lacks, so that code throws when it runs: {advice}"
+        )
+    }
+}
+
+/// The first use of each global that the code of one file or package never tests for.
+pub(crate) fn assumed<'a>(all: &[&'a Global]) -> Vec<&'a Global> {
+    let tested = all.iter().filter(|it| it.usage != Use::Plain);
+    let mut seen: BTreeSet<&str> = tested.map(|it| it.name.as_str()).collect();
+    all.iter()
+        .copied()
+        .filter(|it| seen.insert(&it.name))
+        .collect()
+}
+
+/// What a package with these globals cannot do without. A client for the network tests for each way, and then fails.
+pub(crate) fn need(all: &[&Global]) -> Option<String> {
+    let network = all.iter().find(|it| NETWORK.contains(&it.name.as_str()));
+    let node = || {
+        assumed(all)
+            .into_iter()
+            .find(|it| NODE.contains(&it.name.as_str()))
+    };
+    let network = network.map(|it| format!("the network (`{}`)", it.name));
+    network.or_else(|| Some(format!("Node (`{}`)", node()?.name)))
+}
