@@ -112,7 +112,9 @@ declare module "rkv" {
   type Name<F> = keyof F & string;
   type Parts<F> = readonly [Name<F>, ...Name<F>[]];
   /** A field, `{ name: [fields] }`, or `{ name: { fields, nulls: true } }` to also find rows whose first field is null. */
-  type Index<F> = Name<F> | Record<string, Parts<F> | { fields: Parts<F>; nulls?: boolean }>;
+  type Index<F> = Name<F> | Record<string, Declared<F>>;
+  /** In a list of objects, the compiler gives each the names of the others, as `undefined`. */
+  type Declared<F> = Parts<F> | { fields: Parts<F>; nulls?: boolean } | undefined;
 
   export interface Table<F extends Fields = Fields, Key = unknown, Indexes = unknown> {
     readonly name: string;

@@ -42,6 +42,26 @@ fn state() {
     passes("state.test.ts", 4);
 }
 
+#[test]
+fn finding() {
+    passes("finding.test.ts", 5);
+}
+
+#[test]
+fn routines() {
+    passes("routines.test.ts", 3);
+}
+
+#[test]
+fn web() {
+    passes("web.test.ts", 5);
+}
+
+#[test]
+fn frozen_url() {
+    passes("frozen_url.test.ts", 1);
+}
+
 /// Packs the first of these files.
 fn pack(files: &[(&str, &[u8])]) -> Result<Vec<u8>, String> {
     let folder = tempfile::tempdir().unwrap();
@@ -114,9 +134,18 @@ fn a_mistake_at_the_top_level_names_its_line() {
         ),
         ("const f = (): never => f(); f()", "RangeError"),
         ("query({}, async () => 1)", "cannot wait"),
+        ("cron('0 24 * * *', () => {})", "`24` is not a valid hour"),
+        (
+            "table('a', { row: { id: t.u8, a: t.list(t.partial({ b: t.u8 })) }, key: ['id'] })",
+            "`t.partial` cannot be stored",
+        ),
+        (
+            "table('a', { row: { id: t.u8, a: t.list(t.u8), b: t.list(t.u8) }, key: ['id'], index: [{ c: ['a', 'b'] }] })",
+            "one list",
+        ),
         ("eval('1')", "eval is not supported"),
     ] {
-        let source = format!("import {{ query, service, t, table }} from 'rkv'\n{line}");
+        let source = format!("import {{ cron, query, service, t, table }} from 'rkv'\n{line}");
         let error = pack(&[("a.ts", source.as_bytes())]).unwrap_err();
         assert!(
             error.starts_with("a.ts:2:") && error.contains(expected),
@@ -125,7 +154,7 @@ fn a_mistake_at_the_top_level_names_its_line() {
     }
     for (source, expected) in [
         (&b"export const a = 1"[..], "a.ts exports no service"),
-        (b"import 'zod'", "a.ts: cannot import \"zod\""),
+        (b"import 'zod'", "a.ts:1:8: cannot import \"zod\""),
         (b"import './b'", "no such file"),
         (b"\xff\xfea\0", "UTF-8"),
         (b"await new Promise(() => {})", "never resolved"),

@@ -26,4 +26,7 @@ impl S {}
 #[service(events(sold))]
 impl S {}
 
+#[service(crons(digest("0 24 * * *") = Self::digest))]
+impl S {}
+
 fn main() {}

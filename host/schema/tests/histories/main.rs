@@ -1,8 +1,9 @@
-//! Random rows of random types through random activations and rollbacks, also during jobs, beside a model.
+//! Random rows and patches of random types through random activations and rollbacks, also during jobs, beside a model.
 //!
-//! Every value reads back equal, each timer runs once or is listed, and the plan announces every loss. `Test` compares the
-//! indexes with the rows. The versions are written in Rust, in TypeScript, or in either.
+//! Every value reads back equal, each index finds its rows, each timer runs once or is listed, and the plan announces every
+//! loss. The versions are written in Rust, in TypeScript, or in either.
 
+mod indexes;
 mod pairs;
 mod service;
 mod types;
@@ -18,7 +19,7 @@ use rkv_tables::untyped::TableInfo;
 use rkv_tables::{Db, Service, Test};
 use rkv_types::clock::Time;
 use service::{Field, Fields, Name, Presence, Random, Table, Version, decode, encode, expected};
-use types::TYPES;
+use types::{TYPES, Type};
 
 const TABLES: [Name; 2] = ["a", "b"];
 const FIELDS: [Name; 4] = ["p", "q", "r", "s"];
@@ -32,6 +33,8 @@ type Languages = &'static [bool];
 struct World {
     languages: Languages,
     random: Rng,
+    /// For lists, indexes and patches, so that these choices do not shift the others.
+    aside: Rng,
     test: Test<Random>,
     active: Version,
     previous: Version,
@@ -77,6 +80,7 @@ impl World {
         Self {
             languages,
             random,
+            aside: Rng::with_seed(!seed),
             test,
             active,
             previous,
@@ -102,7 +106,10 @@ impl World {
             4..6 => Presence::Default,
             _ => Presence::Required,
         };
-        let new = Field::new(random.choice(TYPES).unwrap(), presence);
+        let mut new = Field::new(random.choice(TYPES).unwrap(), presence);
+        if self.aside.u8(..6) == 0 {
+            new.of = Type::named("List");
+        }
         next.dropped.retain(|it| *it != name);
         let Some(table) = next.tables.get_mut(name) else {
             let fields = [("at", Field::optional("Steady")), (field, new)];
@@ -167,6 +174,7 @@ impl World {
             );
             self.see(what);
         }
+        self.see_index_changes(&next);
         self.previous = std::mem::replace(&mut self.active, next);
     }
 
@@ -244,10 +252,25 @@ impl World {
                         _ => (name, random.choice(it.of.samples()).unwrap().to_owned()),
                     })
                 };
-                let new: Fields = table.fields.iter().filter_map(value).collect();
+                let mut new: Fields = table.fields.iter().filter_map(value).collect();
                 let is_deleted = !is_sparse && random.u8(..5) == 0;
                 let row = info.rows.read_strictly(&encode(id, &new, &table.fields));
-                writes.push((info, row.unwrap(), is_deleted));
+                let mut patch = None;
+                if let Some(old) = stored.get(&id).filter(|_| !is_deleted && self.aside.bool()) {
+                    for (&name, field) in &table.fields {
+                        match self.aside.u8(..4) {
+                            0 => drop(new.remove(name)),
+                            1 if field.presence == Presence::Optional => {
+                                drop(new.insert(name, "null".to_owned()))
+                            }
+                            _ => {}
+                        }
+                    }
+                    patch = Some(encode(id, &new, &table.fields));
+                    new = old.clone().into_iter().chain(new).collect();
+                    *self.seen.entry("patch").or_default() += 1;
+                }
+                writes.push((info, row.unwrap(), is_deleted, patch));
                 stored
                     .entry(id)
                     .or_default()
@@ -258,10 +281,14 @@ impl World {
             }
         }
         let done = self.test.run(|tx| {
-            for (info, row, is_deleted) in &writes {
-                match is_deleted {
-                    true => tx.remove(info, &row.key),
-                    false => tx.store(info, row, true)?,
+            for (info, row, is_deleted, patch) in &writes {
+                match patch {
+                    Some(fields) => {
+                        let row = tx.patched(info, &row.key, fields.as_bytes())?;
+                        tx.store(info, &row, true)?;
+                    }
+                    None if *is_deleted => tx.remove(info, &row.key),
+                    None => tx.store(info, row, true)?,
                 }
             }
             Ok(())
@@ -316,7 +343,9 @@ impl World {
         let next = if self.random.u8(..4) == 0 {
             self.previous.clone()
         } else {
-            self.changed(name)
+            let mut next = self.changed(name);
+            self.change_index(&mut next, name);
+            next
         };
         self.activate(next);
         // At both ends of the table, so that a job has passed some rows and not others.
@@ -325,6 +354,7 @@ impl World {
         let ms = self.random.u64(..if last_id > 0 { 300 } else { 1_500 });
         self.pass_time(ms);
         self.compare();
+        self.compare_indexes();
     }
 }
 
@@ -378,6 +408,13 @@ fn small_tables(languages: Languages) {
         "new type",
         "new name",
         "new presence",
+        "patch",
+        "found null",
+        "found items",
+        "nulls added",
+        "nulls removed",
+        "list index added",
+        "list index removed",
     ] {
         assert!(seen.get(what) >= Some(&5), "{what}: {seen:?}");
     }

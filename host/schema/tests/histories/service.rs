@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rkv_tables::schemars::{Schema, SchemaGenerator, json_schema};
 use rkv_tables::untyped::{
-    Definition, FieldInfo, IndexInfo, Language, Layout, Row, RowType, TableInfo,
+    Definition, FieldInfo, IndexInfo, IndexOptions, Language, Layout, Row, RowType, TableInfo,
 };
 use rkv_tables::{Result, Service, Steady, Tx, refuse};
 use serde_json::value::RawValue;
@@ -93,6 +93,8 @@ pub(crate) struct Table {
     pub(crate) version: u32,
     pub(crate) fields: Declared,
     pub(crate) indexed: BTreeSet<Name>,
+    /// The fields whose index, if they have one, includes nulls.
+    pub(crate) with_nulls: BTreeSet<Name>,
     pub(crate) has_timer: bool,
     /// The fields that the conversion reads, and the one that it turns into text.
     pub(crate) former: Declared,
@@ -108,10 +110,20 @@ impl Table {
         }
     }
 
-    fn indexes(&self) -> impl Iterator<Item = Name> {
+    pub(crate) fn options(&self, index: Name) -> IndexOptions {
+        IndexOptions {
+            nulls: self.with_nulls.contains(index),
+            has_list: self.fields[index].of.is_list(),
+        }
+    }
+
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = Name> {
         let indexed = self.indexed.iter().copied();
-        let indexed =
-            indexed.filter(|it| self.fields.get(it).is_some_and(|it| it.of.kind.is_some()));
+        let indexed = indexed.filter(|it| {
+            self.fields
+                .get(it)
+                .is_some_and(|it| it.of.kind.is_some() || it.of.is_list())
+        });
         indexed.chain(self.has_timer.then_some("at"))
     }
 
@@ -194,10 +206,8 @@ impl RowType for Rows {
     fn read(&self, json: &[u8]) -> Result<Row, String> {
         let (id, fields) = read(json, &self.1.fields)?;
         let packed = |name: Name| {
-            let (mut tuple, kind) = (Vec::new(), self.1.fields[name].of.kind?);
-            let value = kind.parse_json(fields.get(name).filter(|it| *it != "null")?);
-            value.expect("the type reads the value").pack(&mut tuple);
-            Some(tuple)
+            let values = self.1.fields[name].of.packed(&fields[name]);
+            self.1.options(name).values(&[values])
         };
         Ok(Row {
             json: encode(id, &fields, &self.1.fields).into(),
@@ -217,6 +227,10 @@ impl RowType for Rows {
 
     fn check_former(&self, _: &str) -> Result<(), String> {
         Ok(())
+    }
+
+    fn index_options(&self, index: usize) -> IndexOptions {
+        self.1.options(self.1.indexes().nth(index).unwrap())
     }
 
     /// A third of the timers fail for two seconds.
@@ -269,7 +283,9 @@ impl Version {
             let [fields, former] =
                 [&it.fields, &it.former].map(|it| Value::from_iter(it.iter().map(field)));
             let indexed = it.indexes().filter(|it| *it != "at");
-            let indexed: Vec<String> = indexed.map(|name| it.fields[name].name(name)).collect();
+            let indexed: Vec<_> = indexed
+                .map(|name| (it.fields[name].name(name), it.options(name).nulls))
+                .collect();
             json!({"name": name, "version": it.version, "fields": fields, "indexed": indexed,
                 "hasTimer": it.has_timer, "former": former, "toText": it.to_text})
         };

@@ -15,12 +15,14 @@ interface Table {
   name: string;
   version: number;
   fields: Field[];
-  indexed: string[];
+  indexed: [field: string, hasNulls: boolean][];
   hasTimer: boolean;
   /** The fields that the conversion reads, and the one that it turns into text. */
   former: Field[];
   toText: string | null;
 }
+
+type Index = string | Record<string, { fields: [string]; nulls: boolean }>;
 
 const TYPES: Record<string, Type> = {
   Bool: t.bool,
@@ -87,10 +89,10 @@ function tableOf({ name, version, fields, indexed, hasTimer, former, toText }: T
     };
     return { id: old.id, ...Object.fromEntries(fields.map((it) => [it.name, converted(it)])) };
   };
-  return table<Record<string, Type>, ["id"], string, never, string>(name, {
+  return table<Record<string, Type>, ["id"], Index, never, string>(name, {
     row: rowOf(fields),
     key: ["id"],
-    index: indexed,
+    index: indexed.map(([it, nulls]): Index => (nulls ? { [it]: { fields: [it], nulls } } : it)),
     version,
     from: version > 1 ? { row: rowOf(former), convert } : undefined,
     timers: hasTimer

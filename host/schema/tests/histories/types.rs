@@ -1,6 +1,6 @@
 //! The closed list of types whose changes are safe: those of TypeScript's `t`, as Rust writes them. `service.ts` has the same names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use rkv_tables::generated::{parse, referenced};
@@ -12,7 +12,7 @@ use serde_json::Value;
 pub(crate) struct Type {
     pub(crate) name: &'static str,
     pub(crate) in_rust: &'static str,
-    /// Only for a type that can be indexed.
+    /// Only for a scalar that can be indexed.
     pub(crate) kind: Option<Kind>,
     samples: &'static str,
     /// The schemas of the type and of its `Option`.
@@ -59,7 +59,7 @@ pub(crate) static TYPES: &[Type] = types! {
     Cursor: Cursor = r#""14ff" "00""#;
     Text: String as Text = r#""a" "" "a\u0000" "é\"\n""#;
     Json: Value = r#"{"a":[1,null],"b":0.5} null "x" 18446744073709551615"#;
-    List: Vec<u8> = "[1] [] [0,255]";
+    List: Vec<u8> = "[1] [] [0,255] [1,0,1]";
     WiderList: Vec<Option<i64>> = "[1] [null,-9223372036854775808]";
     Tuple: (u8, String) = r#"[1,"a"] [255,""]"#;
     WiderTuple: (u64, String) = r#"[1,"b"] [18446744073709551615,""]"#;
@@ -184,6 +184,27 @@ impl Type {
         self.samples.split(' ').collect()
     }
 
+    /// Whether this is the list that can be indexed.
+    pub(crate) fn is_list(&self) -> bool {
+        self.name == "List"
+    }
+
+    /// Packs each of the values that an index has for this JSON.
+    pub(crate) fn packed(&self, json: &str) -> BTreeSet<Vec<u8>> {
+        let pack = |json: &str| {
+            let (mut tuple, kind) = (Vec::new(), self.kind.unwrap_or(Kind::Integer));
+            kind.parse_json(json)
+                .expect("the type reads the value")
+                .pack(&mut tuple);
+            tuple
+        };
+        match json {
+            "null" | "[]" => BTreeSet::new(),
+            _ if self.is_list() => json.trim_matches(['[', ']']).split(',').map(pack).collect(),
+            _ => [pack(json)].into(),
+        }
+    }
+
     /// The type that must read this one.
     pub(crate) fn wider(&self) -> Option<&'static Self> {
         let mut later = TYPES.iter().skip_while(|it| it.name != self.name);
@@ -215,7 +236,8 @@ fn the_list_has_all_that_t_can_express() {
             .filter(|it| it.starts_with(char::is_alphabetic))
             .collect();
         assert!(names.len() >= 4, "{start}");
-        for name in names {
+        // A row cannot have a `t.partial`.
+        for name in names.into_iter().filter(|it| *it != "partial") {
             let is_used = |end| include_str!("service.ts").contains(&format!(".{name}{end}"));
             assert!([',', '('].into_iter().any(is_used), "add {name}");
         }

@@ -15,6 +15,7 @@ macro_rules! asking {
 
 mod data;
 mod edits;
+mod failed;
 mod flattened;
 mod operator;
 mod renames;

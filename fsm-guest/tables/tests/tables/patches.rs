@@ -1,0 +1,116 @@
+//! Partial updates.
+
+use rkv_tables::Test;
+use rkv_tables::failure::{DUPLICATE, MALFORMED, NOT_FOUND};
+use rkv_tables::prelude::*;
+use serde_json::{Value, json};
+
+use crate::shorthands::*;
+
+#[table(lots)]
+struct Lot {
+    #[key]
+    id: u32,
+    #[unique]
+    title: String,
+    note: Option<String>,
+    price: u32,
+    owner: String,
+}
+
+#[data]
+struct Editable {
+    id: u32,
+    title: String,
+    note: Option<String>,
+    #[serde(default)]
+    price: u8,
+}
+
+struct Auction;
+
+#[service(tables(Lot))]
+impl Auction {
+    pub fn edit(tx: &mut Tx, id: u32, changes: Partial<Editable>) -> Result<Lot> {
+        tx.patch::<Lot>(id, &changes)
+    }
+}
+
+fn lot(id: u32, title: &str) -> Value {
+    json!({"id": id, "title": title, "note": "old", "price": 5, "owner": "ann"})
+}
+
+fn auction() -> Test<Auction> {
+    let mut test = Test::<Auction>::new();
+    test.operate(json!({"put": {"table": "lots", "rows": [lot(1, "vase"), lot(2, "lamp")]}}))
+        .unwrap();
+    test
+}
+
+#[test]
+fn an_omitted_field_stays_and_null_clears_one() {
+    let (mut test, mut expected) = (auction(), lot(1, "vase"));
+    for (field, value) in [
+        ("title", json!("urn")),
+        ("price", json!(9)),
+        ("note", json!(null)),
+        ("id", json!(1)),
+    ] {
+        let edited = test.call("edit", json!({"id": 1, "changes": {field: value}}));
+        expected[field] = value;
+        assert_eq!(edited.unwrap(), expected);
+        assert_eq!(json!(test.row::<Lot>(1)), expected);
+    }
+    assert_eq!(
+        test.call("edit", json!({"id": 1, "changes": {}})).unwrap(),
+        expected
+    );
+}
+
+#[test]
+fn a_wrong_patch_changes_nothing() {
+    let mut test = auction();
+    for (id, changes, code, reason) in [
+        (1, json!({"titel": "a"}), MALFORMED, "unknown field `titel`"),
+        (
+            1,
+            json!({"owner": "bob"}),
+            MALFORMED,
+            "unknown field `owner`",
+        ),
+        (1, json!({"id": 3}), MALFORMED, "changes the key"),
+        (1, json!({"title": null}), MALFORMED, "title"),
+        (1, json!({"price": 256}), MALFORMED, "256"),
+        (1, json!({"title": "lamp"}), DUPLICATE, "lamp"),
+        (3, json!({}), NOT_FOUND, "lots"),
+    ] {
+        let failure = test
+            .call("edit", json!({"id": id, "changes": changes}))
+            .unwrap_err();
+        assert!(
+            failure.code == code && failure.message.contains(reason),
+            "{changes}: {failure:?}"
+        );
+        assert_eq!(json!(test.row::<Lot>(1)), lot(1, "vase"));
+    }
+}
+
+#[test]
+fn a_command_sees_which_fields_are_given() {
+    let changes = Partial::<Editable>::parse(r#"{"note": null}"#).unwrap();
+    assert!(changes.has("note") && !changes.has("title"));
+}
+
+#[test]
+fn the_schema_requires_no_field_and_has_no_default() {
+    let schema = auction().schema();
+    let changes = &schema["commands"]["edit"]["arguments"]["properties"]["changes"];
+    assert_eq!(changes["properties"]["price"]["type"], "integer");
+    assert_eq!(
+        (
+            changes.get("required"),
+            changes["properties"]["price"].get("default")
+        ),
+        (None, None)
+    );
+}
