@@ -9,7 +9,7 @@
 # --routines installs etcd 3.5, HAProxy and pytest for tests/routines, without starting them.
 # --nginx installs nginx for tests, without starting it.
 # --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
-# --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome.
+# --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome. Also the npm packages of tests.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
 # --helm installs buildah, helm, kubeadm and the servers of Kubernetes, for hack/release.sh, its test and tests/kubernetes.
 # --bench installs what hack/bench.sh needs: the load generators, etcd 3.5 and PostgreSQL.
@@ -254,6 +254,19 @@ install_lint() {
   fi
 }
 
+install_npm_packages() {
+  local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/packages sources
+  sources=$(dirname "${BASH_SOURCE[0]}")/../tests/tables/npm/packages
+  # The copy is made last, so an installation that has failed is repeated.
+  ! cmp --silent "$sources/package-lock.json" "$place/node_modules/installed.json" || return 0
+  has npm || apt_install "Node and npm" nodejs npm
+  say "npm packages of tests: installing with npm"
+  mkdir -p "$place"
+  cp "$sources/package.json" "$sources/package-lock.json" "$place"
+  (cd "$place" && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null)
+  cp "$sources/package-lock.json" "$place/node_modules/installed.json"
+}
+
 install_console() {
   local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
   has chromium || apt_install "a browser" chromium fonts-dejavu-core
@@ -264,6 +277,7 @@ install_console() {
     "$tools/console/bin/pip" --quiet --disable-pip-version-check install \
       "playwright==1.*" "axe-playwright-python==0.1.*" "pytest==9.*"
   fi
+  install_npm_packages
   if [[ -x $tools/web/bin/biome ]]; then
     return
   elif has micromamba; then
