@@ -50,8 +50,12 @@ pub(crate) fn run(
     Ok(())
 }
 
+pub(crate) fn waiting(map: &Map) -> Waiting {
+    layout::read(map, INIT)
+}
+
 pub(crate) fn emit_waiting(map: &mut Map, events: &mut Events) {
-    let waiting: Waiting = layout::read(map, INIT);
+    let waiting = waiting(map);
     if !waiting.is_empty() {
         map.set(INIT, &json(&Waiting::new()));
     }

@@ -18,7 +18,7 @@ use crate::outbox::delivery;
 use crate::timers::Timers;
 use crate::tx::DueTime;
 use crate::verify::{self, Fault};
-use crate::{Db, Machine, Result, Service, Steady, Timestamp, Tx, refuse};
+use crate::{Db, Machine, Result, Service, Steady, Timestamp, Tx, init, refuse};
 
 /// After this many wakes at the same time, the test assumes that a timer keeps rescheduling itself, and panics.
 const MAX_WAKES_AT_ONCE: u32 = 100_000;
@@ -194,6 +194,9 @@ impl<S: Service> Test<S> {
 
     /// The time of the next wake, skipping those that would only look at the wall clock.
     fn next_work_ms(&self) -> Option<u64> {
+        if !init::waiting(self.host.map()).is_empty() {
+            return self.host.wake_ms();
+        }
         let work_ms = self.read(|db| {
             let timer_ms = Timers::read(db).next_ms(db, DueTime::steady_ms);
             timer_ms.into_iter().chain(db.catalog.jobs_ms).min()

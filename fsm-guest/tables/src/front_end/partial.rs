@@ -20,7 +20,7 @@ use crate::{Prefix, Result, Tx, row};
 
 /// An argument with some of the fields of the struct `Fields`, for [`Tx::patch`]. An omitted field differs from one that is null.
 ///
-/// `Fields` lists the fields of a row that a client may change.
+/// `Fields` lists the fields of a row that a client may change. It must be able to read these fields of the patched row.
 pub struct Partial<Fields> {
     given: BTreeMap<String, Box<RawValue>>,
     fields: PhantomData<fn() -> Fields>,

@@ -74,7 +74,7 @@ pub(super) fn package_of(file: &str) -> &str {
 }
 
 /// The package of a specifier such as `@a/b/c`.
-fn name_of(specifier: &str) -> &str {
+pub(super) fn name_of(specifier: &str) -> &str {
     let end = specifier
         .match_indices('/')
         .nth(specifier.starts_with('@').into());

@@ -33,6 +33,8 @@ pub(crate) struct Bundle {
     pub(crate) assumed: Vec<Assumed>,
     /// Where the code of each file begins in [`BUNDLE`].
     files: Vec<File>,
+    /// The package and the place of each import.
+    places: Vec<(String, String)>,
 }
 
 #[derive(Debug)]
@@ -87,7 +89,10 @@ impl Packages {
     fn bundle_of(&self, folder: &Path, specifiers: &[&String]) -> Result<Bundle, String> {
         let (mut bundle, mut entry, mut numbers) = (Bundle::default(), String::new(), 0..);
         for &specifier in specifiers {
-            let Wanted { mut names, all } = self.imports[specifier].1.clone();
+            let (place, Wanted { mut names, all }) = self.imports[specifier].clone();
+            bundle
+                .places
+                .push((esbuild::name_of(specifier).to_owned(), place));
             if all {
                 names.extend(
                     Scan::of(&esbuild::bundle(
@@ -178,8 +183,11 @@ impl Bundle {
             let (place, reason) = message.strip_prefix(BUNDLE)?.split_once(": ")?;
             let line: usize = place.split(':').nth(1)?.parse().ok()?;
             let package = &self.files.iter().rfind(|it| it.line <= line)?.package;
+            let import = self.places.iter().find(|it| it.0 == *package);
+            // No line of the author is certain to have brought in a package that another package needs.
+            let place = import.map(|it| format!("{}: ", it.1)).unwrap_or_default();
             Some(format!(
-                "the package {package} does not load in a service: {reason}. Choose another package"
+                "{place}the package {package} does not load in a service: {reason}. Choose another package"
             ))
         };
         explained().unwrap_or(message)
