@@ -336,7 +336,7 @@ declare module "rkv" {
   }
 
   /** A function that runs at the times of a cron expression, in UTC. List it in the `crons` of the service. */
-  export function cron(expression: string, run: (tx: Tx) => void): Cron;
+  export function cron(expression: string, run: (tx: Tx & { readonly due: Date }) => void): Cron;
 
   export interface Service<Commands = unknown, Queries = unknown> {
     readonly name: string;

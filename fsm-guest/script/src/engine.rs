@@ -285,7 +285,8 @@ fn is_authors(frame: &str) -> bool {
 
 /// The file, line and column in a line of a stack, such as `at hold (seats.ts:3:7)`.
 fn place_of(frame: &str) -> &str {
-    let frame = frame.trim().trim_start_matches("at ");
+    let frame = frame.trim();
+    let frame = frame.strip_prefix("at ").unwrap_or(frame);
     frame
         .strip_suffix(')')
         .and_then(|it| it.split_once(" ("))

@@ -5,7 +5,7 @@ use std::fmt;
 
 use rkv_tuple::cron::Cron;
 
-use crate::definition::{BuiltIn, Definition, Layout, RowType, TableInfo};
+use crate::definition::{BuiltIn, Definition, Layout, Row, RowType, TableInfo};
 use crate::typed::{key_of, parse, table_of, untyped};
 use crate::{Result, Table, Timestamp, Tx, row, table};
 
@@ -75,6 +75,12 @@ fn run(tx: &mut Tx<'_>, mut state: ScheduleState) -> Result<()> {
     (state.last, state.next) = (Some(tx.timestamp()), schedule.after(tx.timestamp()));
     tx.store(table, &untyped(&state), true)?;
     (schedule.run)(tx)
+}
+
+/// The row that an import writes if it keeps the other rows. The effects of later runs stay, so a schedule must not go back.
+pub(crate) fn merged(table: &TableInfo, row: Row, old: Option<&[u8]>) -> Row {
+    let old = old.filter(|_| (table.rows as &dyn Any).is::<Schedules>());
+    old.and_then(|it| table.rows.read(it).ok()).unwrap_or(row)
 }
 
 /// Gives each declared schedule a row and a next run, and deletes the other rows.

@@ -1,5 +1,6 @@
 //! `rkv module` for a service in TypeScript: `new --ts`, `build` and `test`.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
@@ -63,10 +64,14 @@ pub(crate) fn pack(entry: &Path) -> anyhow::Result<Vec<u8>> {
     let packed = rkv_packer::pack_with_warnings(entry);
     drop(step);
     let (module, warnings) = packed.map_err(|message| anyhow!(message))?;
+    warn(warnings);
+    Ok(module)
+}
+
+fn warn(warnings: impl IntoIterator<Item = String>) {
     for warning in warnings {
         eprintln!("warning: {}", shown(warning.as_bytes()));
     }
-    Ok(module)
 }
 
 /// Writes the module beside the script, and returns its path.
@@ -214,11 +219,14 @@ pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
             ),
         };
     };
+    let mut warnings = BTreeSet::new();
     for file in test_files(source)? {
-        if let Err(reason) = rkv_packer::test(&file, &mut report) {
-            report(&file.display().to_string(), Some(reason));
+        match rkv_packer::test(&file, &mut report) {
+            Ok(more) => warnings.extend(more),
+            Err(reason) => report(&file.display().to_string(), Some(reason)),
         }
     }
+    warn(warnings);
     if passed + failed == 0 {
         bail!(
             "{} has no tests: call `test` of \"rkv/test\" in a file whose name ends in .test.ts",

@@ -20,6 +20,8 @@ const MAX_MODULES: usize = 1_000;
 /// An installation of packages changes one of these files.
 const MANIFESTS: [&str; 2] = ["package.json", "node_modules/.package-lock.json"];
 
+const MAX_WARNINGS: usize = 20;
+
 const STACK_BYTES: usize = 8 << 20;
 
 #[derive(Debug, Default)]
@@ -78,6 +80,15 @@ impl Compiled {
         })
     }
 
+    /// The warnings about the globals that the engine lacks. The program must be loaded.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let missing = self
+            .assumed
+            .iter()
+            .filter(|it| !rkv_script::has_global(&it.name));
+        missing.take(MAX_WARNINGS).map(Assumed::warning).collect()
+    }
+
     fn absolute_folder(&self) -> PathBuf {
         let folder = self.folder.join(".");
         folder.canonicalize().unwrap_or(folder)
@@ -88,7 +99,6 @@ impl Compiled {
         let Scan {
             imports, globals, ..
         } = Scan::of(javascript);
-        self.packages.read_comments(javascript);
         for import in imports
             .into_iter()
             .filter(|it| npm::is_package(&it.specifier))
@@ -166,6 +176,7 @@ impl Compiler {
         }
         let mut javascript = strip::to_javascript(name, &text)?;
         if !name.starts_with(SDK_PREFIX) {
+            compiled.packages.read_comments(&text);
             compiled.scan(name, &javascript);
             javascript += &globals::imports_for(&javascript);
         }

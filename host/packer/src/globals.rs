@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rkv_script::SDK_PREFIX;
 
-use crate::scan::{Global, Use};
+use crate::scan::{Global, NEW_FUNCTION, Use};
 
 /// The modules of the SDK that only some scripts need, each with the words that call for it.
 const ON_DEMAND: [(&str, &[&str]); 2] = [
@@ -37,7 +37,8 @@ impl Assumed {
     pub(crate) fn warning(&self) -> String {
         let Self { user, name } = self;
         let advice = match name.as_str() {
-            "Intl" => "format values in the client",
+            "Intl" => "time zones and locales belong in the client",
+            NEW_FUNCTION => "avoid code that is generated at run time",
             "crypto" => {
                 "use `sha256`, `hmacSha256` or `tx.uuid()`. Nodes cannot agree on a secret random number, so pass one as an argument"
             }
@@ -48,14 +49,16 @@ impl Assumed {
             _ => "avoid that code, or define the name",
         };
         format!(
-            "{user} uses `{name}`, which a service lacks, so that code throws when it runs: {advice}"
+            "{user} uses `{name}`, which a service lacks, so that code throws or gives other results: {advice}"
         )
     }
 }
 
-/// The first use of each global that the code of one file or package never tests for.
+/// The first use of each global that the code of one file or package never tests for. Packages that test for `Intl` go on to need it.
 pub(crate) fn assumed<'a>(all: &[&'a Global]) -> Vec<&'a Global> {
-    let tested = all.iter().filter(|it| it.usage != Use::Plain);
+    let tested = all
+        .iter()
+        .filter(|it| it.usage != Use::Plain && it.name != "Intl");
     let mut seen: BTreeSet<&str> = tested.map(|it| it.name.as_str()).collect();
     all.iter()
         .copied()

@@ -38,8 +38,6 @@ const MAX_PROGRAM_BYTES: usize = 8 << 20;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 const MEMORY_BYTES: usize = 1 << 30;
 
-const MAX_WARNINGS: usize = 20;
-
 /// The parser recurses for each level of nesting.
 const STACK_BYTES: usize = 256 << 20;
 
@@ -72,14 +70,7 @@ pub fn pack_with_warnings(entry: &Path) -> Result<(Vec<u8>, Vec<String>), String
         let program = compiled.take_program()?;
         rkv_script::load_service(program, limits(Rc::new(Cell::new(Instant::now()))))
             .map_err(|it| compiled.bundle.explain(name_limit(it)))?;
-        let missing = compiled
-            .assumed
-            .iter()
-            .filter(|it| !rkv_script::has_global(&it.name));
-        Ok((
-            program.encode(),
-            Vec::from_iter(missing.take(MAX_WARNINGS).map(|it| it.warning())),
-        ))
+        Ok((program.encode(), compiled.warnings()))
     })?;
     if script.len() > MAX_PROGRAM_BYTES {
         let bytes = script.len();
@@ -91,14 +82,15 @@ pub fn pack_with_warnings(entry: &Path) -> Result<(Vec<u8>, Vec<String>), String
     Ok(([INTERPRETER, &[0], &content].concat(), warnings))
 }
 
-/// Runs the tests in a file. Calls `report` with the name of each test, and the reason if the test has failed.
+/// Runs the tests in a file. Calls `report` with the name of each test, and the reason if the test has failed. Returns the
+/// warnings of [`pack_with_warnings`].
 ///
 /// # Errors
 /// If the file cannot be loaded.
 pub fn test(
     file: &Path,
     mut report: impl FnMut(&str, Option<String>) + Send,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     on_own_thread(|| {
         let started = Rc::new(Cell::new(Instant::now()));
         let mut compiled = Compiled::of(file).add_packages()?;
@@ -110,7 +102,8 @@ pub fn test(
                 started.set(Instant::now());
             },
         );
-        done.map_err(|it| compiled.bundle.explain(name_limit(it)))
+        done.map_err(|it| compiled.bundle.explain(name_limit(it)))?;
+        Ok(compiled.warnings())
     })
 }
 

@@ -4,10 +4,15 @@ use std::collections::BTreeSet;
 
 use oxc_allocator::Allocator;
 use oxc_ast::AstKind;
-use oxc_ast::ast::{ImportDeclaration, ImportDeclarationSpecifier, StringLiteral, UnaryOperator};
+use oxc_ast::ast::{
+    Argument, ImportDeclaration, ImportDeclarationSpecifier, StringLiteral, UnaryOperator,
+};
 use oxc_parser::Parser;
 use oxc_semantic::{NodeId, Semantic, SemanticBuilder};
-use oxc_span::SourceType;
+use oxc_span::{GetSpan, SourceType};
+
+/// Counts as a global, because the engine has `Function` but no compiler.
+pub(crate) const NEW_FUNCTION: &str = "new Function";
 
 /// The exports of another module that a module uses.
 #[derive(Debug, Clone, Default)]
@@ -99,7 +104,21 @@ impl Scan {
                 {
                     return;
                 }
+                // `Function("return this")` is only the last of the ways in which packages look for `globalThis`.
+                let makes_code = |arguments: &[Argument<'_>]| {
+                    it.name == "Function" && !matches!(arguments, [] | [Argument::StringLiteral(_)])
+                };
                 let (name, usage) = match semantic.nodes().parent_kind(node) {
+                    AstKind::NewExpression(outer)
+                        if outer.callee.span() == it.span && makes_code(&outer.arguments) =>
+                    {
+                        (NEW_FUNCTION.to_owned(), Use::Plain)
+                    }
+                    AstKind::CallExpression(outer)
+                        if outer.callee.span() == it.span && makes_code(&outer.arguments) =>
+                    {
+                        (NEW_FUNCTION.to_owned(), Use::Plain)
+                    }
                     AstKind::UnaryExpression(outer) if outer.operator == UnaryOperator::Typeof => {
                         (it.name.to_string(), Use::Test)
                     }

@@ -163,3 +163,20 @@ fn a_mistake_at_the_top_level_names_its_line() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn the_build_warns_of_what_the_engine_lacks() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("a.ts");
+    let source = "import { service } from 'rkv'; export default service({ name: 'a' })
+export const a = () => typeof Intl === 'object' && Intl.Collator
+export const b = (code: string): Missing => new Function(code)
+export const quiet = () => [typeof window === 'object' && window, Function('return this'), new URL('a:'), a instanceof Function]";
+    fs::write(&file, source).unwrap();
+    let (_, warnings) = rkv_packer::pack_with_warnings(&file).unwrap();
+    let starts = Vec::from_iter(warnings.iter().filter_map(|it| it.split(',').next()));
+    assert_eq!(
+        starts,
+        ["a.ts:2:31 uses `Intl`", "a.ts:3:49 uses `new Function`"]
+    );
+}

@@ -16,7 +16,7 @@ use crate::outbox::{self, OutboxInfo};
 use crate::row::{self, Object, VERSION};
 use crate::text::{brief, malformed};
 use crate::write::check_length;
-use crate::{Db, Failure, Result, members, refuse};
+use crate::{Db, Failure, Result, members, refuse, schedules};
 
 /// The quota overhead of a key-value pair: 32 bytes that the host adds, and up to 3 for the id at the start of the key.
 const PAIR_BYTES: usize = 32 + 3;
@@ -169,6 +169,9 @@ impl Batch<'_> {
                 old.as_deref(),
                 import,
             )?,
+            None if import == Some(Import::Merge) => {
+                (schedules::merged(table, row, old.as_deref()), None)
+            }
             None => (row, None),
         };
         Ok(Input {

@@ -4,6 +4,7 @@ use rkv_tables::prelude::*;
 use rkv_tables::{Service, Test};
 use serde_json::json;
 
+use crate::operator::begin_import;
 use crate::refusal;
 use crate::shorthands::*;
 
@@ -102,6 +103,21 @@ fn a_schedule_runs_once_in_each_period_and_once_after_an_outage() {
     test.set_timestamp(at(610));
     assert_eq!(runs(&mut test, 45), [240]);
     assert_eq!(runs(&mut test, 10), [660]);
+}
+
+#[test]
+fn only_an_import_that_replaces_the_rows_takes_a_schedule_back() {
+    for (replace, expected) in [(false, &[][..]), (true, &[60][..])] {
+        let mut test = hourly();
+        assert_eq!(runs(&mut test, 60), [60]);
+        let exported = json!({"name": "digest", "cron": "0 * * * *", "last": null, "next": at(60)});
+        test.operate(begin_import(&["_schedules"], replace))
+            .unwrap();
+        test.operate(json!({"put": {"table": "_schedules", "import": 1, "rows": [exported]}}))
+            .unwrap();
+        test.operate(json!({"end_import": {"import": 1}})).unwrap();
+        assert_eq!(runs(&mut test, 10), expected);
+    }
 }
 
 #[test]

@@ -112,7 +112,7 @@ test("mistakes that the compiler also finds", () => {
     // @ts-expect-error: a key of another type
     [(tx) => tx.get(seats, ["1", 1n]), "seats.hall: expected an integer"],
     // @ts-expect-error: a missing value must not select all rows
-    [(tx) => tx.find(seats, "owner", undefined).count(), "seats.owner: expected a string"],
+    [(tx) => tx.find(seats, "owner", undefined).count(), "a value for `find` is undefined"],
     // @ts-expect-error: a misspelt index
     [(tx) => tx.find(seats, "ownr").count(), "Its indexes: owner, by_hall, code, at, key"],
     // @ts-expect-error: a misspelt bound

@@ -46,8 +46,9 @@ impl Remarks {
             match fields.get(&column.name).or_else(stored).map(|it| it.get()) {
                 None => self.missing.extend(is_current.then(name)),
                 Some("null") => {}
-                // An outbox sets the times of its messages itself.
-                Some(_) if schema.outboxes.contains_key(&row.table) => {}
+                // An outbox sets the times of its messages itself, and so do schedules.
+                Some(_)
+                    if schema.outboxes.contains_key(&row.table) || row.table == "_schedules" => {}
                 Some(_) if column.r#type == "steady" => self.steady.extend([name()]),
                 Some(json) if is_timer && self.has_passed(json) => {
                     *self.overdue.entry(name()).or_default() += 1
