@@ -135,6 +135,10 @@ class Db {
     return host.caller();
   }
 
+  get claims(): unknown {
+    return host.claims();
+  }
+
   get context(): unknown {
     return host.context();
   }

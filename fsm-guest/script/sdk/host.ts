@@ -3,7 +3,7 @@
 type Native = (...args: unknown[]) => never;
 
 type Declaring = "type" | "table" | "outbox" | "cron" | "service";
-type Reading = "now" | "timestamp" | "caller" | "context" | "usage" | "get" | "require" | "page" | "count";
+type Reading = "now" | "timestamp" | "caller" | "claims" | "context" | "usage" | "get" | "require" | "page" | "count";
 type Writing =
   | "insert"
   | "put"
@@ -16,7 +16,7 @@ type Writing =
   | "emit"
   | "send"
   | "attempt";
-type Library = "decimal" | "calculate" | "round" | "compare" | "log" | "encode" | "decode" | "random";
+type Library = "decimal" | "calculate" | "round" | "compare" | "log" | "encode" | "decode" | "random" | "checkRefusal";
 type Web = "parseUrl" | "changeUrl" | "parseForm" | "encodeForm" | "sha256" | "hmacSha256";
 type Testing =
   | "start"

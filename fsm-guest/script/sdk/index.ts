@@ -12,8 +12,8 @@ export { Refusal };
 type Fields = Record<string, unknown>;
 type Handler = (access: unknown, argument: unknown) => unknown;
 
-export const refuse: typeof Api.refuse = (code, message) => {
-  throw new Refusal(code, message);
+export const refuse: typeof Api.refuse = (code, message, data) => {
+  throw new Refusal(code, message, data);
 };
 
 function callbackOf(handler: unknown, access: unknown, what: string): number {
@@ -94,13 +94,18 @@ interface FunctionOptions {
   arguments: number;
   result: number | null;
   callback: number;
+  allow?: string;
 }
 
 const functions: FunctionOptions[] = [];
 
 function functionOf(kind: string, options: FunctionOptions): object {
   const doc = (text: string): object => functionOf(kind, { ...options, doc: text });
-  return declared({ doc }, kind, functions.push(options) - 1);
+  const allow = (who: string): object => {
+    if (who !== "users" && who !== "anyone") throw new TypeError('`allow` takes "users" or "anyone"');
+    return functionOf(kind, { ...options, allow: who });
+  };
+  return declared({ doc, allow }, kind, functions.push(options) - 1);
 }
 
 const declaring =

@@ -203,8 +203,10 @@ declare module "rkv" {
     readonly now: number;
     /** The wall clock of the leader. */
     readonly timestamp: Date;
-    /** The name of the user. Empty without a login, and in a timer. */
+    /** The name of the user, or `ISSUER:SUBJECT` for an end user. Empty without a login, for a visitor, and in a timer. */
     readonly caller: string;
+    /** The claims of an end user's token that its issuer is set to pass on. Empty for any other caller. */
+    readonly claims: { readonly [name: string]: Json | undefined };
     readonly context: { index: bigint; seed: bigint; stateSince: bigint };
     usage(): { usedBytes: number; quotaBytes: number };
     get<F extends Fields, K>(table: Table<F, K>, key: NoInfer<KeyOf<F, K>>): Read<F> | null;
@@ -313,6 +315,8 @@ declare module "rkv" {
     readonly "~call"?: { kind: Kind; arguments: Arguments; result: Result };
     /** A description for the schema. */
     doc(text: string): Call<Kind, Arguments, Result>;
+    /** Opens the function to end users that have signed in, or also to visitors. */
+    allow(who: "users" | "anyone"): Call<Kind, Arguments, Result>;
   }
 
   interface Declare<Kind, Access> {
@@ -365,12 +369,13 @@ declare module "rkv" {
 
   /** The error that `refuse` throws. */
   export class Refusal extends Error {
-    constructor(code: number, message: string);
+    constructor(code: number, message: string, data?: unknown);
     readonly code: number;
+    readonly data: unknown;
   }
 
-  /** Refuses a command or query: the client gets the code and the message. Your own codes begin at 10. */
-  export function refuse(code: number, message: string): never;
+  /** Refuses a command or query: the client gets the code, the message and up to 768 bytes of data. Your own codes begin at 10. */
+  export function refuse(code: number, message: string, data?: unknown): never;
 
   type Exact = Decimal | string | number | bigint;
 
@@ -418,6 +423,9 @@ declare module "rkv/test" {
     readonly queries: Functions<Queries>;
     /** The same service and tables, called by another user. */
     as(user: string): Running<Commands, Queries>;
+    /** Likewise, called by an end user such as "app:ann". A function without `allow` is refused with code 5. */
+    asUser(name: string, claims?: Record<string, Json>): Running<Commands, Queries>;
+    asVisitor(): Running<Commands, Queries>;
     /** Reads the tables, as a query would. */
     read<T>(reader: (db: Db) => T): T;
     /** Moves both clocks, and runs the timers at their times. */

@@ -3,19 +3,23 @@
 import { Decimal } from "./decimal.ts";
 import { seal as freeze, keep, withNewExpressions } from "./freeze.ts";
 import { RealDate, setLoading } from "./globals.ts";
+import { host } from "./host.ts";
 
 export { keep };
 
 export class Refusal extends Error {
   readonly code: number;
+  readonly data: unknown;
 
-  constructor(code: number, message: string) {
+  constructor(code: number, message: string, data?: unknown) {
     super(message);
     if (!Number.isInteger(code) || code < 0 || code >= 2 ** 32 || typeof message !== "string") {
       throw new TypeError('a refusal has a code and a message, as in refuse(10, "the seat is taken")');
     }
     this.name = "Refusal";
     this.code = code;
+    if (data !== undefined) host.checkRefusal(data);
+    this.data = data;
   }
 }
 
@@ -78,4 +82,4 @@ export const bigintOf = (digits: string): bigint => BigInt(digits);
 export const dateOf = (milliseconds: number): Date => new RealDate(milliseconds);
 export const decimalOf = (text: string): Decimal => new Decimal(text);
 export const mistakeOf = (message: string): Error => new TypeError(message);
-export const refusalOf = (message: string, code: number): Error => new Refusal(code, message);
+export const refusalOf = (message: string, code: number, data: unknown): Error => new Refusal(code, message, data);

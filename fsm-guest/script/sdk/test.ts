@@ -22,16 +22,25 @@ function serviceOf(service: Service): number {
   return numberOf(service, "service", "the argument");
 }
 
-function running(number: number, service: Service, user: string): Record<keyof Api.Running<never, never>, unknown> {
+/** Only an end user or a visitor has claims. */
+type Caller = [name: string, claims: object | null];
+
+function running(number: number, service: Service, user: Caller): Record<keyof Api.Running<never, never>, unknown> {
   const functions = (names: string[]): object =>
-    Object.fromEntries(names.map((name) => [name, (args = {}) => host.run(number, user, name, args)]));
+    Object.fromEntries(names.map((name) => [name, (args = {}) => host.run(number, ...user, name, args)]));
   return {
     commands: functions(service.names.commands),
     queries: functions(service.names.queries),
-    as: (other: string) => running(number, service, other),
+    as: (other: string) => running(number, service, [other, null]),
+    asUser(name: string, claims: object = {}): unknown {
+      if (!/^[^:]+:./.test(name))
+        throw new TypeError('the name of an end user begins with its issuer, as in "app:ann"');
+      return running(number, service, [name, { ...claims }]);
+    },
+    asVisitor: () => running(number, service, ["", {}]),
     read(reader: (db: unknown) => unknown): unknown {
       let result: unknown;
-      host.read(number, user, () => {
+      host.read(number, ...user, () => {
         result = reader(db);
       });
       return result;
@@ -52,7 +61,7 @@ function running(number: number, service: Service, user: string): Record<keyof A
 }
 
 export function start(service: Service): object {
-  return running(host.start(serviceOf(service)), service, "");
+  return running(host.start(serviceOf(service)), service, ["", null]);
 }
 
 function isEqual(a: unknown, b: unknown): boolean {

@@ -23,6 +23,9 @@ pub(crate) const NATIVES: &[(&str, Native)] = &[
         with_db(|db| Ok(Data::Time(db.timestamp())))
     }),
     ("caller", |_| with_db(|db| Ok(Data::Text(db.caller())))),
+    ("claims", |_| {
+        with_db(|db| Ok(Data::parse(db.claims().to_string().as_bytes())?))
+    }),
     ("context", context),
     ("usage", usage),
     ("get", |arguments| get(arguments, false)),

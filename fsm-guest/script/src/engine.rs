@@ -5,7 +5,8 @@ use std::fmt::Display;
 
 use fastrand::Rng;
 use rkv_tables::failure::EXCEPTION;
-use rkv_tables::{Failure, log};
+use rkv_tables::untyped::{text_and_data, with_data};
+use rkv_tables::{Failure, log, refuse};
 use rquickjs::context::intrinsic::{
     Date, Json, MapSet, Promise, Proxy, RegExp, RegExpCompiler, TypedArrays,
 };
@@ -150,17 +151,19 @@ pub(crate) fn function(
 
 fn throw(thrown: Thrown) -> rquickjs::Error {
     let values = values();
-    let make = |name: &str, code: u32, message: String| match values
+    let make = |name: &str, code: u32, (text, json): (&str, Option<&str>)| match values
         .export(name)
-        .and_then(|it| it.call((message, code)))
-    {
+        .and_then(|it| {
+            let data = json.and_then(|it| Data::parse(it.as_bytes()).ok());
+            it.call((text, code, data.map(|it| values.to_js(&it)).transpose()?))
+        }) {
         Ok(error) => values.context.throw(error),
         Err(error) => error,
     };
     match thrown {
         Thrown::Engine(error) => error,
-        Thrown::Mistake(fault) => make("mistakeOf", 0, fault.to_string()),
-        Thrown::Refusal(Failure { code, message }) => make("refusalOf", code, message),
+        Thrown::Mistake(fault) => make("mistakeOf", 0, (&fault.to_string(), None)),
+        Thrown::Refusal(failure) => make("refusalOf", failure.code, text_and_data(&failure)),
     }
 }
 
@@ -272,10 +275,16 @@ fn refusal_in(error: &Js) -> Option<Failure> {
     let message = error
         .get::<_, Coerced<rquickjs::String<'static>>>("message")
         .ok()?;
-    Some(Failure {
-        code: error.get("code").ok()?,
-        message: message.to_string_lossy().ok()?,
-    })
+    let (code, text, data): (_, _, Js) = (
+        error.get("code").ok()?,
+        message.to_string_lossy().ok()?,
+        error.get("data").ok()?,
+    );
+    if data.is_undefined() {
+        return refuse::<()>(code, text).err();
+    }
+    // The constructor has checked the data. If it has changed since, the error counts as an exception.
+    with_data(code, &text, &values().to_data(&data).ok()?.json()).ok()
 }
 
 fn is_authors(frame: &str) -> bool {

@@ -1,5 +1,6 @@
-//! The functions behind `Decimal`, `console`, `TextEncoder`, `TextDecoder` and `Math.random`.
+//! The functions behind `Decimal`, `console`, `TextEncoder`, `TextDecoder`, `Math.random` and `Refusal`.
 
+use rkv_tables::untyped::with_data;
 use rkv_tables::{Bytes, Decimal, log};
 
 use crate::data::{Data, Fault};
@@ -17,6 +18,11 @@ pub(crate) const NATIVES: &[(&str, Native)] = &[
         Ok(Data::Int(
             decimal(&mut arguments)?.cmp(&decimal(&mut arguments)?) as i64,
         ))
+    }),
+    ("checkRefusal", |mut arguments| {
+        let data = arguments.data().map_err(|it| it.within("the data"))?;
+        with_data(0, "", &data.json()).map_err(Fault::new)?;
+        Ok(Data::Null)
     }),
     ("log", write_log),
     ("encode", |mut arguments| {

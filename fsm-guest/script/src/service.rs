@@ -4,7 +4,9 @@ use std::cell::Cell;
 
 use rkv_tables::failure::MALFORMED;
 use rkv_tables::schemars::SchemaGenerator;
-use rkv_tables::untyped::{Call, Command, Definition, Describe, Query, Routine, TableInfo};
+use rkv_tables::untyped::{
+    Allow, Allowed, Call, Command, Definition, Describe, Query, Routine, TableInfo,
+};
 use rkv_tables::{Db, Result, Tx, refuse};
 use serde_json::Value;
 
@@ -37,11 +39,16 @@ impl rkv_tables::Service for Script {
     fn init() -> Option<Routine> {
         Self::selected().init
     }
+
+    fn allowed() -> Allowed {
+        Self::selected().allowed
+    }
 }
 
 pub(crate) struct Service {
     pub(crate) definition: Definition,
     pub(crate) init: Option<Routine>,
+    pub(crate) allowed: Allowed,
     #[cfg_attr(
         target_arch = "wasm32",
         expect(dead_code, reason = "for the author's tests")
@@ -65,6 +72,7 @@ pub(crate) struct Function {
     pub(crate) arguments: &'static Type,
     pub(crate) result: Option<&'static Type>,
     pub(crate) callback: u32,
+    pub(crate) allow: Option<Allow>,
 }
 
 pub(crate) fn describing(own: &'static Type) -> Describe {

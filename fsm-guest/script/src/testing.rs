@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use rkv_tables::Test;
+use rkv_tables::untyped::Allow;
 use rquickjs::{Array, Function, Runtime};
 
 use crate::data::Data;
@@ -85,17 +86,32 @@ fn with_running(
     result
 }
 
+/// Takes a name, and the claims of an end user or visitor, or else null. Returns how far a function must be open to that caller.
+fn become_caller(
+    test: &mut Test<Script>,
+    arguments: &mut Arguments,
+) -> Result<Option<Allow>, Thrown> {
+    let (name, claims) = (arguments.text()?, arguments.data()?);
+    test.user(&name);
+    if claims == Data::Null {
+        return Ok(None);
+    }
+    test.claims(&serde_json::to_value(claims).or_else(|error| mistake(error.to_string()))?);
+    Ok(Some(if name.is_empty() {
+        Allow::Anyone
+    } else {
+        Allow::Users
+    }))
+}
+
 /// Takes the caller, the name of a command or query, and its arguments.
 fn run(Running { service, test }: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {
-    let (caller, name, json) = (
-        arguments.text()?,
-        arguments.text()?,
-        arguments.data()?.json(),
-    );
+    let needed = become_caller(test, arguments)?;
+    let (name, json) = (arguments.text()?, arguments.data()?.json());
     let Some(function) = service.functions.iter().find(|it| it.name == name) else {
         return mistake(format!("there is no function {name}"));
     };
-    test.user(&caller);
+    needed.map_or(Ok(()), |it| it.expect(service.allowed, &name))?;
     Ok(
         match service.definition.commands.iter().any(|it| it.name == name) {
             true => test.run(|tx| function.run(Access::Write(tx), &json))?,
@@ -106,10 +122,10 @@ fn run(Running { service, test }: &mut Running, arguments: &mut Arguments) -> Re
 
 /// Takes the caller, and a function that reads tables.
 fn read(running: &mut Running, arguments: &mut Arguments) -> Result<Data, Thrown> {
-    let (caller, reader): (_, Function<'static>) = (arguments.text()?, arguments.js().get()?);
+    become_caller(&mut running.test, arguments)?;
+    let reader: Function<'static> = arguments.js().get()?;
     running
         .test
-        .user(&caller)
         .read(|db| lend(Access::Read(db), || reader.call::<_, ()>(())))?;
     Ok(Data::Null)
 }

@@ -55,6 +55,8 @@ pub fn table(options: TokenStream, item: TokenStream) -> TokenStream {
 /// A command begins with `tx: &mut Tx`, a query with `db: &Db`. Both return a `Result`. The other parameters are the fields
 /// of one JSON object, and can have `#[serde(..)]` and documentation. One parameter with `#[arguments]` is that whole object.
 ///
+/// `#[allow(users)]` opens a function to end users, and `#[allow(anyone)]` also to visitors.
+///
 /// | option | |
 /// | --- | --- |
 /// | `tables(Booking, Show)` | the tables that it uses |

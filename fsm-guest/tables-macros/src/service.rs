@@ -73,9 +73,20 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
     }
     let mut parsed = Options::default();
     syn::meta::parser(|option| parsed.add(&option)).parse2(options)?;
-    let (service, [mut structs, mut commands, mut queries]) =
-        (&block.self_ty, [const { Vec::new() }; 3]);
+    let (service, [mut structs, mut commands, mut queries, mut allowed]) =
+        (&block.self_ty, [const { Vec::new() }; 4]);
     for function in &functions {
+        let mut audiences = function.attrs.iter().filter_map(audience_of);
+        if let Some(audience) = audiences.next() {
+            let name = name_of(&function.sig.ident)?;
+            allowed.push(quote!((#name, ::rkv_tables::untyped::Allow::#audience)));
+        }
+        if audiences.next().is_some() {
+            return misplaced(
+                &function.sig.ident,
+                "choose either `#[allow(users)]` or `#[allow(anyone)]`",
+            );
+        }
         let calls = if is_command(&function.sig)? {
             &mut commands
         } else {
@@ -127,6 +138,10 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
                     } }
                 }
 
+                fn allowed() -> ::rkv_tables::untyped::Allowed {
+                    &[#(#allowed),*]
+                }
+
                 #(fn init() -> Option<::rkv_tables::untyped::Routine> {
                     Some(&|tx| #init(tx))
                 })*
@@ -137,9 +152,20 @@ pub(crate) fn expand(options: TokenStream, block: &mut ItemImpl) -> Result<Token
     })
 }
 
-/// Removes the parameter attributes that only this macro understands. Returns the function as it was before.
+/// The variant of `Allow` that an attribute names.
+fn audience_of(attribute: &Attribute) -> Option<TokenStream> {
+    let attribute = Some(attribute).filter(|it| it.path().is_ident("allow"))?;
+    match attribute.parse_args::<Ident>().ok()?.to_string().as_str() {
+        "users" => Some(quote!(Users)),
+        "anyone" => Some(quote!(Anyone)),
+        _ => None,
+    }
+}
+
+/// Removes the attributes that only this macro understands. Returns the function as it was before.
 fn take_attributes(function: &mut ImplItemFn) -> ImplItemFn {
     let whole = function.clone();
+    function.attrs.retain(|it| audience_of(it).is_none());
     for parameter in &mut function.sig.inputs {
         if let FnArg::Typed(parameter) = parameter {
             let ours = ["arguments", "doc", "schemars", "serde"];

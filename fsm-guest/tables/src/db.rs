@@ -26,6 +26,8 @@ pub struct Db<'a> {
     pub(crate) now: &'a Context,
     pub(crate) definition: &'static Definition,
     pub(crate) catalog: &'a Catalog,
+    /// A JSON object.
+    pub(crate) claims: &'a str,
 }
 
 impl<'a> Db<'a> {
@@ -41,10 +43,16 @@ impl<'a> Db<'a> {
         Timestamp::of_clock(self.now.time_ms)
     }
 
-    /// The name of the calling user. Empty without a login, and in a timer.
+    /// The name of the calling user, or `ISSUER:SUBJECT` for an end user. Empty without a login, for a visitor, and in a timer.
     #[must_use]
     pub fn caller(&self) -> String {
         self.now.caller.clone().unwrap_or_default()
+    }
+
+    /// An object with the claims of an end user's token that its issuer is set to pass on. Empty for any other caller.
+    #[must_use]
+    pub fn claims(&self) -> serde_json::Value {
+        serde_json::from_str(self.claims).unwrap_or_default()
     }
 
     /// The full context of the call, including the log index and a seed for random numbers.

@@ -7,6 +7,7 @@ use std::fmt;
 use schemars::{Schema, SchemaGenerator};
 use serde::Serialize;
 
+use crate::end_users::Allowed;
 use crate::index::IndexOptions;
 use crate::language::Language;
 use crate::schedules::Routine;
@@ -273,6 +274,12 @@ pub trait Service: 'static {
     #[must_use]
     fn init() -> Option<Routine> {
         None
+    }
+
+    /// The commands and queries that end users or visitors may call.
+    #[must_use]
+    fn allowed() -> Allowed {
+        &[]
     }
 }
 

@@ -46,6 +46,7 @@ mod call;
 mod columns;
 mod db;
 mod definition;
+mod end_users;
 mod front_end;
 mod heuristics;
 mod index;
@@ -59,6 +60,7 @@ mod machine;
 mod members;
 mod operator;
 mod outbox;
+mod refusal;
 mod row;
 mod scan;
 mod schedules;
@@ -79,6 +81,7 @@ pub use definition::Service;
 pub use front_end::{Filtered, Index, Outbox, Partial, Rows};
 pub use key::{KeyPart, Like, Parts, Prefix};
 pub use machine::Machine;
+pub use refusal::{refuse, refuse_with};
 pub use rkv_fsm::{self, Failure, log};
 pub use rkv_tables_macros::{data, service, table};
 #[cfg(not(target_arch = "wasm32"))]
@@ -98,7 +101,7 @@ pub mod prelude {
     pub use crate::Decimal;
     pub use crate::{
         Cursor, Db, Failure, Finite, Page, Partial, Result, Steady, Timestamp, Tx, data, refuse,
-        service, table,
+        refuse_with, service, table,
     };
 }
 
@@ -114,9 +117,11 @@ pub mod untyped {
         Call, Command, Definition, Describe, FieldInfo, IndexInfo, Layout, Query, Row, RowType,
         TableInfo,
     };
+    pub use crate::end_users::{Allow, Allowed};
     pub use crate::index::IndexOptions;
     pub use crate::language::Language;
     pub use crate::outbox::{OutboxInfo, Reply, WithFailed};
+    pub use crate::refusal::{text_and_data, with_data};
     pub use crate::row::{missing, unreadable_with_advice};
     pub use crate::scan::{Found, Scan};
     pub use crate::schedules::{Routine, Schedule, Schedules};
@@ -129,6 +134,8 @@ pub mod failure {
 
     /// A function in TypeScript has thrown an exception.
     pub const EXCEPTION: u32 = 2;
+    /// The function is not open to the end user or visitor.
+    pub const CLOSED: u32 = 5;
     /// Another row has this key, or this value of a unique index.
     pub const DUPLICATE: u32 = 6;
     /// There is no row with this key.
@@ -160,13 +167,3 @@ pub mod generated {
 
 /// The result of a command or query.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
-
-/// Refuses a command or query. The client gets the code and the message, and the command's writes are undone.
-///
-/// # Errors
-///
-/// Always.
-pub fn refuse<T>(code: u32, message: impl Into<String>) -> Result<T> {
-    let message = message.into();
-    Err(Failure { code, message })
-}

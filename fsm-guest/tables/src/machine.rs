@@ -7,6 +7,7 @@ use rkv_fsm::{Context, Description, Events, log};
 
 use crate::call::{self, Function};
 use crate::db::Access;
+use crate::end_users::{NO_CLAIMS, caller_of};
 use crate::failure::BUILDING;
 use crate::heuristics::flattened_reader::Caches;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
@@ -22,23 +23,28 @@ pub struct Machine<S>(PhantomData<S>);
 impl<S: Service> Machine<S> {
     pub(crate) fn transact<T>(
         map: &mut Map,
-        now: &Context,
+        (now, claims): (&Context, &str),
         events: &mut Events,
         run: impl FnOnce(&mut Tx<'_>) -> T,
     ) -> T {
         let catalog = layout::read(map, CATALOG);
-        let mut tx = Tx::new(map, now, S::definition(), &catalog);
+        let mut tx = Tx::new(map, now, S::definition(), &catalog).with_claims(claims);
         let result = run(&mut tx);
         tx.finish(events);
         result
     }
 
-    pub(crate) fn read<T>(map: &Map, now: &Context, run: impl FnOnce(&Db<'_>) -> T) -> T {
+    pub(crate) fn read<T>(
+        map: &Map,
+        (now, claims): (&Context, &str),
+        run: impl FnOnce(&Db<'_>) -> T,
+    ) -> T {
         run(&Db {
             access: Access::Read(map),
             now,
             definition: S::definition(),
             catalog: &layout::read(map, CATALOG),
+            claims,
         })
     }
 }
@@ -62,7 +68,7 @@ impl<S: Service> StoredMachine for Machine<S> {
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
         let _caches = Caches;
         check_adoptable(&Self::describe(), before)?;
-        adopt::adopt(map, now, S::definition(), S::init())
+        adopt::adopt(map, now, S::definition(), S::init(), S::allowed())
     }
 
     fn apply(
@@ -76,8 +82,15 @@ impl<S: Service> StoredMachine for Machine<S> {
             return operator::apply(map, now, S::definition(), &command, events);
         }
         let calls = (S::definition().commands, outbox::calls::COMMANDS);
-        let (function, arguments) = call::find(S::definition(), calls, "command", &command)?;
-        Self::transact(map, now, events, |tx| {
+        let (needed, now) = caller_of(now);
+        let (function, arguments, claims) = call::find(
+            S::definition(),
+            calls,
+            (needed, S::allowed()),
+            "command",
+            &command,
+        )?;
+        Self::transact(map, (&now, claims), events, |tx| {
             expect_all_rows(tx)?;
             match function {
                 Function::Own(run) => run(tx, arguments),
@@ -142,11 +155,18 @@ impl<S: Service> StoredMachine for Machine<S> {
     fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {
         let _caches = Caches;
         if operator::is_calling(now) {
-            return Self::read(map, now, |db| operator::query(db, &request));
+            return Self::read(map, (now, NO_CLAIMS), |db| operator::query(db, &request));
         }
         let calls = (S::definition().queries, outbox::calls::QUERIES);
-        let (function, arguments) = call::find(S::definition(), calls, "query", &request)?;
-        Self::read(map, now, |db| {
+        let (needed, now) = caller_of(now);
+        let (function, arguments, claims) = call::find(
+            S::definition(),
+            calls,
+            (needed, S::allowed()),
+            "query",
+            &request,
+        )?;
+        Self::read(map, (&now, claims), |db| {
             expect_all_rows(db)?;
             match function {
                 Function::Own(run) => run(db, arguments),

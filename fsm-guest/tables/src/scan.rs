@@ -88,6 +88,8 @@ impl<'a> Scan<'a> {
     /// Up to `limit` rows after a cursor, and the cursor for the next page. There is at least one row if any is left, and
     /// fewer than `limit` if the rows have more than 4 MiB.
     ///
+    /// With a cursor `START.END`, which a live list passes, the page ends at `END`, unless it has grown beyond twice its limit.
+    ///
     /// # Errors
     ///
     /// [`MALFORMED`](crate::failure::MALFORMED) if the cursor is from another table or index.
@@ -108,16 +110,15 @@ impl<'a> Scan<'a> {
     ) -> Result<(Vec<T>, Option<Cursor>), E> {
         // A cursor has a tag instead of the id of the index, so that it stays valid when the index is rebuilt.
         let (tag, id_bytes) = (self.tag(), numbered(self.id).len());
-        if let Some(Cursor(cursor)) = after {
-            let Some(last) = cursor.strip_prefix(&tag).map(|it| within(self.id, it)) else {
-                let message = "the cursor is not the `next` of this query: begin without a cursor";
-                return Err(malformed(message.to_owned()).into());
-            };
-            match self.is_backwards {
-                true => self.end_before(last),
-                false => self.start_at([&last[..], &[0]].concat()),
-            }
-        }
+        let end = after
+            .map(|it| self.confine(&it, &tag))
+            .transpose()?
+            .flatten();
+        let limit = if end.is_some() {
+            limit.saturating_mul(2)
+        } else {
+            limit
+        };
         let (mut rows, mut bytes, mut last) = (Vec::new(), 0, None);
         for (key, value) in self.start().expecting(limit.saturating_add(1)) {
             if last.is_some() && (rows.len() >= limit || bytes >= FULL_PAGE_BYTES) {
@@ -131,7 +132,31 @@ impl<'a> Scan<'a> {
                 last = Some(Cursor([&tag, &key[id_bytes..]].concat()));
             }
         }
-        Ok((rows, None))
+        Ok((rows, end))
+    }
+
+    /// Leaves only the rows between the bounds of a cursor. Returns its end.
+    fn confine(&mut self, cursor: &Cursor, tag: &[u8]) -> Result<Option<Cursor>> {
+        let (id, (start, end)) = (self.id, cursor.bounds());
+        let key_of = |position: &[u8]| match position.strip_prefix(tag) {
+            Some(rest) => Ok(within(id, rest)),
+            None => Err(malformed(
+                "the cursor is not the `next` of this query: begin without a cursor".to_owned(),
+            )),
+        };
+        let behind = |key: Vec<u8>| [&key[..], &[0]].concat();
+        if !start.is_empty() || end.is_none() {
+            match self.is_backwards {
+                true => self.end_before(key_of(start)?),
+                false => self.start_at(behind(key_of(start)?)),
+            }
+        }
+        let Some(end) = end else { return Ok(None) };
+        match self.is_backwards {
+            true => self.start_at(key_of(end)?),
+            false => self.end_before(behind(key_of(end)?)),
+        }
+        Ok(Some(Cursor(end.to_vec())))
     }
 
     /// The FNV-1a hash of the names of the table and the index.

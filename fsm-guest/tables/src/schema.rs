@@ -8,6 +8,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
+use crate::end_users::Allowed;
 use crate::heuristics::notes;
 use crate::heuristics::untagged::{self, Risk};
 use crate::language::Language;
@@ -91,7 +92,7 @@ impl Generator {
     }
 }
 
-pub(crate) fn describe(definition: &Definition) -> Described {
+pub(crate) fn describe(definition: &Definition, allowed: Allowed) -> Described {
     // A separate generator keeps the types of previous versions out of the published schema.
     let mut plain = SchemaGenerator::default();
     let mut written = SchemaSettings::default().for_serialize().into_generator();
@@ -125,7 +126,7 @@ pub(crate) fn describe(definition: &Definition) -> Described {
         .map(|(name, _, it)| (format!("query {name}"), it.arguments));
     let calls = commands.chain(queries).chain(takes).chain(reads);
     Described {
-        schema: schema(definition),
+        schema: schema(definition, allowed),
         tables,
         calls: calls.map(|(name, it)| (name, fields_of(it))).collect(),
         warnings: unchecked_inputs(definition, &mut plain),
@@ -171,7 +172,7 @@ fn unchecked_inputs(definition: &Definition, generator: &mut SchemaGenerator) ->
         .collect()
 }
 
-fn schema(definition: &Definition) -> Value {
+fn schema(definition: &Definition, allowed: Allowed) -> Value {
     let mut settings = SchemaSettings::openapi3();
     settings
         .transforms
@@ -213,7 +214,12 @@ fn schema(definition: &Definition) -> Value {
         "commands": generator.calls(definition.commands),
         "queries": generator.calls(definition.queries),
         "events": events,
+        "page_ends": true,
     });
+    for (name, allow) in allowed {
+        let is_command = definition.commands.iter().any(|it| it.name == *name);
+        schema[if is_command { "commands" } else { "queries" }][name]["allow"] = json!(allow);
+    }
     generator.add_outboxes(definition, &mut schema);
     for schedule in schedules::of(definition).into_iter().flat_map(|it| it.1) {
         schema["schedules"][schedule.name] = json!({ "cron": schedule.cron });

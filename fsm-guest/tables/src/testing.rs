@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::to_raw_value;
 
+use crate::end_users::NO_CLAIMS;
 use crate::failure::MALFORMED;
 use crate::key::span_of;
 use crate::layout::{self, CATALOG, Catalog, SCHEMA};
@@ -29,6 +30,7 @@ const MAX_WAKES_AT_ONCE: u32 = 100_000;
 pub struct Test<S> {
     host: Host<Machine<S>>,
     now: Context,
+    claims: String,
     events: Vec<rkv_fsm::Event>,
 }
 
@@ -54,12 +56,24 @@ impl<S: Service> Test<S> {
             ..context(0)
         };
         let (host, events) = (Host::try_new()?, Vec::new());
-        Ok(Self { host, now, events })
+        let claims = NO_CLAIMS.to_owned();
+        Ok(Self {
+            host,
+            now,
+            claims,
+            events,
+        })
     }
 
-    /// Makes this user the caller from now on.
+    /// Makes this user the caller from now on. An end user has a name such as `app:ann`, and a visitor an empty one.
     pub fn user(&mut self, name: &str) -> &mut Self {
         self.now.caller = Some(name.to_owned());
+        self.claims(&Value::Object(serde_json::Map::new()))
+    }
+
+    /// Gives the present caller these claims.
+    pub fn claims(&mut self, claims: &Value) -> &mut Self {
+        self.claims = claims.to_string();
         self
     }
 
@@ -70,7 +84,7 @@ impl<S: Service> Test<S> {
     /// Those of the command. A panic has the code [`TRAPPED`](rkv_fsm::stored::testing::TRAPPED).
     pub fn run<T>(&mut self, command: impl FnOnce(&mut Tx<'_>) -> Result<T>) -> Result<T> {
         self.tick();
-        let now = &self.now;
+        let now = (&self.now, self.claims.as_str());
         let (result, events) =
             (self.host).run(|map, events| Machine::<S>::transact(map, now, events, command));
         self.events.extend(events);
@@ -80,7 +94,7 @@ impl<S: Service> Test<S> {
 
     /// Runs a query.
     pub fn read<T>(&self, query: impl FnOnce(&Db<'_>) -> T) -> T {
-        Machine::<S>::read(self.host.map(), &self.now, query)
+        Machine::<S>::read(self.host.map(), (&self.now, &self.claims), query)
     }
 
     /// Moves the clock, and runs the timers and jobs at their times.
@@ -168,6 +182,7 @@ impl<S: Service> Test<S> {
         let next = Test {
             host: self.host.activate(&self.now)?,
             now: self.now.clone(),
+            claims: self.claims.clone(),
             events: self.events.clone(),
         };
         next.check();

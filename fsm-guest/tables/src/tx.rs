@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::db::Access;
 use crate::definition::{Definition, TableInfo};
+use crate::end_users::NO_CLAIMS;
 use crate::layout::{self, Catalog, LAST_ID, json, own_key};
 use crate::outbox::ids::Origin;
 use crate::{Db, Result, Steady, Timestamp, Uuid};
@@ -156,6 +157,7 @@ impl<'a> Tx<'a> {
             now,
             definition,
             catalog,
+            claims: NO_CLAIMS,
         };
         Self {
             db,
@@ -182,6 +184,11 @@ impl<'a> Tx<'a> {
     /// get that command's UUIDs.
     pub(crate) fn of_timers(mut self) -> Self {
         self.uuids = 1 << 63;
+        self
+    }
+
+    pub(crate) fn with_claims(mut self, claims: &'a str) -> Self {
+        self.db.claims = claims;
         self
     }
 

@@ -38,6 +38,11 @@ fn outboxes() {
 }
 
 #[test]
+fn users() {
+    passes("users.test.ts", 2);
+}
+
+#[test]
 fn state() {
     passes("state.test.ts", 4);
 }

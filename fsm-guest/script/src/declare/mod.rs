@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::thread::LocalKey;
 
-use rkv_tables::untyped::{Definition, Language, TableInfo};
+use rkv_tables::untyped::{Allow, Definition, Language, TableInfo};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -152,6 +152,7 @@ struct FunctionOptions {
     arguments: usize,
     result: Option<usize>,
     callback: u32,
+    allow: Option<Allow>,
 }
 
 fn functions(all: Vec<FunctionOptions>) -> Result<Vec<&'static Function>, Thrown> {
@@ -162,6 +163,7 @@ fn functions(all: Vec<FunctionOptions>) -> Result<Vec<&'static Function>, Thrown
             arguments: type_at(it.arguments)?,
             result: it.result.map(type_at).transpose()?,
             callback: it.callback,
+            allow: it.allow,
         }))
     };
     all.into_iter().map(function).collect()
@@ -207,6 +209,8 @@ fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
             init: options
                 .init
                 .map(|it| schedules::routine("init".to_owned(), it)),
+            allowed: Vec::from_iter(functions.iter().filter_map(|it| Some((it.name, it.allow?))))
+                .leak(),
             functions,
             events,
         },

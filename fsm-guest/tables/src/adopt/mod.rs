@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use crate::columns::{Columns, Shapes, Stored, broken_calls};
 use crate::definition::{Definition, Layout, TableInfo};
+use crate::end_users::Allowed;
 use crate::failure::FOREIGN_SNAPSHOT;
 use crate::heuristics::earlier_maps::lacks_map;
 use crate::layout::{
@@ -55,11 +56,12 @@ pub(crate) fn adopt(
     now: &Context,
     definition: &'static Definition,
     init: Option<Routine>,
+    allowed: Allowed,
 ) -> Result<()> {
     if map.get(SHAPES).is_none() && map.count(&Span::all(), 1) > 0 {
         return refuse(FOREIGN_SNAPSHOT, "the state was not written with tables");
     }
-    let mut described = schema::describe(definition);
+    let mut described = schema::describe(definition, allowed);
     let mut shapes: Shapes = layout::read(map, SHAPES);
     let mut adoption = Adoption {
         catalog: layout::read(map, CATALOG),

@@ -9,6 +9,7 @@ use super::{AT_ONCE, Adoption};
 use crate::columns::Stored;
 use crate::db::Access;
 use crate::definition::TableInfo;
+use crate::end_users::NO_CLAIMS;
 use crate::key::span_of;
 use crate::shape::Fields;
 use crate::{Db, jobs, row, verify};
@@ -120,6 +121,7 @@ impl Adoption<'_> {
             now: self.now,
             definition: self.definition,
             catalog: &self.catalog,
+            claims: NO_CLAIMS,
         };
         let (layout, mut found) = (table.layout, Findings::default());
         let conversion = self.catalog.conversion(layout.stored);

@@ -127,12 +127,41 @@ pub struct Cursor(pub(crate) Vec<u8>);
 
 described!(Cursor, { "type": "string", "description": "The `next` of the page before" });
 
+/// Begins a cursor `START.END`, before the length of its start. No element of a tuple begins with this byte, so no other cursor
+/// has it in the fifth place.
+const WITH_END: [u8; 5] = [0xff; 5];
+
+impl Cursor {
+    /// The position after which a page begins, which is empty for the first page, and any position with which it ends.
+    pub(crate) fn bounds(&self) -> (&[u8], Option<&[u8]>) {
+        let both = || {
+            let (length, rest) = self.0.strip_prefix(&WITH_END)?.split_first_chunk()?;
+            rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+        };
+        both().map_or((&self.0, None), |(start, end)| (start, Some(end)))
+    }
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits
+        .filter_map(|digit| char::from_digit(digit.into(), 16))
+        .collect()
+}
+
+fn from_hex(text: &str) -> Result<Vec<u8>, &'static str> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let byte = |pair: &[u8]| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8);
+    let bytes: Option<Vec<u8>> = text.as_bytes().chunks(2).map(byte).collect();
+    bytes.ok_or("not the `next` of a page")
+}
+
 impl From<Cursor> for String {
     fn from(cursor: Cursor) -> Self {
-        let digits = cursor.0.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-        digits
-            .filter_map(|digit| char::from_digit(digit.into(), 16))
-            .collect()
+        match cursor.bounds() {
+            (start, Some(end)) => format!("{}.{}", to_hex(start), to_hex(end)),
+            (start, None) => to_hex(start),
+        }
     }
 }
 
@@ -140,10 +169,12 @@ impl TryFrom<String> for Cursor {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
-        let byte = |pair: &[u8]| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8);
-        let bytes: Option<Vec<u8>> = text.as_bytes().chunks(2).map(byte).collect();
-        bytes.map(Self).ok_or("not the `next` of a page")
+        let Some((start, end)) = text.split_once('.') else {
+            return from_hex(&text).map(Self);
+        };
+        let (start, end) = (from_hex(start)?, from_hex(end)?);
+        let length = (start.len() as u32).to_be_bytes();
+        Ok(Self([&WITH_END[..], &length, &start, &end].concat()))
     }
 }
 

@@ -17,6 +17,7 @@ mod calls;
 mod changes;
 mod conversions;
 mod defaults;
+mod end_users;
 mod flattened;
 mod flattened_calls;
 mod flattened_enums;

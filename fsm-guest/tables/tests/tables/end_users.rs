@@ -1,0 +1,131 @@
+//! End users, visitors, and the pages of live lists.
+
+use rkv_tables::Test;
+use rkv_tables::failure::{CLOSED, MALFORMED};
+use rkv_tables::prelude::*;
+use rkv_tables::rkv_fsm::testing::context;
+use rkv_tables::untyped::text_and_data;
+use serde_json::{Value, json};
+
+#[table(notes)]
+pub struct Note {
+    #[key]
+    id: u32,
+}
+
+pub struct Notes;
+
+#[service(tables(Note))]
+impl Notes {
+    #[allow(users)]
+    pub fn mine(tx: &mut Tx) -> Result<(String, Value)> {
+        Ok((tx.caller(), tx.claims()))
+    }
+
+    #[allow(anyone)]
+    pub fn open(tx: &mut Tx) -> Result<(String, Value)> {
+        Ok((tx.caller(), tx.claims()))
+    }
+
+    pub fn closed(tx: &mut Tx) -> Result<String> {
+        Ok(tx.caller())
+    }
+}
+
+fn call(caller: &str, message: &str) -> Result<Value, u32> {
+    let mut now = context(1);
+    now.caller = Some(caller.to_owned());
+    let response = Test::<Notes>::new().host().apply(now, message).response;
+    response
+        .map(|it| serde_json::from_slice(&it).unwrap())
+        .map_err(|it| it.code)
+}
+
+#[test]
+fn the_module_checks_who_may_call() {
+    let message = |name: &str| format!(r#"{{"{name}":{{}},"$claims":{{"a":1}}}}"#);
+    let (ann, visitor) = ("\0user:app:ann", "\0visitor:1");
+    assert_eq!(
+        call(ann, &message("mine")),
+        Ok(json!(["app:ann", {"a": 1}]))
+    );
+    assert_eq!(
+        call(ann, &message("open")),
+        Ok(json!(["app:ann", {"a": 1}]))
+    );
+    assert_eq!(
+        call(visitor, r#"{"open":{},"$claims":{}}"#),
+        Ok(json!(["", {}]))
+    );
+    for (caller, name) in [
+        (visitor, "mine"),
+        (visitor, "closed"),
+        (ann, "closed"),
+        (ann, "unknown"),
+    ] {
+        assert_eq!(call(caller, &message(name)), Err(CLOSED), "{name}");
+    }
+    assert_eq!(call("bob", r#"{"mine":{}}"#), Ok(json!(["bob", {}])));
+    assert_eq!(call("bob", &message("mine")), Err(MALFORMED));
+    let schema = Test::<Notes>::new().schema();
+    let allow = ["mine", "open", "closed"].map(|it| schema["commands"][it]["allow"].clone());
+    assert_eq!(allow, [json!("users"), json!("anyone"), Value::Null]);
+}
+
+#[test]
+fn only_the_author_adds_data_to_a_refusal() {
+    let long = refuse_with::<()>(10, "é\u{1e}".repeat(2_000), &json!({"seat": "A1"})).unwrap_err();
+    assert!(long.message.len() <= 1_000);
+    assert_eq!(text_and_data(&long).1, Some(r#"{"seat":"A1"}"#));
+    assert_eq!(
+        text_and_data(&refuse::<()>(10, "a\u{1e}1").unwrap_err()),
+        ("a 1", None)
+    );
+}
+
+#[test]
+fn a_page_keeps_its_end_until_it_has_doubled() {
+    for is_backwards in [false, true] {
+        let mut test = Test::<Notes>::new();
+        let id = |place: u32| if is_backwards { 100 - place } else { place };
+        let add = |test: &mut Test<Notes>, places: &[u32]| {
+            test.run(|tx| {
+                places
+                    .iter()
+                    .try_for_each(|it| tx.insert(&Note { id: id(*it) }))
+            })
+            .unwrap();
+        };
+        let page = |test: &Test<Notes>, after: Option<String>| {
+            let after = after.map(|it| Cursor::try_from(it).unwrap());
+            let page = test.read(|db| match is_backwards {
+                true => db.range::<Note>(..).backwards().page(after, 2),
+                false => db.range::<Note>(..).page(after, 2),
+            });
+            let Page { items, next } = page.unwrap();
+            (
+                Vec::from_iter(items.iter().map(|it| id(it.id))),
+                next.map(String::from).unwrap_or_default(),
+            )
+        };
+        add(&mut test, &[10, 20, 30]);
+        let (_, end) = page(&test, None);
+        add(&mut test, &[5, 15]);
+        assert_eq!(
+            page(&test, Some(format!(".{end}"))),
+            (vec![5, 10, 15, 20], end.clone())
+        );
+        add(&mut test, &[1]);
+        let (first, middle) = page(&test, Some(format!(".{end}")));
+        assert_eq!(first, [1, 5, 10, 15]);
+        let second = format!("{middle}.{end}");
+        assert_eq!(
+            String::from(Cursor::try_from(second.clone()).unwrap()),
+            second
+        );
+        assert_eq!(page(&test, Some(second.clone())), (vec![20], end.clone()));
+        test.run(|tx| tx.delete(&Note { id: id(20) })).unwrap();
+        assert_eq!(page(&test, Some(second)), (vec![], end.clone()));
+        assert_eq!(page(&test, Some(end)).0, [30]);
+    }
+}
