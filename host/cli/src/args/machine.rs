@@ -118,6 +118,9 @@ pub(crate) struct Generate {
     /// Write the client in TypeScript, which is the only language so far
     #[arg(long, required = true)]
     ts: bool,
+    /// Add hooks for React. The file then imports `react`
+    #[arg(long)]
+    pub(crate) react: bool,
 }
 
 #[derive(Debug, clap::Args)]

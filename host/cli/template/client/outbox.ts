@@ -1,4 +1,4 @@
-import { AlreadyApplied, Refusal, RequestFailed, type Updates } from "./runtime.js";
+import { AlreadyApplied, Refusal, RequestFailed, type Updates } from "./api.js";
 
 /** Throw it from a handler to give the message up at once. The outbox's `failed` gets this text. */
 export class Rejected extends Error {

@@ -1,6 +1,8 @@
 //! `rkv machine client`: a client in TypeScript, from the schema of a service. A module can write any schema, so each of its
 //! names and texts is escaped.
 
+mod runtime;
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -8,31 +10,17 @@ use rkv_client::Client;
 use rkv_client::tables::{Function, Schema};
 use serde_json::{Map, Value, json};
 
-/// The part that is the same for all services.
-const RUNTIME: &str = include_str!("../../template/client/runtime.ts");
-
-/// The part for services with outboxes. Its first paragraph imports [`RUNTIME`].
-const OUTBOX: &str = include_str!("../../template/client/outbox.ts");
-
 /// The keywords that the client needs to find the integers of 64 bits in a result.
 const DECODED: [&str; 4] = ["$ref", "enum", "required", "type"];
 
 const MAX_SAFE: i64 = (1 << 53) - 1;
 
-pub(super) async fn print(client: &Client, machine: &str) -> anyhow::Result<()> {
+pub(super) async fn print(client: &Client, machine: &str, has_hooks: bool) -> anyhow::Result<()> {
     let schema: Schema = client.schema().await?;
-    Ok(io::stdout().write_all(generate(machine, &schema).as_bytes())?)
+    Ok(io::stdout().write_all(generate(machine, &schema, has_hooks).as_bytes())?)
 }
 
-/// The code that does not depend on the functions of the service.
-fn runtime(schema: &Schema) -> String {
-    match OUTBOX.split_once("\n\n") {
-        Some((_, code)) if !schema.outboxes.is_empty() => format!("{RUNTIME}\n{code}"),
-        _ => RUNTIME.to_owned(),
-    }
-}
-
-fn generate(machine: &str, schema: &Schema) -> String {
+fn generate(machine: &str, schema: &Schema, has_hooks: bool) -> String {
     let (input, output) = Writer::of(schema);
     let types = schema.types.iter().map(|(name, it)| {
         let declare = |writer: &Writer| {
@@ -66,21 +54,27 @@ fn generate(machine: &str, schema: &Schema) -> String {
     if !schema.outboxes.is_empty() {
         let names = Value::from_iter(schema.outboxes.keys().cloned());
         client = format!("withOutboxes({client}, {names})");
-        outbox = format!("; outbox: {{\n{}}}", output.consumers(&input, schema));
+        outbox = format!(
+            " & {{ outbox: {{\n{}}} }}",
+            output.consumers(&input, schema)
+        );
     }
     format!(
         "// A client for a service of rkv. `rkv machine client --ts` has written this file: run it again after a change of the service.\n\n\
          {types}export interface Commands {{\n{commands}}}\n\nexport interface Queries {{\n{queries}}}\n\n\
          /** The queries as live queries: each yields its result now, and again after each change. */\n\
          export interface LiveQueries {{\n{live}}}\n\n\
+         export interface RkvClient {{\n  commands: Commands;\n  queries: Queries;\n  live: LiveQueries;\n  \
+         /** The paged queries as live lists. */\n  pages: RkvPaged<Queries>;\n  connection: RkvConnection;\n  \
+         /** A client that calls as this end user. It needs the right `act`. */\n  as(user: string): RkvClient;\n}}\n\n\
          /** Makes a client. It opens no connection before the first call. */\n\
-         export function connect(options: Options): {{ commands: Commands; queries: Queries; live: LiveQueries{outbox} }} {{\n  \
+         export function connect(options: Options): RkvClient{outbox} {{\n  \
          return {client} as never;\n}}\n\n{runtime}",
         types = types.collect::<String>(),
         commands = output.methods(&input, &schema.commands, ["CommandOptions", "Promise"]),
         queries = output.methods(&input, &schema.queries, ["QueryOptions", "Promise"]),
         live = output.methods(&input, &schema.queries, ["LiveOptions", "Updates"]),
-        runtime = runtime(schema),
+        runtime = runtime::code(schema, has_hooks),
     )
 }
 
@@ -199,15 +193,7 @@ impl Writer {
     /// The writers for arguments and for results.
     fn of(schema: &Schema) -> (Self, Self) {
         let is_separator = |it: char| !it.is_ascii_alphanumeric();
-        let runtime = runtime(schema);
-        let code = runtime
-            .lines()
-            .filter(|it| !it.trim_start().starts_with(['/', '*']));
-        let mut taken: Vec<String> = code
-            .flat_map(|it| it.split(is_separator))
-            .chain(["Commands", "Queries", "LiveQueries"])
-            .map(str::to_owned)
-            .collect();
+        let mut taken = runtime::taken_names(schema);
         let mut names = BTreeMap::new();
         for original in schema.types.keys() {
             let words = original.split(is_separator).filter(|it| !it.is_empty());
@@ -380,13 +366,30 @@ mod tests {
                 "tables": {}, "commands": {"pay_take": function, "pay_ack": function}, "queries": {}, "events": {},
                 "types": {"Rejected": {}}, "unused_tables": [], "jobs": [], "set_aside": [], "outboxes": outboxes,
             });
-            generate("shop", &serde_json::from_value(schema).unwrap())
+            generate("shop", &serde_json::from_value(schema).unwrap(), false)
         };
         let plain = client(json!({}));
         assert!(plain.contains("export type Rejected =") && !plain.contains("consume"));
         let text = client(json!({"pay": {"attempts": 1, "replies": true, "changes": []}}));
         assert!(text.contains("  pay: OutboxConsumer<Rejected_, string>;"));
         assert!(text.contains("export class Rejected ") && !text.contains("\nimport "));
+    }
+
+    #[test]
+    fn hooks_come_on_request_and_types_keep_the_names_of_earlier_clients() {
+        let schema = json!({
+            "tables": {}, "commands": {}, "queries": {}, "events": {}, "unused_tables": [], "jobs": [], "set_aside": [],
+            "types": {"Map": {}, "Set": {}, "Problem": {}, "RkvList": {}},
+        });
+        let schema = serde_json::from_value(schema).unwrap();
+        let (plain, hooks) = (generate("a", &schema, false), generate("a", &schema, true));
+        for name in ["Map", "Set", "Problem_", "RkvList_"] {
+            assert!(plain.contains(&format!("export type {name} =")), "{name}");
+        }
+        assert!(!plain.contains("useLive") && hooks.contains("export function useLive<"));
+        let is_link = |it: &&str| it.starts_with("import ") || it.starts_with("export {");
+        let links: Vec<&str> = hooks.lines().filter(is_link).collect();
+        assert_eq!(links, ["import * as react from \"react\";"]);
     }
 
     #[test]
@@ -397,7 +400,7 @@ mod tests {
             "tables": {}, "commands": {"new": function, "then": function}, "queries": {}, "events": {}, "types": {"options": row, "1 x": {}},
             "unused_tables": [], "jobs": [], "set_aside": [],
         });
-        let text = generate("seats", &serde_json::from_value(schema).unwrap());
+        let text = generate("seats", &serde_json::from_value(schema).unwrap(), false);
         for expected in [
             "/** a * / evil() /* */\nexport type Options_ = { \"a\\\"b\"?: bigint };",
             "export type T1X = unknown;",

@@ -1,0 +1,198 @@
+import { AlreadyApplied, type Options, OutcomeUnknown, Refusal, RequestFailed } from "./api.js";
+import { parse } from "./json.js";
+
+interface Problem {
+  type?: string;
+  status?: number;
+  code?: string;
+  detail?: string;
+  retryable?: boolean;
+  outcome?: string;
+  failure?: { code: number; message: string; data?: unknown };
+  data?: unknown;
+  request_id?: string;
+  /** From the header `Retry-After`. */
+  waitMs?: number;
+}
+
+/** What a client shares with the clients that its `as` returns. */
+interface RkvNodes {
+  /** The URL of the machine on each node. */
+  urls: string[];
+  current: number;
+  timeoutMs: number;
+  attemptMs: number;
+  send: typeof fetch;
+  token(renew: boolean): Promise<string | null>;
+  canRenew: boolean;
+  /** The newest keys whose commands have ended with an unknown outcome. A failed repetition does not change that. */
+  unknownKeys: string[];
+}
+
+interface RkvRequest {
+  path: string;
+  body: string;
+  /** The end user for whom the client acts. */
+  subject: string | null;
+  /** The idempotency key of a command. */
+  key?: string;
+}
+
+const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+const isHeader = (text: string): boolean => /^[ -~]+$/.test(text);
+
+function randomKey(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(16));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+const lost = (detail: string, outcome = "unknown"): Problem => ({
+  code: "unavailable",
+  retryable: true,
+  detail,
+  outcome,
+});
+
+/** Whether another node, or this one later, may answer otherwise. */
+const isPassing = ({ retryable, outcome, code = "", status }: Problem): boolean =>
+  retryable || outcome === "unknown" || status === 429 || ["removed", "stopped", "quarantined"].includes(code);
+
+function errorOf({ code = "unavailable", detail = code, failure, data, request_id, waitMs }: Problem): Error {
+  if (failure) return new Refusal(failure.code, failure.message, data ?? failure.data, request_id);
+  return new RequestFailed(code, detail, request_id, waitMs);
+}
+
+function tokensOf(source: Options["token"], limitMs: number): RkvNodes["token"] {
+  const checked = (text: string | null | undefined): string | null => {
+    const token = text?.trim() || null;
+    if (token && !isHeader(token)) throw new TypeError("the token has characters that no token has");
+    return token;
+  };
+  if (typeof source !== "function") {
+    const token = checked(source);
+    return async () => token;
+  }
+  const obtain = async (renew: boolean): Promise<string | null> => {
+    let expire = (): void => {};
+    const timer = setTimeout(() => expire(), limitMs);
+    const late = new Promise<never>((_, reject) => {
+      expire = () => reject(new Error("no answer in time"));
+    });
+    try {
+      return checked(await Promise.race([source({ renew }), late]));
+    } catch (error) {
+      throw new RequestFailed("no_token", `the function \`token\` has failed: ${error}`);
+    } finally {
+      clearTimeout(timer);
+    }
+  };
+  // One renewal at a time, because a provider may accept a refresh token only once.
+  let renewal: Promise<string | null> | undefined;
+  return (renew) => {
+    if (renew && !renewal) {
+      renewal = obtain(true).finally(() => {
+        renewal = undefined;
+      });
+    }
+    return renewal ?? obtain(false);
+  };
+}
+
+function nodesOf(options: Options, machine: string): RkvNodes {
+  const { timeoutMs = 30_000, attemptMs = 10_000, fetch: send = fetch } = options;
+  const endpoints = options.endpoints.map((it) => (it.includes("://") ? it : `http://${it}`).replace(/\/+$/, ""));
+  if (endpoints.length === 0) throw new TypeError("name at least one node in `endpoints`");
+  // Throws for a URL that is not valid.
+  for (const it of endpoints) new URL(it);
+  const urls = endpoints.map((it) => `${it}/machines/${encodeURIComponent(machine)}`);
+  const [token, canRenew] = [tokensOf(options.token, attemptMs), typeof options.token === "function"];
+  return { urls, current: 0, timeoutMs, attemptMs, send, token, canRenew, unknownKeys: [] };
+}
+
+/** Turns to the next node, unless another call has done so. */
+function leave(nodes: RkvNodes, at: number): void {
+  if (nodes.current === at) nodes.current = (at + 1) % nodes.urls.length;
+}
+
+/**
+ * Sends one request. Returns the result, the response if it is a stream, or a problem. An answer that is not from rkv says
+ * nothing about the outcome.
+ */
+async function attempt(send: typeof fetch, url: string, init: RequestInit): Promise<{ result: unknown } | Problem> {
+  try {
+    const response = await send(url, init);
+    const isDone = response.status === 200 && response.headers.has("x-request-id");
+    if (isDone && response.headers.get("content-type") === "text/event-stream") return { result: response };
+    const text = await response.text();
+    if (isDone) return { result: parse(text) };
+    const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
+    const problem: Problem = isProblem ? (parse(text) as Problem) : {};
+    const { status } = response;
+    const seconds = status === 429 ? Number(response.headers.get("retry-after")) : 0;
+    const own = seconds > 0 ? { status, waitMs: 1_000 * seconds } : { status };
+    if (String(problem.type).startsWith("urn:rkv:problem:")) return { ...problem, ...own };
+    const detail = `${url} has answered with status ${status}, and not as rkv does`;
+    // A proxy gives these before it passes a request on.
+    const isRefused = [400, 401, 403, 404, 405, 413, 414, 431].includes(status);
+    return { ...(isRefused ? { code: `http_${status}`, detail } : lost(detail)), ...own };
+  } catch (error) {
+    const cause = (error as { cause?: { code?: string } }).cause?.code;
+    const wasNotSent =
+      /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|^UNABLE_TO_VERIFY/.test(
+        cause ?? "",
+      );
+    return lost(`${url}: ${cause ?? error}`, wasNotSent ? "not_applied" : "unknown");
+  }
+}
+
+async function askNode(nodes: RkvNodes, at: number, request: RkvRequest, token: string | null, ms = nodes.attemptMs) {
+  const { path, body, subject, key } = request;
+  const headers = new Headers({ "content-type": "application/json" });
+  if (token) headers.set("authorization", `Bearer ${token}`);
+  if (subject !== null) headers.set("rkv-act-as", encodeURIComponent(subject));
+  if (key !== undefined) headers.set("idempotency-key", key);
+  // The time limit must end with the attempt, because a stream outlasts it.
+  const limit = new AbortController();
+  const timer = setTimeout(() => limit.abort(new DOMException("no answer in time", "TimeoutError")), Math.max(1, ms));
+  const init: RequestInit = { method: "POST", headers, body, signal: limit.signal, redirect: "manual" };
+  return attempt(nodes.send, `${nodes.urls[at]}/${path}`, init).finally(() => clearTimeout(timer));
+}
+
+/** Asks one node after the other. */
+async function callNodes(nodes: RkvNodes, request: RkvRequest): Promise<unknown> {
+  const { timeoutMs, attemptMs, unknownKeys } = nodes;
+  const { key } = request;
+  if (key !== undefined && !isHeader(key)) throw new TypeError("an idempotency key is printable ASCII text");
+  let mayHaveRun = key !== undefined && unknownKeys.includes(key);
+  const giveUp = (error: Error, requestId?: string): Error => {
+    if (!mayHaveRun || key === undefined) return error;
+    if (unknownKeys.push(key) > 10_000) unknownKeys.shift();
+    return new OutcomeUnknown(key, error.message, requestId);
+  };
+  const tokenOf = (renew: boolean) => nodes.token(renew).catch((error) => Promise.reject(giveUp(error)));
+  let [token, canRenew] = [await tokenOf(false), nodes.canRenew];
+  const deadline = Date.now() + (key === undefined ? timeoutMs : Math.min(timeoutMs, 50_000));
+  for (let attempts = 1; ; attempts++) {
+    const at = nodes.current;
+    const answer = await askNode(nodes, at, request, token, Math.min(attemptMs, deadline - Date.now()));
+    if ("result" in answer) return answer.result;
+    if (answer.failure) throw errorOf(answer);
+    if (answer.outcome === "applied") throw new AlreadyApplied(answer.detail ?? answer.code);
+    // The cluster remembers a trap as it does a refusal, so this is also the outcome of the earlier attempts.
+    if (answer.code === "trapped") throw errorOf(answer);
+    mayHaveRun ||= answer.outcome === "unknown";
+    if (answer.status === 401 && canRenew) {
+      [token, canRenew] = [await tokenOf(true), false];
+      // What a user has begun is not repeated as a visitor.
+      if (token && Date.now() < deadline) continue;
+    }
+    const backoffMs = attempts % nodes.urls.length === 0 ? Math.min(1_000, 25 * attempts) * (1 + Math.random()) : 0;
+    const pauseMs = backoffMs + (answer.waitMs ?? 0);
+    if (!isPassing(answer) || Date.now() + pauseMs >= deadline) throw giveUp(errorOf(answer), answer.request_id);
+    leave(nodes, at);
+    await pause(pauseMs);
+  }
+}
+
+export { askNode, callNodes, errorOf, isPassing, leave, lost, nodesOf, type Problem, pause, type RkvNodes, randomKey };

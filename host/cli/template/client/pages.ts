@@ -1,0 +1,132 @@
+import { REPEAT_MS, type RkvSource } from "./live.js";
+
+/** The loaded rows of a paged query. */
+export interface RkvList<T> {
+  items: T[];
+  hasMore: boolean;
+  /** Whether a page is on its way. Until it arrives, `items` stays as it is. */
+  isLoading: boolean;
+  /** Why `items` is outdated or incomplete. The list keeps trying. */
+  error: Error | undefined;
+}
+
+export interface RkvPagesOptions<T> {
+  onChange(list: RkvList<T>): void;
+  /** Identifies a row. Without it, a row whose place in the order changes can be in two pages for a moment. */
+  key?: ((item: T) => string | number | bigint) | undefined;
+}
+
+export interface RkvPages {
+  /** Adds a page, if there is one and none is on its way. */
+  loadMore(): void;
+  close(): void;
+}
+
+/** Of these queries, those that take a cursor `after` and return a page. */
+export type RkvPaged<Q> = {
+  [N in keyof Q as Q[N] extends (args: infer A) => Promise<{ items: unknown[]; next: string | null }>
+    ? "after" extends keyof globalThis.NonNullable<A>
+      ? N
+      : never
+    : never]: Q[N] extends (args: infer A) => Promise<{ items: (infer T)[] }>
+    ? (args: globalThis.Omit<globalThis.NonNullable<A>, "after">, options: RkvPagesOptions<T>) => RkvPages
+    : never;
+};
+
+/** The rows after the cursor `start`, up to `end`. Each page begins where the one before it ends. */
+interface RkvPage {
+  start: string;
+  end: string | null;
+  /** Whether the list has shown the last row, so that rows which are pushed out of this page need another. */
+  isTail: boolean;
+  items?: unknown[];
+  index?: bigint;
+  error?: Error | undefined;
+  stop?: () => void;
+}
+
+const MAX_PAGES = 100;
+
+function pagesOf(source: RkvSource, args: object, { onChange, key }: RkvPagesOptions<unknown>): RkvPages {
+  const pages: RkvPage[] = [];
+  let items: unknown[] = [];
+  let [timer, isClosed] = [undefined as number | undefined, false];
+
+  function rows(): unknown[] {
+    if (!key) return pages.flatMap((it) => it.items ?? []);
+    const owners = new Map<unknown, RkvPage>();
+    for (const page of pages) {
+      for (const id of (page.items ?? []).map(key)) {
+        if ((owners.get(id)?.index ?? -1) <= (page.index ?? 0)) owners.set(id, page);
+      }
+    }
+    return pages.flatMap((page) => (page.items ?? []).filter((it) => owners.get(key(it)) === page));
+  }
+
+  function publish(): void {
+    timer = undefined;
+    const isLoading = pages.some((it) => !it.items);
+    if (!isLoading) items = rows();
+    const hasMore = typeof pages[pages.length - 1]?.end === "string";
+    const isFull = hasMore && pages.length >= MAX_PAGES;
+    const full = isFull ? new Error(`a list has at most ${MAX_PAGES} pages: make the pages larger`) : undefined;
+    onChange({ items, hasMore, isLoading, error: pages.find((it) => it.error)?.error ?? full });
+  }
+
+  /** Waits a moment, because one command can change several pages. */
+  function changed(): void {
+    timer ??= setTimeout(publish, 10) as unknown as number;
+  }
+
+  function add(at: number, page: RkvPage): void {
+    follow(page);
+    pages.splice(at, 0, page);
+    if (pages.length > MAX_PAGES) pages.pop()?.stop?.();
+  }
+
+  function follow(page: RkvPage): void {
+    const after = page.end === null ? page.start || null : `${page.start}.${page.end}`;
+    const replaced = page.stop;
+    page.stop = source(
+      { ...args, after },
+      {
+        update({ index, result, refusal }) {
+          page.error = refusal;
+          changed();
+          if (refusal) return;
+          const { items, next } = result as { items: unknown[]; next: string | null };
+          const { end, isTail } = page;
+          Object.assign(page, { items, index, isTail: next === null });
+          if (next === null || next === end) return;
+          // The result has exactly the rows up to `next`, so it stays while the page is subscribed again with that end.
+          page.end = next;
+          follow(page);
+          if (end !== null || isTail) add(pages.indexOf(page) + 1, { start: next, end, isTail });
+        },
+        fail(error) {
+          const again = setTimeout(() => follow(page), REPEAT_MS);
+          Object.assign(page, { error, stop: () => clearTimeout(again) });
+          changed();
+        },
+      },
+    );
+    replaced?.();
+  }
+
+  add(0, { start: "", end: null, isTail: false });
+  return {
+    loadMore() {
+      const start = pages[pages.length - 1]?.end;
+      if (isClosed || !start || pages.some((it) => !it.items) || pages.length >= MAX_PAGES) return;
+      add(pages.length, { start, end: null, isTail: false });
+      changed();
+    },
+    close() {
+      isClosed = true;
+      clearTimeout(timer);
+      for (const it of pages) it.stop?.();
+    },
+  };
+}
+
+export { pagesOf };

@@ -1,0 +1,163 @@
+// Run by `hack/typescript.sh test`, which compiles template/client into the folder CLIENT.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { problem, startNode } from "./mock.mjs";
+
+const { clientOf } = await import(`${process.env.CLIENT}/runtime.js`);
+
+const functions = (...names) => names.map((it) => [it, it, {}]);
+const described = { machine: "m", commands: functions("put"), queries: functions("get", "list"), types: {} };
+const connect = (nodes, options) => clientOf({ endpoints: nodes.map((it) => it.url), ...options }, described);
+const down = (from, to) => Array.from({ length: from - to + 1 }, (_, at) => from - at);
+
+async function until(condition) {
+  for (let tries = 0; !condition(); tries++) {
+    assert(tries < 6_000, `never happened: ${condition}`);
+    await sleep(10);
+  }
+}
+
+/** The results, refusals and the error of a live query so far. */
+function follow(context, client) {
+  const [stop, seen] = [new AbortController(), []];
+  context.after(() => stop.abort());
+  (async () => {
+    for await (const it of client.live.get({}, { signal: stop.signal })) seen.push(it.refusal ?? it.result);
+  })().catch((error) => seen.push(error));
+  return Object.defineProperty(seen, "stop", { value: () => stop.abort() });
+}
+
+function renewing() {
+  let number = 1;
+  return async ({ renew }) => `t${renew ? ++number : number}`;
+}
+
+test("live queries share one socket, which closes after the last", async (context) => {
+  const node = await startNode(context);
+  const client = connect([node]);
+  const all = down(20, 1).map(() => follow(context, client));
+  assert.equal(client.connection.state, "connecting");
+  await until(() => all.every((it) => it.length === 1));
+  node.change({ value: 1 });
+  await until(() => all.every((it) => it.join() === "0,1"));
+  assert.deepEqual([node.auths, node.requests], [[{ token: null, as: null }], []]);
+  for (const it of all) it.stop();
+  await until(() => node.sockets.size === 0 && client.connection.state === "idle");
+});
+
+for (const [name, options] of Object.entries({ "a socket": {}, "a stream": { WebSocket: null } })) {
+  test(`${name} outlasts an outage of all nodes, and reports it`, async (context) => {
+    const nodes = [await startNode(context), await startNode(context, { value: 2 })];
+    const [client, states] = [connect(nodes, options), []];
+    client.connection.listen((it) => states.push(it));
+    const [seen, limited] = [follow(context, client), follow(context, connect(nodes, { ...options, timeoutMs: 300 }))];
+    await until(() => seen.length === 1 && limited.length === 1);
+    for (const it of nodes) it.stop();
+    await until(() => limited[1]?.code === "unavailable");
+    await nodes[1].start();
+    await until(() => seen.join() === "0,2");
+    assert.deepEqual(states, ["connecting", "connected", "reconnecting", "connected"]);
+  });
+
+  test(`${name} renews a refused token once`, async (context) => {
+    const node = await startNode(context, { accepts: (it) => it === "t2" });
+    const seen = follow(context, connect([node], { ...options, token: renewing() }));
+    await until(() => seen.length === 1);
+    node.accepts = () => false;
+    node.cut();
+    await until(() => seen[1]?.code === "invalid_credentials");
+    assert.deepEqual([seen[0], node.auths.length + node.requests.length], [0, 4]);
+  });
+
+  test(`a list on ${name} has no gap while it grows, splits and reconnects`, async (context) => {
+    const node = await startNode(context, { rows: down(7, 1) });
+    const lists = [];
+    const pages = connect([node], options).pages.list({}, { onChange: (it) => lists.push(it) });
+    context.after(pages.close);
+    const shows = (rows) => until(() => lists.at(-1)?.items.join() === rows.join() && !lists.at(-1).isLoading);
+    await shows([7, 6, 5]);
+    pages.loadMore();
+    pages.loadMore();
+    await shows(down(7, 2));
+    for (const top of [8, 30, 31]) {
+      node.change({ rows: down(top, 1) });
+      if (top === 31) node.cut();
+      await shows(down(top, 2));
+    }
+    pages.loadMore();
+    await shows(down(31, 1));
+    node.change({ rows: down(31, -9) });
+    await shows(down(31, -9));
+    assert.equal(lists.at(-1).hasMore, false);
+    for (const { items } of lists) assert.deepEqual(items, down(items[0], items.at(-1)));
+    pages.close();
+    await until(() => node.watches.size === 0);
+  });
+}
+
+test("streams replace a socket that never opens, but not after an outage", async (context) => {
+  const [old, late] = [await startNode(context, { upgrades: false }), await startNode(context)];
+  late.stop();
+  const client = connect([late]);
+  const seen = [follow(context, connect([old])), follow(context, client)];
+  await until(() => seen[0].length === 1 && client.connection.state === "reconnecting");
+  await late.start();
+  await until(() => seen[1].length === 1);
+  assert.deepEqual([seen.flat(), late.sockets.size], [[0, 0], 1]);
+});
+
+test("a silent socket is replaced", async (context) => {
+  const nodes = [await startNode(context), await startNode(context, { value: 2 })];
+  const real = setTimeout;
+  context.mock.method(globalThis, "setTimeout", (run, ms, ...more) => real(run, ms === 20_000 ? 300 : ms, ...more));
+  const seen = follow(context, connect(nodes));
+  await until(() => seen.includes(2));
+});
+
+test("a socket gets a new token before the old one expires", async (context) => {
+  const node = await startNode(context, { expiresInMs: 2_000 });
+  follow(context, connect([node], { token: renewing() }).as("42"));
+  await until(() => node.auths.length >= 2);
+  assert.deepEqual([node.auths[1], node.watches.size], [{ token: "t2", as: "42" }, 1]);
+});
+
+test("a refusal is an update, a limit is waited out, and a missing right ends one live query", async (context) => {
+  const node = await startNode(context);
+  node.answers.push(
+    { status: 422, ends: false, problem: { failure: { code: 10, message: "no" }, data: { a: 1 }, request_id: "r" } },
+    { status: 429, ends: true, problem: problem(429, "too_many") },
+    { status: 403, ends: true, problem: problem(403, "permission_denied") },
+  );
+  const client = connect([node]);
+  const seen = [1, 2, 3].map(() => follow(context, client));
+  await until(() => seen.every((it) => it.length === 1));
+  const [refusal, result, error] = seen.flat();
+  assert.deepEqual([refusal.data, refusal.requestId, result, error.code], [{ a: 1 }, "r", 0, "permission_denied"]);
+});
+
+test("calls share one renewal, keep their key, and name the user", async (context) => {
+  const node = await startNode(context, { accepts: (it) => it === "t2" });
+  const next = renewing();
+  const token = (reason) =>
+    until(() => !reason.renew || node.requests.length >= 2).then(() => sleep(100, reason).then(next));
+  const client = connect([node], { token }).as("zoë");
+  await Promise.all([client.commands.put(), client.commands.put()]);
+  const headers = (name) => new Set(node.requests.map((it) => it.headers[name]));
+  assert.deepEqual([headers("idempotency-key").size, [...headers("rkv-act-as")]], [2, ["zo%C3%AB"]]);
+  node.accepts = () => false;
+  await assert.rejects(client.queries.get(), { code: "invalid_credentials" });
+  assert.equal(node.requests.length, 6);
+  assert.throws(() => client.as(undefined), TypeError);
+  await assert.rejects(connect([node], { token: () => Promise.reject("down") }).commands.put(), { code: "no_token" });
+});
+
+test("a call waits for Retry-After, or reports it", async (context) => {
+  const node = await startNode(context);
+  const limited = (seconds) => [problem(429, "too_many", { request_id: "r" }), { "retry-after": seconds }];
+  node.answers.push(limited(1));
+  assert.equal(await connect([node]).commands.put(), 0);
+  node.answers.push(limited(90));
+  await assert.rejects(connect([node]).commands.put(), { code: "too_many", retryAfterMs: 90_000, requestId: "r" });
+});
