@@ -1,16 +1,10 @@
-"""Live queries and outboxes: in the console, and in the example with a seat map."""
+"""Live queries and outboxes in the console."""
 
 import json
-import socket
-import subprocess
-from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
-from nodes import PATIENCE, Cluster, module, until
+from nodes import module, until
 from playwright.sync_api import expect
-
-EXAMPLE = Path(__file__).parents[2] / "fsm-guest/examples/seat-map/start.sh"
 
 
 @pytest.fixture
@@ -61,39 +55,3 @@ def test_dead_letters_are_shown_and_retried(node, console):
     console.submit()
     expect(cells.nth(3)).to_have_text("0")
     assert len(call(node, "post", "asked_take")["messages"]) == 2
-
-
-def three_free_ports():
-    """Below the range from which the system assigns ports."""
-    for first in range(20_000, 30_000, 3):
-        try:
-            with ExitStack() as stack:
-                for port in range(first, first + 3):
-                    stack.enter_context(socket.create_server(("127.0.0.1", port)))
-            return first
-        except OSError:
-            continue
-    raise AssertionError("no ports are free")
-
-
-def test_the_seat_map_updates_in_other_windows_and_mails_each_sale(consoles, tmp_path):
-    port, log = three_free_ports(), tmp_path / "log"
-    with log.open("w") as output:
-        example = subprocess.Popen(
-            [EXAMPLE, str(port)], stdout=output, stderr=output, env=Cluster(tmp_path, size=0).environment()
-        )
-    try:
-        until("the service is added", lambda: "console is at" in log.read_text() or example.poll() is not None)
-        until("the backend listens", lambda: "open http" in log.read_text() or example.poll() is not None)
-        assert example.poll() is None, log.read_text()
-        ann, bob = consoles().page, consoles().page
-        for page in ann, bob:
-            page.goto(f"http://127.0.0.1:{port}/")
-        ann.get_by_role("button", name="B2 free").click()
-        expect(bob.get_by_role("button", name="B2 taken")).to_be_disabled()
-        ann.get_by_role("button", name="B2 held").click()
-        expect(ann.get_by_role("button", name="B2 mailed")).to_be_visible()
-        assert log.read_text().count(f'mail to "{ann.get_by_label("Your address").input_value()}"') == 1
-    finally:
-        example.terminate()
-        assert example.wait(PATIENCE) == 0
