@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::routes;
 
 /// The routes that need no credentials.
-const OPEN: [&str; 13] = [
+pub(crate) const OPEN: [&str; 13] = [
     "/",
     "/console",
     "/console/",

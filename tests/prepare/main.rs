@@ -42,13 +42,14 @@ const PLAIN: [&str; 11] = [
 ];
 
 /// The component of `seats.ts` is named `seats-ts`.
-const SCRIPTS: [&str; 7] = [
+const SCRIPTS: [&str; 8] = [
     "fsm-guest/examples/billing/billing.ts",
     "fsm-guest/examples/ledger/ledger.ts",
     "fsm-guest/examples/seat-map/seat-map.ts",
     "fsm-guest/examples/seats/seats.ts",
     "tests/tables/typescript/contract.ts",
     "tests/tables/typescript/hazards.ts",
+    "tests/tables/typescript/notes.ts",
     "tests/tables/typescript/payments.ts",
 ];
 

@@ -300,7 +300,7 @@ async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
             .follow(Method::POST, "/upgrade", "")
             .await
             .expect(200);
-        assert_eq!(finished.json::<Value>(), json!({"log_version": 10}));
+        assert_eq!(finished.json::<Value>(), json!({"log_version": 11}));
     }
     assert_eq!(
         summary(&restored(&client).await.client(1), "x").await,

@@ -1,6 +1,7 @@
 //! Backup and restore, recovery after the loss of a majority, and verification of data directories.
 
 mod backup;
+mod end_users;
 mod files;
 mod formats;
 mod machines;

@@ -195,6 +195,20 @@ impl Auth {
                 }
                 return Ok(false);
             }
+            Kind::AddIssuer(new) => self.add_issuer(new)?,
+            Kind::RemoveIssuer(name) => {
+                self.issuers.remove(&name).ok_or(AuthError::UnknownIssuer)?;
+            }
+            Kind::SetKeys(new) => {
+                self.set_keys(new)?;
+                return Ok(false);
+            }
+            Kind::SetOrigins(new) => self.set_origins(new)?,
+            Kind::AllowActing(new) => self.allow_acting(new)?,
+            Kind::ForbidActing(old) => {
+                let revoked = self.role(&old.role)?.acts.remove(&old.machine);
+                revoked.ok_or(AuthError::PermissionNotGranted)?;
+            }
         }
         Ok(true)
     }
@@ -222,6 +236,9 @@ impl Auth {
         }
         if self.users.contains_key(&name) {
             return Err(AuthError::UserExists);
+        }
+        if self.is_name_of_end_user(&name) {
+            return Err(AuthError::NameOfEndUser);
         }
         let user = User {
             password: new.password,

@@ -5,6 +5,7 @@ use std::fmt;
 use prost::{Message, Oneof};
 
 use crate::authorities::{Authorities, Rotation};
+use crate::end_users::{Acting, IssuerKeys, NamedIssuer, Origins};
 use crate::state::{Permission, Right, Token, is_bcrypt};
 
 /// A change of users, roles or tokens.
@@ -14,7 +15,7 @@ pub struct Change {
     /// `None` if only a newer build knows this kind of change.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub kind: Option<Kind>,
 }
@@ -92,9 +93,40 @@ pub enum Kind {
     /// Extends the lifetime of login tokens.
     #[prost(message, tag = "23")]
     Prolong(Prolongation),
+    /// Adds an issuer, or replaces the settings of one with the same name and URL.
+    #[prost(message, tag = "24")]
+    AddIssuer(NamedIssuer),
+    /// Removes an issuer, and so revokes all its tokens.
+    #[prost(string, tag = "25")]
+    RemoveIssuer(String),
+    /// Replaces the keys of an issuer.
+    #[prost(message, tag = "26")]
+    SetKeys(IssuerKeys),
+    /// Replaces the allowed origins of a machine.
+    #[prost(message, tag = "27")]
+    SetOrigins(Origins),
+    /// Lets a role act for the end users of a machine.
+    #[prost(message, tag = "28")]
+    AllowActing(Acting),
+    /// Revokes a role's right to act for the end users of a machine.
+    #[prost(message, tag = "29")]
+    ForbidActing(Acting),
 }
 
 impl Kind {
+    /// Whether this change concerns issuers, origins, or the right to act for end users.
+    pub fn is_about_end_users(&self) -> bool {
+        matches!(
+            self,
+            Self::AddIssuer(_)
+                | Self::RemoveIssuer(_)
+                | Self::SetKeys(_)
+                | Self::SetOrigins(_)
+                | Self::AllowActing(_)
+                | Self::ForbidActing(_)
+        )
+    }
+
     /// Whether this change sets a password that was hashed with bcrypt.
     pub fn has_bcrypt_hash(&self) -> bool {
         match self {

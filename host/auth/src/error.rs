@@ -36,10 +36,28 @@ pub enum AuthError {
     NoAuthorities = 15,
     #[error("the invitation was used, or has ended: `rkv node invite` makes a new one")]
     UnknownInvitation = 16,
+    #[error(
+        "authentication is off, so `allow` would protect nothing: turn it on with `rkv auth on`"
+    )]
+    EndUsersNeedAuth = 17,
+    #[error("there is no such issuer: `rkv issuer list` shows them")]
+    UnknownIssuer = 18,
+    #[error("another issuer has this name, or this URL and audience: remove it first")]
+    IssuerExists = 19,
+    #[error("a cluster has at most 100 issuers: remove one first")]
+    TooManyIssuers = 20,
+    #[error(
+        "the name of a user begins with this prefix and a colon: choose another prefix, or delete the user"
+    )]
+    PrefixOfUser = 21,
+    #[error("names with this prefix belong to end users: choose another name")]
+    NameOfEndUser = 22,
+    #[error("the role acts with another prefix in this machine: revoke that right first")]
+    OtherPrefix = 23,
 }
 
 impl AuthError {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 23] = [
         Self::NoRootUser,
         Self::NoRootRole,
         Self::EmptyUser,
@@ -56,6 +74,13 @@ impl AuthError {
         Self::UnknownToken,
         Self::NoAuthorities,
         Self::UnknownInvitation,
+        Self::EndUsersNeedAuth,
+        Self::UnknownIssuer,
+        Self::IssuerExists,
+        Self::TooManyIssuers,
+        Self::PrefixOfUser,
+        Self::NameOfEndUser,
+        Self::OtherPrefix,
     ];
 
     /// The numeric code of this error.

@@ -6,6 +6,7 @@
 mod apply;
 mod authorities;
 mod change;
+mod end_users;
 mod error;
 mod range;
 mod state;
@@ -14,6 +15,10 @@ pub use authorities::{Authorities, Authority, AuthorityPair, JoinAnswer, Rotatio
 pub use change::{
     Change, Claim, Founding, Generation, Invitation, Kind, NewToken, NewUser, Prolongation,
     RoleOfUser, RolePermission, RoleRight, TokenOf,
+};
+pub use end_users::{
+    Acting, DEFAULT_PREFIX, Issuer, IssuerKeys, NamedIssuer, Origins, PublicKey, is_origin,
+    is_prefix,
 };
 pub use error::AuthError;
 pub use range::{Access, Need};

@@ -6,6 +6,7 @@ use std::fmt;
 use prost::{Enumeration, Message};
 
 use crate::authorities::Authorities;
+use crate::end_users::{Issuer, Origins};
 use crate::range::{Access, Need, Range};
 
 /// The user that always exists while authentication is on, and the role that may do everything.
@@ -43,6 +44,12 @@ pub struct Auth {
     /// The expiry time of each node invitation, in ms since 1970, keyed by the sha256 of its secret.
     #[prost(btree_map = "string, uint64", tag = "8")]
     pub invitations: BTreeMap<String, u64>,
+    /// The issuers of end users' tokens, by name.
+    #[prost(btree_map = "string, message", tag = "9")]
+    pub issuers: BTreeMap<String, Issuer>,
+    /// The allowed origins, by machine.
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub origins: BTreeMap<String, Origins>,
 }
 
 /// A user.
@@ -91,6 +98,9 @@ pub struct Role {
     /// Individual commands and queries that the role may call, each as `machine/name`, sorted.
     #[prost(string, repeated, tag = "4")]
     pub commands: Vec<String>,
+    /// The machines in which the role may act for end users, each with the prefix of their names.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub acts: BTreeMap<String, String>,
 }
 
 /// What a role may do with a range of keys. The same message as in etcd's API.

@@ -4,6 +4,7 @@
 
 mod changed_pairs;
 mod columns;
+mod end_users;
 mod export;
 mod filter;
 mod listing;
@@ -20,6 +21,7 @@ mod tests;
 mod timers;
 mod versions;
 
+pub use end_users::{Allow, END_USER, FORBIDDEN, VISITOR, refusal_data, with_claims};
 pub use listing::{Page, Selection};
 pub use plan::Outlook;
 pub use schedules::Schedule;

@@ -80,7 +80,9 @@ impl Outlook {
             types_changed: false,
         };
         let Some(before) = before else {
-            outlook.name_schedules(&Schema::default(), after, now)?;
+            let empty = Schema::default();
+            outlook.name_schedules(&empty, after, now)?;
+            outlook.changes.extend(empty.openings(&after.schema));
             return Ok(outlook);
         };
         for stored in after.catalog.tables.keys() {
@@ -96,6 +98,9 @@ impl Outlook {
             }
         }
         outlook.name_schedules(&before.schema, after, now)?;
+        outlook
+            .changes
+            .extend(before.schema.openings(&after.schema));
         for (stored, place) in &before.catalog.tables {
             if before.schema.is_schedules(&after.schema, stored) {
                 continue;

@@ -51,6 +51,9 @@ pub struct Schema {
     #[serde(skip_serializing)]
     pub(crate) schedules: BTreeMap<String, Cron>,
     pub(crate) types: Map<String, Value>,
+    /// Whether the module takes cursors of the form `START.END`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    page_ends: bool,
     /// Human-readable descriptions of the changes that the last activation made.
     pub(crate) changes: Vec<String>,
     /// Changes of the last activation that may break clients.
@@ -115,6 +118,9 @@ pub(crate) struct Function {
     pub(crate) doc: String,
     pub(crate) arguments: Map<String, Value>,
     pub(crate) result: Map<String, Value>,
+    /// Read it through [`Schema::allow`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) allow: Option<String>,
 }
 
 impl Schema {

@@ -44,6 +44,9 @@ pub(crate) struct Notes {
     /// How the user authenticated.
     #[serde(skip_serializing_if = "str::is_empty")]
     by: &'static str,
+    /// The end user for whom the user acts.
+    #[serde(rename = "as", skip_serializing_if = "String::is_empty")]
+    acts_as: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keys: Vec<Range>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,6 +85,10 @@ impl Notes {
             self.user = user.to_owned();
         }
         self.by = by;
+    }
+
+    pub(crate) fn acts_as(&mut self, end_user: String) {
+        self.acts_as = end_user;
     }
 
     /// Notes a login attempt, which is logged whether or not it succeeds.

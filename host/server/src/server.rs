@@ -55,8 +55,6 @@ pub struct Server {
     access: Arc<Access>,
     /// `None` to serve without TLS.
     certificate: Option<Arc<Certificate>>,
-    /// Whether the audit log is on, which needs each request's client address.
-    is_audited: bool,
     metrics: HttpMetrics,
     max_connections: usize,
     head_timeout: Duration,
@@ -74,7 +72,7 @@ impl Server {
         let limits = &settings.limits;
         let (head_timeout, body_timeout) = (limits.head_timeout, limits.body_timeout);
         let (hosts, max_connections) = (settings.hosts.clone(), settings.max_connections);
-        let (certificate, is_audited) = (settings.certificate.clone(), settings.audit.is_some());
+        let certificate = settings.certificate.clone();
         let services = Services::start(&consensus, &settings, stop_streams.clone());
         let access = Arc::clone(&services.access);
         let etcd = Etcd::new(
@@ -87,7 +85,6 @@ impl Server {
             access,
             router: http::router(api, etcd.router(), hosts),
             certificate,
-            is_audited,
             metrics,
             max_connections,
             head_timeout,
@@ -155,7 +152,7 @@ impl Server {
                 (entrance, sockets.advertises_plain),
                 slot,
                 connections.watcher(),
-                self.is_audited.then_some(peer),
+                peer,
             );
             #[allow(clippy::disallowed_methods, reason = "the graceful shutdown owns them")]
             tokio::spawn(connection);
@@ -204,7 +201,7 @@ impl Server {
         (entrance, advertises_plain): (Entrance, bool),
         slot: Slot,
         watcher: Watcher,
-        peer: Option<SocketAddr>,
+        peer: SocketAddr,
     ) -> impl Future<Output = ()> + Send + use<> {
         let open = self.metrics.connect();
         let slot = Arc::new(slot);
@@ -248,9 +245,7 @@ impl Server {
                 if let Some(tls) = tls {
                     request.extensions_mut().insert(tls);
                 }
-                if let Some(peer) = peer {
-                    request.extensions_mut().insert(peer);
-                }
+                request.extensions_mut().insert(peer);
                 if let Some(user) = &user {
                     request.extensions_mut().insert(user.clone());
                 }

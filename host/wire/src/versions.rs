@@ -63,8 +63,12 @@ pub const HAS_COMMAND_RIGHTS: u32 = 9;
 /// alarms and scripts. Its rules change results, so only `rkv upgrade finish` raises a cluster to it.
 pub const HAS_BOUNDS: u32 = 10;
 
+/// The log version with issuers, allowed origins, and the right to act for end users. It includes the earlier versions,
+/// so a cluster is never raised to it automatically.
+pub const HAS_END_USERS: u32 = 11;
+
 /// The log version with which a cluster is founded.
-pub const FOUNDING_LOG: u32 = HAS_BOUNDS;
+pub const FOUNDING_LOG: u32 = HAS_END_USERS;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -73,7 +77,7 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_BOUNDS + u32::from(is_next())
+    HAS_END_USERS + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.
@@ -88,6 +92,7 @@ pub fn log_version_of(proposal: &Proposal) -> u32 {
         Proposal::Unknown => newest_log(),
         Proposal::PauseClock { .. } => PAUSES_CLOCK,
         Proposal::Auth(change) => match &change.kind {
+            Some(kind) if kind.is_about_end_users() => HAS_END_USERS,
             Some(kind) if kind.has_bcrypt_hash() => HAS_BOUNDS,
             Some(kind) if kind.is_about_commands() => HAS_COMMAND_RIGHTS,
             Some(kind) if kind.is_about_lifetimes() => HAS_LIFETIMES,

@@ -156,6 +156,10 @@ impl Router {
             }
             Proposal::RemoveMachine { machine } => {
                 Arc::make_mut(&mut cluster.machines).remove(&machine);
+                if cluster.auth.origins.contains_key(machine.as_str()) {
+                    let auth = Arc::make_mut(&mut cluster.auth);
+                    auth.origins.remove(machine.as_str());
+                }
                 (To::One(MAIN), Reply::Done)
             }
         };

@@ -30,7 +30,9 @@ impl Versions {
         let commands = commands.filter(|it| it.1.len() <= MAX_SOURCE_BYTES);
         let mut sources: Vec<Message<'a, Value>> = Vec::new();
         for (caller, command) in commands {
-            let call: Map<String, Value> = serde_json::from_slice(command).unwrap_or_default();
+            let mut call: Map<String, Value> = serde_json::from_slice(command).unwrap_or_default();
+            call.remove(crate::end_users::CLAIMS);
+            let caller = caller.and_then(crate::end_users::as_plain_user);
             sources.extend(call.into_iter().map(|(_, arguments)| (caller, arguments)));
         }
         let caller = sources.first().and_then(|it| it.0);

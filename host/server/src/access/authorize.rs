@@ -1,9 +1,11 @@
 //! Decides whether a caller has a right: for a route, for key ranges, or for calling a machine.
 //!
-//! Every check passes while authentication is off. The checks only read the [`Auth`] that they are given; see
+//! End users and visitors pass only [`Needs::Nothing`], [`Needs::Function`] and [`Part::Open`]. For others, every check
+//! passes while authentication is off. The checks only read the [`Auth`] that they are given; see
 //! [`freshness`](super::freshness) for when that must be up to date.
 
 use rkv_auth::{Auth, Need, Right};
+use rkv_schema::Allow;
 use rkv_types::MachineName;
 
 use super::{Caller, Refused};
@@ -15,6 +17,8 @@ pub(crate) enum Needs {
     Nothing,
     /// Any user. `kv` or `machines` then checks the rights that depend on the content of the request.
     Keys,
+    /// Any user, end user or visitor. `machines` then checks the right for the function.
+    Function,
     /// Any user.
     User,
     /// Any user, or no right on a node with `--public-member-list`.
@@ -39,6 +43,8 @@ pub(crate) enum Part<'a> {
     All,
     /// One command or query of a service. The host builds the message, so the caller cannot reach another function.
     Function(&'a str),
+    /// A function that has this `allow` in the schema. Only for end users and visitors.
+    Open(Allow),
     /// The schema of a service.
     Schema,
     /// Commands that bypass the machine's own rules or the limits on its size. Only for root.
@@ -50,7 +56,8 @@ impl Caller {
     pub(crate) fn expect(&self, auth: &Auth, needs: Needs) -> Result<(), Refused> {
         match needs {
             Needs::Nothing => Ok(()),
-            Needs::Keys | Needs::User | Needs::MemberList => {
+            Needs::Function if self.outsider().is_some() => Ok(()),
+            Needs::Keys | Needs::Function | Needs::User | Needs::MemberList => {
                 self.check(auth, |user| auth.users.contains_key(user))
             }
             Needs::Right(right) => self.check(auth, |user| auth.has_right(user, right)),
@@ -79,6 +86,14 @@ impl Caller {
         is_store: bool,
         part: Part<'_>,
     ) -> Result<(), Refused> {
+        if let Part::Open(allow) = part {
+            let outsider = self.outsider().ok_or(Refused::Denied)?;
+            let is_allowed = allow == Allow::Anyone || outsider.name().is_some();
+            return match machine.beside_main().filter(|_| is_allowed) {
+                Some(machine) => outsider.expect_in(auth, machine.as_str()),
+                None => Err(outsider.closed()),
+            };
+        }
         let machine = match machine.beside_main() {
             _ if matches!(part, Part::Operator) => return self.expect(auth, Needs::Root),
             Some(machine) => machine.as_str(),
@@ -87,7 +102,7 @@ impl Caller {
             None => return self.expect(auth, Needs::Right(Right::Call)),
         };
         let covers_part = |granted: &str| match part {
-            Part::All | Part::Operator => false,
+            Part::All | Part::Open(_) | Part::Operator => false,
             Part::Function(function) => granted == function,
             Part::Schema => true,
         };
@@ -98,6 +113,9 @@ impl Caller {
 
     /// Fails unless the caller's credentials are valid and `is_allowed` accepts the user's name.
     fn check(&self, auth: &Auth, is_allowed: impl FnOnce(&str) -> bool) -> Result<(), Refused> {
+        if let Some(outsider) = self.outsider() {
+            return Err(outsider.closed());
+        }
         let is_allowed = !auth.enabled || is_allowed(self.user(auth)?);
         is_allowed.then_some(()).ok_or(Refused::Denied)
     }

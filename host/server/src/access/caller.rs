@@ -8,6 +8,9 @@ use rkv_net::tls::Shown;
 use rkv_raft::ClientCommand;
 use rkv_types::clock;
 
+use super::Outsider;
+use super::outsider::Basis;
+
 /// Who sends a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Caller {
@@ -16,8 +19,12 @@ pub(crate) enum Caller {
     Nobody,
     /// The request has credentials that are invalid or have expired.
     Unknown,
+    /// The request has a JWT that is not valid, for this reason.
+    BadToken(&'static str),
     /// A user.
     User(Arc<str>, Proof),
+    /// An end user or a visitor. It is no user, so [`Self::user`] and all that builds on it refuse it.
+    Outsider(Arc<Outsider>),
 }
 
 /// How a caller authenticated. Every check of rights validates this again, because the node may have been behind when
@@ -54,8 +61,14 @@ pub(crate) enum Refused {
     Nobody,
     #[error("invalid auth token")]
     Unknown,
+    /// A JWT is not valid, for this reason.
+    #[error("invalid auth token")]
+    Token(&'static str),
     #[error("permission denied")]
     Denied,
+    /// The request is not for a function that allows this end user.
+    #[error("permission denied")]
+    Closed,
     #[error("the certificate was revoked")]
     Revoked,
     /// This node's rights deny the request, but they may be outdated and the node cannot catch up.
@@ -84,7 +97,7 @@ impl Caller {
     pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::User(name, _) => Some(name),
-            Self::Nobody | Self::Unknown => None,
+            Self::Nobody | Self::Unknown | Self::BadToken(_) | Self::Outsider(_) => None,
         }
     }
 
@@ -93,6 +106,8 @@ impl Caller {
         let (name, proof) = match self {
             Self::Nobody => return Err(Refused::Nobody),
             Self::Unknown => return Err(Refused::Unknown),
+            Self::BadToken(reason) => return Err(Refused::Token(reason)),
+            Self::Outsider(outsider) => return Err(outsider.closed()),
             Self::User(name, proof) => (&**name, proof),
         };
         let holds = match proof {
@@ -109,6 +124,14 @@ impl Caller {
     /// Records the caller in a command, with the auth revision at which its rights were checked.
     pub(crate) fn sign(&self, mut command: ClientCommand, auth_revision: u64) -> ClientCommand {
         command.auth_revision = auth_revision;
+        if let Some(outsider) = self.outsider() {
+            if let Basis::Backend { backend, .. } = &outsider.basis {
+                command = backend.sign(command, auth_revision);
+            }
+            command.caller = Some(outsider.id().to_owned());
+            // Only a service checks `allow` again.
+            command.protocol = Some(rkv_schema::PROTOCOL.to_owned());
+        }
         if let Self::User(name, proof) = self {
             command.caller = Some(name.to_string());
             if let Proof::Token(digest) = proof {

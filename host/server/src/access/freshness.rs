@@ -46,7 +46,7 @@ pub(super) async fn afresh<T>(
 ) -> Result<T, Refused> {
     let is_current = catch_up(consensus).await;
     check(consensus.auth()).map_err(|refused| match refused {
-        Refused::Denied | Refused::Revoked if !is_current => Refused::Behind,
+        Refused::Denied | Refused::Closed | Refused::Revoked if !is_current => Refused::Behind,
         refused => refused,
     })
 }

@@ -4,13 +4,18 @@
 //! [`freshness`] decides when this node must first catch up with the log. The required rights are declared in
 //! `http/routes.rs` and `etcd/rights.rs`; `kv/rights.rs` derives the key ranges that a request needs.
 
+mod acting;
 mod authorize;
 mod caller;
 mod credentials;
+mod discovery;
 mod freshness;
 mod invitations;
+mod issuers;
+mod jwt;
 mod logins;
 mod member_list;
+mod outsider;
 mod passwords;
 
 use std::sync::Arc;
@@ -28,12 +33,16 @@ pub(crate) use authorize::{Needs, Part};
 pub(crate) use caller::{Caller, Proof, Refused};
 use credentials::Credentials;
 pub(crate) use credentials::remove_from;
+pub(crate) use discovery::discover;
 pub(crate) use freshness::{confirmed, propose_checked};
 pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};
+use issuers::Issuers;
+pub(crate) use jwt::keys_of;
 pub(crate) use logins::LOGIN_MS;
 use logins::Logins;
 use member_list::MemberList;
+pub(crate) use outsider::Outsider;
 use passwords::Passwords;
 
 /// Why a login or a change of users failed.
@@ -87,6 +96,7 @@ pub(crate) struct Access {
     consensus: Arc<Consensus>,
     passwords: Passwords,
     logins: Arc<Logins>,
+    issuers: Arc<Issuers>,
     member_list: MemberList,
 }
 
@@ -94,6 +104,7 @@ impl Access {
     pub(crate) fn new(consensus: Arc<Consensus>, is_member_list_public: bool) -> Self {
         Self {
             logins: Logins::start(&consensus),
+            issuers: Issuers::start(&consensus),
             consensus,
             passwords: Passwords::new(),
             member_list: MemberList::new(is_member_list_public),
@@ -134,7 +145,9 @@ impl Access {
             Err(Refused::Denied | Refused::Revoked | Refused::Behind) => true,
             Err(Refused::Nobody) => !auth.is_permanent,
             // `identify` has already caught up.
-            Err(Refused::Unknown) => false,
+            Err(Refused::Unknown | Refused::Token(_)) => false,
+            // No right opens a route to an end user.
+            Err(Refused::Closed) => false,
         };
         let allowed = match is_in_doubt {
             true => freshness::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
@@ -148,7 +161,13 @@ impl Access {
     }
 
     /// Identifies the caller from the headers or the client certificate. Returns `Nobody` while authentication is off.
-    pub(crate) async fn identify(&self, headers: &HeaderMap, certified: Option<&Shown>) -> Caller {
+    /// `machine` is the one whose function is called, or empty.
+    pub(crate) async fn identify(
+        &self,
+        headers: &HeaderMap,
+        certified: Option<&Shown>,
+        machine: &str,
+    ) -> Caller {
         let credentials = Credentials::of(headers);
         let mut auth = self.auth();
         if !auth.enabled && credentials.is_some() {
@@ -163,9 +182,38 @@ impl Access {
             Some(Credentials::Token(_)) => "token",
             Some(Credentials::Password { .. }) => "password",
         };
-        let caller = self.identify_by(&auth, credentials, certified).await;
-        audit::note(|notes| notes.caller(caller.name(), by));
+        let caller = self
+            .identify_by(&auth, credentials, certified, machine)
+            .await;
+        audit::note(|notes| match caller.outsider() {
+            Some(end_user) => notes.caller(end_user.name(), "jwt"),
+            None => notes.caller(caller.name(), by),
+        });
         caller
+    }
+
+    /// Identifies the holder of a JWT or of a token of rkv, while authentication is on. This checks no right, and a bad
+    /// token gives a caller that fails every check. `machine` chooses among the issuers that match a JWT.
+    pub(crate) async fn authenticate(&self, token: &str, machine: &str) -> Caller {
+        if token.len() > jwt::MAX_TOKEN_BYTES {
+            return Caller::BadToken("it is larger than 16 KiB");
+        }
+        if jwt::is_jwt(token) {
+            return match self.issuers.identify(token, machine).await {
+                Ok(end_user) => Caller::Outsider(end_user),
+                Err(reason) => Caller::BadToken(reason),
+            };
+        }
+        let digest = digest(token);
+        let now_ms = clock::now_ms();
+        let find = |auth: Arc<Auth>| {
+            let caller = Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)?;
+            self.logins.note_use(&auth, &digest, now_ms);
+            Ok(caller)
+        };
+        confirmed(&self.consensus, find)
+            .await
+            .unwrap_or(Caller::Unknown)
     }
 
     async fn identify_by(
@@ -173,22 +221,11 @@ impl Access {
         auth: &Auth,
         credentials: Option<Credentials>,
         certified: Option<&Shown>,
+        machine: &str,
     ) -> Caller {
         match credentials {
             None => certified.map_or(Caller::Nobody, Caller::of_certificate),
-            Some(Credentials::Token(token)) => {
-                let digest = digest(&token);
-                let now_ms = clock::now_ms();
-                let find = |auth: Arc<Auth>| {
-                    let caller =
-                        Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)?;
-                    self.logins.note_use(&auth, &digest, now_ms);
-                    Ok(caller)
-                };
-                confirmed(&self.consensus, find)
-                    .await
-                    .unwrap_or(Caller::Unknown)
-            }
+            Some(Credentials::Token(token)) => self.authenticate(&token, machine).await,
             Some(Credentials::Password { user, password }) => {
                 let mut proof = self.check_password(auth, &user, &password).await;
                 if proof.is_none() {

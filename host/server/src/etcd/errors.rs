@@ -78,8 +78,8 @@ pub(super) fn refused_access(refused: Refused) -> Status {
     audit::note(Notes::log);
     let code = match refused {
         Refused::Nobody => Code::InvalidArgument,
-        Refused::Unknown | Refused::Revoked => Code::Unauthenticated,
-        Refused::Denied => Code::PermissionDenied,
+        Refused::Unknown | Refused::Token(_) | Refused::Revoked => Code::Unauthenticated,
+        Refused::Denied | Refused::Closed => Code::PermissionDenied,
         Refused::Behind => return Status::unavailable(NO_LEADER),
     };
     Status::new(code, format!("etcdserver: {refused}"))

@@ -1,6 +1,6 @@
 //! Refuses requests that a browser sends on behalf of another site (CSRF and DNS rebinding).
 //!
-//! Any page that a developer opens can send requests to `127.0.0.1`. This server never sends CORS headers, so the page
+//! Any page that a developer opens can send requests to `127.0.0.1`. Unless `cors` allows its origin, the page
 //! cannot read the responses, but its writes would take effect. With DNS rebinding, the page's own name resolves to
 //! this node, and the page could read the responses too. Other clients send none of the headers that are checked here.
 

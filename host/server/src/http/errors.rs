@@ -139,7 +139,7 @@ impl From<admin::Error> for Problem {
 
 impl Problem {
     /// Converts a refusal. For a denial, appends the right that the caller `needs`.
-    pub(super) fn refused(refused: Refused, needs: Option<String>) -> Self {
+    pub(crate) fn refused(refused: Refused, needs: Option<String>) -> Self {
         match needs.filter(|_| refused == Refused::Denied) {
             Some(needs) => Self::from(refused).advise(&format!("it needs {needs}")),
             None => refused.into(),
@@ -161,6 +161,17 @@ impl From<Refused> for Problem {
                 "invalid_credentials",
                 "The credentials are not valid",
                 "the token has ended, or the password is wrong: log in again",
+            ),
+            Refused::Token(reason) => {
+                let detail = format!("the token is not valid: {reason}. Sign in again");
+                let (status, title) = (StatusCode::UNAUTHORIZED, "The credentials are not valid");
+                return Self::new(status, "invalid_credentials", title, detail).not_applied();
+            }
+            Refused::Closed => (
+                StatusCode::FORBIDDEN,
+                "permission_denied",
+                "Permission denied",
+                "an end user can only call the functions with `allow`, in the machines of its issuer",
             ),
             Refused::Denied => (
                 StatusCode::FORBIDDEN,
@@ -200,6 +211,7 @@ impl From<AccessError> for Problem {
                 AuthError::UnknownUser
                 | AuthError::UnknownRole
                 | AuthError::UnknownToken
+                | AuthError::UnknownIssuer
                 | AuthError::PermissionNotGranted
                 | AuthError::RoleNotGranted,
             ) => StatusCode::NOT_FOUND,

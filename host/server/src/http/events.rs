@@ -66,10 +66,20 @@ pub(super) fn serve(
     machine: &RaftMachine,
     events: impl Stream<Item = Result<sse::Event, axum::Error>> + Send + 'static,
 ) -> Response {
-    let last = |end| match end {
+    serve_with(api, machine, events, |reason| reason)
+}
+
+/// Like [`serve`]. `shown` decides what the client sees of the reason why this node is unhealthy.
+pub(super) fn serve_with(
+    api: &Api,
+    machine: &RaftMachine,
+    events: impl Stream<Item = Result<sse::Event, axum::Error>> + Send + 'static,
+    shown: impl FnOnce(String) -> String + Send + 'static,
+) -> Response {
+    let last = move |end| match end {
         End::Stopping => None,
         End::NoLeader => Some(Ok(failed("there is no leader"))),
-        End::Unfit(reason) => Some(Ok(failed(&reason))),
+        End::Unfit(reason) => Some(Ok(failed(&shown(reason)))),
     };
     let end = api
         .streams

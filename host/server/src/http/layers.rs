@@ -8,11 +8,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::browser::{self, BrowserGuard};
-use super::leader;
-use super::route::{Route, RouteTable};
-use super::routes;
-use super::users::RIGHTS;
-use crate::access::{Access, Needs};
+use super::identity::{ACT_AS, identify, machine_in};
+use super::route::RouteTable;
+use super::{cors, leader, routes};
+use crate::access::{Access, Caller, Needs};
 use crate::admin;
 use crate::audit::{self, Notes};
 use crate::request::tls::Tls;
@@ -78,7 +77,13 @@ pub(super) async fn pass(
     request.extensions_mut().insert(id.clone());
     let uri = request.uri().clone();
     let is_browser = browser::is_browser(request.headers());
-    let is_script = request.headers().contains_key(REQUESTED_WITH);
+    let is_preflight = request.method() == Method::OPTIONS;
+    let asked = match is_preflight {
+        true => gate.table.find(path, &Method::POST),
+        false => route,
+    };
+    let is_function = asked.is_some_and(|route| route.needs == Needs::Function);
+    let is_script = request.headers().contains_key(REQUESTED_WITH) || is_function && is_browser;
 
     let tls = request.extensions().get::<Tls>().copied();
     let is_relayed = request.extensions().get::<Relayed>().is_some();
@@ -90,6 +95,20 @@ pub(super) async fn pass(
         true => Ok(()),
         false => gate.browsers.check(&request),
     };
+    let origin = match gate
+        .access
+        .as_ref()
+        .filter(|_| is_function && checked.is_err())
+    {
+        Some(access) => {
+            let machine = machine_in(uri.path());
+            // Boxed to keep the future of the common path small.
+            Box::pin(cors::allowed_origin(access, request.headers(), machine)).await
+        }
+        None => None,
+    };
+    let is_foreign = origin.is_some();
+    let checked = if is_foreign { Ok(()) } else { checked };
     let checked = checked.and_then(|()| content::check(request.method(), request.headers()));
     let checked = checked.and_then(|()| route.map_or(Ok(()), |route| route.check(&request)));
     let is_monitoring = request.extensions().get::<Monitoring>().is_some();
@@ -97,13 +116,21 @@ pub(super) async fn pass(
         true => Monitoring::check(path),
         false => tls.map_or(Ok(()), |tls| tls.check(path)),
     };
-    let checked = match gate.access.as_ref().filter(|access| access.has_users()) {
+    let acts = request.headers().contains_key(ACT_AS);
+    let checked = match gate
+        .access
+        .as_ref()
+        .filter(|access| acts || access.has_users())
+    {
         // Boxed to keep the future of the common path small.
-        Some(access) if is_private.is_ok() && !is_monitoring => {
-            Box::pin(identify(access, &mut request, route))
-                .await
-                .and(checked)
-        }
+        Some(access) if is_private.is_ok() && !is_monitoring => Box::pin(identify(
+            access,
+            &mut request,
+            route,
+            is_foreign && !is_preflight,
+        ))
+        .await
+        .and(checked),
         _ => checked,
     };
     let checked = is_private.and(checked);
@@ -115,7 +142,10 @@ pub(super) async fn pass(
     let checked = checked
         .and_then(|()| removal.map_or(Ok(()), |reason| Err(admin::Error::Removed(reason).into())));
     let is_by_leader = route.is_some_and(|route| route.is_by_leader);
+    let caller = request.extensions().get::<Caller>();
+    let is_outsider = caller.is_some_and(|it| it.outsider().is_some());
     let mut response = match checked {
+        Ok(()) if is_foreign && is_preflight => cors::preflight(),
         Ok(()) => match gate.node.as_ref().filter(|_| is_by_leader) {
             // Boxed to keep the future of the common path small.
             Some(node) => Box::pin(leader::carry_out(node, &id.text, request, next)).await,
@@ -128,6 +158,10 @@ pub(super) async fn pass(
         }
     };
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
+        let problem = match is_outsider && is_function {
+            true => problem.masked(&id.text),
+            false => problem,
+        };
         problem.write(&mut response, &uri, &id.text);
     }
     if let Some(tls) = tls {
@@ -142,6 +176,9 @@ pub(super) async fn pass(
             SCHEMES
         };
         headers.insert(header::WWW_AUTHENTICATE, schemes);
+    }
+    if let Some(origin) = origin {
+        cors::share(headers, origin);
     }
     if is_browser {
         browser::disarm(headers);
@@ -166,37 +203,6 @@ pub(super) async fn pass(
         response.headers_mut().insert(REQUEST_ID, id);
     }
     response
-}
-
-/// Identifies the caller and stores it in the request. Fails unless the caller has the route's right.
-async fn identify(
-    access: &Access,
-    request: &mut Request,
-    route: Option<&Route>,
-) -> Result<(), Problem> {
-    let caller = match leader::voucher(request) {
-        Some(caller) => caller,
-        None => {
-            let certified = request.extensions().get();
-            access.identify(request.headers(), certified).await
-        }
-    };
-    // etcd's methods are not in the route table. `etcd` checks their rights and formats the errors itself.
-    let allowed = match route {
-        Some(route) => (access.admit(&caller, route.needs).await)
-            .map_err(|refused| Problem::refused(refused, privilege(route.needs))),
-        None => Ok(()),
-    };
-    request.extensions_mut().insert(caller);
-    allowed
-}
-
-fn privilege(needs: Needs) -> Option<String> {
-    let right = RIGHTS
-        .iter()
-        .find(|(_, right)| needs == Needs::Right(*right));
-    let right = right.map(|(name, _)| format!("the right `{name}`"));
-    right.or_else(|| (needs == Needs::Root).then(|| "the role root".to_owned()))
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {

@@ -3,33 +3,38 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::response::Response;
 use axum::response::sse::Event;
-use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use rkv_raft::{LiveResult, RaftMachine, ReadError};
 use tokio::time::sleep;
 
 use super::Api;
-use super::events::{KEEP_ALIVE, expect_fit, failed, serve};
+use super::events::{KEEP_ALIVE, expect_fit, failed, serve_with};
 use super::machines::Target;
-use crate::machines::Error;
-use crate::request::Problem;
+use crate::machines::{Error, Watched};
+use crate::request::{Problem, RequestId};
 
 /// The shortest time between two events about the changes of a whole service.
 const CHANGES_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `/machines/{machine}/changes`.
-pub(super) async fn changes(api: Api, Target(machine): Target) -> Result<Response, Problem> {
+pub(super) async fn changes(
+    api: Api,
+    Target(machine): Target,
+    Extension(id): Extension<RequestId>,
+) -> Result<Response, Problem> {
     machine.wait_loaded().await?;
-    stream(&api, &machine, None).await
+    stream(&api, &machine, None, id).await
 }
 
-/// Streams the results of the query with this name and message. Without a query, streams the changes of the service.
+/// Streams the results of a query. Without a query, streams the changes of the service.
 pub(super) async fn stream(
     api: &Api,
     machine: &Arc<RaftMachine>,
-    query: Option<(String, Bytes)>,
+    query: Option<Watched>,
+    id: RequestId,
 ) -> Result<Response, Problem> {
     expect_fit(api, machine)?;
     let pause = query.is_none().then_some(CHANGES_INTERVAL);
@@ -42,44 +47,64 @@ pub(super) async fn stream(
     {
         return Err(ReadError::Refused(failure.clone()).into());
     }
-    let later = stream::unfold(Some((results, rights)), move |open| async move {
-        let (mut results, mut rights) = open?;
-        if let Some(pause) = pause {
-            sleep(pause).await;
+    let mask = Mask(api.caller().outsider().map(|_| id.text.into()));
+    let first = mask.event(first);
+    let later = stream::unfold(
+        Some((results, rights, mask.clone())),
+        move |open| async move {
+            let (mut results, mut rights, mask) = open?;
+            if let Some(pause) = pause {
+                sleep(pause).await;
+            }
+            let keep_alive = || Event::default().comment("");
+            let next = tokio::select! {
+                result = results.next() => result.map(|it| mask.event(it)),
+                Ok(()) = rights.changed() => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
+                () = sleep(KEEP_ALIVE) => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
+            };
+            Some(match next {
+                Ok(event) => (event, Some((results, rights, mask))),
+                Err(error) => (failed(mask.shown(error.into()).detail()), None),
+            })
+        },
+    );
+    let events = stream::iter([first]).chain(later).map(Ok);
+    Ok(serve_with(api, machine, events, move |reason| {
+        let problem = Problem::from(ReadError::Quarantined(reason.clone()));
+        match mask.0 {
+            Some(_) => mask.shown(problem).detail().to_owned(),
+            None => reason,
         }
-        let keep_alive = || Event::default().comment("");
-        let next = tokio::select! {
-            result = results.next() => result.map(event),
-            Ok(()) = rights.changed() => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
-            () = sleep(KEEP_ALIVE) => Ok(keep_alive()),
-        };
-        Some(match next {
-            Ok(event) => (event, Some((results, rights))),
-            Err(error) => (failed(Problem::from(error).detail()), None),
-        })
-    });
-    Ok(serve(
-        api,
-        machine,
-        stream::iter([event(first)]).chain(later).map(Ok),
-    ))
+    }))
 }
 
-fn event(result: LiveResult) -> Event {
-    let (kind, json) = match result.answer {
-        // In JSON, a line break can only be white space.
-        Ok(json) => (
-            "result",
-            String::from_utf8_lossy(&json).replace(['\r', '\n'], " "),
-        ),
-        // Serializing a string and a number cannot fail.
-        Err(failure) => (
-            "refused",
-            serde_json::to_string(&failure).unwrap_or_default(),
-        ),
-    };
-    Event::default()
-        .event(kind)
-        .id(result.index.to_string())
-        .data(json)
+/// The id of the request, if its caller is an end user or a visitor.
+#[derive(Clone)]
+struct Mask(Option<Arc<str>>);
+
+impl Mask {
+    fn shown(&self, problem: Problem) -> Problem {
+        match &self.0 {
+            Some(request_id) => problem.of_service().masked(request_id),
+            None => problem.of_service(),
+        }
+    }
+
+    fn event(&self, result: LiveResult) -> Event {
+        let (kind, json) = match result.answer {
+            // In JSON, a line break can only be white space.
+            Ok(json) => (
+                "result",
+                String::from_utf8_lossy(&json).replace(['\r', '\n'], " "),
+            ),
+            Err(failure) => {
+                let problem = self.shown(ReadError::Refused(failure).into());
+                ("refused", problem.refusal().to_string())
+            }
+        };
+        Event::default()
+            .event(kind)
+            .id(result.index.to_string())
+            .data(json)
+    }
 }

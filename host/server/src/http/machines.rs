@@ -15,6 +15,7 @@ use super::Api;
 use super::activation::activate_request;
 use super::modules::find_module;
 use super::parameters::Parameters;
+use crate::access::{Caller, Outsider, Refused};
 use crate::request::{Action, Problem, Remedy};
 
 /// How long a status request waits for machines to catch up with the log.
@@ -28,7 +29,10 @@ impl FromRequestParts<Api> for Target {
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Problem> {
         match path_part(parts, api, "machine").await? {
-            Some(name) => find(api, &name).await.map(Self),
+            Some(name) => {
+                let caller: Caller = parts.extensions.get().cloned().unwrap_or_default();
+                find_for(api, &caller, &name).await.map(Self)
+            }
             None => Ok(Self(Arc::clone(&api.consensus.main))),
         }
     }
@@ -68,6 +72,20 @@ async fn path_part(parts: &mut Parts, api: &Api, name: &str) -> Result<Option<St
 pub(super) fn machine_name(text: &str) -> Result<MachineName, Problem> {
     let name = text.parse();
     name.map_err(|error| Problem::bad_request(format!("`{text}`: {error}")))
+}
+
+/// The machine with this name. To an end user or a visitor, a missing machine looks like a closed one.
+pub(super) async fn find_for(
+    api: &Api,
+    caller: &Caller,
+    name: &str,
+) -> Result<Arc<RaftMachine>, Problem> {
+    let found = find(api, name).await;
+    let closed: Option<Refused> = caller.outsider().map(Outsider::closed);
+    found.map_err(|problem| match closed {
+        Some(closed) if !problem.is_retryable() => closed.into(),
+        _ => problem,
+    })
 }
 
 async fn find(api: &Api, name: &str) -> Result<Arc<RaftMachine>, Problem> {

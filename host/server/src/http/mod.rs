@@ -7,13 +7,17 @@ mod browser;
 mod certificates;
 mod commands;
 mod console;
+mod cors;
+mod end_users;
 mod errors;
 mod etcd_health;
 mod events;
+mod functions;
 #[doc(hidden)]
 pub mod fuzz;
 mod health;
 mod history;
+mod identity;
 mod join;
 mod json;
 mod keys;

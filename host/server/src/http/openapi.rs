@@ -13,7 +13,7 @@ use super::browse::WITHIN;
 use super::modules::MAX_REPLAYED_COMMANDS;
 use super::route::Route;
 use super::routes::routes;
-use super::users::RIGHTS;
+use super::users::right_names;
 use crate::request::Action;
 
 pub(super) async fn describe(api: Api) -> impl IntoResponse {
@@ -51,7 +51,7 @@ fn operation(route: &Route) -> Value {
     for name in names(route.path) {
         let schema = match (route.path, name) {
             ("/leases/{id}", _) => json!({ "type": "integer", "format": "int64" }),
-            (_, "right") => json!({ "enum": RIGHTS.map(|(name, _)| name) }),
+            (_, "right") => json!({ "enum": right_names() }),
             _ => json!({ "type": "string", "minLength": 1 }),
         };
         parameters.push(json!({ "name": name, "in": "path", "required": true, "schema": schema }));
@@ -172,6 +172,7 @@ fn body(route: &Route) -> Option<Value> {
             },
             "additionalProperties": false,
         } } })),
+        "/issuers/{name}" | "/fsm/origins" if is_write => Some(json!({ "application/json": {} })),
         "/users/{name}" if is_write => Some(json!({ "text/plain": {} })),
         "/txn" => {
             let list = json!({ "type": "array", "items": { "type": "object" } });
@@ -231,6 +232,7 @@ pub(super) fn problem() -> Value {
                 "type": "object",
                 "properties": { "code": { "type": "integer" }, "message": text },
             },
+            "data": {},
             "remedy": remedy(),
             "request_id": text,
         },

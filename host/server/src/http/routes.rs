@@ -10,9 +10,9 @@ use axum::routing::{self, MethodFilter};
 
 use super::route::{Names, Route, RouteTable};
 use super::{
-    Api, activation, backup, certificates, commands, console, events, health, history, join, keys,
-    leases, lists, live, machines, members, metrics, modules, openapi, operator, previous, rows,
-    state, status, tables, txn, users, whoami,
+    Api, activation, backup, certificates, commands, console, end_users, events, functions, health,
+    history, join, keys, leases, lists, live, machines, members, metrics, modules, openapi,
+    operator, previous, rows, state, status, tables, txn, users, whoami,
 };
 use crate::access::Needs;
 use crate::request::{Problem, body, wrong_method};
@@ -55,6 +55,8 @@ impl Routes {
 const NOTHING: Needs = Needs::Nothing;
 /// Any user. `kv` or `machines` then checks the rights that depend on the content of the request.
 const KEYS: Needs = Needs::Keys;
+/// Also end users, visitors, and pages of allowed origins. The handler must use `functions::prepare`.
+const FUNCTION: Needs = Needs::Function;
 const USER: Needs = Needs::User;
 const MEMBERS: Needs = Needs::Right(Right::Members);
 const MODULES: Needs = Needs::Right(Right::Modules);
@@ -172,8 +174,8 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
-        POST "/machines/{machine}/commands/{name}" KEYS, &[] => tables::command: "Runs a command of a state machine with tables";
-        POST "/machines/{machine}/queries/{name}" KEYS, &["consistency", "watch"] => tables::query: "Runs a query of a state machine with tables, once or after each change";
+        POST "/machines/{machine}/commands/{name}" FUNCTION, &[] => functions::command: "Runs a command of a state machine with tables";
+        POST "/machines/{machine}/queries/{name}" FUNCTION, &["consistency", "watch"] => functions::query: "Runs a query of a state machine with tables, once or after each change";
         GET "/machines/{machine}/changes" ROOT, &[] => live::changes: "Streams the log index of a service whenever its state changes";
         GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
         GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
@@ -223,11 +225,16 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         DELETE "/roles/{name}" ROOT, &[] => users::delete_role: "Deletes a role";
         PUT "/roles/{name}/keys" ROOT, RANGE => users::grant: "Lets a role read or write keys";
         DELETE "/roles/{name}/keys" ROOT, RANGE => users::revoke: "Takes a range of keys from a role";
-        PUT "/roles/{name}/rights/{right}" ROOT, &["machine", "only"] => users::allow: "Gives a right to a role";
-        DELETE "/roles/{name}/rights/{right}" ROOT, &["machine", "only"] => users::forbid: "Takes a right from a role";
+        PUT "/roles/{name}/rights/{right}" ROOT, &["machine", "only", "prefix"] => users::allow: "Gives a right to a role";
+        DELETE "/roles/{name}/rights/{right}" ROOT, &["machine", "only", "prefix"] => users::forbid: "Takes a right from a role";
         GET "/tokens" USER, &[] => users::tokens, by_member: "Lists the tokens";
         POST "/tokens" USER, &["user", "name", "ttl"] => users::add_token: "Makes a token for a program";
         DELETE "/tokens" USER, &["user", "name"] => users::end_token: "Ends tokens of a user";
+        GET "/issuers" ROOT, &[] => end_users::issuers, by_member: "Lists the issuers of end users' tokens";
+        PUT "/issuers/{name}" ROOT, &[] => end_users::add_issuer: "Adds an issuer, or replaces its settings";
+        DELETE "/issuers/{name}" ROOT, &[] => end_users::remove_issuer: "Removes an issuer";
+        GET "/machines/{machine}/origins" ROOT, &[] => end_users::origins: "Lists the origins whose pages may call a service";
+        PUT "/machines/{machine}/origins" ROOT, &[] => end_users::set_origins: "Sets the origins whose pages may call a service";
         GET "/ca.crt" NOTHING, &[] => certificates::authority, by_member: "Returns the certificates of the cluster's authorities";
         GET "/ca" ROOT, &[] => certificates::status, by_member: "Tells how far the rotation of the authorities is";
         POST "/ca/prepare" ROOT, &[] => certificates::prepare, by_leader: "Makes new authorities, and trusts them beside the old ones";
@@ -271,6 +278,17 @@ mod tests {
 
     /// The routes that the black-box tests use.
     const TESTED: &str = include_str!("../../../../tests/api/routes.txt");
+
+    #[test]
+    fn only_functions_are_open_to_end_users() {
+        let (_, table) = routes();
+        let open = table.iter().filter(|it| it.needs == Needs::Function);
+        let expected = [
+            "/machines/{machine}/commands/{name}",
+            "/machines/{machine}/queries/{name}",
+        ];
+        assert_eq!(open.map(|it| it.path).collect::<Vec<_>>(), expected);
+    }
 
     #[test]
     fn the_black_box_tests_know_every_route() {

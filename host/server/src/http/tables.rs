@@ -1,29 +1,24 @@
-//! The routes of a service: its commands, queries and schema.
+//! The schema of a service, and its routes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use parking_lot::RwLock;
 use rkv_raft::RaftMachine;
-use rkv_schema::{
-    Backlog, CATALOG_KEY, Catalog, Kind, SCHEMA_KEY, Schedule, Schema, TIMERS_KEY, Timers, listed,
-};
+use rkv_schema::{Backlog, CATALOG_KEY, Catalog, SCHEMA_KEY, Schedule, Schema, TIMERS_KEY, Timers};
 use rkv_types::LogIndex;
 use serde::Serialize;
 
 use super::Api;
-use super::machines::{Name, Target};
+use super::machines::Target;
 use super::openapi::problem;
-use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::state::{catch_up, pairs};
-use crate::access::{Needs, Part};
-use crate::machines::{Grant, MAX_LIVE_ARGUMENTS_BYTES};
+use crate::access::{Caller, Needs, Part};
+use crate::machines::Grant;
 use crate::request::Problem;
 
 pub(super) const JSON: [(header::HeaderName, &str); 1] =
@@ -55,7 +50,7 @@ pub(super) fn expect_tables(machine: &RaftMachine) -> Result<(), Problem> {
 }
 
 /// The schema of the module that is active on this node.
-async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Problem> {
+pub(super) async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Problem> {
     machine.wait_loaded().await?;
     let since = active_since(machine).unwrap_or_default();
     if let Some(known) = api.schemas.0.read().get(&since) {
@@ -78,13 +73,14 @@ async fn value(machine: &RaftMachine, key: &[u8]) -> Result<Option<Vec<u8>>, Pro
 
 /// Checks the right to call the function `name`, or any function if `name` is `None`. Call this before looking at the
 /// schema, because error messages reveal parts of it.
-async fn authorize<'a>(
+pub(super) async fn authorize<'a>(
     api: &Api,
+    caller: &Caller,
     machine: &Arc<RaftMachine>,
     name: Option<&'a str>,
 ) -> Result<Grant<'a>, Problem> {
     let part = name.map_or(Part::Schema, Part::Function);
-    let grant = api.machines.authorize(api.caller(), machine, part).await;
+    let grant = api.machines.authorize(caller, machine, part).await;
     grant.map_err(|refused| {
         let only = name.map(|name| format!(" --only {name:.200}"));
         let needs = machine.handle.name().beside_main().map(|machine| {
@@ -97,86 +93,13 @@ async fn authorize<'a>(
     })
 }
 
-/// Encodes a call for the module. Fails if the service has no such function.
-async fn message(
-    api: &Api,
-    machine: &RaftMachine,
-    (kind, name): (Kind, &str),
-    arguments: &[u8],
-) -> Result<Bytes, Problem> {
-    if !(schema_of(api, machine).await).is_ok_and(|it| it.has(kind, name)) {
-        // A new module may have just been activated through another node.
-        let caught_up = machine.reads.catch_up().await;
-        caught_up.map_err(|error| Problem::from(error).not_applied())?;
-        let schema = schema_of(api, machine)
-            .await
-            .map_err(Problem::not_applied)?;
-        if !schema.has(kind, name) {
-            let [commands, queries] =
-                [Kind::Command, Kind::Query].map(|it| listed(schema.names(it)));
-            let (machine, kind) = (machine.handle.name(), kind.plural());
-            let detail = format!(
-                "`{name:.200}` is none of the {kind} of {machine}. Its commands: {commands}. Its queries: {queries}"
-            );
-            let (status, title) = (StatusCode::NOT_FOUND, "No such command or query");
-            return Err(Problem::new(status, "no_such_function", title, detail).not_applied());
-        }
-    }
-    let message = rkv_schema::message(name, arguments).map(Bytes::from);
-    message.map_err(|reason| {
-        Problem::bad_request(format!(
-            "the body is one JSON object with the arguments of {name}: {reason}"
-        ))
-    })
-}
-
-pub(super) async fn command(
-    api: Api,
-    Target(machine): Target,
-    Name(name): Name,
-    Forwarded(client): Forwarded,
-    body: Body,
-) -> Result<Response, Problem> {
-    let limit = api.limits.max_body_bytes;
-    let body = api.bodies.read(body, "the command", limit).await?;
-    let grant = authorize(&api, &machine, Some(&name)).await?;
-    let command = message(&api, &machine, (Kind::Command, &name), &body.bytes).await?;
-    Ok((JSON, grant.apply(command, client).await?).into_response())
-}
-
-pub(super) async fn query(
-    api: Api,
-    Target(machine): Target,
-    Name(name): Name,
-    parameters: Parameters,
-    body: Body,
-) -> Result<Response, Problem> {
-    let is_live = parameters.flag("watch")?;
-    let (what, limit) = match is_live {
-        true => (
-            "the live query",
-            api.limits.max_body_bytes.min(MAX_LIVE_ARGUMENTS_BYTES),
-        ),
-        false => ("the query", api.limits.max_body_bytes),
-    };
-    let body = api.bodies.read(body, what, limit).await?;
-    let consistency = parameters.consistency()?;
-    let grant = authorize(&api, &machine, Some(&name)).await?;
-    let query = message(&api, &machine, (Kind::Query, &name), &body.bytes).await?;
-    if is_live {
-        parameters.exclude(&["consistency"], "watch=true")?;
-        return super::live::stream(&api, &machine, Some((name.clone(), query))).await;
-    }
-    Ok((JSON, grant.query(query, consistency).await?).into_response())
-}
-
 /// The schema, if the caller may use at least one of the service's functions.
 async fn described(
     api: &Api,
     machine: &Arc<RaftMachine>,
     parameters: &Parameters,
 ) -> Result<Arc<Schema>, Problem> {
-    authorize(api, machine, None).await?;
+    authorize(api, api.caller(), machine, None).await?;
     catch_up(machine, parameters).await?;
     schema_of(api, machine).await
 }

@@ -1,16 +1,20 @@
 //! `/login`, `/auth`, `/users`, `/roles` and `/tokens`. Passwords are sent in the body, because URLs end up in logs.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use rkv_auth::{
-    Auth, Kind, NewUser, Permission, Right, RoleOfUser, RolePermission, RoleRight, Token, TokenOf,
+    Acting, Auth, DEFAULT_PREFIX, Kind, NewUser, Permission, Right, RoleOfUser, RolePermission,
+    RoleRight, Token, TokenOf,
 };
 use rkv_kv_api::prefix_end;
 use rkv_types::clock;
 use serde::{Deserialize, Serialize};
 
 use super::Api;
+use super::end_users::prefix;
 use super::machines::machine_name;
 use super::options::Forwarded;
 use super::parameters::Parameters;
@@ -26,6 +30,13 @@ pub(super) const RIGHTS: [(&str, Right); 3] = [
     ("members", Right::Members),
     ("modules", Right::Modules),
 ];
+
+/// The right to act for end users. It is always for one machine, so it is no [`Right`].
+const ACT: &str = "act";
+
+pub(super) fn right_names() -> Vec<&'static str> {
+    RIGHTS.iter().map(|it| it.0).chain([ACT]).collect()
+}
 
 /// The names of the kinds of key access in the API, indexed by `Permission::kind`.
 const ACCESS: [&str; 3] = ["read", "write", "readwrite"];
@@ -182,6 +193,9 @@ pub(super) struct Role {
     /// Single commands and queries, as `machine/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     commands: Vec<String>,
+    /// The machines in which the role may act for end users, each with its prefix.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    acts: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
@@ -221,6 +235,7 @@ pub(super) async fn roles(api: Api) -> Json<Vec<Role>> {
             .collect(),
         machines: role.machines.clone(),
         commands: role.commands.clone(),
+        acts: role.acts.clone(),
     };
     Json(auth.roles.iter().map(role).collect())
 }
@@ -285,11 +300,28 @@ pub(super) async fn revoke(
     Ok(api.access.change(revoke, command).await?)
 }
 
+fn acting(role: String, parameters: &Parameters) -> Result<Acting, Problem> {
+    let (Some(machine), None) = (parameters.text("machine")?, parameters.bytes("only")) else {
+        return Err(Problem::bad_request(
+            "the right `act` needs a machine, and takes no `only`",
+        ));
+    };
+    let given = parameters.text("prefix")?;
+    Ok(Acting {
+        role,
+        machine: machine_name(&machine)?.to_string(),
+        prefix: prefix(given.unwrap_or_else(|| DEFAULT_PREFIX.to_owned()))?,
+    })
+}
+
 fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight, Problem> {
+    if parameters.bytes("prefix").is_some() {
+        return Err(Problem::bad_request("only the right `act` has a prefix"));
+    }
     let machine = match parameters.text("machine")? {
         Some(_) if name != "call" => {
             return Err(Problem::bad_request(
-                "only the right `call` is for one state machine",
+                "only the rights `call` and `act` are for one state machine",
             ));
         }
         Some(machine) => Some(machine_name(&machine)?.to_string()),
@@ -319,7 +351,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
             only,
         }),
         None => {
-            let known = RIGHTS.map(|(name, _)| name).join(", ");
+            let known = right_names().join(", ");
             Err(Problem::bad_request(format!(
                 "`{name}` is not a right: {known}"
             )))
@@ -333,7 +365,10 @@ pub(super) async fn allow(
     Forwarded(command): Forwarded,
     parameters: Parameters,
 ) -> Result<(), Problem> {
-    let allow = Kind::Allow(right(role, &name, &parameters)?);
+    let allow = match name.as_str() {
+        ACT => Kind::AllowActing(acting(role, &parameters)?),
+        _ => Kind::Allow(right(role, &name, &parameters)?),
+    };
     Ok(api.access.change(allow, command).await?)
 }
 
@@ -343,7 +378,10 @@ pub(super) async fn forbid(
     Forwarded(command): Forwarded,
     parameters: Parameters,
 ) -> Result<(), Problem> {
-    let forbid = Kind::Forbid(right(role, &name, &parameters)?);
+    let forbid = match name.as_str() {
+        ACT => Kind::ForbidActing(acting(role, &parameters)?),
+        _ => Kind::Forbid(right(role, &name, &parameters)?),
+    };
     Ok(api.access.change(forbid, command).await?)
 }
 

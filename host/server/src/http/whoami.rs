@@ -1,5 +1,7 @@
 //! `/whoami`: the caller and all its rights, so that a program need not probe for them.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -24,6 +26,9 @@ struct Me<'a> {
     /// Single commands and queries, as `machine/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     commands: Vec<&'a String>,
+    /// The machines in which the caller's roles may act for end users, each with its prefix.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    acts: BTreeMap<&'a String, &'a String>,
     keys: Vec<Range<'a>>,
 }
 
@@ -87,6 +92,7 @@ pub(super) async fn whoami(api: Api) -> Result<Response, Problem> {
             .map(String::as_str)
             .collect(),
         commands: roles.iter().flat_map(|role| &role.commands).collect(),
+        acts: roles.iter().flat_map(|role| &role.acts).collect(),
         keys: match root {
             true => vec![(&all).into()],
             false => permissions.map(Into::into).collect(),

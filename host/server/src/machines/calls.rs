@@ -9,7 +9,7 @@ use rkv_types::config::RequestLimits;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::live::Room;
-use super::{Consistency, Error, Grant, Results, wait_for_module};
+use super::{Consistency, Error, Grant, Results, Watched, wait_for_module};
 use crate::access::{Caller, Part, Refused};
 use crate::audit::{self, Notes};
 use crate::request::Listeners;
@@ -84,13 +84,13 @@ impl Service {
         grant.query(query, consistency).await
     }
 
-    /// Starts a live query with the name and the message of a service's query. Without a query, follows all changes of the
-    /// service. The right is checked for each result.
+    /// Starts a live query of a service. Without a query, follows all changes of the service.
+    /// The right is checked for each result.
     pub(crate) async fn watch(
         &self,
         caller: &Caller,
         machine: &Arc<RaftMachine>,
-        query: Option<(String, Bytes)>,
+        query: Option<Watched>,
     ) -> Result<Results, Error> {
         Results::start((&self.consensus, &self.live), caller, machine, query).await
     }

@@ -105,7 +105,8 @@ impl<'a> Grant<'a> {
     ) -> Result<Bytes, Error> {
         self.confirm().await?;
         refresh_clocks(&self.machine, consistency).await?;
-        self.read(self.caller.name(), query, consistency).await
+        self.read(self.caller.of_queries(), query, consistency)
+            .await
     }
 
     /// Like [`Self::query`], but the module sees the operator as the caller. The grant must be for [`Part::Operator`].
@@ -146,7 +147,9 @@ impl<'a> Grant<'a> {
     /// The revision of `auth`, if the grant is valid under it.
     fn revision_in(&self, auth: Arc<Auth>) -> Result<u64, Refused> {
         let is_store = is_store(&self.machine);
-        if Arc::as_ptr(&auth) != self.checked_auth.as_ptr() || is_store != self.was_store {
+        let has_changed =
+            Arc::as_ptr(&auth) != self.checked_auth.as_ptr() || is_store != self.was_store;
+        if has_changed || self.caller.outsider().is_some() {
             let name = self.machine.handle.name();
             self.caller
                 .expect_to_call(&auth, name, is_store, self.part)?;

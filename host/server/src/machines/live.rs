@@ -1,13 +1,16 @@
 //! A live query of one client: its right, its limits, and its results.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use rkv_raft::{Consensus, LiveQuery, LiveResult, RaftMachine, Source};
+use rkv_schema::Allow;
+use rkv_types::clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Consistency, Error, refresh_clocks};
-use crate::access::{Caller, Part, Refused};
+use crate::access::{Caller, Outsider, Part, Refused};
 use crate::request::Listeners;
 
 /// The largest arguments of a live query, in bytes. They are kept for as long as the stream is open.
@@ -41,6 +44,15 @@ impl Room {
     }
 }
 
+/// The query of a live query.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    pub(crate) name: String,
+    /// What the function allows, if the caller is an end user or a visitor.
+    pub(crate) allow: Option<Allow>,
+    pub(crate) message: Bytes,
+}
+
 /// The results of one client.
 #[derive(Debug)]
 pub(crate) struct Results {
@@ -49,7 +61,7 @@ pub(crate) struct Results {
     caller: Caller,
     machine: Arc<RaftMachine>,
     /// The query whose right the caller needs. `None` for the changes of the whole service, which need root.
-    function: Option<String>,
+    function: Option<(String, Option<Allow>)>,
     last: Option<LiveResult>,
     room: Arc<Room>,
     /// The memory of the arguments, and of the largest result so far: the buffer of a connection keeps that size.
@@ -59,19 +71,19 @@ pub(crate) struct Results {
 }
 
 impl Results {
-    /// `query` is the name and the message of a query. The first result reflects every write that was acknowledged before
+    /// The first result reflects every write that was acknowledged before
     /// this call, so a client that reconnects to another node does not go back in time.
     pub(super) async fn start(
         (consensus, room): (&Arc<Consensus>, &Arc<Room>),
         caller: &Caller,
         machine: &Arc<RaftMachine>,
-        query: Option<(String, Bytes)>,
+        query: Option<Watched>,
     ) -> Result<Self, Error> {
-        let (function, message) = query.unzip();
+        let (function, message) = query.map(|it| ((it.name, it.allow), it.message)).unzip();
         let _listener = room.listeners.admit()?;
         let _arguments = room.reserve(message.as_ref().map_or(0, Bytes::len))?;
         let source = message.map_or(Source::AnyChange, |message| Source::Query {
-            caller: caller.name().map(Arc::from),
+            caller: caller.of_queries().map(Arc::from),
             message,
         });
         if function.is_some() {
@@ -94,10 +106,11 @@ impl Results {
 
     /// Fails if the caller has lost the right, as far as this node knows.
     pub(crate) fn expect_right(&self) -> Result<(), Refused> {
-        let part = self
-            .function
-            .as_deref()
-            .map_or(Part::Operator, Part::Function);
+        let part = match &self.function {
+            Some((_, Some(allow))) => Part::Open(*allow),
+            Some((name, None)) => Part::Function(name),
+            None => Part::Operator,
+        };
         self.caller.expect_to_call(
             &self.consensus.auth(),
             self.machine.handle.name(),
@@ -106,13 +119,25 @@ impl Results {
         )
     }
 
-    /// Waits for a result that differs from the one before. Cancel safe.
+    /// Waits for a result that differs from the one before. Fails when an end user's token expires. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<LiveResult, Error> {
         loop {
-            let result = self.query.next().await;
+            let expires_ms = self.caller.outsider().and_then(Outsider::expires_ms);
+            let result = tokio::select! {
+                result = self.query.next() => Some(result),
+                () = expiry(expires_ms) => None,
+            };
             // A node applies a change of rights before the later entries of any machine.
             self.expect_right()?;
-            let result = result?;
+            let Some(result) = result.transpose()? else {
+                continue;
+            };
+            // A new version has closed the function.
+            if let (Some(outsider), Err(failure)) = (self.caller.outsider(), &result.answer)
+                && failure.code == rkv_schema::FORBIDDEN
+            {
+                return Err(outsider.closed().into());
+            }
             if self
                 .last
                 .as_ref()
@@ -128,4 +153,13 @@ impl Results {
             return Ok(self.last.insert(result).clone());
         }
     }
+}
+
+/// Waits until this time in ms since 1970, or for an hour if that is earlier.
+async fn expiry(expires_ms: Option<u64>) {
+    let Some(expires_ms) = expires_ms else {
+        return std::future::pending().await;
+    };
+    let left_ms = expires_ms.saturating_sub(clock::now_ms());
+    tokio::time::sleep(Duration::from_millis(left_ms.clamp(1, 3_600_000))).await;
 }

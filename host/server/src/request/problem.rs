@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use rkv_types::{Failure, NodeInfo};
 
@@ -52,6 +53,9 @@ struct Document {
     /// The module's own reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Failure>,
+    /// What the author of a service has added to a refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remedy: Option<Remedy>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,6 +81,7 @@ impl Problem {
             limit: None,
             revision: None,
             failure: None,
+            data: None,
             remedy: None,
             request_id: None,
         }))
@@ -85,6 +90,10 @@ impl Problem {
     /// What happened, in a sentence.
     pub(crate) fn detail(&self) -> &str {
         &self.0.detail
+    }
+
+    pub(crate) fn is_retryable(&self) -> bool {
+        self.0.retryable
     }
 
     pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
@@ -191,9 +200,84 @@ impl Problem {
         self.remedy(remedy)
     }
 
+    /// Moves the data in the refusal of a service from its message to `data`.
+    pub(crate) fn of_service(mut self) -> Self {
+        let document = &mut *self.0;
+        if let Some(failure) = &mut document.failure
+            && failure.code >= rkv_schema::FIRST_OWN_CODE
+            && let Some((text, data)) = rkv_schema::refusal_data(&failure.message)
+        {
+            let text = text.to_owned();
+            document.detail = document.detail.replacen(&failure.message, &text, 1);
+            (failure.message, document.data) = (text, Some(data));
+        }
+        self
+    }
+
+    /// What an end user or a visitor may see: the author's refusals, and what is wrong with its own request. Other
+    /// details go to the node's log, under `request_id`.
+    pub(crate) fn masked(mut self, request_id: &str) -> Self {
+        let document = &mut *self.0;
+        (document.remedy, document.request_id) = (None, Some(request_id.to_owned()));
+        let is_shown = match &document.failure {
+            Some(failure) => failure.code >= rkv_schema::FIRST_OWN_CODE,
+            None => matches!(document.status, 400 | 401 | 403 | 408 | 413 | 415 | 429),
+        };
+        if is_shown {
+            return self;
+        }
+        let (code, detail) = (document.code, &document.detail);
+        tracing::info!(
+            request_id,
+            code,
+            ?detail,
+            "a call of an end user or a visitor failed"
+        );
+        if document.leader.is_some() {
+            // A browser would not repeat its token to another node.
+            let problem = Self::unavailable("no_leader", "No leader", "try again".to_owned());
+            return problem.not_applied();
+        }
+        document.detail = format!(
+            "{}. The node's log has the details under this request id",
+            document.title
+        );
+        if let Some(failure) = &mut document.failure {
+            let text = match failure.code {
+                rkv_schema::MALFORMED => "the arguments do not fit the function",
+                rkv_schema::EXCEPTION => "the function has failed",
+                rkv_schema::FORBIDDEN => "the function does not allow this caller",
+                rkv_schema::BUILDING => "an index is being built: try again later",
+                _ => "the call conflicts with the stored data or with a limit",
+            };
+            text.clone_into(&mut failure.message);
+            if failure.code == rkv_schema::FORBIDDEN {
+                let status = StatusCode::FORBIDDEN;
+                let problem = Self::new(status, "permission_denied", "Permission denied", text);
+                return problem.not_applied();
+            }
+        }
+        self
+    }
+
+    /// The module's `code` and `message`, with `data` and `request_id` if there are any.
+    pub(crate) fn refusal(&self) -> Value {
+        let mut refusal = json!(self.0.failure);
+        if let Some(data) = &self.0.data {
+            refusal["data"] = data.clone();
+        }
+        if let Some(id) = &self.0.request_id {
+            refusal["request_id"] = json!(id);
+        }
+        refusal
+    }
+
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response
     /// redirects to the same path there.
     pub(crate) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
+        if let Ok(status) = StatusCode::from_u16(self.0.status) {
+            *response.status_mut() = status;
+        }
         let headers = response.headers_mut();
         if let Some(leader) = &self.0.leader {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());
@@ -219,5 +303,32 @@ impl IntoResponse for Problem {
             .into_response();
         response.extensions_mut().insert(self);
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(code: u32, message: &str) -> Value {
+        let (status, message) = (StatusCode::UNPROCESSABLE_ENTITY, message.to_owned());
+        let problem = Problem::new(status, "refused", "Refused", message.clone());
+        let problem = problem.failure(Failure { code, message });
+        json!(problem.of_service().masked("id-1").0)
+    }
+
+    #[test]
+    fn outsiders_see_only_the_refusals_of_the_author() {
+        let own = shown(10, "taken\u{1e}{\"seat\":7}");
+        assert_eq!(own["detail"], "taken");
+        assert_eq!(own["failure"]["message"], "taken");
+        assert_eq!(own["data"], json!({ "seat": 7 }));
+        for code in 0..10 {
+            let masked = shown(code, "secret\u{1e}\"secret\"");
+            assert!(!masked.to_string().contains("secret"), "{masked}");
+            assert_eq!(masked["status"], if code == 5 { 403 } else { 422 });
+        }
+        let inner = Problem::unavailable("quarantined", "Quarantined", "secret".to_owned());
+        assert!(!inner.masked("id-1").detail().contains("secret"));
     }
 }

@@ -48,7 +48,7 @@ struct Totals {
 
 /// The function that a message such as `{"hold":{}}` names.
 pub(super) fn function_of<'a>(caller: Option<&str>, message: &'a [u8]) -> &'a str {
-    if caller.is_some_and(|it| it.starts_with('\0')) {
+    if caller == Some(rkv_schema::OPERATOR) {
         return OPERATOR;
     }
     let start = &message[..message.len().min(256)];

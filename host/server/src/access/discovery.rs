@@ -1,0 +1,113 @@
+//! Fetches the keys of an issuer by OIDC discovery. Redirects are not followed.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{StatusCode, Uri};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use rkv_auth::PublicKey;
+use serde_json::Value;
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
+
+use super::jwt::keys_of;
+
+const MAX_DOCUMENT_BYTES: usize = 256 << 10;
+
+/// The time for both documents together.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The present keys of the issuer at `url`, or why they cannot be fetched.
+pub(crate) async fn discover(url: &str) -> Result<Vec<PublicKey>, String> {
+    let discovered = async {
+        let base = url.trim_end_matches('/');
+        let first = checked(&format!("{base}/.well-known/openid-configuration"), true)?;
+        let document = fetch(&first).await?;
+        if document["issuer"].as_str() != Some(url) {
+            let named = document["issuer"].to_string();
+            return Err(format!("{first} names another issuer: {named:.300}"));
+        }
+        let second = document["jwks_uri"].as_str();
+        let second = second.ok_or_else(|| format!("{first} has no `jwks_uri`"))?;
+        // A provider elsewhere must not direct this node to its own plain ports.
+        let second = checked(second, is_plain(&first))?;
+        keys_of(&fetch(&second).await?).map_err(|reason| format!("{second}: {reason}"))
+    };
+    let discovered = tokio::time::timeout(TIMEOUT, discovered).await;
+    discovered.unwrap_or_else(|_| Err(format!("{url} has not answered within {TIMEOUT:?}")))
+}
+
+fn is_plain(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("http")
+}
+
+fn checked(url: &str, may_be_plain: bool) -> Result<Uri, String> {
+    let is_fit = |uri: &Uri| {
+        let is_loopback = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        uri.scheme_str() == Some("https") || may_be_plain && is_plain(uri) && is_loopback
+    };
+    let uri = url.parse::<Uri>().ok().filter(is_fit);
+    uri.ok_or_else(|| format!("{url:.300} is not a URL with https, or with http on loopback"))
+}
+
+async fn fetch(uri: &Uri) -> Result<Value, String> {
+    get(uri).await.map_err(|error| {
+        let first: &(dyn Error + 'static) = &*error;
+        let causes = std::iter::successors(Some(first), |&it| it.source());
+        let causes: Vec<String> = causes.map(ToString::to_string).collect();
+        format!("{uri}: {}", causes.join(": "))
+    })
+}
+
+async fn get(uri: &Uri) -> Result<Value, Box<dyn Error + Send + Sync>> {
+    let mut roots = RootCertStore::empty();
+    if !is_plain(uri) {
+        let system = tokio::task::spawn_blocking(|| rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(system.await?);
+    }
+    #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(config)
+        .https_or_http()
+        .enable_http1()
+        .build();
+    let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
+    let request = hyper::Request::get(uri.clone())
+        .header("accept", "application/json")
+        .header("user-agent", "rkv")
+        .body(Empty::new())?;
+    let response = client.request(request).await?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("it answers {}", response.status()).into());
+    }
+    let body = Limited::new(response.into_body(), MAX_DOCUMENT_BYTES);
+    Ok(serde_json::from_slice(&body.collect().await?.to_bytes())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_is_only_for_loopback() {
+        for (url, may_be_plain, is_fit) in [
+            ("https://login.example/keys", false, true),
+            ("http://127.0.0.1:7/keys", true, true),
+            ("http://127.0.0.1:7/keys", false, false),
+            ("http://login.example/keys", true, false),
+            ("http://localhost@login.example/keys", true, false),
+            ("/keys", true, false),
+        ] {
+            assert_eq!(checked(url, may_be_plain).is_ok(), is_fit, "{url}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Identifies the caller of a request, and checks the right of its route.
+
+use std::net::SocketAddr;
+
+use axum::extract::Request;
+use axum::http::{HeaderName, StatusCode};
+use percent_encoding::percent_decode;
+
+use super::leader;
+use super::route::Route;
+use super::users::RIGHTS;
+use crate::access::{Access, Caller, Needs, Refused};
+use crate::request::Problem;
+
+/// The subject of the end user for whom a backend acts, percent-encoded.
+pub(super) const ACT_AS: HeaderName = HeaderName::from_static("rkv-act-as");
+
+/// The machine in a path that begins with `/machines/{machine}`. It is not decoded, so an encoded name matches nothing.
+pub(super) fn machine_in(path: &str) -> &str {
+    path.split('/').nth(2).unwrap_or_default()
+}
+
+/// Stores the caller in the request. Fails unless the caller has the route's right. `is_foreign` is true for a page of an
+/// allowed origin.
+pub(super) async fn identify(
+    access: &Access,
+    request: &mut Request,
+    route: Option<&Route>,
+    is_foreign: bool,
+) -> Result<(), Problem> {
+    let is_function = route.is_some_and(|route| route.needs == Needs::Function);
+    let vouched = leader::voucher(request);
+    let (headers, extensions) = (request.headers(), request.extensions());
+    let machine = match is_function {
+        true => machine_in(request.uri().path()),
+        false => "",
+    };
+    let is_direct = vouched.is_none();
+    let mut caller = match vouched {
+        Some(caller) => caller,
+        None => {
+            // A browser shows its certificate for any page.
+            let certified = extensions.get().filter(|_| !is_foreign);
+            access.identify(headers, certified, machine).await
+        }
+    };
+    if let Some(subject) = headers.get(ACT_AS) {
+        if !is_function || !is_direct {
+            return Err(Refused::Closed.into());
+        }
+        let subject = percent_decode(subject.as_bytes()).decode_utf8();
+        caller = access
+            .act_as(&caller, machine, &subject.unwrap_or_default())
+            .await?;
+    } else if is_function
+        && is_direct
+        && caller == Caller::Nobody
+        && access.auth().enabled
+        && let Some(peer) = extensions.get::<SocketAddr>()
+    {
+        caller = Caller::visitor(peer.ip());
+    }
+    // etcd's methods are not in the route table. `etcd` checks their rights and formats the errors itself.
+    let mut allowed = match route {
+        Some(route) => (access.admit(&caller, route.needs).await)
+            .map_err(|refused| Problem::refused(refused, privilege(route.needs))),
+        None => Ok(()),
+    };
+    if allowed.is_ok() && is_foreign && caller.outsider().is_none() {
+        let detail = "a page of an allowed origin calls as an end user or a visitor, not as a user of the cluster";
+        let (status, title) = (StatusCode::FORBIDDEN, "Sent for a foreign page");
+        allowed = Err(Problem::new(status, "foreign_page", title, detail).not_applied());
+    }
+    request.extensions_mut().insert(caller);
+    allowed
+}
+
+fn privilege(needs: Needs) -> Option<String> {
+    let right = RIGHTS
+        .iter()
+        .find(|(_, right)| needs == Needs::Right(*right));
+    let right = right.map(|(name, _)| format!("the right `{name}`"));
+    right.or_else(|| (needs == Needs::Root).then(|| "the role root".to_owned()))
+}

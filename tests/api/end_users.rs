@@ -1,0 +1,319 @@
+//! End users, visitors, issuers and allowed origins.
+
+use reqwest::Method;
+use rkv_etcd_api::SERVICES;
+use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::{Answer, Client, Cluster, guest};
+use serde_json::{Value, json};
+
+use crate::issuer::{Issuer, now_seconds};
+use crate::routes;
+use crate::users::{As, OPEN, log_in};
+
+const PAGE: &str = "https://notes.example";
+
+/// A cluster with authentication, and the services `notes` and `other`. Only `notes` has an issuer and an origin.
+async fn start(nodes: u64) -> (Cluster, Issuer) {
+    let (cluster, issuer) = (Cluster::start(nodes).await, Issuer::start().await);
+    let node = cluster.client(1);
+    for machine in ["notes", "other"] {
+        node.add_machine(machine, guest("notes-ts"), "").await;
+    }
+    let settings = json!({ "issuer": issuer.url, "audience": "notes", "machines": ["notes"], "claims": ["email"] });
+    let settings = [
+        ("/issuers/app", settings.to_string()),
+        ("/machines/notes/origins", json!([PAGE]).to_string()),
+    ];
+    for (path, body) in &settings {
+        let refused = node.send(Method::PUT, path, body.clone()).await.expect(409);
+        assert!(refused.text().contains("rkv auth on"), "{refused}");
+    }
+    node.post("/users/root", "root secret").await.expect(200);
+    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
+        node.send(Method::PUT, path, "").await.expect(200);
+    }
+    let root = log_in(&node, "root").await;
+    for (path, body) in &settings {
+        root.send(Method::PUT, path, body).await.expect(200);
+    }
+    (cluster, issuer)
+}
+
+async fn call(node: &Client, headers: &[(&str, &str)], function: &str) -> Answer {
+    let body = if function.ends_with("post") {
+        r#"{"text":"a"}"#
+    } else {
+        ""
+    };
+    let path = format!("/machines/{function}");
+    node.send_with(Method::POST, &path, headers, body).await
+}
+
+async fn me(node: &Client, bearer: &str) -> Answer {
+    call(node, &[("authorization", bearer)], "notes/queries/me").await
+}
+
+#[tokio::test]
+async fn only_allowed_functions_answer_end_users_and_visitors() {
+    let (cluster, issuer) = start(1).await;
+    let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
+    let root = log_in(&node, "root").await;
+    let of_ann = [("authorization", &ann[..])];
+    let acting = [("authorization", &root.header[..]), ("rkv-act-as", "42")];
+    for (headers, status) in [(&of_ann[..], 403), (&acting[..], 403), (&[][..], 401)] {
+        for (method, path) in routes::all() {
+            let is_public = ["/login", "/join"].contains(&&path[..])
+                || method == Method::GET && OPEN.contains(&&path[..]);
+            if !is_public {
+                let path = path.replace("/machines/main", "/machines/notes");
+                let answer = node.send_with(method.clone(), &path, headers, "").await;
+                assert_eq!(answer.status, status, "{method} {path}: {answer:?}");
+            }
+        }
+        for function in [
+            "notes/commands/closed",
+            "notes/commands/me",
+            "none/queries/me",
+        ] {
+            call(&node, headers, function).await.expect(status);
+        }
+        call(&node, headers, "notes/queries/me").await.expect(200);
+    }
+    call(&node, &[], "notes/commands/post").await.expect(401);
+    call(&node, &of_ann, "other/queries/me").await.expect(403);
+
+    let methods = SERVICES
+        .services()
+        .flat_map(|it| it.methods().collect::<Vec<_>>());
+    for method in methods {
+        // Anyone may open a stream of watches. Each watch in it needs a right to its keys.
+        if ["AuthStatus", "Authenticate", "Watch"].contains(&method.name()) {
+            continue;
+        }
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let headers = [("content-type", "application/grpc"), of_ann[0]];
+        for (headers, text) in [(&headers[..], "denied"), (&headers[..1], "empty")] {
+            let answer = node
+                .send_with(Method::POST, &path, headers, vec![0; 5])
+                .await;
+            assert!(
+                answer.header("grpc-message").contains(text),
+                "{path}: {answer:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_node_serves_a_good_token_and_refuses_bad_ones() {
+    let (cluster, issuer) = start(3).await;
+    for id in cluster.ids() {
+        let node = cluster.client(id);
+        let bearer = issuer.bearer(1, json!({ "sub": id.to_string() }));
+        // The same key for all: nobody gets the response of another.
+        let headers = [("authorization", &bearer[..]), ("idempotency-key", "one")];
+        let posted = call(&node, &headers, "notes/commands/post")
+            .await
+            .expect(200);
+        assert_eq!(posted.json::<String>(), format!("app:{id}"));
+        let seen = me(&node, &bearer).await.expect(200);
+        assert_eq!(seen.json::<String>(), format!("app:{id} ann@a.example"));
+        for bad in [
+            issuer.bearer(1, json!({ "exp": now_seconds() - 1 })),
+            issuer.bearer(1, json!({ "aud": "other" })),
+            issuer.bearer(1, json!({ "iss": "other" })),
+            issuer.bearer(1, json!({ "large": "x".repeat(16 << 10) })),
+            issuer.bearer(9, json!({})),
+            "Bearer a.b.c".to_owned(),
+        ] {
+            me(&node, &bad).await.expect(401);
+        }
+    }
+}
+
+#[tokio::test]
+async fn keys_rotate_and_outlast_their_issuer_and_a_restart() {
+    let (mut cluster, mut issuer) = start(1).await;
+    let node = cluster.client(1);
+    let [old, new] = [1, 2].map(|key| issuer.bearer(key, json!({})));
+    me(&node, &old).await.expect(200);
+    let revision = node.get("/auth").await.json::<Value>()["revision"].clone();
+    issuer.publish(2);
+    me(&node, &new).await.expect(200);
+    me(&node, &old).await.expect(401);
+    assert_eq!(
+        node.get("/auth").await.json::<Value>()["revision"],
+        revision
+    );
+
+    issuer.stop().await;
+    cluster.node_mut(1).kill9();
+    cluster.node_mut(1).start();
+    node.wait_for("/readyz").await;
+    me(&node, &old).await.expect(401);
+    me(&node, &new).await.expect(200);
+    let root = log_in(&node, "root").await;
+    root.send(Method::DELETE, "/issuers/app", "")
+        .await
+        .expect(200);
+    me(&node, &new).await.expect(401);
+}
+
+#[tokio::test]
+async fn a_live_query_ends_with_its_token() {
+    let (cluster, issuer) = start(1).await;
+    let node = cluster.client(1);
+    let ended = until("a stream that began in time", TIMEOUT, async || {
+        let bearer = issuer.bearer(1, json!({ "exp": now_seconds() + 2 }));
+        let answer = call(
+            &node,
+            &[("authorization", &bearer[..])],
+            "notes/queries/me?watch=true",
+        )
+        .await;
+        answer.has_status(200).map(|()| answer)
+    })
+    .await;
+    for part in ["app:ann", "failed", "expired"] {
+        assert!(ended.text().contains(part), "{ended}");
+    }
+}
+
+#[tokio::test]
+async fn a_backend_acts_with_the_prefix_of_its_right() {
+    let (cluster, _issuer) = start(1).await;
+    let node = cluster.client(1);
+    let root = log_in(&node, "root").await;
+    root.send(Method::POST, "/users/app:1", "")
+        .await
+        .expect(409);
+    root.send(Method::POST, "/users/shop", "shop secret")
+        .await
+        .expect(200);
+    for role in ["one", "two"] {
+        root.send(Method::POST, &format!("/roles/{role}"), "")
+            .await
+            .expect(200);
+        root.put(&format!("/users/shop/roles/{role}"))
+            .await
+            .expect(200);
+    }
+    let shop = log_in(&node, "shop").await;
+    let act = async |user: &As<'_>, machine: &str| {
+        let headers = [
+            ("authorization", &user.header[..]),
+            ("rkv-act-as", "%C3%A4"),
+        ];
+        call(&node, &headers, &format!("{machine}/queries/me")).await
+    };
+    assert_eq!(act(&root, "notes").await.json::<String>(), "user:ä -");
+    act(&shop, "notes").await.expect(403);
+    call(&node, &[("rkv-act-as", "1")], "notes/queries/me")
+        .await
+        .expect(401);
+    root.put("/roles/one/rights/act?machine=notes&prefix=app")
+        .await
+        .expect(200);
+    assert_eq!(act(&shop, "notes").await.json::<String>(), "app:ä -");
+    act(&shop, "other").await.expect(403);
+    root.put("/roles/two/rights/act?machine=notes")
+        .await
+        .expect(200);
+    let refused = act(&shop, "notes").await.expect(403);
+    assert!(refused.text().contains("different prefixes"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_visitor_sees_refusals_but_no_exceptions() {
+    let (cluster, _issuer) = start(1).await;
+    let node = cluster.client(1);
+    let taken: Value = call(&node, &[], "notes/commands/taken")
+        .await
+        .expect(422)
+        .json();
+    assert_eq!(taken["failure"]["message"], "taken");
+    assert_eq!(taken["data"], json!({ "seat": 7 }));
+    let broken = call(&node, &[], "notes/commands/broken").await.expect(422);
+    assert!(!broken.text().contains("secret"), "{broken}");
+    cluster
+        .node(1)
+        .wait_for_log(broken.header("x-request-id"))
+        .await;
+}
+
+#[tokio::test]
+async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
+    const SHARED: &str = "access-control-allow-origin";
+    let (cluster, _issuer) = start(1).await;
+    let node = cluster.client(1);
+    let root = log_in(&node, "root").await;
+    let (me, of_root) = ("/machines/notes/queries/me", &root.header[..]);
+    for (method, path, origin, bearer, status, is_shared) in [
+        (Method::OPTIONS, me, PAGE, "", 204, true),
+        (Method::POST, me, PAGE, "", 200, true),
+        (Method::POST, me, PAGE, "Bearer a.b.c", 401, true),
+        (Method::POST, me, PAGE, of_root, 403, true),
+        (
+            Method::POST,
+            "/machines/notes/commands/taken",
+            PAGE,
+            "",
+            422,
+            true,
+        ),
+        (Method::OPTIONS, me, "https://other.example", "", 403, false),
+        (
+            Method::POST,
+            "/machines/other/queries/me",
+            PAGE,
+            "",
+            403,
+            false,
+        ),
+        (
+            Method::OPTIONS,
+            "/machines/notes/apply",
+            PAGE,
+            "",
+            403,
+            false,
+        ),
+        (
+            Method::GET,
+            "/machines/notes/schema",
+            PAGE,
+            of_root,
+            403,
+            false,
+        ),
+        (Method::GET, "/console/", PAGE, "", 403, false),
+    ] {
+        let headers = [("origin", origin), ("authorization", bearer)];
+        let headers = &headers[..if bearer.is_empty() { 1 } else { 2 }];
+        let answer = node
+            .send_with(method, path, headers, "")
+            .await
+            .expect(status);
+        assert_eq!(answer.headers.contains_key(SHARED), is_shared, "{answer:?}");
+        assert!(
+            !answer
+                .headers
+                .contains_key("access-control-allow-credentials")
+        );
+    }
+    let machine: Value = root.get("/machines").await.json();
+    let listed = machine.as_array().into_iter().flatten();
+    let module = listed
+        .filter(|it| it["machine"] == "notes")
+        .find_map(|it| it["module"].as_str());
+    root.send(Method::DELETE, "/machines/notes", "")
+        .await
+        .expect(200);
+    root.put(&format!(
+        "/machines/notes?module={}",
+        module.expect("a module")
+    ))
+    .await
+    .expect(201);
+    assert_eq!(root.get("/machines/notes/origins").await.text(), "[]");
+}

@@ -1,0 +1,22 @@
+import { command, query, refuse, service, t, table } from "rkv";
+
+const notes = table("notes", { row: { author: t.string, text: t.string }, key: ["author"] });
+
+export default service({
+  name: "notes",
+  tables: [notes],
+  commands: {
+    post: command({ text: t.string }, (tx, { text }) => {
+      tx.insert(notes, { author: tx.caller, text });
+      return tx.caller;
+    }).allow("users"),
+    taken: command({}, () => refuse(10, "taken", { seat: 7 })).allow("anyone"),
+    broken: command({}, () => {
+      throw new Error("a secret");
+    }).allow("anyone"),
+    closed: command({}, () => {}),
+  },
+  queries: {
+    me: query({}, (db) => `${db.caller} ${db.claims.email ?? "-"}`).allow("anyone"),
+  },
+});
