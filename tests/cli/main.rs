@@ -3,6 +3,7 @@
 mod answers;
 mod browse;
 mod documents;
+mod end_users;
 mod flags;
 mod fsm;
 mod machine_verbs;

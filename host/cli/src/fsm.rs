@@ -73,6 +73,7 @@ fn raw_request(old: WithMachine<RawMessage>) -> Named<Request> {
         raw: args.message,
         file: args.file,
         watch: false,
+        subject: None,
     };
     Named { name, args }
 }

@@ -22,6 +22,7 @@ mod connection;
 mod context;
 mod daemon;
 mod dev;
+mod end_users;
 mod fsm;
 mod held;
 mod input;
@@ -200,6 +201,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
             ca::run(&client, output, step, connection.settings.cert.as_deref()).await
         }
         Command::Token(token) => users::token(&client, output, token).await,
+        Command::Issuer(issuer) => end_users::issuer(&client, output, issuer).await,
         Command::Api { method, path, body } => cluster::api(&client, &method, &path, body).await,
         // Handled above.
         Command::Context(_)

@@ -54,11 +54,13 @@ impl Output {
     /// Prints why a command failed.
     pub(crate) fn error(self, error: &anyhow::Error) {
         let text = format!("{error:#}");
-        let code = error
-            .downcast_ref::<rkv_client::Error>()
-            .and_then(rkv_client::Error::code);
+        let error = error.downcast_ref::<rkv_client::Error>();
+        let mut json = json!({ "error": text, "code": error.and_then(rkv_client::Error::code) });
+        if let Some(data) = error.and_then(rkv_client::Error::data) {
+            json["data"] = data;
+        }
         match self.json {
-            true => eprintln!("{}", json!({ "error": text, "code": code })),
+            true => eprintln!("{json}"),
             false => eprintln!("rkv: {}", shown(text.as_bytes())),
         }
     }

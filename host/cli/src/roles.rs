@@ -1,5 +1,7 @@
 //! `rkv role`.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, bail};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
@@ -27,6 +29,9 @@ struct RoleView {
     /// Single commands and queries, as `machine/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     commands: Vec<String>,
+    /// The machines in which the role may act for end users, each with its prefix.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    acts: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -155,8 +160,11 @@ impl Grant {
 
     fn path(&self, right: &str) -> anyhow::Result<String> {
         let role = encoded(&self.role);
-        if self.machine.is_some() && right != "call" {
-            bail!("only `call` is for one state machine");
+        if self.machine.is_some() && !["call", "act"].contains(&right) {
+            bail!("only `call` and `act` are for one state machine");
+        }
+        if self.prefix.is_some() && right != "act" {
+            bail!("only `act` has a --prefix");
         }
         if !["read", "write", BOTH].contains(&right) {
             if self.keys.is_some() {
@@ -165,10 +173,12 @@ impl Grant {
             let machine = self.machine.iter();
             let machine = machine.map(|name| format!("?machine={}", encoded(name)));
             let only = self.only.iter().map(|it| format!("&only={}", encoded(it)));
+            let prefix = self.prefix.iter();
+            let prefix = prefix.map(|it| format!("&prefix={}", encoded(it)));
             let right = encoded(right);
             return Ok(format!(
                 "/roles/{role}/rights/{right}{}",
-                machine.chain(only).collect::<String>()
+                machine.chain(only).chain(prefix).collect::<String>()
             ));
         }
         let keys = self.keys.as_ref().context("which keys?")?;
@@ -208,8 +218,10 @@ pub(crate) async fn run(client: &Client, output: Output, role: Role) -> anyhow::
                     let calls = calls.map(|name| format!("call --machine {name}"));
                     let single = role.commands.iter().map(|it| it.replace('/', " --only "));
                     let calls = calls.chain(single.map(|it| format!("call --machine {it}")));
+                    let acts = role.acts.iter();
+                    let acts = acts.map(|(name, it)| format!("act --machine {name} --prefix {it}"));
                     let rights = role.rights.iter().cloned();
-                    let may: Vec<String> = keys.chain(rights).chain(calls).collect();
+                    let may: Vec<String> = keys.chain(rights).chain(calls).chain(acts).collect();
                     format!("{}\t{}", shown(role.name.as_bytes()), may.join(", "))
                 })?;
             }

@@ -109,6 +109,10 @@ pub(crate) async fn whoami(client: &Client, output: Output) -> anyhow::Result<Ou
                 .chain(&me.commands)
                 .map(|it| format!("call\t{}", shown(it.as_bytes()))),
         );
+        lines.extend(me.acts.iter().map(|(machine, prefix)| {
+            let (machine, prefix) = (shown(machine.as_bytes()), shown(prefix.as_bytes()));
+            format!("act\t{machine}\t{prefix}")
+        }));
     }
     output.print(&json, |_| lines.join("\n"))?;
     Ok(Outcome::Done)

@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 
 use crate::Error;
-use crate::error::Problem;
+use crate::error::{Problem, RefusalData};
 use crate::transport::Node;
 
 /// The timeouts of one attempt.
@@ -124,7 +124,13 @@ impl Answer {
     pub(crate) fn problem(&self) -> Option<Problem> {
         let content_type = self.headers.get(header::CONTENT_TYPE)?.as_bytes();
         let is_problem = content_type.starts_with(b"application/problem+json");
-        self.json().ok().filter(|_| is_problem)
+        let mut problem: Problem = self.json().ok().filter(|_| is_problem)?;
+        let RefusalData { data } = self.json().ok()?;
+        if let Some(data) = &data {
+            problem.detail += &format!(" (data: {data})");
+        }
+        problem.failure = problem.failure.map(|it| it.with_data(data));
+        Some(problem)
     }
 }
 

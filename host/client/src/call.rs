@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::answer::{Answer, Limit};
 use crate::failure::{Attempts, Failed};
+use crate::keys::encoded;
 use crate::transport::{Call, Node};
 use crate::{Client, Error};
 
@@ -90,6 +91,10 @@ impl Client {
 
     /// Sends a request until a node has carried it out or refused it.
     pub(crate) async fn call(&self, call: Call, repeat: Repeat) -> Result<Answer, Error> {
+        let call = match &self.subject {
+            Some(subject) => call.header("rkv-act-as", &encoded(subject)),
+            None => call,
+        };
         let nodes = &self.shared.nodes;
         let deadline = Instant::now() + self.timeout + call.extra;
         let (mut pause, mut failures, mut redirects) = (FIRST_PAUSE, 0, 0);

@@ -1,6 +1,7 @@
 //! Errors of requests.
 
 use serde::Deserialize;
+use serde_json::Value;
 
 /// The error code for a retried write that was applied earlier, and whose response the cluster no longer has.
 pub(crate) const ALREADY_APPLIED: &str = "already_applied";
@@ -97,8 +98,42 @@ pub struct Problem {
 pub struct Failure {
     /// An error code that the module defines.
     pub code: u32,
-    /// A human-readable message.
+    /// A human-readable message. If the refusal has [data](Self::data), U+001E and its JSON follow the
+    /// [text](Self::text), as the module has written them.
     pub message: String,
+}
+
+/// JSON never has this character. A field for the data would break callers that construct or destructure a [`Failure`].
+const SEPARATOR: char = '\u{1e}';
+
+/// The data of a refusal, which a node sends apart from its message.
+#[derive(Deserialize)]
+pub(crate) struct RefusalData {
+    pub(crate) data: Option<Value>,
+}
+
+impl Failure {
+    /// The message without the data.
+    pub fn text(&self) -> &str {
+        self.parts().map_or(self.message.as_str(), |it| it.0)
+    }
+
+    /// The data that a service has added to its refusal.
+    pub fn data(&self) -> Option<Value> {
+        self.parts().map(|it| it.1)
+    }
+
+    fn parts(&self) -> Option<(&str, Value)> {
+        let (text, json) = self.message.rsplit_once(SEPARATOR)?;
+        Some((text, serde_json::from_str(json).ok()?))
+    }
+
+    pub(crate) fn with_data(mut self, data: Option<Value>) -> Self {
+        if let Some(data) = data {
+            self.message += &format!("{SEPARATOR}{data}");
+        }
+        self
+    }
 }
 
 fn what_is_known(reason: &str) -> &'static str {
@@ -113,6 +148,14 @@ impl Error {
     /// result is unknown, such as whether the conditions of a transaction held.
     pub fn is_applied(&self) -> bool {
         matches!(self, Self::Unknown { reason, .. } if reason == RESPONSE_GONE)
+    }
+
+    /// The data that a service has added to its refusal.
+    pub fn data(&self) -> Option<Value> {
+        match self {
+            Self::Refused { problem, .. } => problem.failure.as_ref()?.data(),
+            _ => None,
+        }
     }
 
     /// The code of a refusal, such as `no_such_key`.

@@ -16,6 +16,7 @@
 //! - [`machine`]: modules and dry runs
 //! - [`switch`]: activations and rollbacks
 //! - [`machines`]: several state machines in one cluster
+//! - [`end_users`]: issuers, allowed origins, and calls on behalf of an end user
 //! - [`worker`]: processing events, and resuming after a restart
 //! - [`cluster`]: members, health, backups, upgrades
 //! - [`remedy`]: what a node advises when it refuses a request
@@ -27,6 +28,7 @@ mod call;
 pub mod cluster;
 mod commands;
 mod compiling;
+pub mod end_users;
 mod error;
 mod failure;
 mod identity;
@@ -90,6 +92,8 @@ pub struct Client {
     finds_members: bool,
     /// The state machine for commands, queries and events. `None` for the main one.
     machine: Option<Arc<str>>,
+    /// The end user for whom the client acts.
+    subject: Option<Arc<str>>,
     adviser: Option<remedy::Adviser>,
 }
 
@@ -151,6 +155,7 @@ impl Client {
             is_single_round: false,
             finds_members: true,
             machine: None,
+            subject: None,
             adviser: None,
         })
     }

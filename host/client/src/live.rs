@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::commands::parse;
+use crate::error::RefusalData;
 use crate::keys::{encoded, to_json};
 use crate::stream::{Item, Stream};
 use crate::transport::Call;
@@ -56,7 +57,11 @@ impl LiveQuery {
             };
             let result = match &event.kind[..] {
                 "result" => Ok(Bytes::from(event.data)),
-                "refused" => Err(self.stream.parse(&event)?),
+                "refused" => {
+                    let failure: Failure = self.stream.parse(&event)?;
+                    let RefusalData { data } = self.stream.parse(&event)?;
+                    Err(failure.with_data(data))
+                }
                 // A kind that newer nodes may send.
                 _ => continue,
             };

@@ -76,6 +76,9 @@ pub struct Me {
     /// Single commands and queries that it may call, as `machine/name`.
     #[serde(default)]
     pub commands: Vec<String>,
+    /// The machines in which it may act for end users, each with the prefix of their names.
+    #[serde(default)]
+    pub acts: BTreeMap<String, String>,
     /// The caller's rights on ranges of keys.
     pub keys: Vec<Permission>,
 }

@@ -195,6 +195,8 @@ pub struct Function {
     pub arguments: Value,
     /// The type of its result.
     pub result: Value,
+    /// `users` if it is open to end users, or `anyone` if also to visitors.
+    pub allow: Option<String>,
 }
 
 /// A background job that processes all rows of a table in steps.

@@ -12,6 +12,7 @@ use rkv_client::machines::Limits;
 use rkv_client::switch::Options;
 
 use super::data;
+use super::end_users::Origins;
 use super::relay::Relay;
 
 #[derive(Debug, Subcommand)]
@@ -59,6 +60,10 @@ pub(crate) enum Machine {
     Describe(Name),
     /// Print a typed client for a service, as one file without dependencies
     Client(Named<Generate>),
+    /// Show or set the origins whose pages may call a service
+    ///
+    /// A page reaches only the functions with `allow`. Setting origins needs authentication to be on.
+    Origins(Named<Origins>),
     /// Print the rows of a service's table, one line of JSON each
     Rows(Named<data::Rows>),
     /// Add a row to a service's table, or replace the row with the same key
@@ -223,6 +228,9 @@ pub(crate) struct Request {
     /// Print the result of a service's query again whenever it changes
     #[arg(long, conflicts_with_all = ["raw", "file"])]
     pub(crate) watch: bool,
+    /// Call as the end user PREFIX:SUBJECT. Needs the right `act`, which has the prefix. Root's prefix is `user`
+    #[arg(long = "as", value_name = "SUBJECT", conflicts_with_all = ["raw", "file"])]
+    pub(crate) subject: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]

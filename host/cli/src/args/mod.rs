@@ -3,6 +3,7 @@
 mod ca;
 mod cluster;
 pub(crate) mod data;
+mod end_users;
 mod fsm;
 mod help;
 mod keys;
@@ -23,6 +24,7 @@ use crate::syntax::Syntax;
 
 pub(crate) use ca::Ca;
 pub(crate) use cluster::{Node, Upgrade};
+pub(crate) use end_users::{Issuer, Origins};
 pub(crate) use fsm::{Fsm, RawMessage, WithMachine};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
 pub(crate) use machine::{Add, Call, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
@@ -311,6 +313,9 @@ pub(crate) enum Command {
     /// List, create and revoke tokens for programs
     #[command(subcommand)]
     Token(Token),
+    /// List, add and remove the login providers of end users
+    #[command(subcommand)]
+    Issuer(Issuer),
     /// Send any request of the HTTP API
     Api {
         /// GET, PUT, POST, PATCH or DELETE

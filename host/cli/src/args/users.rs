@@ -101,17 +101,25 @@ pub(crate) enum Role {
 pub(crate) struct Grant {
     /// The name of the role
     pub(crate) role: String,
-    /// `read`, `write` or `readwrite` for keys; `call`, `members` or `modules`
+    /// `read`, `write` or `readwrite` for keys; `call`, `act`, `members` or `modules`
     pub(crate) right: String,
     /// A key, or a prefix followed by `*`
     #[arg(required_if_eq_any([("right", "read"), ("right", "write"), ("right", "readwrite")]))]
     pub(crate) keys: Option<String>,
-    /// For `call`: only this state machine [default: all]
-    #[arg(long, value_name = "NAME", conflicts_with = "keys")]
+    /// For `call`: only this state machine [default: all]. For `act`: the machine for whose end users the role may act
+    #[arg(
+        long,
+        value_name = "NAME",
+        conflicts_with = "keys",
+        required_if_eq("right", "act")
+    )]
     pub(crate) machine: Option<String>,
     /// With --machine: only these commands and queries of a service, separated by commas
     #[arg(long, value_name = "NAMES", requires = "machine")]
     pub(crate) only: Option<String>,
+    /// For `act`: a service sees the end users as PREFIX:SUBJECT [default: user]
+    #[arg(long, requires = "machine", conflicts_with = "only")]
+    pub(crate) prefix: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

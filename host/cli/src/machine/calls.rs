@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rkv_client::live::Update;
 use rkv_client::tables::Schema;
-use rkv_client::{Client, Error, Failure};
+use rkv_client::{Client, Error};
 use serde_json::json;
 
 use super::tables::print_json;
@@ -15,6 +15,7 @@ use crate::output::{Output, shown, while_read};
 
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
     let body = body(&call.request)?;
+    let client = &caller(client, &call.request);
     let Some(function) = &call.request.function else {
         let response = output.response(match call.deletes {
             true => client.apply_deletion(body).await,
@@ -25,17 +26,37 @@ pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow:
     if call.request.watch {
         return watch(client, output, function, body).await;
     }
-    let schema: Schema = client.schema().await.map_err(suggest_raw)?;
-    let result = match schema.queries.contains_key(function) {
-        true => Some(client.ask_bytes(function, body).await?),
+    let answer = if call.request.subject.is_some() {
+        // An end user may not read the schema. To it, a command looks like a closed query.
+        match client.ask_bytes(function, body.clone()).await {
+            Err(error) if error.code() == Some("permission_denied") => None,
+            answer => Some(answer?),
+        }
+    } else {
+        let schema: Schema = client.schema().await.map_err(suggest_raw)?;
+        match schema.queries.contains_key(function) {
+            true => Some(client.ask_bytes(function, body.clone()).await?),
+            false => None,
+        }
+    };
+    let result = match answer {
+        Some(answer) => Some(answer),
         // For an unknown name, the node's error lists the commands and queries.
-        false => output.response(client.command_bytes(function, body).await)?,
+        None => output.response(client.command_bytes(function, body).await)?,
     };
     result.map_or(Ok(()), |result| print_result(output, &result))
 }
 
+fn caller(client: &Client, request: &Request) -> Client {
+    match &request.subject {
+        Some(subject) => client.as_end_user(subject),
+        None => client.clone(),
+    }
+}
+
 pub(super) async fn query(client: &Client, output: Output, request: Request) -> anyhow::Result<()> {
     let body = body(&request)?;
+    let client = &caller(client, &request);
     let Some(function) = &request.function else {
         return print_raw(&client.query_bytes(body).await?);
     };
@@ -60,14 +81,18 @@ async fn watch(
             match (result.as_deref().map(String::from_utf8_lossy), output.json) {
                 (Ok(json), false) => print_json(&json)?,
                 (Ok(json), true) => print_json(&format!(r#"{{"index":{index},"result":{json}}}"#))?,
-                (Err(Failure { code, message }), false) => {
-                    eprintln!("rkv: refused: {} (code {code})", shown(message.as_bytes()))
+                (Err(failure), false) => {
+                    let data = failure.data().map(|it| format!(" (data: {it})"));
+                    let (text, code) = (failure.text(), failure.code);
+                    let text = format!("{text} (code {code}){}", data.unwrap_or_default());
+                    eprintln!("rkv: refused: {}", shown(text.as_bytes()));
                 }
-                (Err(Failure { code, message }), true) => {
-                    print_json(
-                        &json!({ "index": index, "refused": { "code": code, "message": message } })
-                            .to_string(),
-                    )?;
+                (Err(failure), true) => {
+                    let mut refused = json!({ "code": failure.code, "message": failure.text() });
+                    if let Some(data) = failure.data() {
+                        refused["data"] = data;
+                    }
+                    print_json(&json!({ "index": index, "refused": refused }).to_string())?;
                 }
             }
         }

@@ -31,7 +31,9 @@ fn text(schema: &Schema) -> String {
             let result = Some(type_of(&function.result)).filter(|it| it != "null");
             let result = result.map(|it| format!(" -> {it}")).unwrap_or_default();
             let arguments = fields(&function.arguments).join(", ");
-            lines.push(format!("{kind} {name}({arguments}){result}"));
+            let allow = function.allow.as_ref().map(|it| format!(" [allows {it}]"));
+            let allow = allow.unwrap_or_default();
+            lines.push(format!("{kind} {name}({arguments}){result}{allow}"));
             lines.extend(function.doc.lines().map(|line| format!("  {line}")));
         }
     }

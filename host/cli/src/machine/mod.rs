@@ -80,7 +80,12 @@ pub(crate) async fn run(
         }
         Machine::Relay(Named { name, args }) => relay::run(&client_of(&name), &args).await?,
         Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
-        Machine::Client(Named { name, .. }) => client::print(&client_of(&name), &name).await?,
+        Machine::Client(Named { name, args }) => {
+            client::print(&client_of(&name), &name, args.react).await?;
+        }
+        Machine::Origins(Named { name, args }) => {
+            crate::end_users::origins(&client_of(&name), output, &args).await?;
+        }
         Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,
         Machine::Put(Named { name, args }) => return data::put(&client_of(&name), args).await,
         Machine::Delete(Named { name, args }) => {

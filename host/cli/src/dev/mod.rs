@@ -1,5 +1,7 @@
 //! `rkv module dev`: runs a module on a temporary node, and reloads it whenever a file is saved.
 
+mod access;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,6 +26,7 @@ use crate::machine::{dry_run, streams, switch};
 use crate::output::{Output, shown};
 use crate::progress::Step;
 use crate::{Outcome, script};
+use access::Access;
 
 /// How often the files are polled for changes.
 const INTERVAL: Duration = Duration::from_millis(300);
@@ -78,12 +81,16 @@ async fn develop(
         let machine = shown(machine.as_bytes());
         eprintln!("it is the state machine {machine}, beside the keys");
     }
-    eprintln!("{source_name} runs. For other shells: export RKV_ENDPOINTS={addr}");
-    let client = Client::connect(&addr)?.machine(&machine);
+    let mut access = Access::new(addr, machine)?;
+    if let Err(error) = access.update().await {
+        output.error(&error);
+    }
+    eprintln!("{source_name} runs. For other shells: {}", access.export());
+    let client = access.client.clone();
     tokio::select! {
         result = follow(log) => result,
         result = streams::events(&client, output, "", None) => result,
-        () = renew(&client, &machine, output, source, &mut seen) => Ok(()),
+        () = renew(&mut access, output, source, &mut seen) => Ok(()),
     }
 }
 
@@ -191,11 +198,16 @@ async fn follow(mut log: Log) -> anyhow::Result<()> {
 }
 
 /// Reloads the module whenever a file changes.
-async fn renew(client: &Client, machine: &str, output: Output, source: &Path, seen: &mut Files) {
+async fn renew(access: &mut Access, output: Output, source: &Path, seen: &mut Files) {
     loop {
         changed(source, seen).await;
-        if let Err(error) = take(client, machine, output, source).await {
+        if let Err(error) = take(&access.client, &access.machine, output, source).await {
             output.error(&error);
+        }
+        match access.update().await {
+            Ok(true) => eprintln!("other shells now need: {}", access.export()),
+            Ok(false) => {}
+            Err(error) => output.error(&error),
         }
     }
 }

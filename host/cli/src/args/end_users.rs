@@ -1,0 +1,52 @@
+//! Arguments of `rkv issuer` and `rkv machine origins`.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Issuer {
+    /// List the issuers with their URLs, audiences, machines, claims and keys
+    Ls,
+    /// Accept the tokens of a login provider
+    ///
+    /// Its end users can call only the functions with `allow`. Needs authentication to be on. Repeat the command with
+    /// the same name and URL to replace the other settings.
+    Add(NewIssuer),
+    /// Remove an issuer. Its tokens and their live queries end
+    Rm {
+        /// The name of the issuer
+        name: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct NewIssuer {
+    /// A name for the issuer. A service sees its end users as NAME:SUBJECT
+    pub(crate) name: String,
+    /// The `iss` of the tokens. The nodes fetch the keys from there by OIDC discovery
+    #[arg(long, value_name = "URL")]
+    pub(crate) issuer: String,
+    /// The `aud` or `azp` of the tokens
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) audience: String,
+    /// The machines that the end users may call, separated by commas. Can be repeated
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', required = true)]
+    pub(crate) machine: Vec<String>,
+    /// The claims that a service sees, separated by commas. Can be repeated
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) claims: Vec<String>,
+    /// A file with the public keys as a JWK set, instead of discovery. `-` is standard input
+    #[arg(long, value_name = "FILE")]
+    pub(crate) jwks: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Origins {
+    /// The new origins, each as SCHEME://HOST or SCHEME://HOST:PORT. They replace the present ones
+    #[arg(value_name = "ORIGIN")]
+    pub(crate) origins: Vec<String>,
+    /// Remove all origins
+    #[arg(long, conflicts_with = "origins")]
+    pub(crate) clear: bool,
+}

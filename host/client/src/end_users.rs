@@ -1,0 +1,145 @@
+//! End users of services: the issuers of their tokens, the origins of their pages, and calls on their behalf.
+
+use std::sync::Arc;
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::call::Repeat;
+use crate::keys::{encoded, to_json};
+use crate::transport::Call;
+use crate::{Client, Error};
+
+/// A login provider whose tokens identify end users.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Issuer {
+    /// The prefix of the names of its end users.
+    pub name: String,
+    /// The `iss` of its tokens.
+    pub issuer: String,
+    /// The `aud` or `azp` of its tokens.
+    pub audience: String,
+    /// The machines that its end users may call.
+    pub machines: Vec<String>,
+    /// The claims that a service sees.
+    pub claims: Vec<String>,
+    /// Whether the nodes fetch its keys by OIDC discovery.
+    pub discovery: bool,
+    /// The keys that sign its tokens.
+    pub keys: Vec<Key>,
+}
+
+/// A public key of an issuer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Key {
+    /// Its id, or empty.
+    pub kid: String,
+    /// `RS256`, `ES256` or `EdDSA`.
+    pub alg: String,
+}
+
+/// The settings for [`Client::add_issuer`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NewIssuer {
+    issuer: String,
+    audience: String,
+    machines: Vec<String>,
+    claims: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwks: Option<Value>,
+}
+
+impl NewIssuer {
+    /// Accepts the tokens with this `iss`, and this `aud` or `azp`, in these machines.
+    pub fn new(
+        issuer: impl Into<String>,
+        audience: impl Into<String>,
+        machines: Vec<String>,
+    ) -> Self {
+        Self {
+            issuer: issuer.into(),
+            audience: audience.into(),
+            machines,
+            claims: Vec::new(),
+            jwks: None,
+        }
+    }
+
+    /// The claims that a service sees.
+    #[must_use]
+    pub fn claims(self, claims: Vec<String>) -> Self {
+        Self { claims, ..self }
+    }
+
+    /// A fixed JWK set, instead of OIDC discovery.
+    #[must_use]
+    pub fn jwks(self, set: Value) -> Self {
+        let jwks = Some(set);
+        Self { jwks, ..self }
+    }
+}
+
+fn put(target: String, body: &impl Serialize) -> Call {
+    Call {
+        method: Method::PUT,
+        ..Call::post(target, to_json(body))
+    }
+}
+
+impl Client {
+    /// Returns a client that calls as the end user `PREFIX:subject`. It needs the right `act`, which has the prefix. It
+    /// reaches only the functions that allow end users.
+    #[must_use]
+    pub fn as_end_user(&self, subject: &str) -> Self {
+        Self {
+            subject: Some(Arc::from(subject)),
+            ..self.clone()
+        }
+    }
+
+    /// The issuers of the cluster. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn issuers(&self) -> Result<Vec<Issuer>, Error> {
+        self.get_json("/issuers").await
+    }
+
+    /// Adds an issuer, or replaces the settings of the one with this name and URL. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`]. The cluster refuses while authentication is off.
+    pub async fn add_issuer(&self, name: &str, settings: &NewIssuer) -> Result<Issuer, Error> {
+        let call = put(format!("/issuers/{}", encoded(name)), settings);
+        self.call(call, Repeat::Unsafe).await?.json()
+    }
+
+    /// Removes an issuer. Its tokens and their live queries end. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn remove_issuer(&self, name: &str) -> Result<(), Error> {
+        let call = Call::new(Method::DELETE, format!("/issuers/{}", encoded(name)));
+        self.call(call, Repeat::Unsafe).await.map(drop)
+    }
+
+    /// The origins whose pages may call this client's [state machine](Self::machine). Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn origins(&self) -> Result<Vec<String>, Error> {
+        self.get_json(&self.named("origins")).await
+    }
+
+    /// Replaces the [origins](Self::origins). Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`]. The cluster accepts only an empty list while authentication is off.
+    pub async fn set_origins(&self, origins: &[String]) -> Result<(), Error> {
+        let call = put(self.named("origins"), &origins);
+        self.call(call, Repeat::Unsafe).await.map(drop)
+    }
+}
