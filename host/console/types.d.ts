@@ -46,6 +46,8 @@ type Me = {
   machines: string[];
   /** Single commands and queries, as `machine/name`. */
   commands?: string[];
+  /** The prefix for each machine in which it may act for end users. */
+  acts?: Record<string, string>;
   keys: Permission[];
 };
 
@@ -56,6 +58,18 @@ type Role = {
   machines: string[];
   /** Single commands and queries, as `machine/name`. */
   commands?: string[];
+  /** The prefix for each machine in which it may act for end users. */
+  acts?: Record<string, string>;
+};
+
+type Issuer = {
+  name: string;
+  issuer: string;
+  audience: string;
+  machines: string[];
+  claims: string[];
+  discovery: boolean;
+  keys: { kid: string; alg: string }[];
 };
 
 type Member = { id: number; addr: string; http_addr: string; role: string };
@@ -192,7 +206,7 @@ type Schema = {
       indexes: Record<string, { fields: string[]; unique: boolean; timer: boolean; nulls?: boolean }>;
     }
   >;
-  commands: Record<string, { doc: string; arguments: Type }>;
+  commands: Record<string, { doc: string; arguments: Type; allow?: "users" | "anyone" }>;
   queries: Schema["commands"];
   types: Record<string, Type>;
   jobs: Job[];

@@ -86,5 +86,6 @@ def screens(lease, quota):
         ("users", "access", "Set password"),
         ("roles", "access?tab=roles", "readwrite sessions/*"),
         ("tokens", "access?tab=tokens", "in 90 days"),
+        ("issuers", "access?tab=issuers", "No issuers yet"),
         ("backup", "backup", "The file contains secrets"),
     ]

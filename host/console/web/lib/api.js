@@ -15,7 +15,7 @@ const RETRY_MS = 700;
 export const identity = { authorization: "", onRefused: () => {} };
 
 export class ApiError extends Error {
-  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, remedy?: Remedy, request_id?: string, failure?: { code: number } }} problem */
+  /** @param {{ detail: string, status?: number, code?: string, retryable?: boolean, outcome?: string, remedy?: Remedy, request_id?: string, failure?: { code: number }, data?: unknown }} problem */
   constructor(problem) {
     const advice = adviceFor(problem.remedy);
     // Keep the node's own advice if the console has none.
@@ -24,6 +24,7 @@ export class ApiError extends Error {
     this.status = problem.status ?? 0;
     this.code = problem.code ?? "";
     this.moduleCode = problem.failure?.code;
+    this.data = problem.data;
     this.retryable = problem.retryable ?? false;
     this.outcome = problem.outcome;
     this.requestId = problem.request_id;

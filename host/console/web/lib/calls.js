@@ -429,6 +429,16 @@ export const setRight = (gives, role, right, machine = "", only = "") =>
     role,
     right,
   );
+/** @param {boolean} gives @param {string} role @param {string} machine @param {string} prefix */
+export const setActing = (gives, role, machine, prefix = "") =>
+  call(
+    gives ? "PUT" : "DELETE",
+    ["roles", role, "rights", "act"],
+    { machine: fromText(machine), prefix: fromText(prefix) || undefined },
+    ["role", gives ? "grant" : "revoke", `--machine=${machine}`, ...flagIf(`--prefix=${prefix}`, prefix)],
+    role,
+    "act",
+  );
 export const tokens = () => call("GET", ["tokens"], {}, ["token", "ls"]);
 /** @param {string} user @param {string} name @param {string} ttl */
 export const addToken = (user, name, ttl) =>
@@ -443,3 +453,34 @@ export const addToken = (user, name, ttl) =>
 /** @param {string} user @param {string} name */
 export const revokeToken = (user, name) =>
   call("DELETE", ["tokens"], { user: fromText(user), name: fromText(name) }, ["token", "rm"], user, name);
+
+// End users
+
+export const issuers = () => call("GET", ["issuers"], {}, ["issuer", "ls"]);
+/**
+ * With keys, it is shown as `rkv api`, because `--jwks` takes a file.
+ * @param {string} name
+ * @param {Pick<Issuer, "issuer" | "audience" | "machines" | "claims"> & { jwks?: unknown }} settings
+ * @returns {Call}
+ */
+export function addIssuer(name, settings) {
+  const { issuer, audience, machines, claims, jwks } = settings;
+  const flags = [`--issuer=${issuer}`, `--audience=${audience}`, `--machine=${machines}`];
+  const words = ["issuer", "add", ...flags, ...flagIf(`--claims=${claims}`, claims.length)];
+  return {
+    ...call("PUT", ["issuers", name], {}, jwks === undefined ? words : undefined, name),
+    body: fromText(JSON.stringify(settings)),
+  };
+}
+/** @param {string} name */
+export const removeIssuer = (name) => call("DELETE", ["issuers", name], {}, ["issuer", "rm"], name);
+/** @param {string} machine */
+export const origins = (machine) => call("GET", ["machines", machine, "origins"], {}, ["machine", "origins"], machine);
+/** @param {string} machine @param {string[]} list @returns {Call} */
+export function setOrigins(machine, list) {
+  const words = ["machine", "origins", ...flagIf("--clear", !list.length)];
+  return {
+    ...call("PUT", ["machines", machine, "origins"], {}, words, machine, ...list),
+    body: fromText(JSON.stringify(list)),
+  };
+}

@@ -156,3 +156,9 @@ export function protobuf(bytes, depth = 0) {
   }
   return lines.join("\n");
 }
+
+/**
+ * The items of a list with commas or white space.
+ * @param {string} text
+ */
+export const wordsOf = (text) => text.split(/[\s,]+/).filter(Boolean);

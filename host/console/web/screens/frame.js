@@ -51,6 +51,7 @@ const RIGHTS_MS = 5000;
 function showRights(me) {
   const keys = me.keys.map((it) => h("div", "", `${it.access} `, h("code", "", rangeText(it))));
   const others = [...me.rights, ...[...me.machines, ...(me.commands ?? [])].map((name) => `call ${name}`)];
+  for (const [machine, prefix] of Object.entries(me.acts ?? {})) others.push(`act ${machine} as ${prefix}`);
   tell(
     `Signed in as ${me.user}`,
     facts([

@@ -194,6 +194,7 @@ export function problem(error, ...actions) {
       "",
       message.replace(/^[a-z](?![\w-]*[_/.=])/, (letter) => letter.toUpperCase()),
     ),
+    known.data !== undefined && h("p", "", "Data: ", h("code", "", JSON.stringify(known.data))),
     known.advice.map((it) => h("p", "", it)),
     missing
       ? h("p", "", "The screen Cluster tells which nodes are missing.")

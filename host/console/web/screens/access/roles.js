@@ -17,6 +17,7 @@ export const ACCESS = [
 /** @type {[string, string][]} */
 const RIGHTS = [
   ["call", "call: send commands and queries to state machines"],
+  ["act", "act: call a service on behalf of its end users"],
   ["members", "members: add and remove nodes, choose the leader"],
   ["modules", "modules: replace modules, which is as much as root"],
 ];
@@ -72,14 +73,26 @@ export async function rolesTab(done) {
       title: `Give ${role} a right`,
       fields: [
         { name: "right", label: "Right", options: RIGHTS },
-        { name: "machine", label: "Only this state machine", hint: "For call. Leave it empty for all." },
+        {
+          name: "machine",
+          label: "Only this state machine",
+          hint: "For call, leave it empty for all. The right act needs one.",
+        },
         {
           name: "only",
           label: "Only these commands and queries",
           hint: "Of a service with tables, separated by commas.",
         },
+        { name: "prefix", label: "Prefix of the end users", hint: "For act. Leave it empty for user." },
       ],
-      calls: ({ right, machine, only }) => [calls.setRight(true, role, right, machine, only.replaceAll(" ", ""))],
+      calls({ right, machine, only, prefix }) {
+        if (right === "act") {
+          if (!machine || only) throw new Error("The right act is for one whole state machine.");
+          return [calls.setActing(true, role, machine, prefix)];
+        }
+        if (prefix) throw new Error("Only the right act has a prefix.");
+        return [calls.setRight(true, role, right, machine, only.replaceAll(" ", ""))];
+      },
       submit: "Grant",
       done: () => done("The right is granted."),
     });
@@ -102,7 +115,7 @@ export async function rolesTab(done) {
     });
 
   /** @param {Role} role */
-  const rightsOf = ({ name, keys, rights, machines, commands: single = [] }) => [
+  const rightsOf = ({ name, keys, rights, machines, commands: single = [], acts = {} }) => [
     ...keys.map((range) => {
       const text = keysOf(range);
       if (text === null)
@@ -116,6 +129,9 @@ export async function rolesTab(done) {
     ...rights.map((right) => granted(name, right, () => calls.setRight(false, name, right))),
     ...machines.map((machine) => granted(name, `call ${machine}`, () => calls.setRight(false, name, "call", machine))),
     ...single.map((it) => granted(name, `call ${it}`, () => calls.setRight(false, name, "call", ...it.split("/")))),
+    ...Object.entries(acts).map(([machine, prefix]) =>
+      granted(name, `act ${machine} as ${prefix}`, () => calls.setActing(false, name, machine)),
+    ),
   ];
   const kind = "quiet";
   const rows = roles.map((role) => [

@@ -1,4 +1,4 @@
-// Whether requests need a user, and the tabs for users, roles and tokens.
+// Whether requests need a user, and the tabs for users, roles, tokens and issuers.
 
 import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
@@ -8,6 +8,7 @@ import { follow, link } from "../../lib/route.js";
 import { refresh, session } from "../../lib/session.js";
 import { ask, tell } from "../../ui/dialog.js";
 import { badge, button, forbidden, loadInto, problem, tabs } from "../../ui/parts.js";
+import { issuersTab } from "./issuers.js";
 import { rolesTab } from "./roles.js";
 import { tokensTab } from "./tokens.js";
 import { usersTab } from "./users.js";
@@ -22,6 +23,7 @@ const TABS = [
   ["users", "Users", usersTab],
   ["roles", "Roles", rolesTab],
   ["tokens", "Tokens", tokensTab],
+  ["issuers", "Issuers", issuersTab],
 ];
 
 /** It needs the user root with the role root, so this makes what is missing of that. */

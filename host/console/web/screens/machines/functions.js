@@ -13,6 +13,9 @@ import { sender } from "./sender.js";
 /** An outbox `mail` has a generated function for each of these, such as `mail_take`. */
 const OUTBOX_VERBS = ["take", "ack", "fail", "retry", "discard", "dead", "backlog"];
 
+/** @param {Schema["commands"][string]} declared */
+const markOf = ({ allow }) => (allow ? `, open to ${allow === "users" ? "end users" : allow}` : "");
+
 /**
  * The field of an argument, and what makes JSON of its text.
  * @param {Schema} schema @param {ReturnType<typeof fieldsOf>[0]} argument @param {number} at
@@ -108,8 +111,8 @@ export async function functions(machine, signal) {
   const schema = await send(calls.schema(machine), { signal });
   /** @type {[string, string][]} */
   const options = [];
-  for (const name of Object.keys(schema.queries)) options.push([name, `${name}: query`]);
-  for (const name of Object.keys(schema.commands)) options.push([name, `${name}: command`]);
+  for (const [name, it] of Object.entries(schema.queries)) options.push([name, `${name}: query${markOf(it)}`]);
+  for (const [name, it] of Object.entries(schema.commands)) options.push([name, `${name}: command${markOf(it)}`]);
   const generated = Object.keys(schema.outboxes ?? {}).flatMap((name) => OUTBOX_VERBS.map((it) => `${name}_${it}`));
   options.sort(([a], [b]) => Number(generated.includes(a)) - Number(generated.includes(b)));
   if (!options.length) return empty("This service has no commands or queries");

@@ -13,6 +13,7 @@ import { ask } from "../../ui/dialog.js";
 import { badge, button, empty, loading, notice, tabs } from "../../ui/parts.js";
 import { callTab } from "./call.js";
 import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
+import { originsTab } from "./origins.js";
 import { shipTab } from "./ship.js";
 import { stateTab } from "./state.js";
 import { isTrouble, tablesTab } from "./tables.js";
@@ -27,6 +28,7 @@ const TABS = [
   ["state", "State", stateTab],
   ["events", "Events", eventsTab],
   ["log", "Log", logTab],
+  ["origins", "Origins", originsTab],
 ];
 
 /** @param {Fsm[]} nodes */
@@ -142,7 +144,9 @@ const detail = (name) =>
     /** @param {Activation | null} active */
     const begin = (active) => {
       const first = hasTables(active) && !forFunction(name) ? "tables" : "versions";
-      const offered = TABS.filter(([id]) => id !== "tables" || !isStore(active));
+      const offered = TABS.filter(([id]) =>
+        id === "origins" ? hasTables(active) : id !== "tables" || !isStore(active),
+      );
       follow(signal, ["tab"], ({ tab }) => {
         const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];
         if (chosen === shown) return;

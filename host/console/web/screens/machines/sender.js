@@ -29,7 +29,8 @@ const liveOutcome = (call, first) =>
       patch(state, badge("good", "Live"));
       const refusal = event === "refused" && JSON.parse(data);
       const detail = refusal && `refused: ${refusal.message} (code ${refusal.code})`;
-      fill(content, refusal ? problem(new ApiError({ detail, code: "refused" })) : answerView(call, fromText(data)));
+      const error = refusal && new ApiError({ detail, code: "refused", data: refusal.data });
+      fill(content, error ? problem(error) : answerView(call, fromText(data)));
     };
     /** @param {unknown} error */
     const fail = (error) =>
