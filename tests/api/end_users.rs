@@ -10,11 +10,18 @@ use crate::issuer::{Issuer, now_seconds};
 use crate::routes;
 use crate::users::{As, OPEN, log_in};
 
-const PAGE: &str = "https://notes.example";
+pub(crate) const PAGE: &str = "https://notes.example";
 
 /// A cluster with authentication, and the services `notes` and `other`. Only `notes` has an issuer and an origin.
 async fn start(nodes: u64) -> (Cluster, Issuer) {
-    let (cluster, issuer) = (Cluster::start(nodes).await, Issuer::start().await);
+    start_with(nodes, &[]).await
+}
+
+pub(crate) async fn start_with(nodes: u64, flags: &[&str]) -> (Cluster, Issuer) {
+    let (cluster, issuer) = (
+        Cluster::start_with(nodes, flags).await,
+        Issuer::start().await,
+    );
     let node = cluster.client(1);
     for machine in ["notes", "other"] {
         node.add_machine(machine, guest("notes-ts"), "").await;
@@ -39,7 +46,7 @@ async fn start(nodes: u64) -> (Cluster, Issuer) {
     (cluster, issuer)
 }
 
-async fn call(node: &Client, headers: &[(&str, &str)], function: &str) -> Answer {
+pub(crate) async fn call(node: &Client, headers: &[(&str, &str)], function: &str) -> Answer {
     let body = if function.ends_with("post") {
         r#"{"text":"a"}"#
     } else {
@@ -67,6 +74,8 @@ async fn only_allowed_functions_answer_end_users_and_visitors() {
             if !is_public {
                 let path = path.replace("/machines/main", "/machines/notes");
                 let answer = node.send_with(method.clone(), &path, headers, "").await;
+                // The socket takes its credentials in a message.
+                let status = if path.ends_with("/live") { 400 } else { status };
                 assert_eq!(answer.status, status, "{method} {path}: {answer:?}");
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
-use hyper::{Request, Version};
+use hyper::{Request, Version, header};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
@@ -246,6 +246,10 @@ impl Server {
                     request.extensions_mut().insert(tls);
                 }
                 request.extensions_mut().insert(peer);
+                // A WebSocket outlives this task, and keeps the slot.
+                if request.headers().contains_key(header::UPGRADE) {
+                    request.extensions_mut().insert(Arc::clone(&established));
+                }
                 if let Some(user) = &user {
                     request.extensions_mut().insert(user.clone());
                 }

@@ -51,6 +51,7 @@ impl Services {
             streams: Streams::start(consensus, Arc::clone(&admin), stop_streams),
             access: Arc::new(Access::new(
                 Arc::clone(consensus),
+                limits,
                 settings.is_member_list_public,
             )),
             admin,

@@ -125,12 +125,13 @@ impl Streams {
         items: impl Stream<Item = T> + Send + 'static,
         last: impl FnOnce(End) -> Option<T> + Send + 'static,
     ) -> BoxStream<'static, T> {
-        let stop = self.stop.clone();
-        let end = async move {
-            stop.cancelled().await;
-            End::Stopping
-        };
-        until(items, end, last)
+        until(items, self.clone().stopped(), last)
+    }
+
+    /// Waits until this node stops.
+    pub(crate) async fn stopped(self) -> End {
+        self.stop.cancelled().await;
+        End::Stopping
     }
 
     /// Yields `items` until this node stops, becomes unhealthy, or has had no leader for `leader_timeout`. `last`

@@ -3,6 +3,7 @@
 mod error;
 mod initial_cluster;
 mod invitation;
+mod network;
 mod store_flags;
 mod tls;
 mod tls_protocols;
@@ -15,6 +16,7 @@ use crate::NodeId;
 pub use error::ConfigError;
 pub use initial_cluster::{AllowedNames, InitialCluster, JoinProof, is_node_name, peer_address};
 pub use invitation::Invitation;
+pub use network::Network;
 pub use store_flags::{Retention, StoreFlags, milliseconds};
 pub use tls::{ClientTls, TlsClients, TlsFiles};
 pub use tls_protocols::{TlsProtocols, TlsVersion, cipher_suite};
@@ -98,6 +100,10 @@ pub struct RequestLimits {
     pub max_in_flight: usize,
     /// The maximum number of clients that receive events. Otherwise 429.
     pub max_event_listeners: usize,
+    /// The requests per second of one end user, or of the visitors at one address. Otherwise 429.
+    pub max_caller_rate: usize,
+    /// The proxies whose `X-Forwarded-For` tells the address of a visitor.
+    pub trusted_proxies: Vec<Network>,
     /// The maximum total size of the etcd API's answers in flight, in bytes. Depends on the memory
     /// of this node.
     pub max_answer_bytes: usize,
@@ -295,6 +301,7 @@ impl Config {
         for (flag, zero) in [
             ("--max-in-flight", limits.max_in_flight == 0),
             ("--max-event-listeners", limits.max_event_listeners == 0),
+            ("--max-caller-rate", limits.max_caller_rate == 0),
             ("--max-key-bytes", limits.max_key_bytes == 0),
             ("--request-timeout-ms", limits.request_timeout.is_zero()),
             ("--head-timeout-ms", limits.head_timeout.is_zero()),

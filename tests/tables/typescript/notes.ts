@@ -14,9 +14,13 @@ export default service({
     broken: command({}, () => {
       throw new Error("a secret");
     }).allow("anyone"),
+    spin: command({}, () => {
+      for (;;) {}
+    }).allow("anyone"),
     closed: command({}, () => {}),
   },
   queries: {
+    mine: query({}, (db) => db.get(notes, db.caller)?.text ?? refuse(11, "none")).allow("users"),
     me: query({}, (db) => `${db.caller} ${db.claims.email ?? "-"}`).allow("anyone"),
   },
 });

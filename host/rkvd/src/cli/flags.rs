@@ -14,7 +14,7 @@ use crate::telemetry::{self, LogFormat};
 use rkv_types::NodeId;
 use rkv_types::config::{
     self, ClientTls, Config, ConfigError, Invitation, JoinProof, MAX_KEY_BYTES, MAX_VALUE_BYTES,
-    RaftTiming, RequestLimits, SnapshotPolicy, TlsClients, TlsFiles,
+    Network, RaftTiming, RequestLimits, SnapshotPolicy, TlsClients, TlsFiles,
 };
 
 /// A Raft-replicated store whose state machine is a WebAssembly component.
@@ -275,6 +275,26 @@ pub struct Flags {
     )]
     max_event_listeners: usize,
 
+    /// Limit on the requests per second of one end user, or of the visitors at one address. Their limits on calls in
+    /// progress and on live queries grow with it
+    #[arg(
+        long,
+        env = "RKV_MAX_CALLER_RATE",
+        value_name = "N",
+        default_value_t = 100
+    )]
+    max_caller_rate: usize,
+
+    /// Address or network, such as 10.0.0.0/8, of proxies whose X-Forwarded-For tells the address of a visitor. Can be
+    /// repeated
+    #[arg(
+        long = "trusted-proxy",
+        env = "RKV_TRUSTED_PROXY",
+        value_name = "NETWORK",
+        value_delimiter = ','
+    )]
+    trusted_proxies: Vec<Network>,
+
     /// Interval of progress notifications on idle etcd watches that ask for them
     #[arg(
         long,
@@ -431,6 +451,8 @@ impl Flags {
                 max_module_bytes: self.max_module_bytes,
                 max_in_flight: self.max_in_flight,
                 max_event_listeners: self.max_event_listeners,
+                max_caller_rate: self.max_caller_rate,
+                trusted_proxies: self.trusted_proxies,
                 max_answer_bytes: memory::for_answers(),
                 watch_progress_interval: ms(self.watch_progress_ms),
                 request_timeout: ms(self.request_timeout_ms),

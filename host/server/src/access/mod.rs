@@ -13,11 +13,13 @@ mod freshness;
 mod invitations;
 mod issuers;
 mod jwt;
+mod limits;
 mod logins;
 mod member_list;
 mod outsider;
 mod passwords;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
@@ -25,10 +27,11 @@ use rkv_auth::{Auth, AuthError, Change, Generation, Kind, MEMBER, NewToken, NewU
 use rkv_net::tls::Shown;
 use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use rkv_types::clock;
-use rkv_types::config::is_loopback;
+use rkv_types::config::{Network, RequestLimits, is_loopback};
 use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
+use crate::request::client_address;
 pub(crate) use authorize::{Needs, Part};
 pub(crate) use caller::{Caller, Proof, Refused};
 use credentials::Credentials;
@@ -39,6 +42,8 @@ pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};
 use issuers::Issuers;
 pub(crate) use jwt::keys_of;
+pub(crate) use limits::Held;
+use limits::Limits;
 pub(crate) use logins::LOGIN_MS;
 use logins::Logins;
 use member_list::MemberList;
@@ -98,16 +103,24 @@ pub(crate) struct Access {
     logins: Arc<Logins>,
     issuers: Arc<Issuers>,
     member_list: MemberList,
+    proxies: Vec<Network>,
+    pub(crate) limits: Limits,
 }
 
 impl Access {
-    pub(crate) fn new(consensus: Arc<Consensus>, is_member_list_public: bool) -> Self {
+    pub(crate) fn new(
+        consensus: Arc<Consensus>,
+        limits: &RequestLimits,
+        is_member_list_public: bool,
+    ) -> Self {
         Self {
             logins: Logins::start(&consensus),
             issuers: Issuers::start(&consensus),
             consensus,
             passwords: Passwords::new(),
             member_list: MemberList::new(is_member_list_public),
+            proxies: limits.trusted_proxies.clone(),
+            limits: Limits::new(limits.max_caller_rate, limits.request_timeout),
         }
     }
 
@@ -192,9 +205,26 @@ impl Access {
         caller
     }
 
+    /// The visitor who has sent a request.
+    pub(crate) fn visitor(&self, peer: SocketAddr, headers: &HeaderMap) -> Caller {
+        Caller::visitor(client_address(peer.ip(), headers, &self.proxies))
+    }
+
+    /// Like [`Self::identify`], for a token that is not in a header.
+    pub(crate) async fn of_bearer(&self, token: Option<&str>, machine: &str) -> Caller {
+        let Some(token) = token else {
+            return Caller::Nobody;
+        };
+        let is_enabled = self.auth().enabled || self.current().await.enabled;
+        match is_enabled {
+            true => self.authenticate(token, machine).await,
+            false => Caller::Nobody,
+        }
+    }
+
     /// Identifies the holder of a JWT or of a token of rkv, while authentication is on. This checks no right, and a bad
     /// token gives a caller that fails every check. `machine` chooses among the issuers that match a JWT.
-    pub(crate) async fn authenticate(&self, token: &str, machine: &str) -> Caller {
+    async fn authenticate(&self, token: &str, machine: &str) -> Caller {
         if token.len() > jwt::MAX_TOKEN_BYTES {
             return Caller::BadToken("it is larger than 16 KiB");
         }

@@ -8,7 +8,7 @@ use rkv_auth::{Auth, DEFAULT_PREFIX, PublicKey};
 use rkv_schema::{END_USER, VISITOR};
 use rkv_types::clock;
 
-use super::{Caller, Refused, digest};
+use super::{Caller, Needs, Refused, digest};
 
 const MAX_SUBJECT_BYTES: usize = 255;
 
@@ -165,6 +165,17 @@ impl Caller {
         }
     }
 
+    /// Fails unless its credentials are still valid under `auth`. This checks no right to a function.
+    pub(crate) fn expect_valid(&self, auth: &Auth) -> Result<(), Refused> {
+        let Some(outsider) = self.outsider() else {
+            return self.expect(auth, Needs::User);
+        };
+        match &outsider.basis {
+            Basis::Backend { machine, .. } => outsider.expect_in(auth, machine),
+            Basis::Visitor | Basis::Token { .. } => outsider.expect_token(auth),
+        }
+    }
+
     /// The caller that a module's query gets. It is the same for all visitors, so that they share live queries.
     pub(crate) fn of_queries(&self) -> Option<&str> {
         match self.outsider() {
@@ -181,7 +192,7 @@ mod tests {
     use rkv_schema::Allow;
 
     use super::*;
-    use crate::access::{Needs, Part};
+    use crate::access::Part;
 
     fn visitor(address: &str) -> Caller {
         Caller::visitor(address.parse().unwrap())

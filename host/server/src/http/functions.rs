@@ -15,6 +15,7 @@ use super::machines::{Name, Target};
 use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::tables::{JSON, authorize, schema_of};
+use super::turns::in_turn;
 use crate::access::{Caller, Outsider, Part};
 use crate::machines::{Error, Grant, MAX_LIVE_ARGUMENTS_BYTES, Watched};
 use crate::request::{Problem, RequestId};
@@ -139,9 +140,23 @@ pub(super) async fn command(
 ) -> Result<Response, Problem> {
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the command", limit).await?;
-    let function = (Kind::Command, name.as_str());
-    let call = prepare(&api, api.caller(), &machine, function, &body.bytes).await?;
-    respond(call.grant.apply(call.message, client).await)
+    let own = api.clone();
+    let work = async move {
+        let (caller, function) = (own.caller(), (Kind::Command, name.as_str()));
+        let call = prepare(&own, caller, &machine, function, &body.bytes).await?;
+        let answer = call.grant.apply(call.message, client).await;
+        // Names all of `body`, so that this block keeps its share of the memory for bodies.
+        drop(body);
+        let bytes = answer.as_ref().map_or(0, Bytes::len);
+        own.access.limits.count_response(caller, bytes);
+        respond(answer)
+    };
+    in_turn(&api, api.caller(), work).await
+}
+
+/// The largest arguments of a live query, in bytes.
+pub(super) fn max_live_arguments(api: &Api) -> usize {
+    api.limits.max_body_bytes.min(MAX_LIVE_ARGUMENTS_BYTES)
 }
 
 pub(super) async fn query(
@@ -154,19 +169,24 @@ pub(super) async fn query(
 ) -> Result<Response, Problem> {
     let is_live = parameters.flag("watch")?;
     let (what, limit) = match is_live {
-        true => (
-            "the live query",
-            api.limits.max_body_bytes.min(MAX_LIVE_ARGUMENTS_BYTES),
-        ),
+        true => ("the live query", max_live_arguments(&api)),
         false => ("the query", api.limits.max_body_bytes),
     };
     let body = api.bodies.read(body, what, limit).await?;
     let consistency = parameters.consistency()?;
-    let function = (Kind::Query, name.as_str());
-    let call = prepare(&api, api.caller(), &machine, function, &body.bytes).await?;
     if is_live {
         parameters.exclude(&["consistency"], "watch=true")?;
-        return super::live::stream(&api, &machine, Some(call.watched()), id).await;
     }
-    respond(call.grant.query(call.message, consistency).await)
+    let own = api.clone();
+    let work = async move {
+        let function = (Kind::Query, name.as_str());
+        let call = prepare(&own, own.caller(), &machine, function, &body.bytes).await?;
+        let response = match is_live {
+            true => super::live::stream(&own, &machine, Some(call.watched()), id).await,
+            false => respond(call.grant.query(call.message, consistency).await),
+        };
+        drop(body);
+        response
+    };
+    in_turn(&api, api.caller(), work).await
 }

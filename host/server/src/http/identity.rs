@@ -15,6 +15,10 @@ use crate::request::Problem;
 /// The subject of the end user for whom a backend acts, percent-encoded.
 pub(super) const ACT_AS: HeaderName = HeaderName::from_static("rkv-act-as");
 
+/// Marks a request of a page of an allowed origin.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Foreign;
+
 /// The machine in a path that begins with `/machines/{machine}`. It is not decoded, so an encoded name matches nothing.
 pub(super) fn machine_in(path: &str) -> &str {
     path.split('/').nth(2).unwrap_or_default()
@@ -58,7 +62,7 @@ pub(super) async fn identify(
         && access.auth().enabled
         && let Some(peer) = extensions.get::<SocketAddr>()
     {
-        caller = Caller::visitor(peer.ip());
+        caller = access.visitor(*peer, headers);
     }
     // etcd's methods are not in the route table. `etcd` checks their rights and formats the errors itself.
     let mut allowed = match route {
@@ -66,13 +70,24 @@ pub(super) async fn identify(
             .map_err(|refused| Problem::refused(refused, privilege(route.needs))),
         None => Ok(()),
     };
-    if allowed.is_ok() && is_foreign && caller.outsider().is_none() {
-        let detail = "a page of an allowed origin calls as an end user or a visitor, not as a user of the cluster";
-        let (status, title) = (StatusCode::FORBIDDEN, "Sent for a foreign page");
-        allowed = Err(Problem::new(status, "foreign_page", title, detail).not_applied());
+    if is_foreign {
+        allowed = allowed.and_then(|()| expect_outsider(&caller));
+    }
+    if is_function {
+        allowed = allowed.and_then(|()| access.limits.admit(&caller));
     }
     request.extensions_mut().insert(caller);
     allowed
+}
+
+/// Fails unless a page of an allowed origin may be this caller.
+pub(super) fn expect_outsider(caller: &Caller) -> Result<(), Problem> {
+    if caller.outsider().is_some() {
+        return Ok(());
+    }
+    let detail = "a page of an allowed origin calls as an end user or a visitor, not as a user of the cluster";
+    let (status, title) = (StatusCode::FORBIDDEN, "Sent for a foreign page");
+    Err(Problem::new(status, "foreign_page", title, detail).not_applied())
 }
 
 fn privilege(needs: Needs) -> Option<String> {

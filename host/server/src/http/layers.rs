@@ -8,7 +8,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::browser::{self, BrowserGuard};
-use super::identity::{ACT_AS, identify, machine_in};
+use super::identity::{ACT_AS, Foreign, identify, machine_in};
 use super::route::RouteTable;
 use super::{cors, leader, routes};
 use crate::access::{Access, Caller, Needs};
@@ -108,6 +108,9 @@ pub(super) async fn pass(
         None => None,
     };
     let is_foreign = origin.is_some();
+    if is_foreign {
+        request.extensions_mut().insert(Foreign);
+    }
     let checked = if is_foreign { Ok(()) } else { checked };
     let checked = checked.and_then(|()| content::check(request.method(), request.headers()));
     let checked = checked.and_then(|()| route.map_or(Ok(()), |route| route.check(&request)));
@@ -116,11 +119,12 @@ pub(super) async fn pass(
         true => Monitoring::check(path),
         false => tls.map_or(Ok(()), |tls| tls.check(path)),
     };
+    let is_socket = route.is_some_and(|route| route.is_socket);
     let acts = request.headers().contains_key(ACT_AS);
     let checked = match gate
         .access
         .as_ref()
-        .filter(|access| acts || access.has_users())
+        .filter(|access| !is_socket && (acts || access.has_users()))
     {
         // Boxed to keep the future of the common path small.
         Some(access) if is_private.is_ok() && !is_monitoring => Box::pin(identify(

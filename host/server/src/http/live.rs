@@ -1,4 +1,4 @@
-//! Live queries as server-sent events.
+//! Starts live queries, and sends one as server-sent events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use tokio::time::sleep;
 use super::Api;
 use super::events::{KEEP_ALIVE, expect_fit, failed, serve_with};
 use super::machines::Target;
-use crate::machines::{Error, Watched};
+use crate::access::{Caller, Held};
+use crate::machines::{Error, Results, Watched};
 use crate::request::{Problem, RequestId};
 
 /// The shortest time between two events about the changes of a whole service.
@@ -29,17 +30,22 @@ pub(super) async fn changes(
     stream(&api, &machine, None, id).await
 }
 
-/// Streams the results of a query. Without a query, streams the changes of the service.
-pub(super) async fn stream(
+/// A live query that has started.
+pub(super) struct Subscription {
+    pub(super) results: Results,
+    _held: Option<Held>,
+}
+
+/// Starts a live query, and waits for its first result.
+pub(super) async fn subscribe(
     api: &Api,
+    caller: &Caller,
     machine: &Arc<RaftMachine>,
     query: Option<Watched>,
-    id: RequestId,
-) -> Result<Response, Problem> {
+) -> Result<(Subscription, LiveResult), Problem> {
     expect_fit(api, machine)?;
-    let pause = query.is_none().then_some(CHANGES_INTERVAL);
-    let rights = api.streams.changes();
-    let mut results = api.machines.watch(api.caller(), machine, query).await?;
+    let _held = api.access.limits.hold(caller)?;
+    let mut results = api.machines.watch(caller, machine, query).await?;
     let first = results.next().await?;
     // No change of the rows can fix wrong arguments.
     if let Err(failure) = &first.answer
@@ -47,27 +53,38 @@ pub(super) async fn stream(
     {
         return Err(ReadError::Refused(failure.clone()).into());
     }
-    let mask = Mask(api.caller().outsider().map(|_| id.text.into()));
+    Ok((Subscription { results, _held }, first))
+}
+
+/// Streams the results of a query. Without a query, streams the changes of the service.
+pub(super) async fn stream(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    query: Option<Watched>,
+    id: RequestId,
+) -> Result<Response, Problem> {
+    let pause = query.is_none().then_some(CHANGES_INTERVAL);
+    let rights = api.streams.changes();
+    let (live, first) = subscribe(api, api.caller(), machine, query).await?;
+    let mask = Mask::new(api.caller(), &id.text);
     let first = mask.event(first);
-    let later = stream::unfold(
-        Some((results, rights, mask.clone())),
-        move |open| async move {
-            let (mut results, mut rights, mask) = open?;
-            if let Some(pause) = pause {
-                sleep(pause).await;
-            }
-            let keep_alive = || Event::default().comment("");
-            let next = tokio::select! {
-                result = results.next() => result.map(|it| mask.event(it)),
-                Ok(()) = rights.changed() => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
-                () = sleep(KEEP_ALIVE) => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
-            };
-            Some(match next {
-                Ok(event) => (event, Some((results, rights, mask))),
-                Err(error) => (failed(mask.shown(error.into()).detail()), None),
-            })
-        },
-    );
+    let later = stream::unfold(Some((live, rights, mask.clone())), move |open| async move {
+        let (mut live, mut rights, mask) = open?;
+        let results = &mut live.results;
+        if let Some(pause) = pause {
+            sleep(pause).await;
+        }
+        let keep_alive = || Event::default().comment("");
+        let next = tokio::select! {
+            result = results.next() => result.map(|it| mask.event(it)),
+            Ok(()) = rights.changed() => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
+            () = sleep(KEEP_ALIVE) => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
+        };
+        Some(match next {
+            Ok(event) => (event, Some((live, rights, mask))),
+            Err(error) => (failed(mask.shown(error.into()).detail()), None),
+        })
+    });
     let events = stream::iter([first]).chain(later).map(Ok);
     Ok(serve_with(api, machine, events, move |reason| {
         let problem = Problem::from(ReadError::Quarantined(reason.clone()));
@@ -80,10 +97,14 @@ pub(super) async fn stream(
 
 /// The id of the request, if its caller is an end user or a visitor.
 #[derive(Clone)]
-struct Mask(Option<Arc<str>>);
+pub(super) struct Mask(Option<Arc<str>>);
 
 impl Mask {
-    fn shown(&self, problem: Problem) -> Problem {
+    pub(super) fn new(caller: &Caller, request_id: &str) -> Self {
+        Self(caller.outsider().map(|_| request_id.into()))
+    }
+
+    pub(super) fn shown(&self, problem: Problem) -> Problem {
         match &self.0 {
             Some(request_id) => problem.of_service().masked(request_id),
             None => problem.of_service(),

@@ -46,6 +46,7 @@ fn write(api: &Api) -> Result<String, impl std::error::Error + use<>> {
     );
     api.admin.measure(&mut page);
     api.metrics.write(&mut page);
+    api.access.limits.measure(&mut page);
     page.gauge(
         "rkv_http_event_listeners",
         "Clients that listen to events.",

@@ -75,6 +75,9 @@ fn operation(route: &Route) -> Value {
             },
         },
     });
+    if route.is_socket {
+        operation["responses"]["101"] = json!({ "description": "The WebSocket is open" });
+    }
     if let Some(content) = body(route) {
         operation["requestBody"] = json!({ "content": content });
     }
@@ -227,6 +230,7 @@ pub(super) fn problem() -> Value {
             "outcome": { "type": "string", "enum": ["not_applied", "unknown", "applied"] },
             "leader": text,
             "limit": { "type": "integer" },
+            "retry_after": { "type": "integer" },
             "revision": { "type": "integer" },
             "failure": {
                 "type": "object",

@@ -41,6 +41,8 @@ pub(super) struct Route {
     /// Whether the route responds from this node's view of the cluster, even without a leader. A removed node refuses
     /// it.
     pub(super) is_by_member: bool,
+    /// Whether the route is a WebSocket, whose messages identify the caller. Credentials in the request are ignored.
+    pub(super) is_socket: bool,
 }
 
 impl Route {
@@ -60,6 +62,7 @@ impl Route {
             is_conditional: false,
             is_by_leader: false,
             is_by_member: false,
+            is_socket: false,
         }
     }
 
@@ -78,6 +81,12 @@ impl Route {
     /// A removed node refuses the route.
     pub(super) fn by_member(mut self) -> Self {
         self.is_by_member = true;
+        self
+    }
+
+    /// The handler identifies the caller.
+    pub(super) fn socket(mut self) -> Self {
+        self.is_socket = true;
         self
     }
 

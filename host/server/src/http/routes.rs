@@ -12,7 +12,7 @@ use super::route::{Names, Route, RouteTable};
 use super::{
     Api, activation, backup, certificates, commands, console, end_users, events, functions, health,
     history, join, keys, leases, lists, live, machines, members, metrics, modules, openapi,
-    operator, previous, rows, state, status, tables, txn, users, whoami,
+    operator, previous, rows, socket, state, status, tables, txn, users, whoami,
 };
 use crate::access::Needs;
 use crate::request::{Problem, body, wrong_method};
@@ -176,6 +176,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
         POST "/machines/{machine}/commands/{name}" FUNCTION, &[] => functions::command: "Runs a command of a state machine with tables";
         POST "/machines/{machine}/queries/{name}" FUNCTION, &["consistency", "watch"] => functions::query: "Runs a query of a state machine with tables, once or after each change";
+        GET "/machines/{machine}/live" FUNCTION, &[] => socket::open, socket: "Carries live queries of a service on a WebSocket";
         GET "/machines/{machine}/changes" ROOT, &[] => live::changes: "Streams the log index of a service whenever its state changes";
         GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
         GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
@@ -286,6 +287,7 @@ mod tests {
         let expected = [
             "/machines/{machine}/commands/{name}",
             "/machines/{machine}/queries/{name}",
+            "/machines/{machine}/live",
         ];
         assert_eq!(open.map(|it| it.path).collect::<Vec<_>>(), expected);
     }

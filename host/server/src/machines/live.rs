@@ -104,6 +104,11 @@ impl Results {
         })
     }
 
+    /// Continues with newer credentials of the same caller.
+    pub(crate) fn renew(&mut self, caller: &Caller) {
+        self.caller = caller.clone();
+    }
+
     /// Fails if the caller has lost the right, as far as this node knows.
     pub(crate) fn expect_right(&self) -> Result<(), Refused> {
         let part = match &self.function {
@@ -156,7 +161,7 @@ impl Results {
 }
 
 /// Waits until this time in ms since 1970, or for an hour if that is earlier.
-async fn expiry(expires_ms: Option<u64>) {
+pub(crate) async fn expiry(expires_ms: Option<u64>) {
     let Some(expires_ms) = expires_ms else {
         return std::future::pending().await;
     };

@@ -12,5 +12,5 @@ mod reads;
 pub(crate) use calls::Service;
 pub(crate) use error::Error;
 pub(crate) use grant::Grant;
-pub(crate) use live::{MAX_LIVE_ARGUMENTS_BYTES, Results, Watched};
+pub(crate) use live::{MAX_LIVE_ARGUMENTS_BYTES, Results, Watched, expiry};
 pub(crate) use reads::{Consistency, read, refresh_clocks, wait_for_module};

@@ -2,6 +2,7 @@
 //!
 //! This is the lowest layer of the crate: it imports neither the protocols nor the services.
 
+mod address;
 pub(crate) mod body;
 pub(crate) mod content;
 mod listeners;
@@ -11,6 +12,7 @@ mod problem;
 mod remedy;
 pub(crate) mod tls;
 
+pub(crate) use address::client_address;
 pub(crate) use body::BodyReader;
 pub(crate) use listeners::{Listeners, TooManyListeners};
 pub(crate) use method::wrong_method;

@@ -1,5 +1,7 @@
 //! Errors as RFC 9457 problem documents.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
@@ -10,8 +12,8 @@ use rkv_types::{Failure, NodeInfo};
 
 use super::Remedy;
 
-/// The `Retry-After` of retryable errors, in seconds.
-const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
+/// The `Retry-After` of retryable errors that name no other, in seconds.
+const RETRY_AFTER: u64 = 1;
 
 /// What is known of a write that was not acknowledged.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -60,6 +62,12 @@ struct Document {
     remedy: Option<Remedy>,
     #[serde(skip_serializing_if = "Option::is_none")]
     request_id: Option<String>,
+    /// The seconds to wait before a retry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after: Option<u64>,
+    /// Whether the call has exhausted a limit of its module.
+    #[serde(skip)]
+    is_costly: bool,
 }
 
 impl Problem {
@@ -84,12 +92,28 @@ impl Problem {
             data: None,
             remedy: None,
             request_id: None,
+            retry_after: None,
+            is_costly: false,
         }))
     }
 
     /// What happened, in a sentence.
     pub(crate) fn detail(&self) -> &str {
         &self.0.detail
+    }
+
+    pub(crate) fn status(&self) -> u16 {
+        self.0.status
+    }
+
+    pub(crate) fn is_costly(&self) -> bool {
+        self.0.is_costly
+    }
+
+    /// Records whether the call has exhausted a limit of its module.
+    pub(crate) fn costly(mut self, is_costly: bool) -> Self {
+        self.0.is_costly = is_costly;
+        self
     }
 
     pub(crate) fn is_retryable(&self) -> bool {
@@ -132,6 +156,16 @@ impl Problem {
     pub(crate) fn busy(detail: impl Into<String>) -> Self {
         let status = StatusCode::TOO_MANY_REQUESTS;
         Self::new(status, "overloaded", "Too much in flight", detail).retryable()
+    }
+
+    /// A limit for each caller refuses the request for the time `wait`.
+    pub(crate) fn rate_limited(reason: &str, wait: Duration) -> Self {
+        let seconds = (wait.as_secs_f64().ceil() as u64).max(RETRY_AFTER);
+        let detail = format!("{reason}: try again in {seconds} s");
+        let status = StatusCode::TOO_MANY_REQUESTS;
+        let mut problem = Self::new(status, "rate_limited", "Too many requests", detail);
+        problem.0.retry_after = Some(seconds);
+        problem.retryable().not_applied()
     }
 
     pub(crate) fn not_leader(leader: NodeInfo, detail: String) -> Self {
@@ -272,6 +306,12 @@ impl Problem {
         refusal
     }
 
+    /// The body that a response would have.
+    pub(crate) fn document(mut self, request_id: &str) -> Value {
+        self.0.request_id = Some(request_id.to_owned());
+        json!(self.0)
+    }
+
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response
     /// redirects to the same path there.
     pub(crate) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
@@ -285,7 +325,8 @@ impl Problem {
                 headers.insert(header::LOCATION, location);
             }
         } else if self.0.retryable {
-            headers.insert(header::RETRY_AFTER, RETRY_AFTER);
+            let seconds = self.0.retry_after.unwrap_or(RETRY_AFTER);
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
         }
         let content_type = HeaderValue::from_static("application/problem+json");
         headers.insert(header::CONTENT_TYPE, content_type);

@@ -16,7 +16,7 @@ use tonic::Status;
 use super::{Call, StreamError, decode, line, lines};
 use crate::request::wrong_method;
 
-/// The maximum number of open WebSockets. The connection limit does not count them.
+/// The maximum number of open WebSockets.
 pub(super) const MAX_SOCKETS: usize = 1_024;
 
 /// The number of client messages that can be queued for the service.
