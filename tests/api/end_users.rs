@@ -24,7 +24,8 @@ pub(crate) async fn start_with(nodes: u64, flags: &[&str]) -> (Cluster, Issuer) 
     );
     let node = cluster.client(1);
     for machine in ["notes", "other"] {
-        node.add_machine(machine, guest("notes-ts"), "").await;
+        node.add_machine(machine, guest("notes-ts"), "&fuel=1000000000")
+            .await;
     }
     let settings = json!({ "issuer": issuer.url, "audience": "notes", "machines": ["notes"], "claims": ["email"] });
     let settings = [
