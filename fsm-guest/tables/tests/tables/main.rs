@@ -17,6 +17,7 @@ mod calls;
 mod changes;
 mod conversions;
 mod defaults;
+mod end_users;
 mod finding;
 mod flattened;
 mod flattened_calls;

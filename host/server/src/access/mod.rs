@@ -4,15 +4,22 @@
 //! [`freshness`] decides when this node must first catch up with the log. The required rights are declared in
 //! `http/routes.rs` and `etcd/rights.rs`; `kv/rights.rs` derives the key ranges that a request needs.
 
+mod acting;
 mod authorize;
 mod caller;
 mod credentials;
+mod discovery;
 mod freshness;
 mod invitations;
+mod issuers;
+mod jwt;
+mod limits;
 mod logins;
 mod member_list;
+mod outsider;
 mod passwords;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
@@ -20,20 +27,27 @@ use rkv_auth::{Auth, AuthError, Change, Generation, Kind, MEMBER, NewToken, NewU
 use rkv_net::tls::Shown;
 use rkv_raft::{ClientCommand, Consensus, ProposeError};
 use rkv_types::clock;
-use rkv_types::config::is_loopback;
+use rkv_types::config::{Network, RequestLimits, is_loopback};
 use sha2::{Digest, Sha256};
 
 use crate::audit::{self, Notes};
+use crate::request::client_address;
 pub(crate) use authorize::{Needs, Part};
 pub(crate) use caller::{Caller, Proof, Refused};
 use credentials::Credentials;
 pub(crate) use credentials::remove_from;
+pub(crate) use discovery::discover;
 pub(crate) use freshness::{confirmed, propose_checked};
 pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};
+use issuers::Issuers;
+pub(crate) use jwt::keys_of;
+pub(crate) use limits::Held;
+use limits::Limits;
 pub(crate) use logins::LOGIN_MS;
 use logins::Logins;
 use member_list::MemberList;
+pub(crate) use outsider::Outsider;
 use passwords::Passwords;
 
 /// Why a login or a change of users failed.
@@ -87,16 +101,26 @@ pub(crate) struct Access {
     consensus: Arc<Consensus>,
     passwords: Passwords,
     logins: Arc<Logins>,
+    issuers: Arc<Issuers>,
     member_list: MemberList,
+    proxies: Vec<Network>,
+    pub(crate) limits: Limits,
 }
 
 impl Access {
-    pub(crate) fn new(consensus: Arc<Consensus>, is_member_list_public: bool) -> Self {
+    pub(crate) fn new(
+        consensus: Arc<Consensus>,
+        limits: &RequestLimits,
+        is_member_list_public: bool,
+    ) -> Self {
         Self {
             logins: Logins::start(&consensus),
+            issuers: Issuers::start(&consensus),
             consensus,
             passwords: Passwords::new(),
             member_list: MemberList::new(is_member_list_public),
+            proxies: limits.trusted_proxies.clone(),
+            limits: Limits::new(limits.max_caller_rate, limits.request_timeout),
         }
     }
 
@@ -134,7 +158,9 @@ impl Access {
             Err(Refused::Denied | Refused::Revoked | Refused::Behind) => true,
             Err(Refused::Nobody) => !auth.is_permanent,
             // `identify` has already caught up.
-            Err(Refused::Unknown) => false,
+            Err(Refused::Unknown | Refused::Token(_)) => false,
+            // No right opens a route to an end user.
+            Err(Refused::Closed) => false,
         };
         let allowed = match is_in_doubt {
             true => freshness::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
@@ -148,7 +174,13 @@ impl Access {
     }
 
     /// Identifies the caller from the headers or the client certificate. Returns `Nobody` while authentication is off.
-    pub(crate) async fn identify(&self, headers: &HeaderMap, certified: Option<&Shown>) -> Caller {
+    /// `machine` is the one whose function is called, or empty.
+    pub(crate) async fn identify(
+        &self,
+        headers: &HeaderMap,
+        certified: Option<&Shown>,
+        machine: &str,
+    ) -> Caller {
         let credentials = Credentials::of(headers);
         let mut auth = self.auth();
         if !auth.enabled && credentials.is_some() {
@@ -163,9 +195,55 @@ impl Access {
             Some(Credentials::Token(_)) => "token",
             Some(Credentials::Password { .. }) => "password",
         };
-        let caller = self.identify_by(&auth, credentials, certified).await;
-        audit::note(|notes| notes.caller(caller.name(), by));
+        let caller = self
+            .identify_by(&auth, credentials, certified, machine)
+            .await;
+        audit::note(|notes| match caller.outsider() {
+            Some(end_user) => notes.caller(end_user.name(), "jwt"),
+            None => notes.caller(caller.name(), by),
+        });
         caller
+    }
+
+    /// The visitor who has sent a request.
+    pub(crate) fn visitor(&self, peer: SocketAddr, headers: &HeaderMap) -> Caller {
+        Caller::visitor(client_address(peer.ip(), headers, &self.proxies))
+    }
+
+    /// Like [`Self::identify`], for a token that is not in a header.
+    pub(crate) async fn of_bearer(&self, token: Option<&str>, machine: &str) -> Caller {
+        let Some(token) = token else {
+            return Caller::Nobody;
+        };
+        let is_enabled = self.auth().enabled || self.current().await.enabled;
+        match is_enabled {
+            true => self.authenticate(token, machine).await,
+            false => Caller::Nobody,
+        }
+    }
+
+    /// Identifies the holder of a JWT or of a token of rkv, while authentication is on. This checks no right, and a bad
+    /// token gives a caller that fails every check. `machine` chooses among the issuers that match a JWT.
+    async fn authenticate(&self, token: &str, machine: &str) -> Caller {
+        if token.len() > jwt::MAX_TOKEN_BYTES {
+            return Caller::BadToken("it is larger than 16 KiB");
+        }
+        if jwt::is_jwt(token) {
+            return match self.issuers.identify(token, machine).await {
+                Ok(end_user) => Caller::Outsider(end_user),
+                Err(reason) => Caller::BadToken(reason),
+            };
+        }
+        let digest = digest(token);
+        let now_ms = clock::now_ms();
+        let find = |auth: Arc<Auth>| {
+            let caller = Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)?;
+            self.logins.note_use(&auth, &digest, now_ms);
+            Ok(caller)
+        };
+        confirmed(&self.consensus, find)
+            .await
+            .unwrap_or(Caller::Unknown)
     }
 
     async fn identify_by(
@@ -173,22 +251,11 @@ impl Access {
         auth: &Auth,
         credentials: Option<Credentials>,
         certified: Option<&Shown>,
+        machine: &str,
     ) -> Caller {
         match credentials {
             None => certified.map_or(Caller::Nobody, Caller::of_certificate),
-            Some(Credentials::Token(token)) => {
-                let digest = digest(&token);
-                let now_ms = clock::now_ms();
-                let find = |auth: Arc<Auth>| {
-                    let caller =
-                        Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)?;
-                    self.logins.note_use(&auth, &digest, now_ms);
-                    Ok(caller)
-                };
-                confirmed(&self.consensus, find)
-                    .await
-                    .unwrap_or(Caller::Unknown)
-            }
+            Some(Credentials::Token(token)) => self.authenticate(&token, machine).await,
             Some(Credentials::Password { user, password }) => {
                 let mut proof = self.check_password(auth, &user, &password).await;
                 if proof.is_none() {

@@ -13,7 +13,7 @@ use rkv_raft::{
     BackupError, LiveError, MAX_LIVE_BYTES, MembershipError, ModuleCallError, ProposeError,
     ReadError,
 };
-use rkv_types::Failure;
+use rkv_types::{Failure, TrapKind};
 
 impl From<kv::Error> for Problem {
     fn from(error: kv::Error) -> Self {
@@ -80,7 +80,7 @@ impl From<LiveError> for Problem {
                 Self::new(StatusCode::CONFLICT, "no_schema", "No schema", detail)
             }
             LiveError::TooLarge(_) => too_large(detail).limit(MAX_LIVE_BYTES as u64),
-            LiveError::TooCostly(_) => too_large(detail),
+            LiveError::TooCostly(_) => too_large(detail).costly(true),
             LiveError::Behind => Self::busy(detail),
         }
     }
@@ -139,7 +139,7 @@ impl From<admin::Error> for Problem {
 
 impl Problem {
     /// Converts a refusal. For a denial, appends the right that the caller `needs`.
-    pub(super) fn refused(refused: Refused, needs: Option<String>) -> Self {
+    pub(crate) fn refused(refused: Refused, needs: Option<String>) -> Self {
         match needs.filter(|_| refused == Refused::Denied) {
             Some(needs) => Self::from(refused).advise(&format!("it needs {needs}")),
             None => refused.into(),
@@ -161,6 +161,17 @@ impl From<Refused> for Problem {
                 "invalid_credentials",
                 "The credentials are not valid",
                 "the token has ended, or the password is wrong: log in again",
+            ),
+            Refused::Token(reason) => {
+                let detail = format!("the token is not valid: {reason}. Sign in again");
+                let (status, title) = (StatusCode::UNAUTHORIZED, "The credentials are not valid");
+                return Self::new(status, "invalid_credentials", title, detail).not_applied();
+            }
+            Refused::Closed => (
+                StatusCode::FORBIDDEN,
+                "permission_denied",
+                "Permission denied",
+                "an end user can only call the functions with `allow`, in the machines of its issuer",
             ),
             Refused::Denied => (
                 StatusCode::FORBIDDEN,
@@ -200,6 +211,7 @@ impl From<AccessError> for Problem {
                 AuthError::UnknownUser
                 | AuthError::UnknownRole
                 | AuthError::UnknownToken
+                | AuthError::UnknownIssuer
                 | AuthError::PermissionNotGranted
                 | AuthError::RoleNotGranted,
             ) => StatusCode::NOT_FOUND,
@@ -262,7 +274,7 @@ impl From<ProposeError> for Problem {
             ProposeError::Stopped(_) => stopped(detail),
             ProposeError::Quarantined(_) => quarantined(detail),
             ProposeError::Refused(failure) => refused(detail, failure),
-            ProposeError::Trapped(_) => trapped(detail),
+            ProposeError::Trapped(kind) => trapped(detail).costly(is_exhaustion(kind)),
             ProposeError::NoModule => no_module(detail),
             ProposeError::OtherProtocol(_) => not_kv(detail),
             ProposeError::Rejected(_) => conflict(detail),
@@ -291,7 +303,7 @@ impl From<ReadError> for Problem {
             ReadError::Loading => loading(detail),
             ReadError::NoModule => no_module(detail),
             ReadError::Refused(failure) => refused(detail, failure),
-            ReadError::Trapped(_) => trapped(detail),
+            ReadError::Trapped(kind) => trapped(detail).costly(is_exhaustion(kind)),
         }
     }
 }
@@ -419,6 +431,10 @@ fn trapped(detail: String) -> Problem {
     let title = "The module failed on the request";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "trapped", title, detail)
         .advise("`rkv machine logs` shows the module's log")
+}
+
+fn is_exhaustion(kind: TrapKind) -> bool {
+    matches!(kind, TrapKind::OutOfFuel | TrapKind::OutOfMemory)
 }
 
 fn loading(detail: String) -> Problem {

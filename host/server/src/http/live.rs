@@ -1,40 +1,51 @@
-//! Live queries as server-sent events.
+//! Starts live queries, and sends one as server-sent events.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::response::Response;
 use axum::response::sse::Event;
-use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use rkv_raft::{LiveResult, RaftMachine, ReadError};
 use tokio::time::sleep;
 
 use super::Api;
-use super::events::{KEEP_ALIVE, expect_fit, failed, serve};
+use super::events::{KEEP_ALIVE, expect_fit, failed, serve_with};
 use super::machines::Target;
-use crate::machines::Error;
-use crate::request::Problem;
+use crate::access::{Caller, Held};
+use crate::machines::{Error, Results, Watched};
+use crate::request::{Problem, RequestId};
 
 /// The shortest time between two events about the changes of a whole service.
 const CHANGES_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `/machines/{machine}/changes`.
-pub(super) async fn changes(api: Api, Target(machine): Target) -> Result<Response, Problem> {
+pub(super) async fn changes(
+    api: Api,
+    Target(machine): Target,
+    Extension(id): Extension<RequestId>,
+) -> Result<Response, Problem> {
     machine.wait_loaded().await?;
-    stream(&api, &machine, None).await
+    stream(&api, &machine, None, id).await
 }
 
-/// Streams the results of the query with this name and message. Without a query, streams the changes of the service.
-pub(super) async fn stream(
+/// A live query that has started.
+pub(super) struct Subscription {
+    pub(super) results: Results,
+    _held: Option<Held>,
+}
+
+/// Starts a live query, and waits for its first result.
+pub(super) async fn subscribe(
     api: &Api,
+    caller: &Caller,
     machine: &Arc<RaftMachine>,
-    query: Option<(String, Bytes)>,
-) -> Result<Response, Problem> {
+    query: Option<Watched>,
+) -> Result<(Subscription, LiveResult), Problem> {
     expect_fit(api, machine)?;
-    let pause = query.is_none().then_some(CHANGES_INTERVAL);
-    let rights = api.streams.changes();
-    let mut results = api.machines.watch(api.caller(), machine, query).await?;
+    let _held = api.access.limits.hold(caller)?;
+    let mut results = api.machines.watch(caller, machine, query).await?;
     let first = results.next().await?;
     // No change of the rows can fix wrong arguments.
     if let Err(failure) = &first.answer
@@ -42,44 +53,79 @@ pub(super) async fn stream(
     {
         return Err(ReadError::Refused(failure.clone()).into());
     }
-    let later = stream::unfold(Some((results, rights)), move |open| async move {
-        let (mut results, mut rights) = open?;
+    Ok((Subscription { results, _held }, first))
+}
+
+/// Streams the results of a query. Without a query, streams the changes of the service.
+pub(super) async fn stream(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    query: Option<Watched>,
+    id: RequestId,
+) -> Result<Response, Problem> {
+    let pause = query.is_none().then_some(CHANGES_INTERVAL);
+    let rights = api.streams.changes();
+    let (live, first) = subscribe(api, api.caller(), machine, query).await?;
+    let mask = Mask::new(api.caller(), &id.text);
+    let first = mask.event(first);
+    let later = stream::unfold(Some((live, rights, mask.clone())), move |open| async move {
+        let (mut live, mut rights, mask) = open?;
+        let results = &mut live.results;
         if let Some(pause) = pause {
             sleep(pause).await;
         }
         let keep_alive = || Event::default().comment("");
         let next = tokio::select! {
-            result = results.next() => result.map(event),
+            result = results.next() => result.map(|it| mask.event(it)),
             Ok(()) = rights.changed() => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
-            () = sleep(KEEP_ALIVE) => Ok(keep_alive()),
+            () = sleep(KEEP_ALIVE) => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
         };
         Some(match next {
-            Ok(event) => (event, Some((results, rights))),
-            Err(error) => (failed(Problem::from(error).detail()), None),
+            Ok(event) => (event, Some((live, rights, mask))),
+            Err(error) => (failed(mask.shown(error.into()).detail()), None),
         })
     });
-    Ok(serve(
-        api,
-        machine,
-        stream::iter([event(first)]).chain(later).map(Ok),
-    ))
+    let events = stream::iter([first]).chain(later).map(Ok);
+    Ok(serve_with(api, machine, events, move |reason| {
+        let problem = Problem::from(ReadError::Quarantined(reason.clone()));
+        match mask.0 {
+            Some(_) => mask.shown(problem).detail().to_owned(),
+            None => reason,
+        }
+    }))
 }
 
-fn event(result: LiveResult) -> Event {
-    let (kind, json) = match result.answer {
-        // In JSON, a line break can only be white space.
-        Ok(json) => (
-            "result",
-            String::from_utf8_lossy(&json).replace(['\r', '\n'], " "),
-        ),
-        // Serializing a string and a number cannot fail.
-        Err(failure) => (
-            "refused",
-            serde_json::to_string(&failure).unwrap_or_default(),
-        ),
-    };
-    Event::default()
-        .event(kind)
-        .id(result.index.to_string())
-        .data(json)
+/// The id of the request, if its caller is an end user or a visitor.
+#[derive(Clone)]
+pub(super) struct Mask(Option<Arc<str>>);
+
+impl Mask {
+    pub(super) fn new(caller: &Caller, request_id: &str) -> Self {
+        Self(caller.outsider().map(|_| request_id.into()))
+    }
+
+    pub(super) fn shown(&self, problem: Problem) -> Problem {
+        match &self.0 {
+            Some(request_id) => problem.of_service().masked(request_id),
+            None => problem.of_service(),
+        }
+    }
+
+    fn event(&self, result: LiveResult) -> Event {
+        let (kind, json) = match result.answer {
+            // In JSON, a line break can only be white space.
+            Ok(json) => (
+                "result",
+                String::from_utf8_lossy(&json).replace(['\r', '\n'], " "),
+            ),
+            Err(failure) => {
+                let problem = self.shown(ReadError::Refused(failure).into());
+                ("refused", problem.refusal().to_string())
+            }
+        };
+        Event::default()
+            .event(kind)
+            .id(result.index.to_string())
+            .data(json)
+    }
 }

@@ -1,16 +1,19 @@
 //! Errors as RFC 9457 problem documents.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use rkv_types::{Failure, NodeInfo};
 
 use super::Remedy;
 
-/// The `Retry-After` of retryable errors, in seconds.
-const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
+/// The `Retry-After` of retryable errors that name no other, in seconds.
+const RETRY_AFTER: u64 = 1;
 
 /// What is known of a write that was not acknowledged.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -52,10 +55,19 @@ struct Document {
     /// The module's own reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Failure>,
+    /// What the author of a service has added to a refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remedy: Option<Remedy>,
     #[serde(skip_serializing_if = "Option::is_none")]
     request_id: Option<String>,
+    /// The seconds to wait before a retry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after: Option<u64>,
+    /// Whether the call has exhausted a limit of its module.
+    #[serde(skip)]
+    is_costly: bool,
 }
 
 impl Problem {
@@ -77,14 +89,35 @@ impl Problem {
             limit: None,
             revision: None,
             failure: None,
+            data: None,
             remedy: None,
             request_id: None,
+            retry_after: None,
+            is_costly: false,
         }))
     }
 
     /// What happened, in a sentence.
     pub(crate) fn detail(&self) -> &str {
         &self.0.detail
+    }
+
+    pub(crate) fn status(&self) -> u16 {
+        self.0.status
+    }
+
+    pub(crate) fn is_costly(&self) -> bool {
+        self.0.is_costly
+    }
+
+    /// Records whether the call has exhausted a limit of its module.
+    pub(crate) fn costly(mut self, is_costly: bool) -> Self {
+        self.0.is_costly = is_costly;
+        self
+    }
+
+    pub(crate) fn is_retryable(&self) -> bool {
+        self.0.retryable
     }
 
     pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
@@ -123,6 +156,16 @@ impl Problem {
     pub(crate) fn busy(detail: impl Into<String>) -> Self {
         let status = StatusCode::TOO_MANY_REQUESTS;
         Self::new(status, "overloaded", "Too much in flight", detail).retryable()
+    }
+
+    /// A limit for each caller refuses the request for the time `wait`.
+    pub(crate) fn rate_limited(reason: &str, wait: Duration) -> Self {
+        let seconds = (wait.as_secs_f64().ceil() as u64).max(RETRY_AFTER);
+        let detail = format!("{reason}: try again in {seconds} s");
+        let status = StatusCode::TOO_MANY_REQUESTS;
+        let mut problem = Self::new(status, "rate_limited", "Too many requests", detail);
+        problem.0.retry_after = Some(seconds);
+        problem.retryable().not_applied()
     }
 
     pub(crate) fn not_leader(leader: NodeInfo, detail: String) -> Self {
@@ -191,9 +234,90 @@ impl Problem {
         self.remedy(remedy)
     }
 
+    /// Moves the data in the refusal of a service from its message to `data`.
+    pub(crate) fn of_service(mut self) -> Self {
+        let document = &mut *self.0;
+        if let Some(failure) = &mut document.failure
+            && failure.code >= rkv_schema::FIRST_OWN_CODE
+            && let Some((text, data)) = rkv_schema::refusal_data(&failure.message)
+        {
+            let text = text.to_owned();
+            document.detail = document.detail.replacen(&failure.message, &text, 1);
+            (failure.message, document.data) = (text, Some(data));
+        }
+        self
+    }
+
+    /// What an end user or a visitor may see: the author's refusals, and what is wrong with its own request. Other
+    /// details go to the node's log, under `request_id`.
+    pub(crate) fn masked(mut self, request_id: &str) -> Self {
+        let document = &mut *self.0;
+        (document.remedy, document.request_id) = (None, Some(request_id.to_owned()));
+        let is_shown = match &document.failure {
+            Some(failure) => failure.code >= rkv_schema::FIRST_OWN_CODE,
+            None => matches!(document.status, 400 | 401 | 403 | 408 | 413 | 415 | 429),
+        };
+        if is_shown {
+            return self;
+        }
+        let (code, detail) = (document.code, &document.detail);
+        tracing::info!(
+            request_id,
+            code,
+            ?detail,
+            "a call of an end user or a visitor failed"
+        );
+        if document.leader.is_some() {
+            // A browser would not repeat its token to another node.
+            let problem = Self::unavailable("no_leader", "No leader", "try again".to_owned());
+            return problem.not_applied();
+        }
+        document.detail = format!(
+            "{}. The node's log has the details under this request id",
+            document.title
+        );
+        if let Some(failure) = &mut document.failure {
+            let text = match failure.code {
+                rkv_schema::MALFORMED => "the arguments do not fit the function",
+                rkv_schema::EXCEPTION => "the function has failed",
+                rkv_schema::FORBIDDEN => "the function does not allow this caller",
+                rkv_schema::BUILDING => "an index is being built: try again later",
+                _ => "the call conflicts with the stored data or with a limit",
+            };
+            text.clone_into(&mut failure.message);
+            if failure.code == rkv_schema::FORBIDDEN {
+                let status = StatusCode::FORBIDDEN;
+                let problem = Self::new(status, "permission_denied", "Permission denied", text);
+                return problem.not_applied();
+            }
+        }
+        self
+    }
+
+    /// The module's `code` and `message`, with `data` and `request_id` if there are any.
+    pub(crate) fn refusal(&self) -> Value {
+        let mut refusal = json!(self.0.failure);
+        if let Some(data) = &self.0.data {
+            refusal["data"] = data.clone();
+        }
+        if let Some(id) = &self.0.request_id {
+            refusal["request_id"] = json!(id);
+        }
+        refusal
+    }
+
+    /// The body that a response would have.
+    pub(crate) fn document(mut self, request_id: &str) -> Value {
+        self.0.request_id = Some(request_id.to_owned());
+        json!(self.0)
+    }
+
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response
     /// redirects to the same path there.
     pub(crate) fn write(mut self, response: &mut Response, uri: &Uri, request_id: &str) {
+        if let Ok(status) = StatusCode::from_u16(self.0.status) {
+            *response.status_mut() = status;
+        }
         let headers = response.headers_mut();
         if let Some(leader) = &self.0.leader {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());
@@ -201,7 +325,8 @@ impl Problem {
                 headers.insert(header::LOCATION, location);
             }
         } else if self.0.retryable {
-            headers.insert(header::RETRY_AFTER, RETRY_AFTER);
+            let seconds = self.0.retry_after.unwrap_or(RETRY_AFTER);
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
         }
         let content_type = HeaderValue::from_static("application/problem+json");
         headers.insert(header::CONTENT_TYPE, content_type);
@@ -219,5 +344,32 @@ impl IntoResponse for Problem {
             .into_response();
         response.extensions_mut().insert(self);
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(code: u32, message: &str) -> Value {
+        let (status, message) = (StatusCode::UNPROCESSABLE_ENTITY, message.to_owned());
+        let problem = Problem::new(status, "refused", "Refused", message.clone());
+        let problem = problem.failure(Failure { code, message });
+        json!(problem.of_service().masked("id-1").0)
+    }
+
+    #[test]
+    fn outsiders_see_only_the_refusals_of_the_author() {
+        let own = shown(10, "taken\u{1e}{\"seat\":7}");
+        assert_eq!(own["detail"], "taken");
+        assert_eq!(own["failure"]["message"], "taken");
+        assert_eq!(own["data"], json!({ "seat": 7 }));
+        for code in 0..10 {
+            let masked = shown(code, "secret\u{1e}\"secret\"");
+            assert!(!masked.to_string().contains("secret"), "{masked}");
+            assert_eq!(masked["status"], if code == 5 { 403 } else { 422 });
+        }
+        let inner = Problem::unavailable("quarantined", "Quarantined", "secret".to_owned());
+        assert!(!inner.masked("id-1").detail().contains("secret"));
     }
 }
