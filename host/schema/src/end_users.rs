@@ -1,14 +1,9 @@
 //! What a service opens to end users and visitors, and how their calls reach its module.
 
+pub use rkv_types::outsiders::{END_USER, VISITOR};
 use serde_json::Value;
 
 use crate::{Kind, OUTBOX_VERBS, Schema};
-
-/// The start of the caller of an end user. Its name follows.
-pub const END_USER: &str = "\0user:";
-
-/// The start of the caller of a visitor.
-pub const VISITOR: &str = "\0visitor:";
 
 /// The code with which a service refuses a caller that a function does not allow.
 pub const FORBIDDEN: u32 = 5;

@@ -5,6 +5,7 @@ pub mod config;
 pub mod failpoint;
 mod identifier;
 mod machine_name;
+pub mod outsiders;
 
 use std::fmt;
 

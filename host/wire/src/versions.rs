@@ -13,6 +13,7 @@
 use bytes::Bytes;
 
 use rkv_types::failpoint;
+use rkv_types::outsiders::is_outsider;
 
 use crate::{Content, Proposal};
 
@@ -63,7 +64,7 @@ pub const HAS_COMMAND_RIGHTS: u32 = 9;
 /// alarms and scripts. Its rules change results, so only `rkv upgrade finish` raises a cluster to it.
 pub const HAS_BOUNDS: u32 = 10;
 
-/// The log version with issuers, allowed origins, and the right to act for end users. It includes the earlier versions,
+/// The log version with end users and visitors: their commands, issuers, origins, and the right to act for them. It includes the earlier versions,
 /// so a cluster is never raised to it automatically.
 pub const HAS_END_USERS: u32 = 11;
 
@@ -100,12 +101,18 @@ pub fn log_version_of(proposal: &Proposal) -> u32 {
             Some(kind) if kind.is_about_nodes() => HAS_AUTHORITIES,
             _ => HAS_USERS,
         },
+        Proposal::Machine { content, .. } if is_of_outsider(content.proposal()) => HAS_END_USERS,
         Proposal::Machine { .. } | Proposal::AddMachine { .. } | Proposal::RemoveMachine { .. } => {
             HAS_MACHINES
         }
         Proposal::Alarm { .. } => HAS_BOUNDS,
         _ => FIRST_LOG,
     }
+}
+
+/// An older build would give such a command more fuel.
+fn is_of_outsider(proposal: &Proposal) -> bool {
+    matches!(proposal, Proposal::Command(it) if is_outsider(it.caller.as_deref()))
 }
 
 /// An entry that only the simulated next release can apply.

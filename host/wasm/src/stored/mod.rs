@@ -18,6 +18,8 @@ use crate::bindings::{
     DescriptionParam, DescriptionResult, RawContext, RawEvent, RawFailure, StartError, StoreData,
     start, with_description,
 };
+use rkv_types::outsiders::fuel_of;
+
 use crate::instance::DESCRIBE_FUEL;
 use crate::limits::CHUNK_FUEL;
 use crate::script::INTERPRETER;
@@ -237,9 +239,12 @@ impl StoredInstance {
                 ..now.into()
             },
         );
-        let done = self.call(map, Call::Write, self.fuel_per_call, |it| {
-            apply.call(it, (now, command))
-        });
+        let done = self.call(
+            map,
+            Call::Write,
+            fuel_of(caller, self.fuel_per_call),
+            |it| apply.call(it, (now, command)),
+        );
         Ok(refusable(done)?.map(|done| (done.response, events(done.events))))
     }
 
@@ -266,9 +271,12 @@ impl StoredInstance {
                 ..now.into()
             },
         );
-        refusable(self.call(map, Call::Query, self.fuel_per_call, |it| {
-            query.call(it, (now, request))
-        }))
+        refusable(self.call(
+            map,
+            Call::Query,
+            fuel_of(caller, self.fuel_per_call),
+            |it| query.call(it, (now, request)),
+        ))
     }
 
     /// Begins a snapshot.
