@@ -27,6 +27,10 @@ interface RkvNodes {
   canRenew: boolean;
   /** The newest keys whose commands have ended with an unknown outcome. A failed repetition does not change that. */
   unknownKeys: string[];
+  /** Whether any node has ever answered. */
+  hasAnswered: boolean;
+  /** What to add to the message of a failed connection. A browser does not tell a page that its origin was refused. */
+  hint(url: string): string;
 }
 
 interface RkvRequest {
@@ -107,7 +111,12 @@ function nodesOf(options: Options, machine: string): RkvNodes {
   for (const it of endpoints) new URL(it);
   const urls = endpoints.map((it) => `${it}/machines/${encodeURIComponent(machine)}`);
   const [token, canRenew] = [tokensOf(options.token, attemptMs), typeof options.token === "function"];
-  return { urls, current: 0, timeoutMs, attemptMs, send, token, canRenew, unknownKeys: [] };
+  function hint(this: RkvNodes, url: string): string {
+    const origin = (globalThis as { location?: { origin?: string } }).location?.origin ?? "";
+    if (this.hasAnswered || !/^https?:/.test(origin) || origin === new URL(url).origin) return "";
+    return `. If the node is running, allow this page's origin: \`rkv machine origins ${machine} ${origin}\` (this replaces the list)`;
+  }
+  return { urls, current: 0, timeoutMs, attemptMs, send, token, canRenew, unknownKeys: [], hasAnswered: false, hint };
 }
 
 /** Turns to the next node, unless another call has done so. */
@@ -119,9 +128,12 @@ function leave(nodes: RkvNodes, at: number): void {
  * Sends one request. Returns the result, the response if it is a stream, or a problem. An answer that is not from rkv says
  * nothing about the outcome.
  */
-async function attempt(send: typeof fetch, url: string, init: RequestInit): Promise<{ result: unknown } | Problem> {
+async function attempt(nodes: RkvNodes, url: string, init: RequestInit): Promise<{ result: unknown } | Problem> {
+  // A browser refuses `fetch` as a method of another object.
+  const { send } = nodes;
   try {
     const response = await send(url, init);
+    nodes.hasAnswered = true;
     const isDone = response.status === 200 && response.headers.has("x-request-id");
     if (isDone && response.headers.get("content-type") === "text/event-stream") return { result: response };
     const text = await response.text();
@@ -142,7 +154,7 @@ async function attempt(send: typeof fetch, url: string, init: RequestInit): Prom
       /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|^UNABLE_TO_VERIFY/.test(
         cause ?? "",
       );
-    return lost(`${url}: ${cause ?? error}`, wasNotSent ? "not_applied" : "unknown");
+    return lost(`${url}: ${cause ?? error}${nodes.hint(url)}`, wasNotSent ? "not_applied" : "unknown");
   }
 }
 
@@ -156,7 +168,7 @@ async function askNode(nodes: RkvNodes, at: number, request: RkvRequest, token: 
   const limit = new AbortController();
   const timer = setTimeout(() => limit.abort(new DOMException("no answer in time", "TimeoutError")), Math.max(1, ms));
   const init: RequestInit = { method: "POST", headers, body, signal: limit.signal, redirect: "manual" };
-  return attempt(nodes.send, `${nodes.urls[at]}/${path}`, init).finally(() => clearTimeout(timer));
+  return attempt(nodes, `${nodes.urls[at]}/${path}`, init).finally(() => clearTimeout(timer));
 }
 
 /** Asks one node after the other. */

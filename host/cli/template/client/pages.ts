@@ -1,10 +1,11 @@
+import { Refusal } from "./api.js";
 import { REPEAT_MS, type RkvSource } from "./live.js";
 
 /** The loaded rows of a paged query. */
 export interface RkvList<T> {
   items: T[];
   hasMore: boolean;
-  /** Whether a page is on its way. Until it arrives, `items` stays as it is. */
+  /** Whether a page is on its way. Until it arrives, `items` stays as it is. Never true beside `error`. */
   isLoading: boolean;
   /** Why `items` is outdated or incomplete. The list keeps trying. */
   error: Error | undefined;
@@ -41,16 +42,21 @@ interface RkvPage {
   isTail: boolean;
   items?: unknown[];
   index?: bigint;
+  /** Whether the service has answered the page's present cursor with rows. */
+  isAccepted?: boolean;
   error?: Error | undefined;
   stop?: () => void;
 }
 
 const MAX_PAGES = 100;
+/** How often in a row a list starts again. A service may refuse even the cursors that it has just made. */
+const MAX_RESTARTS = 3;
 
 function pagesOf(source: RkvSource, args: object, { onChange, key }: RkvPagesOptions<unknown>): RkvPages {
   const pages: RkvPage[] = [];
   let items: unknown[] = [];
   let [timer, isClosed] = [undefined as number | undefined, false];
+  let [restarts, pagesToRestore] = [0, 0];
 
   function rows(): unknown[] {
     if (!key) return pages.flatMap((it) => it.items ?? []);
@@ -65,12 +71,13 @@ function pagesOf(source: RkvSource, args: object, { onChange, key }: RkvPagesOpt
 
   function publish(): void {
     timer = undefined;
-    const isLoading = pages.some((it) => !it.items);
-    if (!isLoading) items = rows();
+    const isComplete = pages.every((it) => it.items);
+    if (isComplete) items = rows();
     const hasMore = typeof pages[pages.length - 1]?.end === "string";
     const isFull = hasMore && pages.length >= MAX_PAGES;
     const full = isFull ? new Error(`a list has at most ${MAX_PAGES} pages: make the pages larger`) : undefined;
-    onChange({ items, hasMore, isLoading, error: pages.find((it) => it.error)?.error ?? full });
+    const error = pages.find((it) => it.error)?.error ?? full;
+    onChange({ items, hasMore, isLoading: !isComplete && !error, error });
   }
 
   /** Waits a moment, because one command can change several pages. */
@@ -84,29 +91,53 @@ function pagesOf(source: RkvSource, args: object, { onChange, key }: RkvPagesOpt
     if (pages.length > MAX_PAGES) pages.pop()?.stop?.();
   }
 
+  /** Adds a page, if there is one and none is on its way. */
+  function extend(): void {
+    const start = pages[pages.length - 1]?.end;
+    if (isClosed || !start || pages.some((it) => !it.items) || pages.length >= MAX_PAGES) return;
+    add(pages.length, { start, end: null, isTail: false });
+    changed();
+  }
+
+  /** Code 1 refuses a cursor of another index or direction, which an earlier version of the service has made. */
+  function restartsAfter(error: Error, cursor: string | null): boolean {
+    if (cursor === null || !(error instanceof Refusal) || error.code !== 1 || restarts >= MAX_RESTARTS) return false;
+    restarts++;
+    pagesToRestore = Math.max(pagesToRestore, pages.length);
+    for (const it of pages.splice(0)) it.stop?.();
+    add(0, { start: "", end: null, isTail: false });
+    return true;
+  }
+
   function follow(page: RkvPage): void {
     const after = page.end === null ? page.start || null : `${page.start}.${page.end}`;
     const replaced = page.stop;
+    page.isAccepted = false;
     page.stop = source(
       { ...args, after },
       {
         update({ index, result, refusal }) {
-          page.error = refusal;
           changed();
+          if (refusal && restartsAfter(refusal, after)) return;
+          Object.assign(page, { error: refusal, isAccepted: !refusal });
           if (refusal) return;
           const { items, next } = result as { items: unknown[]; next: string | null };
           const { end, isTail } = page;
           Object.assign(page, { items, index, isTail: next === null });
-          if (next === null || next === end) return;
-          // The result has exactly the rows up to `next`, so it stays while the page is subscribed again with that end.
-          page.end = next;
-          follow(page);
-          if (end !== null || isTail) add(pages.indexOf(page) + 1, { start: next, end, isTail });
+          if (next !== null && next !== end) {
+            // The result has exactly the rows up to `next`, so it stays while the page is subscribed again with that end.
+            page.end = next;
+            follow(page);
+            if (end !== null || isTail) add(pages.indexOf(page) + 1, { start: next, end, isTail });
+          }
+          if (pages.length < pagesToRestore) extend();
+          if (pages.every((it) => it.isAccepted)) restarts = 0;
         },
         fail(error) {
-          const again = setTimeout(() => follow(page), REPEAT_MS);
-          Object.assign(page, { error, stop: () => clearTimeout(again) });
           changed();
+          if (restartsAfter(error, after)) return;
+          const again = setTimeout(() => follow(page), REPEAT_MS);
+          Object.assign(page, { error, isAccepted: false, stop: () => clearTimeout(again) });
         },
       },
     );
@@ -115,12 +146,7 @@ function pagesOf(source: RkvSource, args: object, { onChange, key }: RkvPagesOpt
 
   add(0, { start: "", end: null, isTail: false });
   return {
-    loadMore() {
-      const start = pages[pages.length - 1]?.end;
-      if (isClosed || !start || pages.some((it) => !it.items) || pages.length >= MAX_PAGES) return;
-      add(pages.length, { start, end: null, isTail: false });
-      changed();
-    },
+    loadMore: extend,
     close() {
       isClosed = true;
       clearTimeout(timer);

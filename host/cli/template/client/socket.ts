@@ -67,7 +67,7 @@ function socketOf(nodes: RkvNodes, subject: string | null, open: (url: string) =
     return new Promise((resolve) => {
       const socket = open(`${url.replace(/^http/i, "ws")}/live`) as RkvSocket;
       let [readyAt, isOver] = [undefined as number | undefined, false];
-      const broken = (): void => end(lost(`${url}: the connection has ended`));
+      const broken = (): void => end(lost(`${url}: the connection has ended${nodes.hint(url)}`));
       const silent = (): void => end(lost(`${url}: no answer in time`));
       let silence = setTimeout(silent, nodes.attemptMs);
       let renewal: typeof silence | undefined;
@@ -107,7 +107,7 @@ function socketOf(nodes: RkvNodes, subject: string | null, open: (url: string) =
       stop.addEventListener("abort", broken);
       socket.onclose = socket.onerror = broken;
       socket.onopen = () => {
-        hasOpened = true;
+        hasOpened = nodes.hasAnswered = true;
         authenticate(token);
       };
       socket.onmessage = ({ data }) => {

@@ -29,6 +29,14 @@ function follow(context, client) {
   return Object.defineProperty(seen, "stop", { value: () => stop.abort() });
 }
 
+function followList(context, client) {
+  const lists = [];
+  const pages = client.pages.list({}, { onChange: (it) => lists.push(it) });
+  context.after(pages.close);
+  const shows = (rows) => until(() => lists.at(-1)?.items.join() === rows.join() && !lists.at(-1).isLoading);
+  return { lists, pages, shows };
+}
+
 function renewing() {
   let number = 1;
   return async ({ renew }) => `t${renew ? ++number : number}`;
@@ -73,10 +81,7 @@ for (const [name, options] of Object.entries({ "a socket": {}, "a stream": { Web
 
   test(`a list on ${name} has no gap while it grows, splits and reconnects`, async (context) => {
     const node = await startNode(context, { rows: down(7, 1) });
-    const lists = [];
-    const pages = connect([node], options).pages.list({}, { onChange: (it) => lists.push(it) });
-    context.after(pages.close);
-    const shows = (rows) => until(() => lists.at(-1)?.items.join() === rows.join() && !lists.at(-1).isLoading);
+    const { lists, pages, shows } = followList(context, connect([node], options));
     await shows([7, 6, 5]);
     pages.loadMore();
     pages.loadMore();
@@ -95,7 +100,79 @@ for (const [name, options] of Object.entries({ "a socket": {}, "a stream": { Web
     pages.close();
     await until(() => node.watches.size === 0);
   });
+
+  test(`a list on ${name} starts again with as many pages when its cursors are refused`, async (context) => {
+    const node = await startNode(context, { rows: down(42, 1) });
+    const { lists, pages, shows } = followList(context, connect([node], options));
+    await shows(down(42, 40));
+    pages.loadMore();
+    await shows(down(42, 37));
+    const [before, falling, rising] = [lists.length, down(42, 37), down(6, 1).reverse()];
+    for (const isRising of [true, false, true, false, true]) {
+      node.change({ isRising });
+      await shows(isRising ? rising : falling);
+      await sleep(100);
+    }
+    for (const { items, error } of lists.slice(before)) {
+      assert.equal(error, undefined);
+      assert([falling.join(), rising.join()].includes(items.join()), items.join());
+    }
+    pages.close();
+    await until(() => node.watches.size === 0);
+  });
+
+  test(`a list on ${name} reports a refusal that a new start does not cure`, async (context) => {
+    for (const [refuses, starts] of [
+      [() => true, 1],
+      [(after) => after !== null, 3],
+    ]) {
+      const node = await startNode(context, { rows: down(42, 1) });
+      const { lists, shows } = followList(context, connect([node], options));
+      await shows(down(42, 40));
+      await until(() => node.watches.size === 1);
+      let firsts = 0;
+      const counting = (after) => {
+        if (after === null) firsts++;
+        return refuses(after);
+      };
+      node.change({ refuses: counting });
+      await until(() => lists.at(-1).error);
+      assert.deepEqual([lists.at(-1).error.code, lists.at(-1).isLoading], [1, false]);
+      assert(firsts >= starts && firsts <= starts + 1, `${firsts} starts`);
+    }
+  });
+
+  test(`a list on ${name} is not loading beside an error`, async (context) => {
+    const node = await startNode(context, { accepts: () => false });
+    const { lists } = followList(context, connect([node], { ...options, token: "expired" }));
+    await until(() => lists.length > 0);
+    assert.deepEqual([lists[0].error.code, lists[0].isLoading], ["invalid_credentials", false]);
+  });
 }
+
+test("a page of another origin that never had an answer is told how to allow it", async (context) => {
+  const node = await startNode(context);
+  context.after(() => delete globalThis.location);
+  const [answered, connected] = [connect([node], { timeoutMs: 500 }), connect([node], { timeoutMs: 500 })];
+  await answered.queries.get();
+  const seen = follow(context, connected);
+  await until(() => seen.length === 1);
+  seen.stop();
+  node.stop();
+  async function hinted(origin, client = connect([node], { timeoutMs: 500 })) {
+    globalThis.location = origin && { origin };
+    const live = follow(context, client);
+    await until(() => client.connection.error);
+    const errors = [client.connection.error, await client.commands.put().catch((error) => error)];
+    live.stop();
+    return errors.map((it) => it.message.includes(`rkv machine origins m ${origin}`));
+  }
+  const page = "http://localhost:5173";
+  assert.deepEqual(await hinted(page), [true, true]);
+  for (const it of [[page, answered], [page, connected], [node.url], [undefined]]) {
+    assert.deepEqual(await hinted(...it), [false, false]);
+  }
+});
 
 test("streams replace a socket that never opens, but not after an outage", async (context) => {
   const [old, late] = [await startNode(context, { upgrades: false }), await startNode(context)];

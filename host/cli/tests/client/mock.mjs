@@ -6,11 +6,13 @@ import { createServer } from "node:http";
 
 export const problem = (status, code, more) => ({ type: `urn:rkv:problem:${code}`, status, code, ...more });
 
-function page(rows, after) {
+/** With `isRising`, the lowest number is first, and cursors begin with "+". */
+function page({ rows, isRising }, after) {
   const [start, end] = (after ?? "").split(".");
-  const all = rows.filter((it) => (!start || it < +start) && (!end || it >= +end)).sort((a, b) => b - a);
+  const order = (a, b) => (isRising ? a - b : b - a);
+  const all = rows.filter((it) => (!start || order(it, +start) > 0) && (!end || order(it, +end) <= 0)).sort(order);
   if (end && all.length <= 6) return { items: all, next: end };
-  return { items: all.slice(0, 3), next: all.length > 3 ? String(all[2]) : null };
+  return { items: all.slice(0, 3), next: all.length > 3 ? `${isRising ? "+" : ""}${all[2]}` : null };
 }
 
 /** The texts of a client's frames, which are masked, and shorter than 126 bytes in these tests. */
@@ -30,7 +32,10 @@ async function* textsOf(socket) {
 export async function startNode(context, settings = {}) {
   const node = { rows: [], value: 0, index: 1, upgrades: true, expiresInMs: null, accepts: () => true, ...settings };
   Object.assign(node, { requests: [], auths: [], answers: [], watches: new Set(), sockets: new Set() });
-  const run = (query, args) => (query === "list" ? page(node.rows, args.after) : node.value);
+  const run = (query, args) => (query === "list" ? page(node, args.after) : node.value);
+  const isForeign = (cursor) => cursor && cursor.startsWith("+") !== Boolean(node.isRising);
+  const failureOf = ({ after }) =>
+    (node.refuses?.(after) || after?.split(".").some(isForeign)) && { code: 1, message: "invalid arguments" };
   const refused = problem(401, "invalid_credentials");
 
   const server = createServer(async (request, response) => {
@@ -47,7 +52,11 @@ export async function startNode(context, settings = {}) {
     const result = () => JSON.stringify(run(name, JSON.parse(body)));
     if (!watch) return response.writeHead(200, { "x-request-id": "1" }).end(result());
     response.writeHead(200, { "x-request-id": "1", "content-type": "text/event-stream" });
-    const send = () => response.write(`event: result\nid: ${node.index}\ndata: ${result()}\n\n`);
+    const send = () => {
+      const failure = failureOf(JSON.parse(body));
+      const [event, data] = failure ? ["refused", JSON.stringify(failure)] : ["result", result()];
+      response.write(`event: ${event}\nid: ${node.index}\ndata: ${data}\n\n`);
+    };
     node.watches.add(send);
     response.on("close", () => node.watches.delete(send));
     send();
@@ -78,7 +87,11 @@ export async function startNode(context, settings = {}) {
         } else if (type === "unsubscribe") node.watches.delete(own.get(id));
         else if (node.answers.length > 0) socket.say({ type: "error", id, ...node.answers.shift() });
         else {
-          own.set(id, () => socket.say({ type: "result", id, index: node.index, value: run(query, args) }));
+          own.set(id, () => {
+            const failure = failureOf(args);
+            if (failure) socket.say({ type: "error", id, status: 422, ends: false, problem: { failure } });
+            else socket.say({ type: "result", id, index: node.index, value: run(query, args) });
+          });
           node.watches.add(own.get(id));
           // A new subscription answers late, so that a gap would show.
           setTimeout(own.get(id), 30);
