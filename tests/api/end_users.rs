@@ -133,6 +133,7 @@ async fn every_node_serves_a_good_token_and_refuses_bad_ones() {
             issuer.bearer(1, json!({ "aud": "other" })),
             issuer.bearer(1, json!({ "iss": "other" })),
             issuer.bearer(1, json!({ "large": "x".repeat(16 << 10) })),
+            issuer.bearer(1, json!({ "events": {} })),
             issuer.bearer(9, json!({})),
             "Bearer a.b.c".to_owned(),
         ] {
@@ -326,4 +327,56 @@ async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
     .await
     .expect(201);
     assert_eq!(root.get("/machines/notes/origins").await.text(), "[]");
+}
+
+#[tokio::test]
+async fn a_visitor_is_told_to_sign_in_whether_or_not_the_function_exists() {
+    let (cluster, _issuer) = start(1).await;
+    let node = cluster.client(1);
+    for function in ["post", "closed", "unknown"] {
+        let refused = call(&node, &[], &format!("notes/commands/{function}")).await;
+        let refused = refused.expect(401);
+        assert!(refused.text().contains("sign in and send"), "{refused}");
+    }
+    let other = node.get("/machines").await.expect(401);
+    assert!(other.text().contains("who asks"), "{other}");
+}
+
+#[tokio::test]
+async fn a_preflight_allows_the_headers_of_tracing() {
+    let (cluster, _issuer) = start(1).await;
+    let (node, path) = (cluster.client(1), "/machines/notes/queries/me");
+    let answer = node
+        .send_with(Method::OPTIONS, path, &[("origin", PAGE)], "")
+        .await;
+    let allowed = answer.header("access-control-allow-headers");
+    for name in ["traceparent", "tracestate", "baggage", "sentry-trace"] {
+        assert!(allowed.contains(name), "{allowed}");
+    }
+}
+
+#[tokio::test]
+async fn an_idle_stream_ends_with_its_origin_or_its_key() {
+    let (cluster, issuer) = start(1).await;
+    let (node, addr) = (cluster.client(1), cluster.node(1).spec().http_addr);
+    let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
+    let http = http.build().expect("a client");
+    let open = async |name: &str, value: &str| {
+        let url = format!("http://{addr}/machines/notes/queries/me?watch=true");
+        let request = http.post(url).header(name, value);
+        request.send().await.expect("a stream")
+    };
+    let of_page = open("origin", PAGE).await;
+    let root = log_in(&node, "root").await;
+    root.send(Method::PUT, "/machines/notes/origins", "[]")
+        .await
+        .expect(200);
+    let text = of_page.text().await.expect("an end");
+    assert!(text.contains("no longer allowed"), "{text}");
+
+    let of_ann = open("authorization", &issuer.bearer(1, json!({}))).await;
+    issuer.publish(2);
+    me(&node, &issuer.bearer(2, json!({}))).await.expect(200);
+    let text = of_ann.text().await.expect("an end");
+    assert!(text.contains("its key was removed"), "{text}");
 }

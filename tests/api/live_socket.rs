@@ -202,3 +202,17 @@ async fn a_socket_ends_with_its_issuer() {
     let last = socket.next().await;
     socket.expect_end(last, 401).await;
 }
+
+#[tokio::test]
+async fn a_socket_ends_with_its_origin() {
+    let (cluster, _issuer) = start_with(1, &[]).await;
+    let (node, mut socket) = (cluster.client(1), Socket::of_page(&cluster).await);
+    socket.auth("").await;
+    assert_eq!(socket.subscribe(1, "me").await["type"], "result");
+    let root = log_in(&node, "root").await;
+    root.send(Method::PUT, "/machines/notes/origins", "[]")
+        .await
+        .expect(200);
+    let last = socket.next().await;
+    socket.expect_end(last, 403).await;
+}

@@ -53,6 +53,20 @@ async fn issuers_and_origins_are_set_shown_and_removed() {
 }
 
 #[tokio::test]
+async fn likely_mistakes_with_issuers_get_warnings() {
+    let cluster = start().await;
+    let add = "issuer add app --issuer urn:test --audience a,b --machine notes,nots --jwks -";
+    let (_, told) = rkv(&cluster, "root", add, 0).await;
+    assert!(
+        told.contains("comma") && told.contains("no machine nots"),
+        "{told}"
+    );
+    assert!(!told.contains("no machine notes"), "{told}");
+    let (_, told) = rkv(&cluster, "root", "machine rm notes --yes", 0).await;
+    assert!(told.contains("app still lists notes"), "{told}");
+}
+
+#[tokio::test]
 async fn a_backend_with_the_right_acts_for_end_users() {
     let cluster = start().await;
     let root = async |line: &str, code: i32| rkv(&cluster, "root", line, code).await;

@@ -29,11 +29,43 @@ pub(crate) async fn issuer(
                 })?;
                 settings = settings.jwks(set);
             }
-            output.print(&client.add_issuer(&new.name, &settings).await?, line)?;
+            let added = client.add_issuer(&new.name, &settings).await?;
+            output.print(&added, line)?;
+            warn_of_mistakes(client, &added).await;
         }
         Issuer::Rm { name } => client.remove_issuer(&name).await?,
     }
     Ok(Outcome::Done)
+}
+
+async fn warn_of_mistakes(client: &Client, issuer: &end_users::Issuer) {
+    if issuer.audience.contains(',') {
+        eprintln!(
+            "warning: --audience takes no list, so tokens need this whole text with its comma. Add one issuer for each audience"
+        );
+    }
+    // The issuer has been added, so a failure here must not fail the command.
+    let Ok(machines) = client.machines().await else {
+        return;
+    };
+    for name in &issuer.machines {
+        if !machines.iter().any(|it| it.machine == *name) {
+            let name = shown(name.as_bytes());
+            eprintln!("warning: there is no machine {name} yet: `rkv machine ls` lists the names");
+        }
+    }
+}
+
+/// Names the issuers that list a removed machine. Silent if the caller may not list issuers.
+pub(crate) async fn warn_of_issuers(client: &Client, machine: &str) {
+    for issuer in client.issuers().await.unwrap_or_default() {
+        if issuer.machines.iter().any(|it| it == machine) {
+            let (name, machine) = (shown(issuer.name.as_bytes()), shown(machine.as_bytes()));
+            eprintln!(
+                "warning: the issuer {name} still lists {machine}, so its end users can call a new machine of that name. Repeat `rkv issuer add` without it, or run `rkv issuer rm {name}`"
+            );
+        }
+    }
 }
 
 fn line(issuer: &end_users::Issuer) -> String {

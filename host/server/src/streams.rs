@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
+use rkv_auth::PublicKey;
 use rkv_raft::{Consensus, MachineHandle};
 use rkv_types::{LogIndex, clock};
 use tokio::sync::watch;
@@ -50,6 +51,8 @@ pub(crate) struct Others {
     is_long_leaderless: bool,
     /// The revision of users and roles, and the digests of the valid named tokens. Logins do not change either.
     rights: (u64, Vec<String>),
+    /// The keys of each issuer. A refresh changes them, but not the revision.
+    keys: Vec<Vec<PublicKey>>,
 }
 
 /// Decides when streams end. Clones share the health checks.
@@ -94,6 +97,7 @@ impl Streams {
                     unfit: unfit.iter().map(|it| it.handle.since()).collect(),
                     is_long_leaderless: CHECK_INTERVAL * sender.borrow().leaderless >= LONG,
                     rights: (auth.revision(), named.map(|it| it.0.clone()).collect()),
+                    keys: auth.issuers.values().map(|it| it.keys.clone()).collect(),
                 };
                 if *of_others.borrow() != next {
                     of_others.send_replace(next);

@@ -14,6 +14,7 @@ use rkv_client::machine::Start;
 use rkv_client::machines::MAIN;
 use rkv_client::switch::Options;
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::signal::unix::{SignalKind, signal};
@@ -177,15 +178,31 @@ struct Line {
     message: String,
     target: String,
     server_addr: Option<String>,
+    request_id: Value,
+    detail: Value,
 }
 
-/// Prints the module's messages and the node's warnings and errors, and drops other lines.
+impl Line {
+    /// The details of a failure, if the node has hidden them from an end user or a visitor.
+    fn masked(&self) -> Option<String> {
+        let (id, quoted) = (self.request_id.as_str()?, self.detail.as_str()?);
+        // The node logs the detail in Rust's debug format, which is usually JSON too.
+        let detail = serde_json::from_str::<String>(quoted).unwrap_or_else(|_| quoted.to_owned());
+        Some(format!("{} (request id {id}): {detail}", self.message))
+    }
+}
+
+/// Prints the module's messages, masked failures, and the node's warnings and errors, and drops other lines.
 fn report(line: &str) {
     match serde_json::from_str::<Line>(line) {
         Ok(line) if line.target == "rkv::module" || ["WARN", "ERROR"].contains(&&*line.level) => {
             eprintln!("{}: {}", line.level, shown(line.message.as_bytes()));
         }
-        Ok(_) => {}
+        Ok(line) => {
+            if let Some(text) = line.masked() {
+                eprintln!("{}: {}", line.level, shown(text.as_bytes()));
+            }
+        }
         Err(_) => eprintln!("{}", shown(line.as_bytes())),
     }
 }
@@ -293,5 +310,18 @@ fn find(path: &Path, files: &mut Files) {
         if !is_product && !name.starts_with('.') {
             find(&entry.path(), files);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_masked_failure_is_shown_with_its_request_id() {
+        let masked = |line: &str| serde_json::from_str::<Line>(line).unwrap().masked();
+        let line = r#"{"message":"failed","request_id":"a1","detail":"\"no `txt`\""}"#;
+        assert_eq!(masked(line).unwrap(), "failed (request id a1): no `txt`");
+        assert_eq!(masked(r#"{"message":"answered","request_id":"a1"}"#), None);
     }
 }

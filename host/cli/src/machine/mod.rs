@@ -127,6 +127,7 @@ pub(crate) async fn run(
             );
             ask_on_terminal(&question, args.yes)?;
             client_of(&name).remove_machine(&name).await?;
+            crate::end_users::warn_of_issuers(client, &name).await;
         }
     }
     Ok(Outcome::Done)

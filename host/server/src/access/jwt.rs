@@ -68,6 +68,9 @@ pub(super) fn verify(
     if header.crit.is_some() {
         return Err(Rejected::Invalid("it has critical extensions"));
     }
+    if is_event(header.typ.as_deref(), &claims) {
+        return Err(Rejected::Invalid("it reports a logout or another event"));
+    }
     let issuers = auth.issuers.iter().filter(|it| is_from(it.1, &claims));
     let issuer = issuers.min_by_key(|it| !it.1.machines.iter().any(|it| it == machine));
     let (name, issuer) = issuer.ok_or(Rejected::UnknownIssuer)?;
@@ -85,7 +88,7 @@ pub(super) fn verify(
     let subject = claims["sub"].as_str().filter(|it| is_subject(it));
     let subject = subject.ok_or(Rejected::Invalid("its `sub` is not text of 1 to 255 bytes"))?;
     let chosen = issuer.claims.iter();
-    let chosen = chosen.filter_map(|it| Some((it.clone(), claims.get(it)?.clone())));
+    let chosen = chosen.filter_map(|it| Some((it.clone(), claim(&claims, it)?.clone())));
     let chosen = Value::Object(chosen.collect::<Map<_, _>>()).to_string();
     if chosen.len() > MAX_CLAIMS_BYTES {
         let reason = "the claims that its issuer passes on exceed 1 KiB";
@@ -100,10 +103,24 @@ pub(super) fn verify(
     Ok(Outsider::end_user(name, subject, chosen, basis))
 }
 
+/// Whether it is a back-channel logout token or another security event (RFC 8417), which the same keys sign.
+fn is_event(typ: Option<&str>, claims: &Value) -> bool {
+    let typ = typ.unwrap_or_default().to_ascii_lowercase();
+    typ.trim_start_matches("application/") == "logout+jwt" || claims.get("events").is_some()
+}
+
+/// The claim with this name. If there is none, dots in the name lead into objects.
+fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    let nested = || name.split('.').try_fold(claims, |it, part| it.get(part));
+    claims.get(name).or_else(nested)
+}
+
 fn is_from(issuer: &Issuer, claims: &Value) -> bool {
     let is_audience = |it: &Value| it.as_str() == Some(issuer.audience.as_str());
     let listed = claims["aud"].as_array().into_iter().flatten();
-    let mut audiences = listed.chain([&claims["aud"], &claims["azp"]]);
+    // Cognito's access tokens have no `aud`.
+    let single = claims.get("aud").unwrap_or(&claims["client_id"]);
+    let mut audiences = listed.chain([single, &claims["azp"]]);
     claims["iss"].as_str() == Some(issuer.url.as_str()) && audiences.any(is_audience)
 }
 
@@ -260,6 +277,32 @@ mod tests {
             let altered = format!("{}{other}{}", &good[..at], &good[at + 1..]);
             assert!(verify(&auth, &altered, "notes", NOW_MS).is_err(), "{at}");
         }
+    }
+
+    #[test]
+    fn logout_tokens_are_known_by_their_type() {
+        for typ in ["logout+jwt", "application/Logout+JWT"] {
+            assert!(is_event(Some(typ), &json!({})), "{typ}");
+        }
+        assert!(!is_event(Some("at+jwt"), &json!({})));
+    }
+
+    #[test]
+    fn a_literal_name_of_a_claim_comes_before_a_path() {
+        let claims = json!({ "a.b": 1, "a": { "b": 2, "c": [3] } });
+        assert_eq!(claim(&claims, "a.b"), Some(&json!(1)));
+        assert_eq!(claim(&claims, "a.c"), Some(&json!([3])));
+        assert_eq!(claim(&claims, "a.d"), None);
+    }
+
+    #[test]
+    fn client_id_counts_only_without_aud() {
+        let auth = samples().0;
+        let issuer = &auth.issuers["app"];
+        let mut claims = json!({ "iss": issuer.url, "client_id": "notes" });
+        assert!(is_from(issuer, &claims));
+        claims["aud"] = json!("other");
+        assert!(!is_from(issuer, &claims));
     }
 
     #[test]

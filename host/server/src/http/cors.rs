@@ -11,7 +11,8 @@ const OF_PREFLIGHT: [(HeaderName, &str); 3] = [
     (header::ACCESS_CONTROL_ALLOW_METHODS, "POST"),
     (
         header::ACCESS_CONTROL_ALLOW_HEADERS,
-        "authorization, content-type, idempotency-key, rkv-act-as, x-request-id, x-requested-with",
+        "authorization, content-type, idempotency-key, rkv-act-as, x-request-id, x-requested-with, \
+         traceparent, tracestate, baggage, sentry-trace",
     ),
     (header::ACCESS_CONTROL_MAX_AGE, "7200"),
 ];

@@ -11,6 +11,7 @@ use rkv_raft::RaftMachine;
 use rkv_schema::{Allow, Kind, listed, with_claims};
 
 use super::Api;
+use super::identity::Foreign;
 use super::machines::{Name, Target};
 use super::options::Forwarded;
 use super::parameters::Parameters;
@@ -164,6 +165,7 @@ pub(super) async fn query(
     Target(machine): Target,
     Name(name): Name,
     Extension(id): Extension<RequestId>,
+    foreign: Option<Extension<Foreign>>,
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -177,12 +179,12 @@ pub(super) async fn query(
     if is_live {
         parameters.exclude(&["consistency"], "watch=true")?;
     }
-    let own = api.clone();
+    let (own, foreign) = (api.clone(), foreign.map(|it| it.0));
     let work = async move {
         let function = (Kind::Query, name.as_str());
         let call = prepare(&own, own.caller(), &machine, function, &body.bytes).await?;
         let response = match is_live {
-            true => super::live::stream(&own, &machine, Some(call.watched()), id).await,
+            true => super::live::stream(&own, &machine, Some(call.watched()), id, foreign).await,
             false => respond(call.grant.query(call.message, consistency).await),
         };
         drop(body);

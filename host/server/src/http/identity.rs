@@ -1,6 +1,7 @@
 //! Identifies the caller of a request, and checks the right of its route.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::{HeaderName, StatusCode};
@@ -16,8 +17,25 @@ use crate::request::Problem;
 pub(super) const ACT_AS: HeaderName = HeaderName::from_static("rkv-act-as");
 
 /// Marks a request of a page of an allowed origin.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Foreign;
+#[derive(Clone)]
+pub(super) struct Foreign {
+    pub(super) access: Arc<Access>,
+    pub(super) machine: String,
+    pub(super) origin: String,
+}
+
+impl Foreign {
+    /// Fails if the origin has been removed since the request began.
+    pub(super) fn expect_allowed(&self) -> Result<(), Problem> {
+        let auth = self.access.auth();
+        if auth.allows_origin(&self.machine, &self.origin) {
+            return Ok(());
+        }
+        let detail =
+            "the origin of this page is no longer allowed: `rkv machine origins` sets the list";
+        Err(foreign_page(detail))
+    }
+}
 
 /// The machine in a path that begins with `/machines/{machine}`. It is not decoded, so an encoded name matches nothing.
 pub(super) fn machine_in(path: &str) -> &str {
@@ -86,8 +104,12 @@ pub(super) fn expect_outsider(caller: &Caller) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = "a page of an allowed origin calls as an end user or a visitor, not as a user of the cluster";
+    Err(foreign_page(detail))
+}
+
+fn foreign_page(detail: &'static str) -> Problem {
     let (status, title) = (StatusCode::FORBIDDEN, "Sent for a foreign page");
-    Err(Problem::new(status, "foreign_page", title, detail).not_applied())
+    Problem::new(status, "foreign_page", title, detail).not_applied()
 }
 
 fn privilege(needs: Needs) -> Option<String> {

@@ -108,8 +108,12 @@ pub(super) async fn pass(
         None => None,
     };
     let is_foreign = origin.is_some();
-    if is_foreign {
-        request.extensions_mut().insert(Foreign);
+    if let (Some(access), Some(origin)) = (&gate.access, &origin) {
+        request.extensions_mut().insert(Foreign {
+            access: Arc::clone(access),
+            machine: machine_in(uri.path()).to_owned(),
+            origin: origin.to_str().unwrap_or_default().to_owned(),
+        });
     }
     let checked = if is_foreign { Ok(()) } else { checked };
     let checked = checked.and_then(|()| content::check(request.method(), request.headers()));

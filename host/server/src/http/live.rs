@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::Api;
 use super::events::{KEEP_ALIVE, expect_fit, failed, serve_with};
+use super::identity::Foreign;
 use super::machines::Target;
 use crate::access::{Caller, Held};
 use crate::machines::{Error, Results, Watched};
@@ -27,7 +28,7 @@ pub(super) async fn changes(
     Extension(id): Extension<RequestId>,
 ) -> Result<Response, Problem> {
     machine.wait_loaded().await?;
-    stream(&api, &machine, None, id).await
+    stream(&api, &machine, None, id, None).await
 }
 
 /// A live query that has started.
@@ -62,14 +63,16 @@ pub(super) async fn stream(
     machine: &Arc<RaftMachine>,
     query: Option<Watched>,
     id: RequestId,
+    foreign: Option<Foreign>,
 ) -> Result<Response, Problem> {
     let pause = query.is_none().then_some(CHANGES_INTERVAL);
     let rights = api.streams.changes();
     let (live, first) = subscribe(api, api.caller(), machine, query).await?;
     let mask = Mask::new(api.caller(), &id.text);
     let first = mask.event(first);
-    let later = stream::unfold(Some((live, rights, mask.clone())), move |open| async move {
-        let (mut live, mut rights, mask) = open?;
+    let open = (live, rights, mask.clone(), foreign);
+    let later = stream::unfold(Some(open), move |open| async move {
+        let (mut live, mut rights, mask, foreign) = open?;
         let results = &mut live.results;
         if let Some(pause) = pause {
             sleep(pause).await;
@@ -80,9 +83,10 @@ pub(super) async fn stream(
             Ok(()) = rights.changed() => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
             () = sleep(KEEP_ALIVE) => results.expect_right().map(|()| keep_alive()).map_err(Error::from),
         };
-        Some(match next {
-            Ok(event) => (event, Some((live, rights, mask))),
-            Err(error) => (failed(mask.shown(error.into()).detail()), None),
+        let allowed = foreign.as_ref().map_or(Ok(()), Foreign::expect_allowed);
+        Some(match allowed.and(next.map_err(Problem::from)) {
+            Ok(event) => (event, Some((live, rights, mask, foreign))),
+            Err(problem) => (failed(mask.shown(problem).detail()), None),
         })
     });
     let events = stream::iter([first]).chain(later).map(Ok);

@@ -76,7 +76,7 @@ pub(super) async fn open(
         .max_message_size(MAX_MESSAGE_BYTES);
     let machine = machine_in(parts.uri.path()).to_owned();
     let visitor = api.access.visitor(peer, &parts.headers);
-    let is_foreign = parts.extensions.get::<Foreign>().is_some();
+    let foreign = parts.extensions.remove::<Foreign>();
     let slot = parts.extensions.remove::<Arc<Slot>>();
     Ok(upgrade.on_upgrade(move |socket| {
         let session = Session {
@@ -86,7 +86,7 @@ pub(super) async fn open(
             machine,
             request_id: id.text,
             visitor,
-            is_foreign,
+            foreign,
             caller: None,
             subscriptions: Vec::new(),
             held: None,
@@ -125,7 +125,7 @@ struct Session {
     request_id: String,
     /// The caller if there is no token.
     visitor: Caller,
-    is_foreign: bool,
+    foreign: Option<Foreign>,
     /// `None` before the first `auth`.
     caller: Option<Caller>,
     /// With their ids. The one that has waited longest comes first.
@@ -206,6 +206,7 @@ impl Session {
     }
 
     async fn receive(&mut self, bytes: &[u8]) -> Result<(), Over> {
+        self.expect_origin()?;
         let message: Message =
             serde_json::from_slice(bytes).map_err(|error| malformed(&error.to_string()))?;
         if message.r#type == "auth" {
@@ -242,7 +243,7 @@ impl Session {
         }
         let valid = confirmed(&api.consensus, |auth| caller.expect_valid(&auth)).await;
         valid.map_err(Problem::from)?;
-        if self.is_foreign {
+        if self.foreign.is_some() {
             expect_outsider(&caller)?;
         }
         match &self.caller {
@@ -328,7 +329,14 @@ impl Session {
         Ok(())
     }
 
+    fn expect_origin(&self) -> Result<(), Problem> {
+        self.foreign
+            .as_ref()
+            .map_or(Ok(()), Foreign::expect_allowed)
+    }
+
     fn expect_caller(&self) -> Result<(), Problem> {
+        self.expect_origin()?;
         match &self.caller {
             Some(caller) => Ok(caller.expect_valid(&self.api.access.auth())?),
             None => Ok(()),

@@ -257,6 +257,11 @@ impl Problem {
             Some(failure) => failure.code >= rkv_schema::FIRST_OWN_CODE,
             None => matches!(document.status, 400 | 401 | 403 | 408 | 413 | 415 | 429),
         };
+        if document.code == "unauthenticated" {
+            let detail = "sign in and send the token, or the function needs `allow`: \
+                          `allow(\"users\")` for end users, `allow(\"anyone\")` for visitors too";
+            detail.clone_into(&mut document.detail);
+        }
         if is_shown {
             return self;
         }
