@@ -1,7 +1,7 @@
 //! The limits for each end user, and for the visitors at each address.
 
 use rkv_tests::{Answer, Client};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::end_users::{PAGE, call, start_with};
 use crate::users::log_in;
@@ -25,7 +25,7 @@ async fn a_caller_above_its_rate_is_refused_and_others_are_not() {
     let node = cluster.client(1);
     let [ann, bob] = ["ann", "bob"].map(|sub| issuer.bearer(1, json!({ "sub": sub })));
     let refused = exhaust(&node, &[("authorization", &ann[..]), ("origin", PAGE)], ME).await;
-    assert_eq!(refused.json::<Value>()["code"], "rate_limited");
+    assert_eq!(refused.problem(429).code, "rate_limited");
     assert_eq!(refused.header("retry-after"), "1");
     let exposed = refused.header("access-control-expose-headers");
     assert_eq!(exposed, "retry-after, x-request-id");

@@ -241,7 +241,7 @@ async fn a_visitor_sees_refusals_but_no_exceptions() {
     let taken: Value = call(&node, &[], "notes/commands/taken")
         .await
         .expect(422)
-        .json();
+        .parse();
     assert_eq!(taken["failure"]["message"], "taken");
     assert_eq!(taken["data"], json!({ "seat": 7 }));
     let broken = call(&node, &[], "notes/commands/broken").await.expect(422);

@@ -134,8 +134,9 @@ impl Answer {
         self.header(CONTENT_TYPE)
     }
 
+    /// The body as JSON of any content type.
     #[track_caller]
-    fn parse<T: DeserializeOwned>(&self) -> T {
+    pub fn parse<T: DeserializeOwned>(&self) -> T {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self}"))
     }
 }

@@ -152,6 +152,12 @@ impl<'a> Scan<'a> {
             }
         }
         let Some(end) = end else { return Ok(None) };
+        // The pages of a list would overlap.
+        if !start.is_empty() && start != end && (start > end) != self.is_backwards {
+            let message =
+                "the cursor is from a query with the opposite order: begin without a cursor";
+            return Err(malformed(message.to_owned()));
+        }
         match self.is_backwards {
             true => self.start_at(key_of(end)?),
             false => self.end_before(behind(key_of(end)?)),

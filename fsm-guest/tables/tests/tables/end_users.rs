@@ -124,6 +124,16 @@ fn a_page_keeps_its_end_until_it_has_doubled() {
             second
         );
         assert_eq!(page(&test, Some(second.clone())), (vec![20], end.clone()));
+        let reversed = Cursor::try_from(format!("{end}.{middle}")).unwrap();
+        let refused = test.read(|db| match is_backwards {
+            true => db
+                .range::<Note>(..)
+                .backwards()
+                .page(Some(reversed), 2)
+                .err(),
+            false => db.range::<Note>(..).page(Some(reversed), 2).err(),
+        });
+        assert_eq!(refused.map(|it| it.code), Some(MALFORMED));
         test.run(|tx| tx.delete(&Note { id: id(20) })).unwrap();
         assert_eq!(page(&test, Some(second)), (vec![], end.clone()));
         assert_eq!(page(&test, Some(end)).0, [30]);
