@@ -17,6 +17,8 @@ use crate::trial::Trial;
 
 /// The log version from which a cluster can run services.
 const HAS_MAPS: u32 = 8;
+/// The log version with scripts.
+const HAS_SCRIPTS: u32 = 10;
 
 /// Replaces the nodes of a cluster one by one with another build of rkvd, and back. Then upgrades it for good
 #[derive(Debug, Parser)]
@@ -67,7 +69,7 @@ async fn main() {
     trial.replace(others, &flags.to).await;
     trial.end_phase("again").await;
 
-    if (HAS_MAPS..newer).contains(&older) {
+    if (HAS_MAPS..HAS_SCRIPTS).contains(&older) {
         trial.step(refuses_scripts).await;
     }
     trial.log_version = newer;
