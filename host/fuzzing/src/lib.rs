@@ -36,6 +36,11 @@ pub fn http_target(data: &[u8]) {
     rkv_server::fuzz::target(data);
 }
 
+/// The token of an end user, the keys of its issuer, and the address that a proxy gives for a visitor.
+pub fn end_users(data: &[u8]) {
+    rkv_server::fuzz::end_users(data);
+}
+
 /// An uploaded module. It is accepted, or refused with a short error on one line.
 pub fn component(data: &[u8]) {
     static ENGINE: OnceLock<Engine> = OnceLock::new();

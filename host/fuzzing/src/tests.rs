@@ -145,6 +145,12 @@ fn http_target() {
     exercise("http_target", super::http_target, &seeds, 10_000);
 }
 
+#[test]
+fn end_users() {
+    let seeds = rkv_server::fuzz::end_user_seeds();
+    exercise("end_users", super::end_users, &seeds, 10_000);
+}
+
 /// The state machine of the tests as a component.
 fn counter() -> Vec<u8> {
     let text = include_str!("../../rkvd/tests/wasm/counter.wat");

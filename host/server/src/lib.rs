@@ -31,8 +31,12 @@ mod streams;
 pub use access::{hash_password, invite, new_password, open_warning};
 pub use audit::Audit;
 pub use etcd::etcd_version;
-#[doc(hidden)]
-pub use http::fuzz;
 pub use server::Server;
 pub use settings::Settings;
 pub use sockets::Sockets;
+
+#[doc(hidden)]
+pub mod fuzz {
+    pub use crate::access::fuzz::{end_user_seeds, end_users};
+    pub use crate::http::fuzz::{seeds, target};
+}

@@ -229,26 +229,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    /// Keys and tokens that npm's `jose` has made. The tokens expire at second 2,000, and begin at second 1,000.
-    const SAMPLES: &str = include_str!("jwt_samples.json");
-    const NOW_MS: u64 = 1_500_000;
-
-    fn samples() -> (Auth, Value) {
-        let samples: Value = serde_json::from_str(SAMPLES).unwrap();
-        let issuer = Issuer {
-            url: "https://login.example".to_owned(),
-            audience: "notes".to_owned(),
-            claims: vec!["email".to_owned(), "absent".to_owned()],
-            keys: keys_of(&samples).unwrap(),
-            ..Issuer::default()
-        };
-        let auth = Auth {
-            issuers: [("app".to_owned(), issuer)].into(),
-            ..Auth::default()
-        };
-        (auth, samples)
-    }
+    use crate::access::fuzz::{NOW_MS, samples};
 
     #[test]
     fn tokens_of_another_library_are_accepted_while_they_are_valid() {

@@ -11,6 +11,7 @@ mod caller;
 mod credentials;
 mod discovery;
 mod freshness;
+pub(crate) mod fuzz;
 mod invitations;
 mod issuers;
 mod jwt;

@@ -14,7 +14,7 @@ mod etcd_health;
 mod events;
 mod functions;
 #[doc(hidden)]
-pub mod fuzz;
+pub(crate) mod fuzz;
 mod health;
 mod history;
 mod identity;
