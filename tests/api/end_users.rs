@@ -96,20 +96,21 @@ async fn only_allowed_functions_answer_end_users_and_visitors() {
         .services()
         .flat_map(|it| it.methods().collect::<Vec<_>>());
     for method in methods {
-        // Anyone may open a stream of watches. Each watch in it needs a right to its keys.
-        if ["AuthStatus", "Authenticate", "Watch"].contains(&method.name()) {
+        if ["AuthStatus", "Authenticate"].contains(&method.name()) {
             continue;
         }
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let headers = [("content-type", "application/grpc"), of_ann[0]];
         for (headers, text) in [(&headers[..], "denied"), (&headers[..1], "empty")] {
-            let answer = node
-                .send_with(Method::POST, &path, headers, vec![0; 5])
-                .await;
-            assert!(
-                answer.header("grpc-message").contains(text),
-                "{path}: {answer:?}"
-            );
+            let send = async |body| node.send_with(Method::POST, &path, headers, body).await;
+            let refusal = if method.name() == "Watch" {
+                // Anyone may open the stream. A watch of the key `a` is cancelled in it.
+                let answer = send(&b"\0\0\0\0\x05\x0a\x03\x0a\x01a"[..]).await;
+                String::from_utf8_lossy(&answer.body).into_owned()
+            } else {
+                send(&[0; 5]).await.header("grpc-message").to_owned()
+            };
+            assert!(refusal.contains(text), "{path}: {refusal}");
         }
     }
 }
