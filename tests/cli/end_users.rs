@@ -118,9 +118,10 @@ async fn dev_opens_a_service_once_it_has_allow() {
     let folder = TempDir::new().expect("a folder");
     let save = |name: &str, allow: &str| {
         let source = format!(
-            "import {{ query, service }} from 'rkv';
+            "import {{ command, query, service }} from 'rkv';
+            const broken = command({{}}, () => {{ throw new Error('no luck'); }});
             const me = query({{}}, (db) => db.caller + ' ' + db.claims.email){allow};
-            export default service({{ name: 'app', queries: {{ me }} }});"
+            export default service({{ name: 'app', commands: {{ broken }}, queries: {{ me }} }});"
         );
         let file = folder.path().join(name);
         fs::write(&file, source).expect("writes");
@@ -137,6 +138,8 @@ async fn dev_opens_a_service_once_it_has_allow() {
     dev.wait_for_log("RKV_ENDPOINTS=", COMPILE_TIMEOUT).await;
     let nodes: [SocketAddr; 1] = [word_after("RKV_ENDPOINTS=").parse().expect("an address")];
     assert!(said(&nodes, &["auth"], 0).await.starts_with("off"));
+    said(&nodes, &["machine", "call", "app", "broken"], 1).await;
+    dev.wait_for_log("no luck", COMPILE_TIMEOUT).await;
 
     save("app.ts", ".allow('users')");
     dev.wait_for_log("RKV_TOKEN=", COMPILE_TIMEOUT).await;
@@ -160,4 +163,6 @@ async fn dev_opens_a_service_once_it_has_allow() {
         .await;
     let exit = dev.stop().await;
     assert!(exit.status.success(), "{}", exit.log);
+    // Each reload has replayed the command.
+    assert_eq!(exit.log.matches("no luck").count(), 1, "{}", exit.log);
 }

@@ -180,6 +180,7 @@ struct Line {
     server_addr: Option<String>,
     request_id: Value,
     detail: Value,
+    span: Value,
 }
 
 impl Line {
@@ -195,6 +196,8 @@ impl Line {
 /// Prints the module's messages, masked failures, and the node's warnings and errors, and drops other lines.
 fn report(line: &str) {
     match serde_json::from_str::<Line>(line) {
+        // The messages of past commands were printed when the commands ran.
+        Ok(line) if line.target == "rkv::module" && line.span["name"] == "replay" => {}
         Ok(line) if line.target == "rkv::module" || ["WARN", "ERROR"].contains(&&*line.level) => {
             eprintln!("{}: {}", line.level, shown(line.message.as_bytes()));
         }

@@ -32,6 +32,8 @@ impl MachineHandle {
             return Ok(None);
         };
         on_thread(move || {
+            // The modules log their messages of past commands again. `rkv module dev` hides those by this name.
+            let _span = tracing::error_span!(target: "rkv::module", "replay").entered();
             let mut comparison = Comparison::default();
             let description = candidate
                 .setup(&source.context)?
