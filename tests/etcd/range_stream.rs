@@ -154,10 +154,21 @@ async fn a_gigabyte_streams_in_bounded_memory() {
     // The restart empties the caches, and frees the memory of the writes.
     cluster.node_mut(1).stop().await;
     cluster.restart(1).await;
-    // A linearizable read waits for the rest of the log, whose replay must not count as memory of the stream.
-    assert_eq!(cluster.client(1).value("absent").await, None);
 
+    // The pages come first, because the node replays and flushes the end of its log meanwhile. That takes up to 200 MiB.
     let mut client = connect(&cluster);
+    let (mut paged, mut request) = (Sha256::new(), prefix());
+    request.limit = 20;
+    loop {
+        let page = client.range(request.clone()).await;
+        let page = page.expect("a page").into_inner();
+        add_keys(&mut paged, &page);
+        match page.kvs.last() {
+            Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat(),
+            _ => break,
+        }
+    }
+
     let before = cluster.node(1).resident_bytes();
     let chunks = client.range_stream(prefix()).await;
     let mut chunks = chunks.expect("a stream").into_inner();
@@ -171,17 +182,5 @@ async fn a_gigabyte_streams_in_bounded_memory() {
     assert_eq!(count, 50_334);
     let added = (most - before) >> 20;
     assert!(added < 64, "the stream has added {added} MiB");
-
-    let (mut paged, mut request) = (Sha256::new(), prefix());
-    request.limit = 20;
-    loop {
-        let page = client.range(request.clone()).await;
-        let page = page.expect("a page").into_inner();
-        add_keys(&mut paged, &page);
-        match page.kvs.last() {
-            Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat(),
-            _ => break,
-        }
-    }
     assert_eq!(streamed.finalize(), paged.finalize());
 }
