@@ -7,12 +7,14 @@ Needs Debian's packages golang-etcd-server-dev, golang-go and etcd-client. The t
 this one, which starts rkvd instead.
 """
 
+import json
 import os
 import re
 import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 from urllib.parse import urlparse
 
 SOURCE = "/usr/share/gocode"
@@ -74,6 +76,14 @@ def stand_in() -> None:
         time.sleep(0.05)
 
 
+def overlay(folder: Path) -> Path:
+    """etcdctl pads a cluster id to 16 columns, but the tests expect no padding: etcd's id is fixed there, and rkv's is random."""
+    original, padded, replacements = Path(SOURCE, "src", PACKAGE, "ctl_v3_test.go"), folder / "padded.go", folder / "overlay.json"
+    padded.write_text(original.read_text().replace('"%x", resp.Header.ClusterId', '"%16x", resp.Header.ClusterId'))
+    replacements.write_text(json.dumps({"Replace": {str(original): str(padded)}}))
+    return replacements
+
+
 def main() -> int:
     if len(sys.argv) not in (2, 3):
         sys.exit((__doc__ or "").strip())
@@ -83,7 +93,8 @@ def main() -> int:
         os.symlink(os.path.abspath(__file__), f"{folder}/etcd")
         os.symlink("/usr/bin/etcdctl", f"{folder}/etcdctl")
         program = f"{folder}/tests"
-        subprocess.run(["go", "test", "-c", "-o", program, PACKAGE], env=environment, check=True, cwd=folder)
+        build = ["go", "test", "-c", "-overlay", overlay(Path(folder)), "-o", program, PACKAGE]
+        subprocess.run(build, env=environment, check=True, cwd=folder)
         listed = subprocess.check_output([program, "-test.list", pattern], text=True, cwd=folder).split()
         names = [name for name in listed if name.startswith("Test")]
         chosen = [name for name in names if not any(re.search(part, name) for part in DIFFERENT)]
