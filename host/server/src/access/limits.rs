@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rkv_metrics::Page;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Caller;
 use crate::request::Problem;
@@ -31,6 +31,10 @@ const MAX_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// would displace them all. So this many bytes of a response count as a further request.
 const BYTES_PER_REQUEST: usize = 512;
 const MAX_REMEMBERED_BYTES: usize = 16 << 10;
+
+/// A client that ignores `Retry-After` sends its next request as soon as it is refused. Without this delay, refusing it takes
+/// as much of the processors as serving all others.
+const REFUSAL_DELAY: Duration = Duration::from_millis(20);
 
 const MAX_ACCOUNTS: usize = 100_000;
 
@@ -127,6 +131,15 @@ impl Limits {
         }
         *paid_at = next;
         Ok(())
+    }
+
+    /// Like [`Self::admit`], but delays a refusal. Not for a socket, whose other live queries would wait too.
+    pub(crate) async fn admit_paced(&self, caller: &Caller) -> Result<(), Problem> {
+        let admitted = self.admit(caller);
+        if admitted.is_err() {
+            sleep(REFUSAL_DELAY).await;
+        }
+        admitted
     }
 
     /// Counts the response to a command.
@@ -277,6 +290,17 @@ mod tests {
         assert_eq!(admitted(&limits, &Caller::Nobody), 1_000);
         limits.count_response(&visitor(3), 1 << 20);
         assert_eq!(admitted(&limits, &visitor(3)), 500 - 32);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_refusal_is_delayed() {
+        let (limits, caller, start) = (limits(), visitor(1), Instant::now());
+        for _ in 0..500 {
+            limits.admit_paced(&caller).await.unwrap();
+        }
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        limits.admit_paced(&caller).await.unwrap_err();
+        assert_eq!(start.elapsed(), REFUSAL_DELAY);
     }
 
     #[tokio::test(start_paused = true)]

@@ -91,8 +91,8 @@ pub(super) async fn identify(
     if is_foreign {
         allowed = allowed.and_then(|()| expect_outsider(&caller));
     }
-    if is_function {
-        allowed = allowed.and_then(|()| access.limits.admit(&caller));
+    if is_function && allowed.is_ok() {
+        allowed = access.limits.admit_paced(&caller).await;
     }
     request.extensions_mut().insert(caller);
     allowed
