@@ -7,19 +7,17 @@ FOLDER has release builds of rkvd and rkv, for example target/release. Needs ope
 
 import base64
 import json
-import resource
 import secrets
 import socket
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from live import resident_mib
+from live import raise_file_limit, read_arguments, resident_mib
 from secure import CLIENTS, Cluster
 
 USERS, QUERIES = 5_000, 3
@@ -153,14 +151,11 @@ def measure(cluster: Cluster, folder: Path, rounds: int, seconds: int) -> None:
 
 
 def main() -> None:
-    if not 2 <= len(sys.argv) <= 4 or not all(it.isdigit() for it in sys.argv[2:]):
-        sys.exit((__doc__ or "").strip())
-    rounds, seconds = (*map(int, sys.argv[2:]), *[3, 5][len(sys.argv) - 2 :])
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    programs, rounds, seconds = read_arguments(__doc__)
+    raise_file_limit()
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-end-users-"))
-        cluster = Cluster(sys.argv[1], folder, False, 1)
+        cluster = Cluster(programs, folder, False, 1)
         stack.callback(cluster.stop)
         measure(cluster, Path(folder), rounds, seconds)
 

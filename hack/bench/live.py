@@ -159,16 +159,26 @@ def stalled(cluster: Cluster, machine: str, seconds: int) -> None:
     print(f"{machine:<10} with a reader that has stopped: {', '.join(sizes)} MiB")
 
 
-def main() -> None:
+def read_arguments(usage: str | None) -> tuple[str, int, int]:
+    """FOLDER, ROUNDS and SECONDS of the command line."""
     if not 2 <= len(sys.argv) <= 4 or not all(it.isdigit() for it in sys.argv[2:]):
-        sys.exit((__doc__ or "").strip())
+        sys.exit((usage or "").strip())
     rounds, seconds = (*map(int, sys.argv[2:]), *[3, 5][len(sys.argv) - 2 :])
+    return sys.argv[1], rounds, seconds
+
+
+def raise_file_limit() -> None:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
+def main() -> None:
+    programs, rounds, seconds = read_arguments(__doc__)
+    raise_file_limit()
     for machine, source in SOURCES.items():
         # A new node for each language: after a load, a node stays busy for a while and has free memory to reuse.
         with ExitStack() as stack:
-            cluster = Cluster(sys.argv[1], stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-live-")), False, 1)
+            cluster = Cluster(programs, stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-live-")), False, 1)
             stack.callback(cluster.stop)
             cluster.rkv("machine", "add", machine, module(cluster, source), "--unchecked")
             measure(cluster, machine, rounds, seconds)
