@@ -51,10 +51,15 @@ async fn a_lost_peer_shows_as_failures_and_a_lost_majority_as_no_leader() {
     node.put("large", vec![b'x'; 100_000]).await;
     let to_peer =
         |page: &Page, name: &str| page.value(&format!("etcd_network_peer_{name}{{To=\"{peer}\"}}"));
-    let healthy = Page::of(&node).await;
+    // Only heartbeats are timed, and the first one can follow the write.
+    let healthy = until("a round trip is measured", TIMEOUT, async || {
+        let page = Page::of(&node).await;
+        let round_trips = to_peer(&page, "round_trip_time_seconds_count");
+        check(round_trips > Some(0.0), || page.0.clone()).map(|()| page)
+    })
+    .await;
     assert_eq!(healthy.value("etcd_server_has_leader"), Some(1.0));
     assert!(to_peer(&healthy, "sent_bytes_total") > Some(1e5));
-    assert!(to_peer(&healthy, "round_trip_time_seconds_count") > Some(0.0));
     let received = format!("etcd_network_peer_received_bytes_total{{From=\"{leader}\"}}");
     assert!(Page::of(&cluster.client(peer)).await.value(&received) > Some(1e5));
     cluster.node_mut(peer).kill9();
