@@ -1,10 +1,9 @@
 //! Tests the checks: runs daemons with deliberate bugs, which must be found.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::key_value;
 use crate::nemesis::Fault;
-use crate::run::Violation;
 use crate::scenario::{Options, run_scenario};
 
 /// A deliberate bug, and the failpoints that enable it.
@@ -94,32 +93,39 @@ const MUTATIONS: [Mutation; 9] = [
 /// How long to look for each bug.
 const SEARCH_TIME: Duration = Duration::from_secs(120);
 
+impl Mutation {
+    /// Returns how long it took until the bug caused an expected violation.
+    ///
+    /// Any violation ends a run, and a bug has many effects, whose order depends on timing. So a run that ends with only
+    /// other violations is repeated with a new cluster.
+    async fn find(&self, seed: u64, clients: u32) -> Option<Duration> {
+        let expected = self.violations.concat();
+        let started = Instant::now();
+        while let Some(duration) = SEARCH_TIME.checked_sub(started.elapsed()) {
+            let options = Options {
+                seed,
+                duration,
+                clients,
+                failpoints: Some(self.failpoints.to_owned()),
+                only: vec![self.fault],
+                without: Vec::new(),
+            };
+            let report = run_scenario(key_value::run(options, 0)).await;
+            let mut violations = report.violations.iter();
+            if violations.any(|it| expected.iter().any(|text| it.what.contains(text))) {
+                return Some(started.elapsed());
+            }
+        }
+        None
+    }
+}
+
 /// Looks for each bug. Returns whether each was found, by a violation that it should cause.
 pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
     let mut all_found = true;
     for mutation in MUTATIONS {
-        let options = Options {
-            seed,
-            duration: SEARCH_TIME,
-            clients,
-            failpoints: Some(mutation.failpoints.to_owned()),
-            only: vec![mutation.fault],
-            without: Vec::new(),
-        };
-        let report = run_scenario(key_value::run(options, 0)).await;
-        let is_expected = |it: &&Violation| {
-            mutation
-                .violations
-                .concat()
-                .iter()
-                .any(|text| it.what.contains(text))
-        };
-        match report.violations.iter().find(is_expected) {
-            Some(violation) => println!(
-                "found within {:.0?}: {}",
-                Duration::from_nanos(violation.at),
-                mutation.bug
-            ),
+        match mutation.find(seed, clients).await {
+            Some(time) => println!("found within {time:.0?}: {}", mutation.bug),
             None => {
                 println!(
                     "NOT FOUND: {}. No violation has one of {:?}",
