@@ -10,7 +10,7 @@ source hack/lib/results.sh
 source hack/lib/tested.sh
 
 # The commits whose clusters must be able to upgrade to this one. docs/reference/formats.md names their formats.
-readonly RELEASED=(bfa9e47 ab93f48 0b9493d f50c2828)
+readonly RELEASED=(bfa9e47 ab93f48 0b9493d f50c2828 f3446779)
 readonly SEED=1
 readonly JUNIT=target/nextest/default/junit.xml
 

@@ -21,7 +21,7 @@ use super::thread::GUEST_STACK_BYTES;
 use rkv_types::ModuleId;
 
 /// The full version of wasmtime. Compiled code must not be reused by another patch release.
-pub const WASMTIME_VERSION: &str = "48.0.11";
+pub const WASMTIME_VERSION: &str = "48.0.12";
 
 /// The fuel that each operator costs. Must be the same on all nodes, so a test compares it with the
 /// values that belong to [`FUEL_TABLE`].
