@@ -27,7 +27,7 @@ const SERVICES: [&str; 8] = [
 ];
 
 /// Modules on the plain SDK. They are built one by one, because some use others without the feature `component`.
-const PLAIN: [&str; 11] = [
+const PLAIN: [&str; 13] = [
     "rkv-example-inventory",
     "rkv-example-lock",
     "rkv-faulty",
@@ -39,6 +39,8 @@ const PLAIN: [&str; 11] = [
     "rkv-rate-limiter",
     "rkv-rows",
     "rkv-rows-stored",
+    "rkv-wasi",
+    "rkv-wasi-stored",
 ];
 
 /// The component of `seats.ts` is named `seats-ts`.

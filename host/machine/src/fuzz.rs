@@ -80,6 +80,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         proposal: Some(Proposal::Command(Command::default())),
         cluster_reply: Some(Reply::RightsChanged),
         seed: 5,
+        secret: None,
     };
     let entry = entry.to_wire();
     let log_suffix = [&(entry.len() as u32).to_le_bytes()[..], &entry].concat();

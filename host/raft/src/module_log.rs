@@ -9,12 +9,12 @@ use serde_json::Value;
 use super::consensus::Consensus;
 use super::peers::{ControlRequest, ControlResponse};
 
-/// The most messages in one answer to a peer. A message has up to 1 KiB, JSON can take six bytes
+/// The most messages in one answer to a peer. A message has up to 4 KiB, JSON can take six bytes
 /// per byte, and a frame has 1 MiB.
-const PAGE: usize = 100;
+const PAGE: usize = 40;
 
 /// The most pages that one request fetches: enough for all messages that a node keeps.
-const PAGES: usize = 10;
+const PAGES: usize = 25;
 
 const DEADLINE: Duration = Duration::from_secs(1);
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::StorageError;
-use rkv_types::{ClusterId, InstanceId, NodeId};
+use rkv_types::{ClusterId, InstanceId, NodeId, Secret};
 use rkv_wire::{WireError, array, impl_wire};
 
 /// The identity of a node, stored in its data directory. Only `cluster` is set later.
@@ -80,7 +80,19 @@ impl TryFrom<IdentityMessage> for Identity {
 /// # Errors
 /// [`StorageError::Refused`] if the system has none.
 pub fn random_bytes() -> Result<[u8; 16], StorageError> {
-    let mut bytes = [0; 16];
+    random()
+}
+
+/// A new secret for a cluster.
+///
+/// # Errors
+/// [`StorageError::Refused`] if the system has no random bytes.
+pub fn random_secret() -> Result<Secret, StorageError> {
+    random().map(Secret)
+}
+
+fn random<const BYTES: usize>() -> Result<[u8; BYTES], StorageError> {
+    let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes)
         .map_err(|error| StorageError::Refused(format!("cannot get random bytes: {error}")))?;
     Ok(bytes)

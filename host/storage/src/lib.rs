@@ -48,7 +48,7 @@ pub use data_dir::DataDir;
 pub use database::Database;
 pub use error::StorageError;
 pub use force_new_cluster::{NewCluster, force_new_cluster};
-pub use identity::{Identity, Origin, random_bytes};
+pub use identity::{Identity, Origin, random_bytes, random_secret};
 pub use inspection::{Inspection, LogSummary};
 pub use log::{LogFile, LogLimits, LogStore, Pages, PurgeFloor, WriterStats};
 pub use machine_folders::MachineFolders;

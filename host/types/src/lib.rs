@@ -40,6 +40,16 @@ impl fmt::Debug for UnknownFields {
     }
 }
 
+/// A key from which the random bytes of modules are derived. The default is public, for modules that run outside a cluster.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Secret(pub [u8; 32]);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
 /// A log entry at which the process of a node died twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crash {
@@ -185,10 +195,14 @@ pub enum TrapKind {
     TooManyWrites = 12,
     /// A query or a snapshot has tried to write the map.
     ReadOnly = 13,
+    /// The module has called `exit` of WASI.
+    Exit = 14,
+    /// The module has called a function of WASI that is not available, and that cannot return an error.
+    Denied = 15,
 }
 
 impl TrapKind {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 15] = [
         Self::Unreachable,
         Self::MemoryOutOfBounds,
         Self::Table,
@@ -202,6 +216,8 @@ impl TrapKind {
         Self::OverQuota,
         Self::TooManyWrites,
         Self::ReadOnly,
+        Self::Exit,
+        Self::Denied,
     ];
 
     /// The code on disk.
@@ -248,6 +264,8 @@ impl fmt::Display for TrapKind {
             Self::OverQuota => "the state would grow beyond its quota",
             Self::TooManyWrites => "the module wrote, replaced or deleted more than 1 GiB in one call",
             Self::ReadOnly => "the module tried to write its state in a query or a snapshot",
+            Self::Exit => "the module exited",
+            Self::Denied => "the module called a function of WASI that a replicated module cannot use",
         })
     }
 }

@@ -4,12 +4,14 @@
 use wasmtime::component::{Instance, InstancePre, Linker, WasmStr};
 use wasmtime::{Store, StoreContextMut};
 
-use super::access::Access;
+use super::access::{Access, Stop};
 use super::limits::{CHUNK_FUEL, Limiter, MAX_RESPONSE_BYTES};
 use super::messages::Messages;
+use super::output::Output;
 use super::trap::{Fault, shorten};
 use super::values::{Context, Event, Outcome};
-use rkv_types::{Description, Failure, Limits, ModuleId};
+use super::wasi::Inputs;
+use rkv_types::{Description, Failure, Limits, ModuleId, Secret};
 
 mod generated {
     #![allow(
@@ -37,17 +39,17 @@ pub(super) use generated::{Fsm, FsmPre};
 /// The WIT package that modules are written against.
 pub const INTERFACE: &str = "rkv:fsm@0.2.0";
 
-/// The number of messages that a module may log during one call. More are dropped.
-const MESSAGES_PER_CALL: u32 = 64;
-/// The maximum length of a message. Longer ones are truncated.
-const MESSAGE_BYTES: usize = 1 << 10;
-
 /// The maximum length of a failure's message, which is stored in the replicated state. Longer ones
 /// are truncated.
 const FAILURE_MESSAGE_BYTES: usize = 1 << 10;
 
-/// The names of the levels, from 1 on.
-const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+/// What the instances of a module get from their machine.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Surroundings {
+    pub(super) module: ModuleId,
+    pub(super) messages: Messages,
+    pub(super) secret: Secret,
+}
 
 /// The host's data for an instance.
 #[derive(Debug)]
@@ -55,25 +57,40 @@ pub(super) struct StoreData {
     pub(super) limiter: Limiter,
     /// The map, during a call of a stored machine.
     pub(super) access: Option<Box<Access>>,
-    module: ModuleId,
-    messages: Messages,
-    messages_left: u32,
+    pub(super) output: Output,
+    pub(super) inputs: Inputs,
+    /// The number of open handles of WASI.
+    pub(super) handles: u32,
 }
 
 impl StoreData {
-    pub(super) fn new(module: ModuleId, messages: Messages, limits: &Limits) -> Self {
+    pub(super) fn new(around: &Surroundings, limits: &Limits) -> Self {
         Self {
             limiter: Limiter::new(limits),
             access: None,
-            module,
-            messages,
-            messages_left: MESSAGES_PER_CALL,
+            output: Output::new(around.module, around.messages.clone()),
+            inputs: Inputs::new(around.secret),
+            handles: 0,
         }
     }
 
-    /// Resets the number of messages. Called before each call into the guest.
-    pub(super) fn allow_messages(&mut self) {
-        self.messages_left = MESSAGES_PER_CALL;
+    /// Must follow each call into the module. Classifies a failure, and writes it to the module's log.
+    pub(super) fn end_call<T>(&mut self, result: wasmtime::Result<T>) -> Result<T, Fault> {
+        self.limiter.check_system()?;
+        let error = match result {
+            Ok(value) => {
+                self.output.end_call(None);
+                return Ok(value);
+            }
+            Err(error) => error,
+        };
+        let fault = match self.access.as_ref().and_then(|it| it.stop.as_ref()) {
+            Some(Stop::Trap(kind)) => Fault::Trap(*kind),
+            Some(Stop::Map(error)) => Fault::Node(error.to_string()),
+            None => Fault::classify(&error, self.limiter.refused()),
+        };
+        self.output.end_call(Some((&fault, &error)));
+        Err(fault)
     }
 }
 
@@ -93,24 +110,14 @@ pub(super) fn add_imports(linker: &mut Linker<StoreData>) -> wasmtime::Result<()
 }
 
 fn log(store: &mut StoreContextMut<'_, StoreData>, level: u32, message: &WasmStr) {
-    let Some(left) = store.data().messages_left.checked_sub(1) else {
-        return;
-    };
-    store.data_mut().messages_left = left;
-    let module = store.data().module;
-    let Ok(message) = message.to_str(&*store) else {
-        return;
-    };
-    let message = shorten(&message, MESSAGE_BYTES);
-    let level_name = LEVELS[level.clamp(1, 5) as usize - 1];
-    store.data().messages.add(module, level_name, message);
-    match level {
-        1 => tracing::error!(target: "rkv::module", %module, "{message}"),
-        2 => tracing::warn!(target: "rkv::module", %module, "{message}"),
-        3 => tracing::info!(target: "rkv::module", %module, "{message}"),
-        4 => tracing::debug!(target: "rkv::module", %module, "{message}"),
-        _ => tracing::trace!(target: "rkv::module", %module, "{message}"),
+    // The message borrows from the store, which also has the output.
+    let mut output = std::mem::take(&mut store.data_mut().output);
+    if output.has_room()
+        && let Ok(message) = message.to_str(&*store)
+    {
+        output.log(level, &message);
     }
+    store.data_mut().output = output;
 }
 
 /// Why an instance could not be created.
@@ -123,12 +130,10 @@ pub(super) enum StartError {
 /// Instantiates a component within its limits.
 pub(super) fn start(
     pre: &InstancePre<StoreData>,
-    module: ModuleId,
-    messages: &Messages,
+    around: &Surroundings,
     limits: &Limits,
 ) -> Result<(Store<StoreData>, Instance), StartError> {
-    let state = StoreData::new(module, messages.clone(), limits);
-    instantiate(pre, state)
+    instantiate(pre, StoreData::new(around, limits))
 }
 
 fn instantiate(
@@ -143,16 +148,13 @@ fn instantiate(
     let instance = store
         .set_fuel(CHUNK_FUEL)
         .and_then(|()| pre.instantiate(&mut store));
-    let limiter = &store.data().limiter;
-    limiter.check_system().map_err(StartError::Fault)?;
-    let instance = instance.map_err(|error| {
-        // wasmtime has no error type for a memory that is too large from the start.
-        StartError::Fault(if limiter.refused() {
-            Fault::Memory
-        } else {
-            Fault::classify(&error, false)
-        })
-    })?;
+    let data = store.data_mut();
+    data.limiter.check_system().map_err(StartError::Fault)?;
+    // wasmtime has no error type for a memory that is too large from the start.
+    if instance.is_err() && data.limiter.refused() {
+        return Err(StartError::Fault(Fault::Memory));
+    }
+    let instance = data.end_call(instance).map_err(StartError::Fault)?;
     Ok((store, instance))
 }
 
@@ -235,7 +237,7 @@ mod tests {
         let engine = wasmtime::Engine::new(wasmtime::Config::new().consume_fuel(true)).unwrap();
         let empty = Component::new(&engine, b"\0asm\x0d\0\x01\0").unwrap();
         let pre = Linker::new(&engine).instantiate_pre(&empty).unwrap();
-        let state = || StoreData::new(ModuleId::default(), Messages::default(), &Limits::DEFAULT);
+        let state = || StoreData::new(&Surroundings::default(), &Limits::DEFAULT);
         assert!(instantiate(&pre, state()).is_ok());
         let (mut refused, error) = (state(), wasmtime::Error::msg("mprotect failed"));
         refused.limiter.memory_grow_failed(error).unwrap();

@@ -4,13 +4,14 @@ use wasmtime::Store;
 use wasmtime::component::ResourceAny;
 
 use super::bindings::{
-    Entry, Fsm, FsmPre, Guest, RawContext, StartError, StoreData, start, with_description,
+    Entry, Fsm, FsmPre, Guest, RawContext, StartError, StoreData, Surroundings, start,
+    with_description,
 };
 use super::limits::CHUNK_FUEL;
-use super::messages::Messages;
 use super::trap::Fault;
 use super::values::{ApplyEntry, Context, Outcome};
-use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
+use super::wasi::{Need, Purpose};
+use rkv_types::{Description, Failure, Limits, TrapKind};
 
 /// Fuel for `describe`, about 0.1 s.
 pub(super) const DESCRIBE_FUEL: u64 = 100_000_000;
@@ -29,6 +30,8 @@ pub struct Instance {
     memory_bytes: u64,
     memory_refused: bool,
     wake_ms: Option<u64>,
+    /// The most commands or queries in one call. WASI cannot tell which entry of a batch asks for the time.
+    max_batch: usize,
 }
 
 /// The memory and fuel that the calls of an instance may use. Initially taken from its [`Limits`].
@@ -82,12 +85,11 @@ pub struct Restore {
 impl Instance {
     pub(super) fn new(
         pre: &FsmPre<StoreData>,
-        module: ModuleId,
-        messages: &Messages,
+        (around, wasi): (&Surroundings, Need),
         limits: &Limits,
     ) -> Result<Self, StartError> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
-        let (mut store, instance) = start(pre.instance_pre(), module, messages, limits)?;
+        let (mut store, instance) = start(pre.instance_pre(), around, limits)?;
         let fsm = Fsm::new(&mut store, &instance).map_err(StartError::WrongTypes)?;
         Ok(Self {
             live: Some(Live { store, fsm }),
@@ -97,6 +99,7 @@ impl Instance {
             memory_bytes: 0,
             memory_refused: false,
             wake_ms: None,
+            max_batch: if wasi == Need::Inputs { 1 } else { usize::MAX },
         })
     }
 
@@ -117,10 +120,13 @@ impl Instance {
 
     /// Applies the commands of `batch` in order. Returns one result for each.
     ///
-    /// The whole batch gets the fuel of one entry. After a fault, the caller must apply the entries
+    /// One call of the module gets the fuel of one entry. After a fault, the caller must apply the entries
     /// one at a time to a new instance. Nodes split the log into different batches, so an entry may
     /// only fail if it fails alone.
     pub fn apply(&mut self, batch: &[ApplyEntry<'_>]) -> Result<Vec<Outcome>, Fault> {
+        if batch.len() > self.max_batch {
+            return one_by_one(batch, |entry| self.apply(entry));
+        }
         let entries: Vec<Entry<'_>> = batch
             .iter()
             .map(|entry| Entry {
@@ -131,7 +137,8 @@ impl Instance {
                 command: entry.command,
             })
             .collect();
-        let applied = self.call(self.allowance.fuel_per_entry, |store, guest| {
+        let now = batch.first().map(|it| (Purpose::Command, it.context));
+        let applied = self.call_at(now, self.allowance.fuel_per_entry, |store, guest| {
             guest.call_apply(store, &entries)
         })?;
         self.check_count(applied.outcomes.len(), batch.len())?;
@@ -149,7 +156,7 @@ impl Instance {
         self.wake_ms
     }
 
-    /// Answers the queries of `batch`. Returns one result for each. The whole batch gets the fuel
+    /// Answers the queries of `batch`. Returns one result for each. One call of the module gets the fuel
     /// of one entry. A fault ends the instance, as in `apply`.
     pub fn query(
         &mut self,
@@ -166,11 +173,15 @@ impl Instance {
         now: Context,
         batch: &[&[u8]],
     ) -> Result<Vec<Result<Vec<u8>, Failure>>, Fault> {
+        if batch.len() > self.max_batch {
+            return one_by_one(batch, |query| self.query_as(caller, now, query));
+        }
+        let at = Some((Purpose::Query, now));
         let now = RawContext {
             caller,
             ..now.into()
         };
-        let results = self.call(self.allowance.fuel_per_entry, |store, guest| {
+        let results = self.call_at(at, self.allowance.fuel_per_entry, |store, guest| {
             guest.call_query(store, now, batch)
         })?;
         self.check_count(results.len(), batch.len())?;
@@ -305,26 +316,31 @@ impl Instance {
         fuel_per_entry.max(CHUNK_FUEL).saturating_add(for_size)
     }
 
-    /// All calls into the guest go through here.
+    /// A call that nodes make at different log indexes.
     fn call<R>(
         &mut self,
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
     ) -> Result<R, Fault> {
+        self.call_at(None, fuel, run)
+    }
+
+    /// All calls into the guest go through here.
+    fn call_at<R>(
+        &mut self,
+        now: Option<(Purpose, Context)>,
+        fuel: u64,
+        run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
+    ) -> Result<R, Fault> {
         let Live { store, fsm } = self.live.as_mut().ok_or(Fault::Poisoned)?;
-        store.data_mut().allow_messages();
+        store.data_mut().inputs.begin(now);
         let result = store
             .set_fuel(fuel)
             .and_then(|()| run(store, fsm.rkv_fsm_state_machine()));
         let left = store.get_fuel().unwrap_or(fuel);
         self.fuel_burnt = self.fuel_burnt.saturating_add(fuel.saturating_sub(left));
-        if let Err(fault) = store.data().limiter.check_system() {
-            return Err(self.poison(fault));
-        }
-        result.map_err(|error| {
-            let fault = Fault::classify(&error, self.memory_refused());
-            self.poison(fault)
-        })
+        let result = store.data_mut().end_call(result);
+        result.map_err(|fault| self.poison(fault))
     }
 
     fn check_count(&mut self, results: usize, wanted: usize) -> Result<(), Fault> {
@@ -363,4 +379,15 @@ impl Instance {
         self.live = None;
         fault
     }
+}
+
+fn one_by_one<T, R>(
+    batch: &[T],
+    mut call: impl FnMut(&[T]) -> Result<Vec<R>, Fault>,
+) -> Result<Vec<R>, Fault> {
+    let mut results = Vec::with_capacity(batch.len());
+    for one in batch.chunks(1) {
+        results.append(&mut call(one)?);
+    }
+    Ok(results)
 }

@@ -19,13 +19,16 @@ mod instance;
 mod limits;
 mod messages;
 mod module;
+mod output;
 mod precompiled;
+mod refusal;
 mod script;
 mod stored;
 mod thread;
 mod trace;
 mod trap;
 mod values;
+mod wasi;
 
 pub use access::{Access, MAX_WRITTEN_BYTES};
 pub use bindings::INTERFACE;
@@ -33,8 +36,9 @@ pub use engine::{Engine, EngineError, WASMTIME_VERSION};
 pub use instance::{Allowance, Instance, Restore, Snapshot};
 pub use limits::MAX_RESPONSE_BYTES;
 pub use messages::{Message, Messages};
-pub use module::{MAX_MODULE_BYTES, Module, ModuleError};
+pub use module::{MAX_MODULE_BYTES, Module};
 pub use precompiled::Precompiled;
+pub use refusal::ModuleError;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
 pub use thread::{
     THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,
@@ -42,3 +46,4 @@ pub use thread::{
 pub use trace::{Range, Reads, Written};
 pub use trap::Fault;
 pub use values::{ApplyEntry, Context, Event, Outcome};
+pub use wasi::machine_secret;

@@ -64,6 +64,11 @@ impl Limiter {
         self.refused
     }
 
+    /// Records that the host has refused the instance something other than linear memory.
+    pub(super) fn refuse(&mut self) {
+        self.refused = true;
+    }
+
     /// Fails if the OS has refused memory that these limits allow. Other nodes may have received
     /// that memory, so nothing that the instance has done since counts as a result, not even a
     /// trap.

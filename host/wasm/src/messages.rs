@@ -7,7 +7,7 @@ use rkv_types::ModuleId;
 use rkv_types::clock::now_ms;
 use serde::Serialize;
 
-/// The number of messages that are kept. At 1 KiB each, they take at most 1 MiB.
+/// The number of messages that are kept. At up to 4 KiB each, they take at most 4 MiB.
 const MAX_KEPT: usize = 1_000;
 
 /// A message of a module.

@@ -1,54 +1,32 @@
+//! A compiled module.
+
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
-use wasmparser::{Parser, Payload};
-use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, InstancePre};
 
-use super::bindings::{FsmPre, INTERFACE, StartError, StoreData};
+use super::bindings::{FsmPre, StartError, StoreData, Surroundings};
 use super::engine::Engine;
 use super::instance::Instance;
-use super::limits::{MEMORIES, TABLES};
-use super::messages::Messages;
+use super::refusal::{
+    self, ModuleError, check_description, check_exports, check_header, check_imports,
+    check_resources, explain,
+};
 use super::script;
-use super::stored::{Halt, STORED_INTERFACE, StoredInstance};
+use super::stored::{Halt, StoredInstance};
 use super::thread::with_guest_stack;
-use super::trap::{Fault, shorten};
-use rkv_types::{Description, Limits, ModuleId};
+use super::trap::Fault;
+use super::wasi::{self, Need};
+use rkv_types::{Description, Limits, ModuleId, Secret};
 
 /// The default maximum size of an upload, in bytes. A Python module has 18 MB.
 pub const MAX_MODULE_BYTES: usize = 32 << 20;
-
-/// The maximum length of a name, version or protocol in a description.
-const MAX_NAME_BYTES: usize = 64;
-/// The maximum number of schemas and of protocols in a description.
-const MAX_LIST: usize = 64;
-/// The maximum length of an error text from wasmtime.
-const EXPLANATION_BYTES: usize = 1 << 10;
-/// The maximum number of imports that an error names, and the maximum length of each name.
-const NAMED_IMPORTS: usize = 16;
-const IMPORT_NAME_BYTES: usize = 128;
-
-/// The exports of `rkv:fsm/state-machine`.
-const EXPORTS: [&str; 10] = [
-    "describe",
-    "apply",
-    "query",
-    "snapshot",
-    "[constructor]snapshot",
-    "[method]snapshot.read",
-    "restore",
-    "[constructor]restore",
-    "[method]restore.write",
-    "[static]restore.finish",
-];
 
 /// A compiled module that implements the interface. Clones share it.
 #[derive(Clone)]
 pub struct Module {
     shared: Arc<Shared>,
-    /// Receives the messages that the module's instances log.
-    messages: Messages,
+    around: Surroundings,
 }
 
 struct Shared {
@@ -56,6 +34,7 @@ struct Shared {
     size: usize,
     description: Description,
     pre: Pre,
+    wasi: Need,
 }
 
 /// A component with its imports resolved. There is one variant for each kind of machine.
@@ -63,82 +42,6 @@ enum Pre {
     Memory(FsmPre<StoreData>),
     /// With its script, which is empty unless the component is an interpreter.
     Stored(InstancePre<StoreData>, Box<[u8]>),
-}
-
-/// Why a module was refused. The messages tell the author how to fix it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ModuleError {
-    /// The module is too large.
-    #[error(
-        "the module has {size} bytes, more than the {limit} allowed: build it for size, and strip \
-         debug information (`wasm-tools strip`)"
-    )]
-    TooLarge {
-        /// Size of the module in bytes.
-        size: usize,
-        /// The maximum.
-        limit: usize,
-    },
-    /// Not WebAssembly.
-    #[error(
-        "not a WebAssembly binary: a component begins with the bytes 00 61 73 6d 0d 00 01 00 (text \
-         and precompiled modules are not accepted)"
-    )]
-    NotWasm,
-    /// A core module instead of a component.
-    #[error(
-        "a core WebAssembly module, not a component: wrap it with `wasm-tools component new \
-         MODULE.wasm -o COMPONENT.wasm`"
-    )]
-    CoreModule,
-    /// Not valid, or uses a disabled feature, such as threads, GC or async.
-    #[error("not a valid component, or one that needs a WebAssembly feature that is off here: {0}")]
-    Invalid(String),
-    /// Imports functions that the host does not provide, such as WASI.
-    #[error("the module imports what rkv does not offer: {}{}", .0.join(", "), wasi_hint(.0))]
-    ForeignImports(Vec<String>),
-    /// Does not implement the whole interface.
-    #[error(
-        "the module does not export {}: build it against the world `fsm` of {INTERFACE}",
-        .0.join(", ")
-    )]
-    MissingExports(Vec<String>),
-    /// Implements another version of the interface, or with other types.
-    #[error("the module does not fit {INTERFACE}: build it against that version ({0})")]
-    WrongTypes(String),
-    /// The module implements another version of `rkv:stored`, lacks some of its functions, or gives them other types.
-    #[error("the module does not fit {STORED_INTERFACE}: build it against that version ({0})")]
-    WrongStoredTypes(String),
-    /// Has too many memories or tables.
-    #[error(
-        "the module has {memories} memories and {tables} tables, more than {MEMORIES} and \
-         {TABLES}: link it into one core module"
-    )]
-    TooManyResources {
-        /// Number of linear memories in all core modules.
-        memories: u32,
-        /// Number of tables in all core modules.
-        tables: u32,
-    },
-    /// Trapped in the start function or in `describe`.
-    #[error("the module fails at its start or in `describe`, before any command: {0}")]
-    Describe(Fault),
-    /// The result of `describe` is invalid.
-    #[error("the module's `describe` is not usable: {0}")]
-    BadDescription(&'static str),
-    /// An error of this node. The module may be valid.
-    #[error("this node cannot check the module: {0}")]
-    Node(String),
-}
-
-fn wasi_hint(imports: &[String]) -> &'static str {
-    if imports.iter().any(|name| name.starts_with("wasi:")) {
-        ". A replicated state machine has no clock, files or random numbers of its own, so there \
-         is no WASI: build for wasm32-unknown-unknown (Rust), or use componentize-py --stub-wasi \
-         (Python)"
-    } else {
-        ""
-    }
 }
 
 impl Module {
@@ -154,9 +57,8 @@ impl Module {
             });
         }
         check_header(wasm)?;
-        let is_stored =
-            names(wasm, Side::Exports).any(|name| name.starts_with("rkv:stored/machine@"));
-        check_imports(wasm, is_stored)?;
+        let is_stored = refusal::is_stored(wasm);
+        let wasi = check_imports(wasm, is_stored)?;
         let id = ModuleId(Sha256::digest(wasm).into());
         // Compiling an interpreter takes seconds, so all its scripts share its native code.
         let (code, script) = script::split_script(wasm);
@@ -167,7 +69,7 @@ impl Module {
         };
         let component = component.map_err(|error| ModuleError::Invalid(explain(&error)))?;
         check_resources(&component)?;
-        let pre = engine.linker().instantiate_pre(&component);
+        let pre = link(engine, &component, wasi)?;
         let pre = if is_stored {
             let pre = pre.map_err(|error| ModuleError::WrongStoredTypes(explain(&error)))?;
             Pre::Stored(pre, script.into())
@@ -176,8 +78,12 @@ impl Module {
             let pre = pre.and_then(FsmPre::new);
             Pre::Memory(pre.map_err(|error| ModuleError::WrongTypes(explain(&error)))?)
         };
-        let messages = engine.messages().clone();
-        let description = describe(&pre, id, &messages)?;
+        let around = Surroundings {
+            module: id,
+            messages: engine.messages().clone(),
+            secret: Secret::default(),
+        };
+        let description = describe(&pre, (&around, wasi))?;
         check_description(&description)?;
         // The leader knows by the protocol that older nodes cannot run the module.
         if !script.is_empty() && !description.has_script() {
@@ -191,18 +97,30 @@ impl Module {
                 size: wasm.len(),
                 description,
                 pre,
+                wasi,
             }),
-            messages,
+            around,
         })
     }
 
     /// The same module, logging to the messages of `engine`.
     #[must_use]
     pub fn logging_with(&self, engine: &Engine) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-            messages: engine.messages().clone(),
-        }
+        let mut module = self.clone();
+        module.around.messages = engine.messages().clone();
+        module
+    }
+
+    /// The same module, whose random bytes come from this secret of its machine.
+    #[must_use]
+    pub fn with_secret(mut self, secret: Secret) -> Self {
+        self.around.secret = secret;
+        self
+    }
+
+    /// Whether the module imports anything of WASI.
+    pub fn uses_wasi(&self) -> bool {
+        self.shared.wasi != Need::Nothing
     }
 
     /// The sha256 of the module's bytes.
@@ -224,7 +142,11 @@ impl Module {
     /// [`THREAD_STACK_BYTES`](super::THREAD_STACK_BYTES).
     pub fn instantiate(&self, limits: &Limits) -> Result<Instance, Fault> {
         match &self.shared.pre {
-            Pre::Memory(pre) => Ok(Instance::new(pre, self.id(), &self.messages, limits)?),
+            Pre::Memory(pre) => Ok(Instance::new(
+                pre,
+                (&self.around, self.shared.wasi),
+                limits,
+            )?),
             Pre::Stored(..) => Err(Fault::Node("it is a stored machine".to_owned())),
         }
     }
@@ -234,7 +156,7 @@ impl Module {
         let Pre::Stored(pre, script) = &self.shared.pre else {
             return Err(Halt::Node("it is a memory machine".to_owned()));
         };
-        let instance = StoredInstance::new((pre, script), self.id(), &self.messages, limits);
+        let instance = StoredInstance::new((pre, script), &self.around, limits);
         Ok(instance.map_err(Fault::from)?)
     }
 }
@@ -259,130 +181,38 @@ impl std::fmt::Debug for Module {
     }
 }
 
-/// Bytes 6 and 7 tell a component from a core module.
-fn check_header(wasm: &[u8]) -> Result<(), ModuleError> {
-    match wasm {
-        [b'\0', b'a', b's', b'm', _, _, 1, 0, ..] => Ok(()),
-        [b'\0', b'a', b's', b'm', _, _, 0, 0, ..] => Err(ModuleError::CoreModule),
-        _ => Err(ModuleError::NotWasm),
+/// Resolves the imports. The inner error is about an import of rkv's own interfaces.
+fn link(
+    engine: &Engine,
+    component: &Component,
+    wasi: Need,
+) -> Result<wasmtime::Result<InstancePre<StoreData>>, ModuleError> {
+    if wasi == Need::Nothing {
+        return Ok(engine.linker().instantiate_pre(component));
     }
-}
-
-/// Checks the imports before the component is compiled, which can take a minute.
-///
-/// Other problems are reported later: the linker refuses `rkv:fsm` imports of a wrong version, and
-/// the compiler refuses sections that cannot be parsed.
-fn check_imports(wasm: &[u8], is_stored: bool) -> Result<(), ModuleError> {
-    let is_ours = |name: &str| match name.split_once('@') {
-        Some(("rkv:fsm/types" | "rkv:fsm/log", _)) => true,
-        Some(("rkv:stored/state", _)) => is_stored,
-        _ => false,
-    };
-    let foreign = names(wasm, Side::Imports).filter(|name| !is_ours(name));
-    let mut foreign: Vec<String> = foreign
-        .map(|name| shorten(name, IMPORT_NAME_BYTES).to_owned())
-        .collect();
-    if foreign.is_empty() {
-        return Ok(());
+    let wrong = |error| ModuleError::WrongWasi(explain(&error));
+    let mut linker = engine.linker().clone();
+    wasi::add_imports(&mut linker, component).map_err(wrong)?;
+    match linker.instantiate_pre(component) {
+        Err(error) if error.to_string().contains("`wasi:") => Err(wrong(error)),
+        linked => Ok(linked),
     }
-    let more = foreign.len().saturating_sub(NAMED_IMPORTS);
-    foreign.truncate(NAMED_IMPORTS);
-    if more > 0 {
-        foreign.push(format!("and {more} more"));
-    }
-    Err(ModuleError::ForeignImports(foreign))
-}
-
-#[derive(Clone, Copy)]
-enum Side {
-    Imports,
-    Exports,
-}
-
-/// The top-level imports or exports of a component, without those of nested components.
-fn names(wasm: &[u8], side: Side) -> impl Iterator<Item = &str> {
-    let mut depth = 0;
-    let payloads = Parser::new(0).parse_all(wasm).map_while(Result::ok);
-    payloads.flat_map(move |payload| {
-        match (payload, side) {
-            (Payload::Version { .. }, _) => depth += 1,
-            (Payload::End(_), _) => depth -= 1,
-            (Payload::ComponentImportSection(all), Side::Imports) if depth == 1 => {
-                return all
-                    .into_iter()
-                    .map_while(|it| Some(it.ok()?.name.name))
-                    .collect();
-            }
-            (Payload::ComponentExportSection(all), Side::Exports) if depth == 1 => {
-                return all
-                    .into_iter()
-                    .map_while(|it| Some(it.ok()?.name.name))
-                    .collect();
-            }
-            _ => {}
-        }
-        Vec::new()
-    })
-}
-
-fn check_exports(engine: &Engine, component: &Component) -> Result<(), ModuleError> {
-    let wasmtime = engine.wasmtime();
-    let ty = component.component_type();
-    let machine = ty
-        .exports(wasmtime)
-        .find_map(|(name, export)| match export.ty {
-            ComponentItem::ComponentInstance(machine)
-                if name.starts_with("rkv:fsm/state-machine@") =>
-            {
-                Some(machine)
-            }
-            _ => None,
-        });
-    let Some(machine) = machine else {
-        return Err(ModuleError::MissingExports(vec![
-            "the interface rkv:fsm/state-machine".into(),
-        ]));
-    };
-    let missing: Vec<String> = EXPORTS
-        .into_iter()
-        .filter(|name| machine.get_export(wasmtime, name).is_none())
-        .map(str::to_owned)
-        .collect();
-    if missing.is_empty() {
-        Ok(())
-    } else {
-        Err(ModuleError::MissingExports(missing))
-    }
-}
-
-fn check_resources(component: &Component) -> Result<(), ModuleError> {
-    // `None` if a core module is imported, which `check_imports` refuses.
-    let Some(required) = component.resources_required() else {
-        return Ok(());
-    };
-    if required.num_memories > MEMORIES || required.num_tables > TABLES {
-        return Err(ModuleError::TooManyResources {
-            memories: required.num_memories,
-            tables: required.num_tables,
-        });
-    }
-    Ok(())
 }
 
 /// Calls `describe` on a temporary instance with the default limits.
-fn describe(pre: &Pre, id: ModuleId, messages: &Messages) -> Result<Description, ModuleError> {
+fn describe(pre: &Pre, (around, wasi): (&Surroundings, Need)) -> Result<Description, ModuleError> {
     let failed = |error, wrong_types: fn(String) -> ModuleError| match error {
         StartError::Fault(fault) => fault.into(),
         StartError::WrongTypes(error) => wrong_types(explain(&error)),
     };
     let described = with_guest_stack(|| match pre {
         Pre::Memory(pre) => {
-            let instance = Instance::new(pre, id, messages, &Limits::DEFAULT);
+            let instance = Instance::new(pre, (around, wasi), &Limits::DEFAULT);
             let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongTypes))?;
             Ok(instance.describe()?)
         }
         Pre::Stored(pre, script) => {
-            let instance = StoredInstance::new((pre, script), id, messages, &Limits::DEFAULT);
+            let instance = StoredInstance::new((pre, script), around, &Limits::DEFAULT);
             let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongStoredTypes))?;
             instance.describe().map_err(|halt| match halt {
                 Halt::Trap(kind) => ModuleError::Describe(Fault::Trap(kind)),
@@ -393,55 +223,4 @@ fn describe(pre: &Pre, id: ModuleId, messages: &Messages) -> Result<Description,
     });
     described
         .unwrap_or_else(|error| Err(ModuleError::Node(format!("cannot start a thread: {error}"))))
-}
-
-impl From<Fault> for ModuleError {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Node(reason) => Self::Node(reason),
-            Fault::Trap(_) | Fault::Memory | Fault::Poisoned => Self::Describe(fault),
-        }
-    }
-}
-
-fn check_description(description: &Description) -> Result<(), ModuleError> {
-    let printable = |text: &str| !text.contains(char::is_control);
-    let Description {
-        name,
-        version,
-        schema: _,
-        reads_schemas,
-        protocols,
-        stored: _,
-    } = description;
-    let reason = if name.is_empty() || name.len() > MAX_NAME_BYTES {
-        "the name must have 1 to 64 bytes"
-    } else if version.len() > MAX_NAME_BYTES {
-        "the version may have 64 bytes at most"
-    } else if reads_schemas.len() > MAX_LIST || protocols.len() > MAX_LIST {
-        "there may be 64 schemas to read and 64 protocols at most"
-    } else if protocols
-        .iter()
-        .any(|protocol| protocol.is_empty() || protocol.len() > MAX_NAME_BYTES)
-    {
-        "a protocol must have 1 to 64 bytes"
-    } else if ![name, version]
-        .into_iter()
-        .chain(protocols)
-        .all(|text| printable(text))
-    {
-        "names, versions and protocols may not contain control characters"
-    } else {
-        return Ok(());
-    };
-    Err(ModuleError::BadDescription(reason))
-}
-
-/// The error text of wasmtime on one line.
-fn explain(error: &wasmtime::Error) -> String {
-    let text = format!("{error:#}")
-        .split_whitespace()
-        .collect::<Vec<_>>()
-        .join(" ");
-    shorten(&text, EXPLANATION_BYTES).to_owned()
 }

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use wasmtime::component::Component;
 
 use super::engine::{WASMTIME_VERSION, config};
-use super::module::ModuleError;
+use super::refusal::ModuleError;
 use super::script::split_script;
 use rkv_types::ModuleId;
 

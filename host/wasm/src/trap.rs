@@ -26,6 +26,11 @@ pub enum Fault {
     Poisoned,
 }
 
+/// The error with which a function of the host traps. Only the kind becomes part of the replicated state.
+#[derive(Debug, thiserror::Error)]
+#[error("{1}")]
+pub(super) struct Denied(pub(super) TrapKind, pub(super) String);
+
 /// The maximum length of the text and backtrace in the log.
 const DETAIL_BYTES: usize = 4 << 10;
 
@@ -50,6 +55,9 @@ impl Fault {
 fn kind(error: &wasmtime::Error) -> Option<TrapKind> {
     if let Some(trap) = error.downcast_ref::<Trap>() {
         return trap_kind(*trap);
+    }
+    if let Some(Denied(kind, _)) = error.downcast_ref() {
+        return Some(*kind);
     }
     if error.is::<std::str::Utf8Error>() || error.is::<std::char::DecodeUtf16Error>() {
         return Some(TrapKind::Interface);
@@ -92,7 +100,7 @@ fn trap_kind(trap: Trap) -> Option<TrapKind> {
 
 /// The beginnings of the messages for guests that violate the canonical ABI. wasmtime has no types
 /// for these errors. If a release changes a text, the tests in `rkvd/tests/wasm` fail.
-const INTERFACE_ERRORS: [&str; 16] = [
+const INTERFACE_ERRORS: [&str; 18] = [
     "return pointer not aligned",
     "pointer not aligned",
     "pointer out of bounds",
@@ -109,6 +117,8 @@ const INTERFACE_ERRORS: [&str; 16] = [
     "index is not a resource",
     "cannot lift own resource from a borrow",
     "cannot remove owned resource while borrowed",
+    "discriminant ",
+    "borrow handles still remain",
 ];
 
 /// The beginning of the message when a result exceeds `MAX_RESPONSE_BYTES`.

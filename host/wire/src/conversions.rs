@@ -6,7 +6,7 @@ use crate::codec::{WireError, array, take};
 use crate::schema::{self, Kind, Nothing};
 use crate::{Activation, Checkpoint, Content, Proposal, StateSource};
 use rkv_auth::Change;
-use rkv_types::{Limits, MachineName, Mark, ModuleId};
+use rkv_types::{Limits, MachineName, Mark, ModuleId, Secret};
 
 fn bytes_of(module: ModuleId) -> Bytes {
     Bytes::copy_from_slice(&module.0)
@@ -46,6 +46,7 @@ impl From<&Proposal> for schema::Proposal {
             Proposal::Checkpoint(checkpoint) => Kind::Checkpoint(checkpoint.into()),
             Proposal::DropPrevious => Kind::DropPrevious(Nothing {}),
             Proposal::RaiseVersion(version) => Kind::RaiseVersion(*version),
+            Proposal::Secret(secret) => Kind::Secret(Bytes::copy_from_slice(&secret.0)),
             Proposal::LeaveOut { index } => Kind::LeaveOut(*index),
             Proposal::PauseClock { steady_ms } => Kind::PauseClock(*steady_ms),
             Proposal::Auth(change) => Kind::Auth(change.clone()),
@@ -87,6 +88,7 @@ impl TryFrom<schema::Proposal> for Proposal {
             Kind::Checkpoint(checkpoint) => Self::Checkpoint(checkpoint.try_into()?),
             Kind::DropPrevious(Nothing {}) => Self::DropPrevious,
             Kind::RaiseVersion(version) => Self::RaiseVersion(version),
+            Kind::Secret(bytes) => Self::Secret(Secret(array(&bytes, "a secret")?)),
             Kind::LeaveOut(index) => Self::LeaveOut { index },
             Kind::PauseClock(steady_ms) => Self::PauseClock { steady_ms },
             Kind::Auth(Change { kind: None }) => {
@@ -134,6 +136,8 @@ impl From<&Activation> for schema::Activation {
             skip: activation.skip.clone(),
             user: activation.user.clone(),
             only_first: activation.only_first,
+            is_rollback: activation.is_rollback,
+            spares_last_copy: activation.spares_last_copy,
         }
     }
 }
@@ -161,6 +165,8 @@ impl TryFrom<schema::Activation> for Activation {
             skip: activation.skip,
             user: activation.user,
             only_first: activation.only_first,
+            is_rollback: activation.is_rollback,
+            spares_last_copy: activation.spares_last_copy,
         })
     }
 }

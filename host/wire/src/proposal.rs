@@ -7,7 +7,7 @@ use openraft::EntryPayload;
 
 use rkv_auth::Change;
 use rkv_types::clock::Time;
-use rkv_types::{Failure, Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind};
+use rkv_types::{Failure, Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind};
 
 use crate::codec::{WireError, put, take};
 use crate::schema::{self, Command};
@@ -104,6 +104,9 @@ pub enum Proposal {
     DropPrevious,
     /// Raises the log version. The leader has checked that all members support the new version.
     RaiseVersion(u32),
+    /// Raises the log version to 12, and gives the cluster its secret unless it has one. One entry does both, so that no
+    /// cluster of that version lacks a secret.
+    Secret(Secret),
     /// Changes users, roles or tokens. Needs log version 3.
     Auth(Change),
     /// An entry that only a newer build can apply.
@@ -220,6 +223,10 @@ pub struct Activation {
     pub only_first: bool,
     /// The user who asked for the activation, if authentication is on. Needs log version 10.
     pub user: Option<String>,
+    /// Whether the activation abandons the active module for an earlier one. Has an effect from log version 12.
+    pub is_rollback: bool,
+    /// Whether the activation is rejected if it would discard the last copy of a state. Has an effect from log version 12.
+    pub spares_last_copy: bool,
 }
 
 /// The initial state of an activated module.
@@ -263,6 +270,7 @@ impl fmt::Debug for Proposal {
             Self::LeaveOut { index } => write!(f, "LeaveOut({index})"),
             Self::PauseClock { steady_ms } => write!(f, "HoldClock({steady_ms} ms)"),
             Self::RaiseVersion(version) => write!(f, "RaiseVersion({version})"),
+            Self::Secret(_) => f.write_str("Secret"),
             Self::Auth(change) => write!(f, "{change:?}"),
             Self::Machine { machine, content } => write!(f, "{machine}: {content:?}"),
             Self::AddMachine { machine } => write!(f, "AddMachine({machine})"),

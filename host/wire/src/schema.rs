@@ -123,7 +123,7 @@ pub struct Mark {
 pub struct Proposal {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub kind: Option<Kind>,
 }
@@ -161,6 +161,8 @@ pub enum Kind {
     RemoveMachine(String),
     #[prost(message, tag = "15")]
     Alarm(Alarm),
+    #[prost(bytes = "bytes", tag = "16")]
+    Secret(Bytes),
 }
 
 /// Raises or disarms etcd's alarm `NOSPACE` for a member.
@@ -261,6 +263,10 @@ pub struct Activation {
     pub only_first: bool,
     #[prost(string, optional, tag = "13")]
     pub user: Option<String>,
+    #[prost(bool, tag = "14")]
+    pub is_rollback: bool,
+    #[prost(bool, tag = "15")]
+    pub spares_last_copy: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Oneof)]

@@ -12,8 +12,8 @@
 
 use bytes::Bytes;
 
-use rkv_types::failpoint;
 use rkv_types::outsiders::is_outsider;
+use rkv_types::{Secret, failpoint};
 
 use crate::{Content, Proposal};
 
@@ -68,8 +68,12 @@ pub const HAS_BOUNDS: u32 = 10;
 /// so a cluster is never raised to it automatically.
 pub const HAS_END_USERS: u32 = 11;
 
+/// The log version with the cluster's secret and modules that import WASI, in which some activations leave the rollback
+/// state alone. Its rules change results, so only `rkv upgrade finish` raises a cluster to it.
+pub const HAS_SECRET: u32 = 12;
+
 /// The log version with which a cluster is founded.
-pub const FOUNDING_LOG: u32 = HAS_END_USERS;
+pub const FOUNDING_LOG: u32 = HAS_SECRET;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -78,13 +82,21 @@ pub fn newest_protocol() -> u32 {
 
 /// The newest supported log version.
 pub fn newest_log() -> u32 {
-    HAS_END_USERS + u32::from(is_next())
+    HAS_SECRET + u32::from(is_next())
 }
 
 /// Whether this build simulates the next release, for upgrade tests.
 #[inline]
 pub fn is_next() -> bool {
     failpoint::is_armed("next-version")
+}
+
+/// The next entry that takes a cluster from the log version `from` towards `to`. `secret` must be random.
+pub fn raising(from: u32, to: u32, secret: Secret) -> Proposal {
+    match from < HAS_SECRET && to >= HAS_SECRET {
+        true => Proposal::Secret(secret),
+        false => Proposal::RaiseVersion(to),
+    }
 }
 
 /// The log version that `proposal` needs.

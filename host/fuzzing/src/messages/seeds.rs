@@ -134,6 +134,8 @@ fn entries() -> Vec<Seed> {
         keep_previous: true,
         skip: vec![8, 300],
         only_first: true,
+        is_rollback: false,
+        spares_last_copy: false,
         user: Some("root".to_owned()),
     });
     let command = Proposal::Command(rkv_wire::Command {

@@ -79,9 +79,9 @@ impl Machine {
         failpoint::crash_at("activate-before");
         let (started, module) = (Instant::now(), activation.module);
         self.context.expect_engine(module, activation.fingerprint)?;
-        let setup = self
-            .context
-            .lasting(self.context.setup(module, &activation.limits)?);
+        let secret = entry.secret.as_deref().copied();
+        let setup =
+            (self.context).lasting(self.context.setup(module, &activation.limits, secret)?);
         let active = ActiveModule::new(activation, setup.module.description().clone(), entry);
         let next = match self.prepare(activation, entry, setup) {
             Ok(next) => next,

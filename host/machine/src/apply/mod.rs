@@ -16,7 +16,7 @@ use std::sync::Arc;
 use rkv_map::Map;
 use rkv_state::{Saved, Setup, State, Usage};
 use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
-use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, TrapKind, failpoint};
+use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
 pub use flush_points::meta_of_map;
@@ -51,10 +51,16 @@ impl MachineContext {
     }
 
     /// The setup for running `module` with a temporary map. Compiles the module if necessary.
-    pub(crate) fn setup(&self, module: ModuleId, limits: &Limits) -> Result<Setup, MachineError> {
+    pub(crate) fn setup(
+        &self,
+        module: ModuleId,
+        limits: &Limits,
+        secret: Option<Secret>,
+    ) -> Result<Setup, MachineError> {
         let stores = &self.catalog.stores;
+        let module = stores.registry.load(module)?;
         Ok(Setup {
-            module: stores.registry.load(module)?,
+            module: module.with_secret(secret.unwrap_or_default()),
             limits: limits.clone(),
             scratch: Some(stores.snapshots.path().into()),
             maps: None,
@@ -78,7 +84,7 @@ impl MachineContext {
 
     pub(crate) fn setup_of(&self, active: &ActiveModule) -> Result<Setup, MachineError> {
         self.expect_engine(active.module, active.fingerprint)?;
-        self.setup(active.module, &active.limits)
+        self.setup(active.module, &active.limits, active.secret)
     }
 }
 

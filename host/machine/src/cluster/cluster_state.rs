@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rkv_auth::Auth;
-use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, UnknownFields};
+use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, Secret, UnknownFields};
 use rkv_wire::{LogId, StoredMembership, versions};
 use sha2::{Digest, Sha256};
 
@@ -37,6 +37,8 @@ pub struct ClusterState {
     pub alarms: Arc<BTreeSet<u64>>,
     /// The log version in use, see `rkv_wire::versions`.
     pub log_version: u32,
+    /// The source of the random bytes of modules, from log version 12. No route shows it.
+    pub secret: Option<Secret>,
     /// Uploaded modules with their sizes in bytes.
     pub modules: Arc<BTreeMap<ModuleId, u64>>,
     /// Users, roles and tokens.
@@ -57,6 +59,7 @@ impl Default for ClusterState {
             retired: Arc::default(),
             alarms: Arc::default(),
             log_version: versions::FIRST_LOG,
+            secret: None,
             modules: Arc::default(),
             auth: Arc::default(),
             machines: Arc::new(BTreeMap::from([(MachineName::main(), MAIN)])),

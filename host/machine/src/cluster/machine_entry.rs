@@ -1,9 +1,10 @@
 //! Machine entries: log entries as one machine receives them, with all that the machine needs from the cluster state.
 
+use bytes::Bytes;
 use prost::{Message, Oneof};
 use rkv_state::Rules;
-use rkv_types::{Failure, LogIndex};
-use rkv_wire::{Command, LogId, Proposal, Reply, WireError, impl_wire, schema, versions};
+use rkv_types::{Failure, LogIndex, Secret};
+use rkv_wire::{Command, LogId, Proposal, Reply, WireError, array, impl_wire, schema, versions};
 
 use crate::compat::rules_of;
 
@@ -25,6 +26,8 @@ pub(crate) struct MachineEntry {
     pub(crate) cluster_reply: Option<Reply>,
     /// The random seed for a command, or for the `adopt` call of an activation.
     pub(crate) seed: u64,
+    /// For an activation: the secret of the machine. Boxed, because most entries are commands.
+    pub(crate) secret: Option<Box<Secret>>,
 }
 
 impl MachineEntry {
@@ -69,6 +72,8 @@ struct MachineEntryMessage {
     seed: u64,
     #[prost(oneof = "ClusterReply", tags = "6, 7, 8, 9, 10")]
     cluster_reply: Option<ClusterReply>,
+    #[prost(bytes = "bytes", optional, tag = "11")]
+    secret: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -83,6 +88,15 @@ enum ClusterReply {
     RightsChanged(schema::Nothing),
     #[prost(message, tag = "10")]
     Trapped(schema::Trap),
+}
+
+pub(crate) fn secret_bytes(secret: &Secret) -> Bytes {
+    Bytes::copy_from_slice(&secret.0)
+}
+
+pub(crate) fn read_secret(bytes: Option<Bytes>) -> Result<Option<Secret>, WireError> {
+    let secret = bytes.map(|it| array(&it, "a secret").map(Secret));
+    secret.transpose()
 }
 
 impl_wire! { MachineEntry as MachineEntryMessage; }
@@ -105,6 +119,7 @@ impl From<&MachineEntry> for MachineEntryMessage {
             log_version: entry.log_version,
             proposal: entry.proposal.as_ref().map(Into::into),
             seed: entry.seed,
+            secret: entry.secret.as_deref().map(secret_bytes),
             cluster_reply,
         }
     }
@@ -138,6 +153,7 @@ impl TryFrom<MachineEntryMessage> for MachineEntry {
             proposal,
             cluster_reply: message.cluster_reply.map(reply).transpose()?,
             seed: message.seed,
+            secret: read_secret(message.secret)?.map(Box::new),
         })
     }
 }
@@ -156,6 +172,7 @@ mod tests {
             proposal: Some(Proposal::Unknown),
             cluster_reply: None,
             seed: 0,
+            secret: None,
         };
         let read = |log_version| MachineEntry::read(entry(log_version).to_wire().into());
         let known = versions::newest_log();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use rkv_auth::Change;
 use rkv_types::{Failure, LogIndex, failpoint};
+use rkv_wasm::machine_secret;
 use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Reply, StoredMembership, versions};
 
 use super::{ClusterState, MAIN, MachineEntry, Seeds};
@@ -147,6 +148,11 @@ impl Router {
                 cluster.log_version = cluster.log_version.max(version);
                 (To::All, Reply::Done)
             }
+            Proposal::Secret(secret) => {
+                cluster.log_version = compat::with_secret(cluster.log_version);
+                cluster.secret.get_or_insert(secret);
+                (To::All, Reply::Done)
+            }
             Proposal::Auth(change) => (To::All, change_auth(cluster, change)),
             Proposal::AddMachine { machine } => {
                 (To::One(MAIN), done(cluster.add_machine(&machine, id.index)))
@@ -189,6 +195,8 @@ impl Router {
             }
             Proposal::Activate(_) if compat::seeds_activations(cluster.log_version) => {
                 machine_entry.seed = self.seeds.at(id.index)?;
+                let secret = cluster.secret.as_ref();
+                machine_entry.secret = secret.map(|it| Box::new(machine_secret(it, since)));
             }
             // In tests, this build can pose as the next release, which knows the entry.
             Proposal::Unknown if !versions::is_next() => {
@@ -226,6 +234,7 @@ impl Router {
             proposal: None,
             cluster_reply: None,
             seed: 0,
+            secret: None,
         }
     }
 }

@@ -44,3 +44,8 @@ pub(crate) fn discards_abandoned_uploads(log_version: u32) -> bool {
 pub(crate) fn has_full_history(log_version: u32) -> bool {
     log_version >= versions::HAS_BOUNDS
 }
+
+/// The log version after the entry that brings the cluster's secret.
+pub(crate) fn with_secret(log_version: u32) -> u32 {
+    log_version.max(versions::HAS_SECRET)
+}

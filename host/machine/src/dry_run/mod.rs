@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use rkv_schema::{Outlook, Service};
 use rkv_state::{Opening, Proof, Refusal, Rules, Saved, Setup, StateError};
 use rkv_types::clock::Time;
-use rkv_types::{Description, Limits, ModuleId};
+use rkv_types::{Description, Limits, ModuleId, Secret};
 use rkv_wasm::Context;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -33,12 +33,14 @@ pub struct Candidate {
     pub limits: Limits,
     /// The cluster's log version, which selects the rules.
     pub log_version: u32,
+    /// The secret of the active module, so that both modules draw the same random bytes.
+    pub secret: Option<Secret>,
 }
 
 impl Candidate {
     /// The setup for running the candidate next to the live module. A quota of 0 means no limit.
     fn setup(&self, context: &MachineContext) -> Result<Setup, MachineError> {
-        let mut setup = context.setup(self.module, &self.limits)?;
+        let mut setup = context.setup(self.module, &self.limits, self.secret)?;
         if setup.limits.quota_bytes == 0 {
             setup.limits.quota_bytes = u64::MAX;
         }

@@ -252,6 +252,7 @@ mod tests {
             proposal: Some(Proposal::Command(command)),
             cluster_reply: None,
             seed: 0,
+            secret: None,
         };
         let handled = meta.admit(&[entry], Rules::Headroom, Some(&mut Done), |_| None);
         handled.unwrap()[0].was_executed

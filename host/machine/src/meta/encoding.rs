@@ -8,7 +8,7 @@ use prost::Message;
 
 use super::machine_meta::{ActiveModule, KeptReplies, MachineMeta, Previous};
 use super::replies::KnownReplies;
-use crate::cluster::{ClusterState, MAIN};
+use crate::cluster::{ClusterState, MAIN, read_secret, secret_bytes};
 use rkv_auth::Auth;
 use rkv_types::clock::Time;
 use rkv_types::{Description, LogIndex, MachineName, Mark, ModuleId, StateDigest, UnknownFields};
@@ -70,10 +70,12 @@ struct MetaMessage {
     kept_replies: Option<KeptRepliesMessage>,
     #[prost(uint64, repeated, tag = "21")]
     alarms: Vec<u64>,
+    #[prost(bytes = "bytes", optional, tag = "22")]
+    secret: Option<Bytes>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 21;
+    const LAST_FIELD: u32 = 22;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -110,6 +112,8 @@ struct ActiveMessage {
     time_ms: Option<u64>,
     #[prost(string, optional, tag = "7")]
     user: Option<String>,
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    secret: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -162,6 +166,7 @@ impl Wire for Header {
             alarms: cluster.alarms.iter().copied().collect(),
             modules: cluster.modules.iter().map(module).collect(),
             log_version: cluster.log_version,
+            secret: cluster.secret.as_ref().map(secret_bytes),
             auth: (*cluster.auth != Auth::default()).then(|| Auth::clone(&cluster.auth)),
             machines: cluster.machines.iter().filter_map(machine).collect(),
             ..(&self.main).into()
@@ -187,6 +192,7 @@ impl Wire for Header {
             alarms: Arc::new(message.alarms.iter().copied().collect()),
             modules: Arc::new(modules),
             log_version: message.log_version.max(versions::FIRST_LOG),
+            secret: read_secret(message.secret.take())?,
             auth: Arc::new(message.auth.take().unwrap_or_default()),
             machines: Arc::new(machines),
             unknown: unknown_fields(bytes, MetaMessage::LAST_FIELD)?,
@@ -298,6 +304,7 @@ impl From<&ActiveModule> for ActiveMessage {
             since: active.since,
             time_ms: active.time_ms,
             user: active.user.clone(),
+            secret: active.secret.as_ref().map(secret_bytes),
         }
     }
 }
@@ -323,6 +330,7 @@ impl TryFrom<ActiveMessage> for ActiveModule {
             since: message.since,
             time_ms: message.time_ms,
             user: message.user,
+            secret: read_secret(message.secret)?,
         })
     }
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use rkv_types::clock::Time;
-use rkv_types::{Description, Limits, LogIndex, Mark, ModuleId, StateDigest, UnknownFields};
+use rkv_types::{
+    Description, Limits, LogIndex, Mark, ModuleId, Secret, StateDigest, UnknownFields,
+};
 use rkv_wasm::Context;
 use rkv_wire::{Activation, LogId, StateSource};
 
@@ -31,6 +33,8 @@ pub struct ActiveModule {
     pub time_ms: Option<u64>,
     /// The user who asked for the activation, if that is known.
     pub user: Option<String>,
+    /// The secret of the machine, for the random bytes of WASI. `None` before log version 12.
+    pub secret: Option<Secret>,
 }
 
 impl ActiveModule {
@@ -44,6 +48,7 @@ impl ActiveModule {
         Self {
             time_ms: is_recorded.then_some(activation.time_ms),
             user: activation.user.clone().filter(|_| is_recorded),
+            secret: entry.secret.as_deref().copied(),
             module: activation.module,
             description,
             limits: activation.limits.clone(),

@@ -390,6 +390,7 @@ impl Backup {
             proposal: None,
             cluster_reply: None,
             seed: 0,
+            secret: None,
         })?;
         log_suffix.finish()
     }

@@ -8,8 +8,8 @@ use rkv_auth::Auth;
 use rkv_map::{MapId, Maps};
 use rkv_state::{Opening, Rules, Saved, Setup, Stored};
 use rkv_storage::{SnapshotFile, SnapshotStore};
-use rkv_types::{Limits, LogIndex, NodeId, NodeInfo};
-use rkv_wasm::Module;
+use rkv_types::{Limits, LogIndex, NodeId, NodeInfo, Secret};
+use rkv_wasm::{Module, machine_secret};
 use rkv_wire::versions::FOUNDING_LOG;
 use rkv_wire::{LogId, SnapshotMeta, StateSource, StoredMembership, Wire};
 
@@ -33,6 +33,8 @@ pub struct FirstSnapshot<'a> {
     pub time_ms: u64,
     /// Users and roles.
     pub auth: Auth,
+    /// The cluster's secret, which must be random.
+    pub secret: Secret,
     /// The module of `main`, and its bytes.
     pub module: (Module, &'a [u8]),
     /// The fingerprint of the engine that has compiled the module.
@@ -83,6 +85,7 @@ impl FirstSnapshot<'_> {
             since: self.index,
             time_ms: Some(self.time_ms),
             user: None,
+            secret: Some(machine_secret(&self.secret, MAIN)),
         };
         meta.activate(active, StateSource::Reset, None, FOUNDING_LOG);
         let map = MapName {
@@ -94,6 +97,7 @@ impl FirstSnapshot<'_> {
         let cluster = ClusterState {
             membership: StoredMembership::new(Some(last), alone),
             log_version: FOUNDING_LOG,
+            secret: Some(self.secret),
             modules: Arc::new(BTreeMap::from([(module.id(), bytes.len() as u64)])),
             auth: Arc::new(self.auth),
             ..ClusterState::default()

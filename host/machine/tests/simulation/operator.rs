@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rkv_auth::{Change, Kind};
-use rkv_types::{Limits, LogIndex, MAIN_MACHINE, ModuleId};
+use rkv_types::{Limits, LogIndex, MAIN_MACHINE, ModuleId, Secret};
 use rkv_wire::{Activation, Checkpoint, Proposal, StateSource, versions};
 
 use crate::Checked;
@@ -79,7 +79,7 @@ impl World<'_> {
 
     pub(crate) fn raise_version(&mut self) {
         self.model.state.has_new_rules = true;
-        let raise = Proposal::RaiseVersion(versions::newest_log());
+        let raise = versions::raising(0, versions::newest_log(), Secret([7; 32]));
         self.propose("raise", "to the newest log version", raise, Expected::DONE);
     }
 
@@ -352,6 +352,8 @@ impl World<'_> {
         }
         Activation {
             only_first: false,
+            is_rollback: false,
+            spares_last_copy: false,
             user: self.model.state.has_new_rules.then(|| "root".to_owned()),
             module,
             time_ms: self.steady_ms,

@@ -157,6 +157,8 @@ impl Activations {
             skip,
             user: request.user.clone().filter(|_| self.node.records_users()),
             only_first: is_first && self.node.can_activate_only_first(),
+            is_rollback: false,
+            spares_last_copy: false,
         };
         let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
         let mut is_kept = activation.keep_previous;
@@ -283,6 +285,7 @@ impl Activations {
             module,
             limits: limits.clone(),
             log_version: self.node.log_version(),
+            secret: self.handle.active().and_then(|it| it.secret),
         };
         let tried = match request.start {
             StartWith::State => self.handle.dry_run(candidate).await,

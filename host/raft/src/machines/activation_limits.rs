@@ -87,6 +87,11 @@ impl Activations {
             _ if description.has_script() && !self.node.allows_scripts() => refuse(
                 "a service in TypeScript needs log version 10: update all nodes, and run `rkv upgrade finish`",
             ),
+            _ if self.handle.registry().uses_wasi(request.module) && !self.node.allows_wasi() => {
+                refuse(
+                    "a module that imports WASI needs log version 12: update all nodes, and run `rkv upgrade finish`",
+                )
+            }
             (false, None) => Ok(0),
             (false, Some(_)) => {
                 refuse("quota_mb is for stored machines, and this module keeps its state in memory")

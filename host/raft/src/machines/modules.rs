@@ -157,6 +157,7 @@ impl Modules {
             module,
             limits,
             log_version: self.node.log_version(),
+            secret: self.handle.active().and_then(|it| it.secret),
         };
         let mut tried = self.handle.dry_run(candidate.clone()).await?;
         if tried.accepted && commands > 0 {

@@ -45,6 +45,11 @@ impl RaftNode {
         self.log_version() >= versions::HAS_BOUNDS
     }
 
+    /// Whether a module that imports WASI can be activated.
+    pub(crate) fn allows_wasi(&self) -> bool {
+        self.log_version() >= versions::HAS_SECRET
+    }
+
     /// Whether every member knows [`rkv_wire::Activation::user`].
     pub(crate) fn records_users(&self) -> bool {
         self.log_version() >= versions::HAS_BOUNDS

@@ -1,8 +1,9 @@
 //! The log version of the cluster: see [`rkv_wire::versions`].
 
 use futures::future::join_all;
+use rkv_storage::random_secret;
 use rkv_types::NodeId;
-use rkv_wire::{Proposal, Reply, versions};
+use rkv_wire::{Reply, versions};
 
 use super::RaftNode;
 use crate::base::{MembershipError, ProposeError};
@@ -45,13 +46,17 @@ impl RaftNode {
                  rkvd: update them first"
             )));
         }
-        let raise = Proposal::RaiseVersion(version).into();
-        match self.write(raise, self.request_timeout).await? {
-            (_, Reply::Done) => {
-                tracing::info!(version, "raised the log version of the cluster");
-                Ok(())
+        let secret = random_secret().map_err(|error| ProposeError::Rejected(error.to_string()))?;
+        let mut reached = self.log_version();
+        while reached < version {
+            let raise = versions::raising(reached, version, secret).into();
+            let (_, reply) = self.write(raise, self.request_timeout).await?;
+            if reply != Reply::Done || self.log_version() == reached {
+                return Err(ProposeError::Unknown(format!("{reply:?}")));
             }
-            (_, reply) => Err(ProposeError::Unknown(format!("{reply:?}"))),
+            reached = self.log_version();
         }
+        tracing::info!(version, "raised the log version of the cluster");
+        Ok(())
     }
 }

@@ -227,6 +227,7 @@ fn import(
         index: checked.revision / REVISIONS_PER_ENTRY + 1,
         time_ms: now_ms(),
         auth: checked.auth.clone(),
+        secret: rkv_storage::random_secret()?,
         module: (module, rkv_bundled::KV),
         fingerprint: engine.fingerprint(),
         limits: Limits {

@@ -132,6 +132,7 @@ fn describe_proposal(proposal: &Proposal) -> Result<String, &'static str> {
         | Proposal::RemoveMachine { .. }
         | Proposal::Auth(_)
         | Proposal::Alarm { .. }
+        | Proposal::Secret(_)
         | Proposal::RaiseVersion(_) => Err("an internal entry, which runs no module"),
         Proposal::Unknown => Err("an entry of a newer version of rkvd"),
     }

@@ -17,3 +17,4 @@ mod interpreter;
 mod kit;
 mod refusals;
 mod rules;
+mod wasi;

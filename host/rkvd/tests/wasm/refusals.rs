@@ -110,32 +110,27 @@ fn async_exports_are_refused() {
 fn foreign_imports_are_listed() {
     let component = assemble(
         r#"(component
+            (import "acme:mail/send" (instance))
             (import "wasi:clocks/wall-clock@0.2.0" (instance))
             (import "acme:store/blobs" (instance)))"#,
     );
-    let error = refusal(&component);
-    let imports = vec![
-        "wasi:clocks/wall-clock@0.2.0".to_owned(),
-        "acme:store/blobs".to_owned(),
-    ];
-    assert_eq!(error, ModuleError::ForeignImports(imports));
-    let text = error.to_string();
+    let text = refusal(&component).to_string();
     assert!(
-        text.contains("wasi:clocks/wall-clock@0.2.0, acme:store/blobs"),
-        "{text}"
-    );
-    assert!(
-        text.contains("wasm32-unknown-unknown") && text.contains("--stub-wasi"),
+        text.contains(": acme:mail/send, acme:store/blobs. It may import"),
         "{text}"
     );
 }
 
 #[test]
-fn only_wasi_imports_earn_the_sentence_about_wasi() {
+fn a_function_of_wasi_with_other_types_is_refused() {
     let error = refusal(&assemble(
-        r#"(component (import "acme:store/blobs" (instance)))"#,
+        r#"(component
+            (import "wasi:random/random@0.2.0" (instance (export "get-random-u64" (func (result u8))))))"#,
     ));
-    assert!(!error.to_string().contains("WASI"), "{error}");
+    assert!(
+        matches!(&error, ModuleError::WrongWasi(it) if it.contains("get-random-u64")),
+        "{error}"
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod imports;
 use std::fmt;
 
 use rkv_map::MapError;
-use rkv_types::{Description, Failure, Limits, ModuleId, TrapKind};
+use rkv_types::{Description, Failure, Limits, TrapKind};
 use wasmtime::Store;
 use wasmtime::component::{
     self, ComponentNamedList, ComponentType, InstancePre, Lift, Lower, ResourceAny, TypedFunc,
@@ -16,14 +16,15 @@ pub(crate) use imports::add_imports;
 use crate::access::{Access, Call, Stop};
 use crate::bindings::{
     DescriptionParam, DescriptionResult, RawContext, RawEvent, RawFailure, StartError, StoreData,
-    start, with_description,
+    Surroundings, start, with_description,
 };
 use rkv_types::outsiders::fuel_of;
 
 use crate::instance::DESCRIBE_FUEL;
 use crate::limits::CHUNK_FUEL;
 use crate::script::INTERPRETER;
-use crate::{Context, Event, Fault, Messages};
+use crate::wasi::Purpose;
+use crate::{Context, Event, Fault};
 
 /// The WIT package that stored machines are written against.
 pub const STORED_INTERFACE: &str = "rkv:stored@0.1.0";
@@ -166,11 +167,10 @@ pub struct Transferring(ResourceAny);
 impl StoredInstance {
     pub(crate) fn new(
         (pre, script): (&InstancePre<StoreData>, &[u8]),
-        module: ModuleId,
-        messages: &Messages,
+        around: &Surroundings,
         limits: &Limits,
     ) -> Result<Self, StartError> {
-        let (mut store, instance) = start(pre, module, messages, limits)?;
+        let (mut store, instance) = start(pre, around, limits)?;
         if !script.is_empty() {
             start_script(&mut store, instance, script)?;
         }
@@ -197,7 +197,7 @@ impl StoredInstance {
     /// Calls `describe`.
     pub fn describe(&mut self) -> Result<Description, Halt> {
         let describe = self.machine.describe;
-        let (described,) = self.call(&mut None, Call::Read, DESCRIBE_FUEL, |it| {
+        let (described,) = self.call(&mut None, (Call::Read, None), DESCRIBE_FUEL, |it| {
             describe.call(it, ())
         })?;
         Ok(Description {
@@ -217,7 +217,8 @@ impl StoredInstance {
             self.machine.adopt,
             self.fuel_per_call.saturating_mul(ADOPT_FACTOR),
         );
-        refusable(self.call(map, Call::Write, fuel, |store| match before {
+        let call = (Call::Write, Some((Purpose::Adopt, now)));
+        refusable(self.call(map, call, fuel, |store| match before {
             Some(before) => {
                 with_description(before, |it| adopt.call(store, (now.into(), Some(it))))
             }
@@ -232,6 +233,7 @@ impl StoredInstance {
         (now, caller): (Context, Option<&str>),
         command: &[u8],
     ) -> Called<(Vec<u8>, Vec<Event>)> {
+        let call = (Call::Write, Some((Purpose::Command, now)));
         let (apply, now) = (
             self.machine.apply,
             RawContext {
@@ -239,19 +241,17 @@ impl StoredInstance {
                 ..now.into()
             },
         );
-        let done = self.call(
-            map,
-            Call::Write,
-            fuel_of(caller, self.fuel_per_call),
-            |it| apply.call(it, (now, command)),
-        );
+        let done = self.call(map, call, fuel_of(caller, self.fuel_per_call), |it| {
+            apply.call(it, (now, command))
+        });
         Ok(refusable(done)?.map(|done| (done.response, events(done.events))))
     }
 
     /// Calls `wake`.
     pub fn wake(&mut self, map: Lent<'_>, now: Context, traps: u32) -> Result<Vec<Event>, Halt> {
         let wake = self.machine.wake;
-        let woken = self.call(map, Call::Wake, self.fuel_per_call, |it| {
+        let call = (Call::Wake, Some((Purpose::Wake, now)));
+        let woken = self.call(map, call, self.fuel_per_call, |it| {
             wake.call(it, (now.into(), traps))
         });
         Ok(events(woken?.0))
@@ -264,6 +264,7 @@ impl StoredInstance {
         (now, caller): (Context, Option<&str>),
         request: &[u8],
     ) -> Called<Vec<u8>> {
+        let call = (Call::Query, Some((Purpose::Query, now)));
         let (query, now) = (
             self.machine.query,
             RawContext {
@@ -271,12 +272,11 @@ impl StoredInstance {
                 ..now.into()
             },
         );
-        refusable(self.call(
-            map,
-            Call::Query,
-            fuel_of(caller, self.fuel_per_call),
-            |it| query.call(it, (now, request)),
-        ))
+        refusable(
+            self.call(map, call, fuel_of(caller, self.fuel_per_call), |it| {
+                query.call(it, (now, request))
+            }),
+        )
     }
 
     /// Begins a snapshot.
@@ -344,14 +344,14 @@ impl StoredInstance {
     ) -> Result<R, Halt> {
         let transfer = self.transfer.ok_or(Halt::Trap(TrapKind::Interface))?;
         let fuel = self.fuel_per_call.max(CHUNK_FUEL);
-        self.call(map, call, fuel, |store| run(transfer, store))
+        self.call(map, (call, None), fuel, |store| run(transfer, store))
     }
 
     /// All calls into the guest go through here.
     fn call<R>(
         &mut self,
         map: Lent<'_>,
-        call: Call,
+        (call, now): (Call, Option<(Purpose, Context)>),
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>) -> wasmtime::Result<R>,
     ) -> Result<R, Halt> {
@@ -359,9 +359,10 @@ impl StoredInstance {
             access.begin(call);
         }
         let store = &mut self.store;
-        store.data_mut().allow_messages();
+        store.data_mut().inputs.begin(now);
         store.data_mut().access = map.take();
         let result = store.set_fuel(fuel).and_then(|()| run(store));
+        let result = store.data_mut().end_call(result);
         *map = store.data_mut().access.take();
         // Ignore the fuel left after a trap: it depends on where the compiler placed the fuel
         // checks.
@@ -369,12 +370,9 @@ impl StoredInstance {
         self.fuel_burnt = self
             .fuel_burnt
             .saturating_add(fuel - left.unwrap_or_default());
-        let limiter = &store.data().limiter;
-        limiter.check_system()?;
-        result.map_err(|error| match map.as_mut().and_then(|it| it.stop.take()) {
+        result.map_err(|fault| match map.as_mut().and_then(|it| it.stop.take()) {
             Some(Stop::Map(error)) => Halt::Map(error),
-            Some(Stop::Trap(kind)) => Halt::Trap(kind),
-            None => Fault::classify(&error, limiter.refused()).into(),
+            _ => fault.into(),
         })
     }
 }
@@ -402,9 +400,8 @@ fn start_script(
     let started = store
         .set_fuel(CHUNK_FUEL)
         .and_then(|()| start.call(&mut *store, (script,)));
-    let limiter = &store.data().limiter;
-    limiter.check_system().map_err(StartError::Fault)?;
-    started.map_err(|error| StartError::Fault(Fault::classify(&error, limiter.refused())))
+    let started = store.data_mut().end_call(started);
+    started.map_err(StartError::Fault)
 }
 
 fn refusable<T>(result: Result<Refusable<T>, Halt>) -> Called<T> {

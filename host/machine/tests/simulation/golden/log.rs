@@ -9,10 +9,12 @@ use openraft::{EntryPayload, Membership};
 use rkv_auth::{Change, Kind};
 use rkv_guest_tools::guest;
 use rkv_storage::TestDisk;
-use rkv_types::{Limits, LogIndex, MAIN_MACHINE as MAIN, ModuleId, NodeId, NodeInfo, StateDigest};
+use rkv_types::{
+    Limits, LogIndex, MAIN_MACHINE as MAIN, ModuleId, NodeId, NodeInfo, Secret, StateDigest,
+};
 use rkv_wasm::Engine;
 use rkv_wire::{
-    Activation, Checkpoint, Command, Content, Entry, LogId, Proposal, Reply, StateSource,
+    Activation, Checkpoint, Command, Content, Entry, LogId, Proposal, Reply, StateSource, versions,
 };
 use sha2::{Digest, Sha256};
 
@@ -84,6 +86,10 @@ impl Log {
         if version >= 6 {
             log.dropped_replies()?;
         }
+        if version >= 12 {
+            log.wasi("memory-wasi", "rkv-wasi", 0)?;
+            log.wasi("stored-wasi", "rkv-wasi-stored", 1 << 20)?;
+        }
         Ok(log.lines)
     }
 
@@ -92,7 +98,8 @@ impl Log {
         self.apply(EntryPayload::Membership(members))?;
         self.apply(EntryPayload::Blank)?;
         if self.version > 1 {
-            self.pin(MAIN, "version", Proposal::RaiseVersion(self.version))?;
+            let raise = versions::raising(1, self.version, Secret([7; 32]));
+            self.pin(MAIN, "version", raise)?;
         }
         self.send(MAIN, Op::Note)?;
         self.upload(MEMORY)?;
@@ -217,6 +224,28 @@ impl Log {
         self.activate(MAIN, activation)
     }
 
+    /// These modules are rebuilt from source too. Their responses are only what WASI has returned.
+    fn wasi(&mut self, name: Name, package: &str, quota_bytes: u64) -> Checked {
+        let module = guest(package);
+        self.upload(&module)?;
+        self.add_machine(name)?;
+        let mut activation = self.activation(&module, StateSource::Reset);
+        activation.limits.quota_bytes = quota_bytes;
+        self.activate(name, activation)?;
+        for word in ["inputs", "inputs", "constants", "exit", "http"] {
+            let command = Command {
+                bytes: word.into(),
+                ..self
+                    .command(Op::Tick, None)
+                    .command()
+                    .cloned()
+                    .unwrap_or_default()
+            };
+            self.pin(name, word, Proposal::Command(command))?;
+        }
+        Ok(())
+    }
+
     /// Sends enough commands with idempotency keys that the machine drops the text of an earlier refusal.
     fn dropped_replies(&mut self) -> Checked {
         self.pin(MAIN, "key d", self.command(Op::Refuse, Some("d")))?;
@@ -285,6 +314,8 @@ impl Log {
             keep_previous: true,
             skip: Vec::new(),
             only_first: false,
+            is_rollback: false,
+            spares_last_copy: false,
             user: None,
         }
     }

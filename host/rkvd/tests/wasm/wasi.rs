@@ -1,0 +1,185 @@
+//! What WASI gives a module. The golden log of the simulation pins the random bytes.
+
+use rkv_guest_tools::guest;
+use rkv_state::{Command, DiskPressure, Failed, Opening, Response, Rules, Setup, State};
+use rkv_types::{Limits, Secret, TrapKind};
+use rkv_wasm::{Context, Engine, MAX_MODULE_BYTES, Messages};
+
+use crate::kit::{LIMITS, NOW, on_guest_stack};
+
+const MEMORY: &str = "rkv-wasi";
+const STORED: &str = "rkv-wasi-stored";
+
+struct Machine {
+    setup: Setup,
+    state: Box<dyn State>,
+    messages: Messages,
+}
+
+fn at(index: u64) -> Context {
+    let mut now = Context { index, ..NOW };
+    now.time.wall_ms += index;
+    now.time.steady_ms += index;
+    now
+}
+
+fn text(response: Response) -> Result<String, Failed> {
+    response.map(|bytes| String::from_utf8(bytes).expect("text"))
+}
+
+impl Machine {
+    fn start(package: &str, fuel_per_entry: u64) -> Self {
+        let cache = tempfile::tempdir().expect("a folder");
+        rkv_guest_tools::link_compiled(cache.path());
+        let engine = Engine::new(Some(cache.path().into())).expect("an engine");
+        let module = engine.load(&guest(package), MAX_MODULE_BYTES);
+        let setup = Setup {
+            module: module.expect("loads").with_secret(Secret([1; 32])),
+            limits: Limits {
+                quota_bytes: 1 << 20,
+                fuel_per_entry,
+                ..LIMITS
+            },
+            scratch: None,
+            maps: None,
+            machine: None,
+        };
+        let opening = Opening::Activation(Rules::Bounded, at(1));
+        Self {
+            state: rkv_state::open(setup.clone(), None, opening).expect("opens"),
+            messages: engine.messages().clone(),
+            setup,
+        }
+    }
+
+    fn restart(&mut self) {
+        let saved = self.state.save(Rules::Bounded).expect("a snapshot");
+        let opened = rkv_state::open(self.setup.clone(), Some(saved), Opening::Resumption);
+        self.state = opened.expect("opens");
+    }
+
+    fn apply(&mut self, indexes: &[u64], word: &'static str) -> Vec<Result<String, Failed>> {
+        let command = |index: &u64| Command {
+            context: at(*index),
+            caller: None,
+            bytes: word.into(),
+            pressure: DiskPressure::None,
+        };
+        let run: Vec<Command> = indexes.iter().map(command).collect();
+        let outcomes = self.state.apply(&run, Rules::Bounded).expect("outcomes");
+        outcomes.into_iter().map(|it| text(it.response)).collect()
+    }
+
+    fn query(&mut self, index: u64, words: &[&[u8]]) -> Vec<String> {
+        let answers = self.state.query(at(index), None, words).expect("answers");
+        (answers.into_iter().map(|it| text(it).expect("an answer"))).collect()
+    }
+
+    fn logged(&self) -> Vec<String> {
+        let all = self.messages.after(0).into_iter();
+        all.map(|it| format!("{}: {}", it.level, it.text)).collect()
+    }
+}
+
+fn with_both_kinds(test: impl Fn(&str) + Sync) {
+    on_guest_stack(|| [MEMORY, STORED].into_iter().for_each(&test));
+}
+
+#[test]
+fn clocks_and_random_bytes_depend_on_neither_batches_nor_restarts() {
+    with_both_kinds(|package| {
+        let together = Machine::start(package, 1_000_000).apply(&[2, 3, 4], "inputs");
+        let mut machine = Machine::start(package, 1_000_000);
+        for (index, expected) in (2..).zip(&together) {
+            let asked = machine.query(index, &[b"inputs", b"inputs"]);
+            assert_eq!(machine.apply(&[index], "inputs")[0], *expected);
+            let (clocks, random) = expected.as_ref().unwrap().rsplit_once(' ').unwrap();
+            assert_eq!(clocks, format!("1.00{index}000000 50{index}000000"));
+            assert!(asked[0] == asked[1] && asked[0].starts_with(clocks));
+            assert!(
+                !asked[0].ends_with(random),
+                "a query knows the bytes of a command"
+            );
+            machine.restart();
+        }
+    });
+}
+
+#[test]
+fn a_snapshot_sees_constants() {
+    on_guest_stack(|| {
+        let mut machine = Machine::start(MEMORY, 1_000_000);
+        let mut snapshot = |index| {
+            machine.apply(&[index], "print");
+            let saved = machine.state.save(Rules::Bounded).expect("a snapshot");
+            String::from_utf8(saved.chunks().flatten().flatten().collect()).unwrap()
+        };
+        let first = snapshot(2);
+        assert!(first.starts_with("\n0.000000000 1 "), "{first}");
+        assert_eq!(snapshot(3), first);
+    });
+}
+
+#[test]
+fn a_timer_and_the_command_after_it_get_different_bytes() {
+    on_guest_stack(|| {
+        let mut machine = Machine::start(STORED, 1_000_000);
+        machine.apply(&[2, 3], "inputs");
+        let [adopt, wake, last] = &machine.query(3, &[b"adopt", b"wake", b"last"])[..] else {
+            unreachable!()
+        };
+        assert!(adopt.starts_with("1.001000000 "), "{adopt}");
+        assert!(wake[..22] == last[..22] && wake != last, "{wake} {last}");
+    });
+}
+
+#[test]
+fn nothing_waits_and_nothing_of_the_host_shows() {
+    with_both_kinds(|package| {
+        let found = Machine::start(package, 1_000_000).apply(&[2], "constants");
+        let expected = r#"([], [], None) [0, 1] (0, 0) Some("access-denied")"#;
+        assert_eq!(found, [Ok(expected.to_owned())]);
+    });
+}
+
+#[test]
+fn printed_lines_reach_the_log() {
+    with_both_kinds(|package| {
+        let mut machine = Machine::start(package, 1_000_000);
+        machine.apply(&[2], "print");
+        assert_eq!(machine.logged(), ["info: one", "info: two", "warn: three"]);
+    });
+}
+
+#[test]
+fn a_trap_fails_one_command_and_leaves_its_cause_and_backtrace_in_the_log() {
+    with_both_kinds(|package| {
+        for (word, fuel, kind, cause) in [
+            (
+                "throw",
+                1 << 20,
+                TrapKind::Unreachable,
+                "error: Traceback:\n  KeyError",
+            ),
+            ("exit", 1 << 20, TrapKind::Exit, "wasi:cli/exit#exit"),
+            (
+                "http",
+                1 << 20,
+                TrapKind::Denied,
+                "wasi:http/types#[constructor]fields. ",
+            ),
+            ("greed", 1 << 20, TrapKind::Denied, "random bytes at once"),
+            ("wait", 1 << 20, TrapKind::OutOfFuel, "out of fuel"),
+            ("leak", 1 << 30, TrapKind::OutOfMemory, "handles of WASI"),
+        ] {
+            let mut machine = Machine::start(package, fuel);
+            assert_eq!(machine.apply(&[2], word), [Err(Failed::Trapped(kind))]);
+            let logged = machine.logged().join("\n");
+            assert!(
+                logged.contains(cause) && logged.contains("\n  at rkv_wasi::run"),
+                "{logged}"
+            );
+            assert!(machine.apply(&[3], "inputs")[0].is_ok());
+        }
+    });
+}

@@ -1,0 +1,161 @@
+//! The clocks and the random bytes of one call.
+
+use std::collections::BTreeMap;
+
+use hmac::{Hmac, KeyInit, Mac};
+use rkv_types::clock::Time;
+use rkv_types::{LogIndex, Secret};
+use sha2::Sha256;
+
+use crate::Context;
+
+const BLOCK_BYTES: usize = 32;
+
+/// Calls with different purposes get unrelated random bytes, also at the same log index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Command = 1,
+    Query = 2,
+    Wake = 3,
+    Adopt = 4,
+}
+
+/// The interface through which a module asks for random bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Secure = 1,
+    Insecure = 2,
+}
+
+/// What WASI tells a module during the present call.
+#[derive(Debug)]
+pub(crate) struct Inputs {
+    secret: Secret,
+    /// `None` in calls that nodes make at different log indexes, such as those for snapshots. They get constants.
+    call: Option<(Purpose, LogIndex, Time)>,
+    /// The requests of this call so far, by source and size. Each size has its own stream, so a runtime that seeds a hash
+    /// map in the first call of an instance does not shift the bytes of the program. Bounded by the call's fuel.
+    requests: BTreeMap<(Source, usize), u64>,
+}
+
+/// The secret of the machine that the entry at `since` has added.
+pub fn machine_secret(cluster: &Secret, since: LogIndex) -> Secret {
+    let mac = keyed(cluster).chain_update(b"machine");
+    let mac = mac.chain_update(since.to_le_bytes());
+    Secret(mac.finalize().into_bytes().into())
+}
+
+fn keyed(secret: &Secret) -> Hmac<Sha256> {
+    Hmac::new_from_slice(&secret.0).expect("HMAC takes keys of any size")
+}
+
+impl Inputs {
+    pub(crate) fn new(secret: Secret) -> Self {
+        Self {
+            secret,
+            call: None,
+            requests: BTreeMap::new(),
+        }
+    }
+
+    /// Must precede each call into the module.
+    pub(crate) fn begin(&mut self, call: Option<(Purpose, Context)>) {
+        self.call = call.map(|(purpose, now)| (purpose, now.index, now.time));
+        if !self.requests.is_empty() {
+            self.requests.clear();
+        }
+    }
+
+    pub(super) fn time(&self) -> Time {
+        self.call.map(|(.., time)| time).unwrap_or_default()
+    }
+
+    /// HMAC-SHA256 in counter mode.
+    pub(super) fn bytes(&mut self, source: Source, count: usize) -> Vec<u8> {
+        let (mut mac, purpose, index) = match self.call {
+            Some((purpose, index, _)) => (keyed(&self.secret), purpose as u64, index),
+            None => (keyed(&Secret::default()), 0, 0),
+        };
+        let earlier = self.requests.entry((source, count)).or_default();
+        for word in [purpose, index, source as u64, count as u64, *earlier] {
+            mac.update(&word.to_le_bytes());
+        }
+        *earlier += 1;
+        let mut bytes = vec![0; count];
+        for (block, number) in bytes.chunks_mut(BLOCK_BYTES).zip(0_u32..) {
+            let whole = mac.clone().chain_update(number.to_le_bytes()).finalize();
+            block.copy_from_slice(&whole.into_bytes()[..block.len()]);
+        }
+        bytes
+    }
+
+    pub(super) fn number(&mut self, source: Source) -> u64 {
+        let bytes = self.bytes(source, size_of::<u64>());
+        u64::from_le_bytes(std::array::from_fn(|at| bytes[at]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn during(secret: Secret, call: Option<(Purpose, LogIndex)>) -> Inputs {
+        let mut inputs = Inputs::new(secret);
+        let at = |index| Context {
+            index,
+            ..Context::default()
+        };
+        inputs.begin(call.map(|(purpose, index)| (purpose, at(index))));
+        inputs
+    }
+
+    #[test]
+    fn each_cluster_machine_purpose_index_source_and_request_has_its_own_bytes() {
+        let mut seen = BTreeSet::new();
+        for (cluster, since) in [(1, 0), (2, 0), (1, 5)] {
+            let secret = machine_secret(&Secret([cluster; 32]), since);
+            for purpose in [
+                Purpose::Command,
+                Purpose::Query,
+                Purpose::Wake,
+                Purpose::Adopt,
+            ] {
+                for index in [7, 8] {
+                    let mut inputs = during(secret, Some((purpose, index)));
+                    for source in [Source::Secure, Source::Secure, Source::Insecure] {
+                        for block in inputs.bytes(source, 48).chunks(16) {
+                            assert!(seen.insert(block.to_vec()));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn requests_of_another_size_and_earlier_calls_shift_nothing() {
+        let (secret, call) = (Secret([1; 32]), Some((Purpose::Command, 7)));
+        let mut seeded = during(secret, Some((Purpose::Command, 6)));
+        seeded.bytes(Source::Secure, 32);
+        seeded.begin(Some((
+            Purpose::Command,
+            Context {
+                index: 7,
+                ..Context::default()
+            },
+        )));
+        seeded.bytes(Source::Secure, 16);
+        assert_eq!(
+            seeded.bytes(Source::Secure, 32),
+            during(secret, call).bytes(Source::Secure, 32)
+        );
+    }
+
+    #[test]
+    fn a_call_without_a_context_learns_nothing_of_the_secret() {
+        let [one, other] = [1, 2].map(|it| during(Secret([it; 32]), None).number(Source::Secure));
+        assert_eq!(one, other);
+    }
+}

@@ -1,0 +1,241 @@
+//! Stand-ins for WASI 0.2, whose results come from the log.
+//!
+//! Standard toolchains import WASI whether a program uses it or not, so every import of `wasi:` is linked. No stand-in
+//! reaches the host's clock, files or network. That is why `wasmtime-wasi` is not used: it would bring all three along.
+//!
+//! The results and the fuel of these functions are part of log version 12.
+
+mod inputs;
+mod plain;
+
+use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{Component, ComponentType, Linker, LinkerInstance, Lower};
+use wasmtime::component::{Resource, ResourceType, WasmList};
+use wasmtime::{AsContext, Result, StoreContextMut, Trap};
+
+pub use inputs::machine_secret;
+pub(crate) use inputs::{Inputs, Purpose};
+
+use crate::bindings::StoreData;
+use crate::output::Stream;
+use crate::trap::Denied;
+use inputs::Source;
+use plain::Plain;
+use rkv_types::TrapKind;
+
+const CALL_FUEL: u64 = 2_000;
+const RANDOM_BYTE_FUEL: u64 = 20;
+
+/// The most random bytes that one call of WASI returns.
+const MAX_RANDOM_BYTES: u64 = 16 << 20;
+
+/// The bytes that a stream invites a module to write at once.
+const WRITE_BYTES: u64 = 64 << 10;
+
+/// The open handles above which an instance counts as out of memory. They take memory of the host.
+const MAX_HANDLES: u32 = 100_000;
+
+const NANOSECONDS_PER_MS: u64 = 1_000_000;
+
+/// The type of every resource of WASI. A handle has no state: its representation is one of the next three constants.
+struct Handle;
+
+const STDOUT: u32 = 1;
+const STDERR: u32 = 2;
+const OTHER: u32 = 3;
+
+type Caller<'a> = StoreContextMut<'a, StoreData>;
+
+/// How much of WASI a module imports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Need {
+    Nothing,
+    /// Only functions whose results are the same in every call.
+    Constants,
+    /// A clock or random bytes.
+    Inputs,
+}
+
+impl Need {
+    /// What an import with this name needs. `None` if the import is no interface of WASI 0.2.
+    pub(crate) fn of(import: &str) -> Option<Self> {
+        Some(match interface_of(import)? {
+            "clocks/wall-clock" | "clocks/monotonic-clock" => Self::Inputs,
+            "random/random" | "random/insecure" => Self::Inputs,
+            _ => Self::Constants,
+        })
+    }
+}
+
+/// `io/streams` for `wasi:io/streams@0.2.3`. Proposals such as `wasi:keyvalue` have other versions, and only get errors.
+fn interface_of(import: &str) -> Option<&str> {
+    let name = import.strip_prefix("wasi:")?;
+    Some(match name.split_once('@') {
+        Some((interface, version)) if version.starts_with("0.2.") => interface,
+        _ => name,
+    })
+}
+
+/// Defines all that `component` imports of WASI.
+pub(crate) fn add_imports(linker: &mut Linker<StoreData>, component: &Component) -> Result<()> {
+    let (engine, ty) = (component.engine(), component.component_type());
+    for (import, item) in ty.imports(engine) {
+        let (Some(interface), ComponentItem::ComponentInstance(items)) =
+            (interface_of(import), item.ty)
+        else {
+            continue;
+        };
+        let mut instance = linker.instance(import)?;
+        for (name, item) in items.exports(engine) {
+            match item.ty {
+                ComponentItem::Resource(_) => {
+                    instance.resource(name, ResourceType::host::<Handle>(), close)?;
+                }
+                ComponentItem::ComponentFunc(_) => define(&mut instance, interface, name)?,
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+fn define(linker: &mut LinkerInstance<'_, StoreData>, interface: &str, name: &str) -> Result<()> {
+    let method = name.strip_prefix("[method]").unwrap_or(name);
+    let plain = match (interface, method) {
+        ("clocks/wall-clock", "now") => {
+            return constant_or_input(linker, name, |it| Datetime::at(it.time().wall_ms));
+        }
+        ("clocks/wall-clock", "resolution") => {
+            return constant_or_input(linker, name, |_| Datetime::at(1));
+        }
+        // Never 0, which the runtime of Go takes for a broken clock.
+        ("clocks/monotonic-clock", "now") => {
+            return constant_or_input(linker, name, |it| {
+                (it.time().steady_ms.saturating_mul(NANOSECONDS_PER_MS)).max(1)
+            });
+        }
+        ("clocks/monotonic-clock", "resolution") => {
+            return constant_or_input(linker, name, |_| NANOSECONDS_PER_MS);
+        }
+        ("random/random", "get-random-bytes") => return bytes(linker, name, Source::Secure),
+        ("random/insecure", "get-insecure-random-bytes") => {
+            return bytes(linker, name, Source::Insecure);
+        }
+        ("random/random", "get-random-u64") => {
+            return constant_or_input(linker, name, |it| it.number(Source::Secure));
+        }
+        ("random/insecure", "get-insecure-random-u64") => {
+            return constant_or_input(linker, name, |it| it.number(Source::Insecure));
+        }
+        ("random/insecure-seed", "insecure-seed") => {
+            return constant_or_input(linker, name, |_| (0_u64, 0_u64));
+        }
+        ("io/streams", "output-stream.write" | "output-stream.blocking-write-and-flush") => {
+            return linker.func_wrap(name, write);
+        }
+        ("io/streams", "output-stream.check-write") => Plain::Permits(WRITE_BYTES),
+        ("io/streams", "output-stream.flush" | "output-stream.blocking-flush") => Plain::Done,
+        ("io/streams", "input-stream.subscribe" | "output-stream.subscribe")
+        | ("clocks/monotonic-clock", "subscribe-instant" | "subscribe-duration")
+        | ("cli/stdin", "get-stdin")
+        | ("sockets/instance-network", "instance-network") => Plain::Opens(OTHER),
+        ("cli/stdout", "get-stdout") => Plain::Opens(STDOUT),
+        ("cli/stderr", "get-stderr") => Plain::Opens(STDERR),
+        ("io/poll", "poll" | "pollable.ready" | "pollable.block") => Plain::Ready,
+        ("cli/environment" | "filesystem/preopens", _)
+        | ("cli/terminal-stdin" | "cli/terminal-stdout" | "cli/terminal-stderr", _) => Plain::Empty,
+        ("cli/exit", _) => Plain::Exits,
+        _ => Plain::Denied,
+    };
+    plain.define(linker, name, format!("wasi:{interface}#{name}"))
+}
+
+fn charge(store: &mut Caller<'_>, more: u64) -> Result<()> {
+    let left = (store.get_fuel()?).checked_sub(CALL_FUEL.saturating_add(more));
+    store.set_fuel(left.ok_or(Trap::OutOfFuel)?)
+}
+
+fn open(store: &mut Caller<'_>, representation: u32) -> Result<Resource<Handle>> {
+    let data = store.data_mut();
+    data.handles += 1;
+    if data.handles > MAX_HANDLES {
+        // The count depends on the age of the instance, as the size of its heap does.
+        data.limiter.refuse();
+        let message = format!("more than {MAX_HANDLES} handles of WASI are open");
+        return Err(Denied(TrapKind::OutOfMemory, message).into());
+    }
+    Ok(Resource::new_own(representation))
+}
+
+fn close(mut store: Caller<'_>, _: u32) -> Result<()> {
+    let handles = &mut store.data_mut().handles;
+    *handles = handles.saturating_sub(1);
+    Ok(())
+}
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+struct Datetime {
+    seconds: u64,
+    nanoseconds: u32,
+}
+
+impl Datetime {
+    fn at(ms: u64) -> Self {
+        Self {
+            seconds: ms / 1_000,
+            nanoseconds: (ms % 1_000 * NANOSECONDS_PER_MS) as u32,
+        }
+    }
+}
+
+/// Defines a function without parameters.
+fn constant_or_input<T: Lower + 'static>(
+    linker: &mut LinkerInstance<'_, StoreData>,
+    name: &str,
+    result: fn(&mut Inputs) -> T,
+) -> Result<()> {
+    linker.func_wrap(name, move |mut store: Caller<'_>, (): ()| {
+        charge(&mut store, 0)?;
+        Ok((result(&mut store.data_mut().inputs),))
+    })
+}
+
+fn bytes(linker: &mut LinkerInstance<'_, StoreData>, name: &str, source: Source) -> Result<()> {
+    linker.func_wrap(name, move |mut store: Caller<'_>, (count,): (u64,)| {
+        if count > MAX_RANDOM_BYTES {
+            let message = format!(
+                "the module asked for {count} random bytes at once, and the limit is {MAX_RANDOM_BYTES}"
+            );
+            return Err(Denied(TrapKind::Denied, message).into());
+        }
+        charge(&mut store, count * RANDOM_BYTE_FUEL)?;
+        Ok((store.data_mut().inputs.bytes(source, count as usize),))
+    })
+}
+
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+#[allow(dead_code, reason = "the type must match, and no write fails")]
+enum StreamError {
+    #[component(name = "last-operation-failed")]
+    LastOperationFailed(Resource<Handle>),
+    #[component(name = "closed")]
+    Closed,
+}
+
+fn write(
+    mut store: Caller<'_>,
+    (handle, bytes): (Resource<Handle>, WasmList<u8>),
+) -> Result<(Result<(), StreamError>,)> {
+    charge(&mut store, bytes.len() as u64)?;
+    let stream = match handle.rep() {
+        STDERR => Stream::Error,
+        _ => Stream::Output,
+    };
+    // The bytes borrow from the store, which also has the output.
+    let mut output = std::mem::take(&mut store.data_mut().output);
+    output.write(stream, bytes.as_le_slice(store.as_context()));
+    store.data_mut().output = output;
+    Ok((Ok(()),))
+}
