@@ -164,6 +164,11 @@ type DryRun = {
   state_changed: boolean;
   tables?: Outlook;
   elapsed_ms: number;
+  /** The reasons not to activate the module. */
+  stops?: { kind: string; text: string }[];
+  probes?: FunctionReport[];
+  store?: { parts: { name: string; result: string; detail?: string }[]; reason?: string; logged?: string };
+  way_back?: { works: boolean; reason?: string; commands: number };
   replay?: {
     commands: number;
     differences: number;

@@ -10,6 +10,7 @@ mod machine_verbs;
 mod machines;
 mod promises;
 mod secrets;
+mod shipping;
 mod switches;
 mod tools;
 mod transfer;

@@ -142,7 +142,7 @@ async fn an_invalid_module_is_refused_with_the_same_message_as_by_an_upload() {
     let mut cluster = Cluster::start(1).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
-    let modules: [&[u8]; 2] = [b"hello", b"\0asm\x0d\0\x01\0"];
+    let modules: [&[u8]; 3] = [b"hello", b"\0asm\x01\0\0\0", b"\0asm\x0d\0\x01\0"];
     for bytes in modules {
         let problem = client.post("/fsm/modules", bytes).await.problem(422);
         let exit = ModuleFile::new(bytes).check(&[]).await;
@@ -200,4 +200,25 @@ async fn a_sound_stored_machine_passes_and_hidden_state_is_found() {
         1,
         &["FAILED  keeps nothing in its memory", "entry 2"],
     );
+}
+
+#[tokio::test]
+async fn the_queries_and_timers_of_a_plain_module_are_tried() {
+    let module = ModuleFile::new(&guests::faulty());
+    let check = async |lines| {
+        let entries = module.entries(lines);
+        let arguments = [
+            "--count".as_ref(),
+            "0".as_ref(),
+            "--entries".as_ref(),
+            entries.as_ref(),
+        ];
+        module.check(&arguments).await
+    };
+    assert_exit(&check("add\n").await, 0, &["UNTRIED no query was answered"]);
+    let asked = check("add\nget\npanic\n").await;
+    assert_exit(&asked, 0, &["WARNING a query trapped"]);
+    assert_eq!(lines(&asked, "UNTRIED"), 0, "{}", asked.log);
+    let late = check("panic-in 100000000\n").await;
+    assert_exit(&late, 1, &["FAILED  runs its queries and its next timers"]);
 }

@@ -3,6 +3,7 @@
 mod activate;
 mod callers;
 mod check;
+mod checked;
 mod compaction;
 mod crash;
 mod deadly;

@@ -27,7 +27,7 @@ const SERVICES: [&str; 8] = [
 ];
 
 /// Modules on the plain SDK. They are built one by one, because some use others without the feature `component`.
-const PLAIN: [&str; 13] = [
+const PLAIN: [&str; 14] = [
     "rkv-example-inventory",
     "rkv-example-lock",
     "rkv-faulty",
@@ -39,6 +39,7 @@ const PLAIN: [&str; 13] = [
     "rkv-rate-limiter",
     "rkv-rows",
     "rkv-rows-stored",
+    "rkv-slips",
     "rkv-wasi",
     "rkv-wasi-stored",
 ];
@@ -119,6 +120,12 @@ fn build(flags: &Flags, built: Sender<(String, Vec<u8>)>) -> Result<()> {
                 [&component[..], b"\0\x05\x04next"].concat(),
             ))?;
         }
+        if name == "rkv-slips" {
+            for mistake in ["unlisted", "misnamed"] {
+                let changed = described_as(&component, mistake)?;
+                built.send((format!("{mistake}-slips"), changed))?;
+            }
+        }
         anyhow::Ok(built.send((name.to_owned(), component))?)
     };
     let together = |packages: Vec<&str>, options: &[&str]| {
@@ -174,6 +181,16 @@ fn build(flags: &Flags, built: Sender<(String, Vec<u8>)>) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// `tests/guests/slips` with a mistake in its description.
+fn described_as(component: &[u8], mistake: &str) -> Result<Vec<u8>> {
+    const SWITCH: &[u8] = b"description:complete";
+    let mut places = component.windows(SWITCH.len());
+    let end = places.position(|it| it == SWITCH).context("no switch")? + SWITCH.len();
+    let mut changed = component.to_vec();
+    changed[end - mistake.len()..end].copy_from_slice(mistake.as_bytes());
+    Ok(changed)
 }
 
 /// Links the native code of a component into [`compiled`]. Each name has a cache of its own, which keeps the newest entry.

@@ -31,6 +31,7 @@ mod compiling;
 pub mod end_users;
 mod error;
 mod failure;
+mod findings;
 mod identity;
 mod json;
 pub mod keys;
@@ -57,6 +58,7 @@ pub mod worker;
 
 /// The types of modules, dry runs and activations.
 pub mod machine {
+    pub use crate::findings::{Objection, PartReport, StoreReport, WayBack};
     pub use crate::modules::{
         Description, Difference, DryRun, Example, FunctionReport, Message, Module, Replay, Start,
         Switched, Trial,

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::call::Repeat;
 use crate::commands::parse;
+use crate::findings::{Objection, StoreReport, WayBack};
 use crate::keys::encoded;
 use crate::remedy::Remedy;
 use crate::tables::Outlook;
@@ -82,6 +83,18 @@ pub struct Trial {
     /// How the activation would change the tables of a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
+    /// For a module that is neither a service nor a store: the comparison on `queries` and on `timers`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub probes: Vec<FunctionReport>,
+    /// The trial of a module that speaks the store's protocol.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<StoreReport>,
+    /// Whether a plain rollback would work. `None` if it was not tried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub way_back: Option<WayBack>,
+    /// The node's reasons not to activate the module. `None` from an older node, which gives no verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stops: Option<Vec<Objection>>,
     /// What would help, if the module cannot take over the state.
     #[serde(default, skip_serializing)]
     pub remedy: Option<Remedy>,
@@ -92,14 +105,16 @@ impl Trial {
     pub fn has_differences(&self) -> bool {
         let replay = self.dry_run.replay.as_ref();
         replay.is_some_and(|replay| replay.differences > 0)
+            || self.probes.iter().any(|it| it.differences > 0)
             || self.state_changed
             || self.state_differs
             || self.refusals_change_state
     }
 
-    /// Whether any earlier command was replayed. If not, a lack of differences says little.
+    /// Whether any earlier command was replayed, or the module was tried as a store. If not, a lack of differences says little.
     pub fn has_looked(&self) -> bool {
         (self.dry_run.replay.as_ref()).is_some_and(|replay| replay.commands > 0)
+            || self.store.is_some()
     }
 }
 
@@ -130,7 +145,7 @@ pub struct FunctionReport {
 pub struct Example {
     /// The function with its arguments. Empty for a timer.
     pub call: String,
-    /// `answer`, `rows`, `messages`, `events`, `exception` or `trap`.
+    /// `answer`, `rows`, `messages`, `events`, `state`, `exception` or `trap`.
     pub what: String,
     /// The table, key and field, or the path within the answer. Empty if the whole result differs.
     pub place: String,
@@ -328,6 +343,10 @@ impl Client {
             state_differs: replay["state_differs"] == true,
             refusals_change_state: replay["refusals_change_state"] == true,
             tables: Outlook::deserialize(&all["tables"]).ok(),
+            probes: Vec::deserialize(&all["probes"]).unwrap_or_default(),
+            store: Option::deserialize(&all["store"]).unwrap_or_default(),
+            way_back: Option::deserialize(&all["way_back"]).unwrap_or_default(),
+            stops: Option::deserialize(&all["stops"]).unwrap_or_default(),
             remedy: Remedy::deserialize(&all["remedy"]).ok(),
         })
     }

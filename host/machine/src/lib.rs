@@ -44,7 +44,10 @@ pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
 pub use dispatch::{Cluster, Machines, Pace};
-pub use dry_run::{Candidate, Comparison, Difference, Differing, DryRun, FunctionReport};
+pub use dry_run::{
+    Candidate, Comparison, Difference, Differing, DryRun, Extent, FunctionReport, Ground,
+    Objection, PartReport, PartResult, StoreReport, StoreTrial, WayBack,
+};
 pub use error::MachineError;
 pub use events::{
     EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone, InvalidEventId, KeyRange,

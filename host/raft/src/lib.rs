@@ -50,6 +50,7 @@ pub use status::{Check, Condition, Outage, ServerReport, Status};
 pub use rkv_machine::RollbackPlan;
 pub use rkv_machine::{
     ActiveModule, CallTotals, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader,
-    Events, EventsGone, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS, MAX_LIVE_BYTES,
-    MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Source, Subscription,
+    Events, EventsGone, Extent, Ground, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS,
+    MAX_LIVE_BYTES, MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Source,
+    Subscription,
 };

@@ -1,4 +1,4 @@
-//! The failures of a service's active module, as the status of a node reports them.
+//! The failures of a machine's active module, as the status of a node reports them.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub struct ActiveCalls {
     pub calls: u64,
     /// The runs of timers and jobs.
     pub wakes: u64,
-    /// The functions that have thrown or trapped.
+    /// The functions that have thrown or trapped. A module that is no service has `(commands)` and `(queries)`.
     pub failing: BTreeMap<String, Failing>,
 }
 

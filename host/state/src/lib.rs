@@ -4,6 +4,7 @@
 //! ```text
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
 //! stored/   State for modules that keep it in a map of the host, where each call is a transaction
+//! sandbox   made-up calls on a copy of a state, for dry runs and checks
 //! saved     a saved state, independent of where its bytes are stored
 //! spool     temporary storage for bytes
 //! ```
@@ -13,6 +14,7 @@
 mod active_calls;
 mod error;
 mod memory;
+mod sandbox;
 mod saved;
 mod spool;
 mod stored;
@@ -32,6 +34,7 @@ pub use active_calls::{ActiveCalls, Failing};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use rkv_schema::EXCEPTION;
+pub use sandbox::Sandbox;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
     Call, CallTotals, Calls, Effects, ROLLBACK_MS, Recording, Step, Stored, Switch, frozen_map,
@@ -62,10 +65,8 @@ pub trait State: Debug + Send {
     /// The current resource usage. Does not call the module.
     fn usage(&self) -> Usage;
 
-    /// The statistics of a service's functions. `None` for a memory machine.
-    fn calls(&self) -> Option<Arc<Calls>> {
-        None
-    }
+    /// The statistics of the calls.
+    fn calls(&self) -> Arc<Calls>;
 
     /// Downcasts to a stored machine. `None` for a memory machine.
     fn stored(&mut self) -> Option<&mut Stored> {

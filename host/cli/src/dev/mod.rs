@@ -243,7 +243,8 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
                 "it takes over the state of {} bytes",
                 tried.dry_run.state_bytes
             );
-            if tried.has_differences() || tried.tables.is_some() {
+            let has_stops = tried.stops.as_ref().is_some_and(|it| !it.is_empty());
+            if has_stops || tried.has_differences() || tried.tables.is_some() {
                 eprintln!("{}", dry_run::findings(&tried).join("\n"));
             }
             Start::State

@@ -1,6 +1,8 @@
 //! The result of a dry run as text.
 
-use rkv_client::machine::{Difference, Example, FunctionReport, Replay, Trial};
+use rkv_client::machine::{
+    Difference, Example, FunctionReport, Replay, StoreReport, Trial, WayBack,
+};
 use rkv_client::tables::Outlook;
 
 use super::advice::with_flags;
@@ -34,6 +36,34 @@ pub(crate) fn summary(tried: &Trial) -> String {
     lines.join("\n")
 }
 
+/// The node's reasons to stop that only `--yes` overrides. A refused state and a plan have their own steps.
+pub(super) fn objections(tried: &Trial) -> Vec<String> {
+    let Some(stops) = &tried.stops else {
+        // An older node gives no verdict.
+        let failures = tried.failures;
+        let text = format!(
+            "the new version throws or traps in {failures} of the calls that succeeded before"
+        );
+        return Vec::from_iter((failures > 0).then_some(text));
+    };
+    let stops = stops.iter();
+    let stops = stops.filter(|it| !matches!(&*it.kind, "state" | "plan"));
+    stops.map(|it| escaped(&it.text)).collect()
+}
+
+/// The summary, followed by the verdict.
+pub(super) fn report(tried: &Trial) -> String {
+    let stops = objections(tried).into_iter();
+    stops.fold(summary(tried), |text, it| {
+        text + "\n`ship` would stop, because " + &it
+    })
+}
+
+/// A text that the node has escaped already.
+fn escaped(text: &str) -> String {
+    shown(text.as_bytes()).replace("\\\\", "\\")
+}
+
 /// One line for each change that the dry run found in tables, command results or the state.
 pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     let of_state = [
@@ -51,9 +81,50 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
     let of_tables = tried.tables.iter().flat_map(outlook);
     of_tables
         .chain(of_commands)
+        .chain(tried.probes.iter().flat_map(function_with_example))
+        .chain(tried.store.iter().flat_map(store))
+        .chain(tried.way_back.iter().map(|it| way_back(it, tried)))
         .chain(warnings)
         .chain(not_looked)
         .collect()
+}
+
+/// The parts that work are only counted. Parts with the same finding share a line.
+fn store(report: &StoreReport) -> Vec<String> {
+    let (parts, mut lines) = (&report.parts, Vec::<(String, Vec<&str>)>::new());
+    for part in parts.iter().filter(|it| it.result != "works") {
+        let finding = match (&*part.result, &part.detail) {
+            (_, None) => "not tried".to_owned(),
+            ("unchanged", Some(detail)) => format!("as in the active module, {detail}"),
+            (_, Some(detail)) => detail.clone(),
+        };
+        match lines.iter_mut().find(|it| it.0 == finding) {
+            Some((_, names)) => names.push(&part.name),
+            None => lines.push((finding, vec![&part.name])),
+        }
+    }
+    let working = parts.iter().filter(|it| it.result == "works").count();
+    let head = format!("tried as a store: {working} of {} parts work", parts.len());
+    let lines = (lines.iter()).map(|(finding, names)| format!("  {}: {finding}", names.join(", ")));
+    let logged = report.logged.iter().map(|it| format!("  logged: {it}"));
+    let reason = report.reason.iter().map(|it| format!("not all: {it}"));
+    let all = [head].into_iter().chain(lines).chain(logged).chain(reason);
+    all.map(|it| escaped(&it)).collect()
+}
+
+fn way_back(way_back: &WayBack, tried: &Trial) -> String {
+    match &way_back.reason {
+        Some(reason) => format!(
+            "warning: a plain rollback will not work, only one with --previous, which discards the writes since the \
+             activation: {}",
+            escaped(reason)
+        ),
+        None if way_back.commands > 0 || tried.store.is_some() => {
+            "a plain rollback works on the state that it has written".to_owned()
+        }
+        None => "a plain rollback works before its first command, and was not tried after one"
+            .to_owned(),
+    }
 }
 
 pub(super) fn outlook(outlook: &Outlook) -> Vec<String> {
@@ -89,10 +160,7 @@ fn replay(replay: &Replay, functions: &[FunctionReport]) -> Vec<String> {
     }
     let mut functions: Vec<_> = functions.iter().collect();
     functions.sort_by_key(|it| (it.failures == 0, it.differences == 0, it.calls == 0));
-    for report in &functions {
-        lines.push(function(report));
-        lines.extend(report.example.iter().flat_map(example));
-    }
+    lines.extend(functions.iter().copied().flat_map(function_with_example));
     if functions.is_empty() {
         lines.extend(replay.first.iter().map(difference));
         let listed = u64::try_from(replay.first.len()).unwrap_or(u64::MAX);
@@ -105,6 +173,10 @@ fn replay(replay: &Replay, functions: &[FunctionReport]) -> Vec<String> {
         lines.push(format!("not all: {}", shown(reason.as_bytes())));
     }
     lines
+}
+
+fn function_with_example(report: &FunctionReport) -> impl Iterator<Item = String> {
+    std::iter::once(function(report)).chain(report.example.iter().flat_map(example))
 }
 
 fn function(report: &FunctionReport) -> String {
@@ -140,10 +212,7 @@ fn example(example: &Example) -> Vec<String> {
         _ => format!("  {}: {new} instead of {old}", place.trim_end()),
     };
     let lines = call.into_iter().chain([result]);
-    // The node has escaped the texts already.
-    lines
-        .map(|line| shown(line.as_bytes()).replace("\\\\", "\\"))
-        .collect()
+    lines.map(|line| escaped(&line)).collect()
 }
 
 fn difference(difference: &Difference) -> String {

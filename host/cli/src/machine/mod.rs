@@ -49,7 +49,7 @@ pub(crate) async fn run(
         Machine::DryRun(Named { name, args }) => {
             let module = full_id(client, &args.module).await?;
             let tried = client_of(&name).trial(&module, args.commands).await?;
-            output.print(&tried, dry_run::summary)?;
+            output.print(&tried, dry_run::report)?;
             if !tried.dry_run.accepted {
                 return Ok(Outcome::NotMet);
             }

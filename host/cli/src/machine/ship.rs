@@ -9,7 +9,7 @@ use rkv_client::{Client, Error};
 
 use super::add::add_machine;
 use super::advice::with_flags;
-use super::dry_run::summary;
+use super::dry_run::{objections, summary};
 use super::guard::Guard;
 use super::inspect::is_empty;
 use super::switch::Target;
@@ -228,14 +228,19 @@ async fn add(
 fn confirm_findings(tried: &Trial, ship: &Ship) -> anyhow::Result<()> {
     eprintln!("{}", summary(tried));
     let (yes, replay) = (ship.how.yes, tried.dry_run.replay.as_ref());
+    let objections = objections(tried);
     if ship.strict {
         let doubts = [
             (
-                tried.failures > 0 || tried.has_differences(),
+                !objections.is_empty() || tried.has_differences(),
                 "found differences",
             ),
             (!tried.has_looked(), "replayed no command"),
-            (replay.is_some_and(|it| it.reason.is_some()), "ended early"),
+            (
+                replay.is_some_and(|it| it.reason.is_some())
+                    || tried.store.as_ref().is_some_and(|it| it.reason.is_some()),
+                "ended early",
+            ),
         ];
         if let Some((_, doubt)) = doubts.iter().find(|(applies, _)| *applies) {
             bail!(
@@ -243,16 +248,15 @@ fn confirm_findings(tried: &Trial, ship: &Ship) -> anyhow::Result<()> {
             );
         }
     }
-    if tried.failures > 0 && !yes {
+    if !objections.is_empty() && !yes {
         let limits = &ship.how.limits;
         let hint = match limits.fuel.or(limits.memory_mb) {
             Some(_) => ". The dry run had the present limits, not those of --fuel and --memory-mb",
             None => "",
         };
         bail!(
-            "nothing was changed, because the new version throws or traps in {} of the calls that succeeded before: \
-             --yes ships it all the same{hint}",
-            tried.failures
+            "nothing was changed, because {}: --yes ships it all the same{hint}",
+            objections.join(", and ")
         );
     }
     match tried.has_differences() {

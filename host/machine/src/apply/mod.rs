@@ -9,6 +9,7 @@ mod frozen;
 mod halt;
 mod load;
 mod queries;
+mod recent_queries;
 mod saved_calls;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;
 pub use queries::{Answers, QueryError};
+pub(crate) use recent_queries::{RecentQueries, RecentQuery};
 
 use crate::catalog::SnapshotCatalog;
 use crate::cluster::{MachineEntry, Seeds};
@@ -130,6 +132,7 @@ pub(crate) struct Machine {
     pub(crate) traps: TrapLedger,
     crashes: CrashRecord,
     seeds: Seeds,
+    pub(crate) recent_queries: RecentQueries,
 }
 
 impl Machine {
@@ -144,6 +147,7 @@ impl Machine {
             resumed_at: None,
             halt: None,
             loads: 0,
+            recent_queries: RecentQueries::default(),
             leader_digests: Vec::new(),
             traps: TrapLedger::open(stores.database.clone())?,
             crashes: stores.folders.crash_record(context.since)?,
@@ -177,7 +181,7 @@ impl Machine {
     }
 
     pub(crate) fn calls(&self) -> Option<std::sync::Arc<rkv_state::Calls>> {
-        self.state.as_ref()?.calls()
+        Some(self.state.as_ref()?.calls())
     }
 
     /// Whether the map already reflects entries after `index`. That happens only while a node starts.

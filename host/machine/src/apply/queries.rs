@@ -98,6 +98,16 @@ impl Machine {
             steady_ms: self.meta.time.steady_ms.saturating_add(ahead_ms),
         };
         let now = self.meta.context(id, time, self.seeds.at(id.index)?);
-        Ok(Some(state.query(now, caller, queries)?))
+        let answers = state.query(now, caller, queries)?;
+        // A service records its own calls, and the queries of a store are known.
+        let is_plain = self.meta.active.as_ref().is_some_and(|it| {
+            !it.description.speaks(rkv_kv_api::PROTOCOL) && !self.meta.has_tables()
+        });
+        for (query, answer) in queries.iter().zip(&answers) {
+            if is_plain && answer.is_ok() {
+                self.recent_queries.add(caller, query);
+            }
+        }
+        Ok(Some(answers))
     }
 }

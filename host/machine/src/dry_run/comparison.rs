@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use rkv_schema::Kind;
+use rkv_state::Outcome;
 use rkv_types::LogIndex;
 use rkv_wasm::Event;
 use rkv_wire::Reply;
@@ -10,7 +11,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::excerpt::{is_long, push, truncate};
-use crate::meta::Handled;
+use crate::meta::{Handled, reply_of};
 
 /// The maximum number of differences that are described. Further differences are only counted.
 const MAX_DESCRIBED: usize = 10;
@@ -49,7 +50,7 @@ pub struct Comparison {
     pub reason: Option<String>,
 }
 
-/// The results for one function of a service.
+/// The results for one function of a service, or for one kind of call of a plain module.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct FunctionReport {
     /// For a timer, `table.field`.
@@ -77,7 +78,7 @@ pub struct Difference {
     /// Whether the call has succeeded, and throws or traps in the new module.
     #[serde(rename = "failure")]
     pub is_failure: bool,
-    /// For a service: the function with its arguments.
+    /// The function of a service with its arguments, or a query.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub call: String,
     /// For a service: the table, key and field, or the path within the answer.
@@ -105,6 +106,8 @@ pub enum Differing {
     Rows,
     /// The messages that a service has sent.
     Messages,
+    /// The state after the timers of a plain module.
+    State,
 }
 
 /// The result of a command, reduced to hashes and short excerpts.
@@ -139,27 +142,14 @@ impl Comparison {
         if !old.is_tick {
             self.count_command(old.index);
         }
-        let (index, is_failure) = (old.index, old.has_succeeded && new.has_trapped);
-        let (what, old, new) = if old.answer != new.answer {
-            let what = match old.has_trapped || new.has_trapped {
-                true => Differing::Trap,
-                false => Differing::Answer,
-            };
-            (what, &old.answer, new.answer)
-        } else if old.events != new.events {
-            (Differing::Events, &old.events, new.events)
-        } else {
-            return;
-        };
-        self.add_difference(Difference {
-            index,
-            what,
-            is_failure,
-            call: String::new(),
-            place: String::new(),
-            old: old.text.clone(),
-            new: new.text,
-        });
+        if let Some(difference) = old.difference(new) {
+            self.add_difference(difference);
+        }
+    }
+
+    /// Whether there is nothing to report.
+    pub(super) fn is_empty(&self) -> bool {
+        self.commands + self.differences == 0 && self.reason.is_none()
     }
 
     fn add_difference(&mut self, difference: Difference) {
@@ -174,15 +164,12 @@ impl Comparison {
     pub(super) fn function(&mut self, kind: Option<Kind>, name: &str) -> &mut FunctionReport {
         let known = self.functions.iter().position(|it| it.name == name);
         let at = known.unwrap_or_else(|| {
-            self.functions.push(FunctionReport {
-                name: name.to_owned(),
-                kind: match kind {
-                    Some(Kind::Command) => "command",
-                    Some(Kind::Query) => "query",
-                    None => "timer",
-                },
-                ..FunctionReport::default()
-            });
+            let kind = match kind {
+                Some(Kind::Command) => "command",
+                Some(Kind::Query) => "query",
+                None => "timer",
+            };
+            self.functions.push(FunctionReport::new(name, kind));
             self.functions.len() - 1
         });
         &mut self.functions[at]
@@ -194,26 +181,75 @@ impl Comparison {
         name: &str,
         difference: Difference,
     ) {
-        let report = self.function(kind, name);
-        if report.differences == 0 || report.failures == 0 && difference.is_failure {
-            report.example = Some(difference.clone());
-        }
-        report.differences += 1;
-        report.failures += u64::from(difference.is_failure);
+        self.function(kind, name).add(&difference);
         self.add_difference(difference);
     }
 }
 
-impl From<Handled> for Record {
-    fn from(outcome: Handled) -> Self {
+impl FunctionReport {
+    pub(super) fn new(name: &str, kind: &'static str) -> Self {
         Self {
-            index: outcome.context.index,
-            is_tick: outcome.is_tick,
-            has_succeeded: matches!(outcome.reply, Reply::Response(_)),
-            has_trapped: matches!(outcome.reply, Reply::Trapped(_)),
-            answer: Digested::answer(&outcome.reply),
-            events: Digested::events(&outcome.events),
+            name: name.to_owned(),
+            kind,
+            ..Self::default()
         }
+    }
+
+    pub(super) fn add(&mut self, difference: &Difference) {
+        if self.differences == 0 || self.failures == 0 && difference.is_failure {
+            self.example = Some(difference.clone());
+        }
+        self.differences += 1;
+        self.failures += u64::from(difference.is_failure);
+    }
+}
+
+impl Record {
+    fn new(index: LogIndex, is_tick: bool, reply: &Reply, events: &[Event]) -> Self {
+        Self {
+            index,
+            is_tick,
+            has_succeeded: matches!(reply, Reply::Response(_)),
+            has_trapped: matches!(reply, Reply::Trapped(_)),
+            answer: Digested::answer(reply),
+            events: Digested::events(events),
+        }
+    }
+
+    /// The result of a call that is not in the log.
+    pub(super) fn of(index: LogIndex, outcome: Outcome) -> Self {
+        Self::new(index, false, &reply_of(outcome.response), &outcome.events)
+    }
+
+    /// How the new module's result differs from this one.
+    pub(super) fn difference(&self, new: Self) -> Option<Difference> {
+        let is_failure = self.has_succeeded && new.has_trapped;
+        let (what, old, new) = if self.answer != new.answer {
+            let what = match self.has_trapped || new.has_trapped {
+                true => Differing::Trap,
+                false => Differing::Answer,
+            };
+            (what, &self.answer, new.answer)
+        } else if self.events != new.events {
+            (Differing::Events, &self.events, new.events)
+        } else {
+            return None;
+        };
+        Some(Difference {
+            index: self.index,
+            what,
+            is_failure,
+            call: String::new(),
+            place: String::new(),
+            old: old.text.clone(),
+            new: new.text,
+        })
+    }
+}
+
+impl From<Handled> for Record {
+    fn from(it: Handled) -> Self {
+        Self::new(it.context.index, it.is_tick, &it.reply, &it.events)
     }
 }
 

@@ -1,12 +1,27 @@
 //! Dry runs: restores a copy of this node's state into another module, while commands are applied.
+//!
+//! ```text
+//! full         the steps after the takeover
+//! objections   which findings stop an activation
+//! replay       the newest commands of the log, with both modules
+//! service/     the recorded calls of a service
+//! probes       the queries and timers of a plain module
+//! store/       the script for a key-value store
+//! way_back     a plain rollback
+//! ```
 
 mod comparison;
 mod excerpt;
+mod full;
+mod objections;
+mod probes;
 mod rehearsal;
 mod replay;
 mod service;
 mod start;
 mod stop;
+mod store;
+mod way_back;
 
 use std::time::{Duration, Instant};
 
@@ -18,11 +33,15 @@ use rkv_wasm::Context;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::apply::MachineContext;
+use crate::apply::{MachineContext, RecentQuery};
 use crate::compat::rules_of;
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 pub use comparison::{Comparison, Difference, Differing, FunctionReport};
+pub use full::Extent;
+pub use objections::{Ground, Objection};
+pub use store::{PartReport, PartResult, StoreReport, StoreTrial};
+pub use way_back::WayBack;
 
 /// A module as it would be activated.
 #[derive(Debug, Clone)]
@@ -78,6 +97,45 @@ pub struct DryRun {
     /// How the activation would change the tables, if the module has tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tables: Option<Outlook>,
+    /// For a plain module: the comparison on the recent queries, and on the next timers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub probes: Vec<FunctionReport>,
+    /// The trial of a module that speaks the store's protocol.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<StoreReport>,
+    /// Whether a plain rollback would work. `None` if it was not tried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub way_back: Option<WayBack>,
+    /// The reasons not to activate the module.
+    pub stops: Vec<Objection>,
+}
+
+/// The live machine at the beginning of a dry run.
+struct Present {
+    /// The active module, and a copy of its state.
+    state: Option<(Setup, Saved)>,
+    position: (Rules, Context),
+    queries: Vec<RecentQuery>,
+}
+
+impl Present {
+    fn active(&self) -> Option<&Setup> {
+        self.state.as_ref().map(|it| &it.0)
+    }
+}
+
+/// The errors that a module has logged since this time, such as the messages of panics.
+fn logged_errors(
+    context: &MachineContext,
+    module: ModuleId,
+    since_ms: u64,
+) -> impl Iterator<Item = String> {
+    let messages = context.catalog.stores.registry.messages();
+    // The id of a message is at least its time in microseconds.
+    let messages = messages.after((since_ms * 1_000).saturating_sub(1));
+    let errors =
+        (messages.into_iter()).filter(move |it| it.module == module && it.level == "error");
+    errors.map(|it| excerpt::excerpt(it.text.as_bytes()))
 }
 
 fn in_ms(duration: Duration) -> u64 {
@@ -103,23 +161,39 @@ impl MachineHandle {
     /// # Errors
     /// If this node cannot try it. A refusal by the module is part of the result.
     pub async fn dry_run(&self, candidate: Candidate) -> Result<DryRun, MachineError> {
+        Ok(self.take_over(candidate).await?.0)
+    }
+
+    async fn take_over(&self, candidate: Candidate) -> Result<(DryRun, Present), MachineError> {
         let context = self.0.context.clone();
-        let fresh = self.call(|machine| machine.freeze()?.fresh).await?;
+        let (fresh, queries) = self
+            .call(|machine| Ok((machine.freeze()?.fresh?, machine.recent_queries.to_vec())))
+            .await?;
         on_thread(move || {
             let (setup, started) = (candidate.setup(&context)?, Instant::now());
-            let saved = fresh.state.map(|(live, mut frozen)| match frozen.map() {
-                Some(view) => Ok(Saved::of_map(view, live)),
-                None => Saved::of(
-                    &mut *frozen,
-                    live.module.description().clone(),
-                    live.scratch,
-                ),
+            let state = fresh.state.map(|(live, mut frozen)| {
+                let saved = match frozen.map() {
+                    Some(view) => Saved::of_map(view, live.clone()),
+                    None => {
+                        let description = live.module.description().clone();
+                        Saved::of(&mut *frozen, description, live.scratch.clone())?
+                    }
+                };
+                Ok::<_, StateError>((live, saved))
             });
-            let saved = saved.transpose()?;
+            let state = state.transpose()?;
+            let saved = state.as_ref().map(|it| it.1.clone());
             if let Some(kind) = saved.as_ref().and_then(Saved::trap) {
                 return Err(MachineError::Snapshot(kind));
             }
-            restore(&setup, saved, candidate.opening(fresh.meta.now()), started)
+            let now = fresh.meta.now();
+            let tried = restore(&setup, saved, candidate.opening(now), started)?;
+            let present = Present {
+                state,
+                position: (rules_of(candidate.log_version), now),
+                queries,
+            };
+            Ok((tried, present))
         })
         .await
     }

@@ -12,54 +12,20 @@ use super::comparison::{Comparison, Record};
 use super::rehearsal::Rehearsal;
 use super::start::{Source, Start};
 use super::stop::{Deadline, Stop};
-use super::{Candidate, differ, in_ms, service};
-use crate::error::{MachineError, on_thread};
-use crate::handle::MachineHandle;
+use super::{Candidate, differ, in_ms};
 use crate::meta::Handled;
 
-impl MachineHandle {
-    /// Applies up to `commands` of the newest commands on copies of an earlier state, with the active module and with
-    /// another. `None` if there are none, unless both modules are services. The live state does not change.
-    ///
-    /// # Errors
-    /// If this node cannot try it. Why a replay ended early is part of the result.
-    pub async fn replay(
-        &self,
-        candidate: Candidate,
-        commands: u32,
-    ) -> Result<Option<Comparison>, MachineError> {
-        let Some(source) = self.call(|machine| Ok(Source::of(machine))).await? else {
-            return Ok(None);
-        };
-        on_thread(move || {
-            // The modules log their messages of past commands again. `rkv module dev` hides those by this name.
-            let _span = tracing::error_span!(target: "rkv::module", "replay").entered();
-            let mut comparison = Comparison::default();
-            let description = candidate
-                .setup(&source.context)?
-                .module
-                .description()
-                .clone();
-            if let Some(recorded) = &source.recorded
-                && description.speaks(rkv_schema::PROTOCOL)
-            {
-                let compared =
-                    service::compare(&source, recorded, (&candidate, commands), &mut comparison);
-                if let Err(stop) = compared {
-                    comparison.reason = Some(format!("the replay has ended early: {stop}"));
-                }
-                return Ok(Some(comparison));
-            }
-            let compared = compare(&source, &candidate, commands, &mut comparison);
-            let reason = |(who, stop)| format!("the {who} module: {stop}");
-            comparison.reason = compared.err().map(reason);
-            Ok(
-                (comparison.commands + comparison.differences > 0 || comparison.reason.is_some())
-                    .then_some(comparison),
-            )
-        })
-        .await
-    }
+/// Applies up to `commands` of the newest commands on copies of an earlier state, with the active module and with
+/// another. Also returns the state of the new module, if it has run them all.
+pub(super) fn of_log(
+    source: &Source,
+    candidate: &Candidate,
+    commands: u32,
+) -> (Comparison, Option<Saved>) {
+    let mut comparison = Comparison::default();
+    let state = compare(source, candidate, commands, &mut comparison)
+        .map_err(|(who, stop)| comparison.reason = Some(format!("the {who} module: {stop}")));
+    (comparison, state.ok())
 }
 
 /// Why a replay ended early, and with which module: `active` or `new`.
@@ -70,7 +36,7 @@ fn compare(
     candidate: &Candidate,
     commands: u32,
     comparison: &mut Comparison,
-) -> Result<(), Ended> {
+) -> Result<Saved, Ended> {
     let of_old = |stop: Stop| ("active", stop);
     let of_new = |stop: Stop| ("new", stop);
     let start = Start::find(source, commands.into()).map_err(of_old)?;
@@ -115,7 +81,7 @@ fn compare(
         let without = rehearse(without, most, &mut took, drop).map_err(of_new)?;
         comparison.refusals_change_state = differs(&without)?;
     }
-    Ok(())
+    Ok(new_state)
 }
 
 #[derive(Clone, Copy)]

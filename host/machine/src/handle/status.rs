@@ -41,7 +41,7 @@ pub struct MachineStatus {
     pub traps: u64,
     /// Queries answered since this process started.
     pub queries: u64,
-    /// The calls of the active module, for a service.
+    /// The calls of the active module.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_calls: Option<ActiveCalls>,
     /// The digest of all outcomes at the last applied entry. That entry may be for another machine, so that idle nodes
@@ -126,8 +126,6 @@ impl MachineStatus {
         let active = view.active.as_deref();
         let quarantine = view.quarantine();
         let previous = view.previous.as_ref().filter(|_| view.has_previous);
-        let is_service = active.is_some_and(|it| it.description.speaks(rkv_schema::PROTOCOL));
-        let calls = view.calls.as_ref().filter(|_| is_service);
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Self {
             module: active.map(|active| active.module),
@@ -143,7 +141,7 @@ impl MachineStatus {
             batches: count(&counters.batches),
             traps: count(&counters.traps),
             queries: count(&counters.queries),
-            active_calls: calls.map(|it| it.of_active()),
+            active_calls: view.calls.as_ref().map(|it| it.of_active()),
             digest: completed.max(view.applied).map(|index| Mark {
                 index,
                 digest: view.digest,

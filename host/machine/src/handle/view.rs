@@ -57,7 +57,7 @@ pub struct View {
     pub commands: u64,
     /// The number of commands of clients that the rollback state lacks.
     pub commands_since_previous: u64,
-    /// The statistics of a service's functions.
+    /// The statistics of the calls.
     pub calls: Option<Arc<Calls>>,
     /// When this node applied the last command.
     pub last_command_at: Option<Instant>,

@@ -202,7 +202,7 @@ fn key_of(command: &rkv_wire::Command) -> Option<Cow<'_, str>> {
     })
 }
 
-fn reply_of(response: rkv_state::Response) -> Reply {
+pub(crate) fn reply_of(response: rkv_state::Response) -> Reply {
     match response {
         Ok(response) => Reply::Response(response.into()),
         Err(Failed::Refused(failure)) => Reply::Refused(failure),

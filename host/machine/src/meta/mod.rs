@@ -8,7 +8,7 @@ mod encoding;
 mod machine_meta;
 mod replies;
 
-pub(crate) use admission::{Executor, Handled};
+pub(crate) use admission::{Executor, Handled, reply_of};
 pub use encoding::Header;
 pub use machine_meta::{ActiveModule, MachineMeta, Previous};
 pub(crate) use replies::KnownReplies;

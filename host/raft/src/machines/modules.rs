@@ -7,9 +7,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::RwLock;
 
+use super::activation::ActivateRequest;
 use crate::base::ProposeError;
 use crate::node::RaftNode;
-use rkv_machine::{Candidate, DryRun, MachineError, MachineHandle, Operation};
+use rkv_machine::{Candidate, DryRun, Extent, MachineError, MachineHandle, Operation};
 use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 
@@ -130,11 +131,12 @@ impl Modules {
         Ok((info, true))
     }
 
-    /// Tries a module on a copy of this node's state, and replays up to `commands` of the newest commands with it.
+    /// Tries a module on a copy of this node's state, with the limits of `request` if there is one.
     pub async fn dry_run(
         &self,
         module: ModuleId,
-        commands: u32,
+        request: Option<ActivateRequest>,
+        extent: Extent,
     ) -> Result<DryRun, ModuleCallError> {
         self.expect_uploaded(module)?;
         let active = self.handle.active();
@@ -153,17 +155,20 @@ impl Modules {
                 limits.quota_bytes = limits.quota_bytes.max(before.limits.quota_bytes);
             }
         }
+        if let Some(request) = request {
+            let available = self.handle.registry().memory().each;
+            let memory_bytes = request.memory_bytes.map(|bytes| bytes.min(available));
+            limits.memory_bytes = memory_bytes.unwrap_or(limits.memory_bytes);
+            limits.fuel_per_entry = request.fuel_per_entry.unwrap_or(limits.fuel_per_entry);
+            limits.quota_bytes = request.quota_bytes.unwrap_or(limits.quota_bytes);
+        }
         let candidate = Candidate {
             module,
             limits,
             log_version: self.node.log_version(),
             secret: self.handle.active().and_then(|it| it.secret),
         };
-        let mut tried = self.handle.dry_run(candidate.clone()).await?;
-        if tried.accepted && commands > 0 {
-            tried.replay = self.handle.replay(candidate, commands).await?;
-        }
-        Ok(tried)
+        Ok(self.handle.full_dry_run(candidate, extent).await?)
     }
 
     /// Removes a module from every node.

@@ -67,6 +67,7 @@ pub(super) fn write(node: &RaftNode, page: &mut Page) {
 
 fn write_functions(node: &RaftNode, page: &mut Page) {
     let machines = node.machines.all().into_iter();
+    let machines = machines.filter(|it| it.view().has_tables());
     let totals =
         machines.filter_map(|it| Some((it.name().to_string(), it.view().calls.as_ref()?.totals())));
     let totals: Vec<_> = totals.collect();

@@ -104,7 +104,7 @@ impl Baseline<'_> {
     }
 
     /// A replica that was restored from the final snapshot.
-    fn restored(&self) -> Result<Replica<'_>, Finding> {
+    pub(super) fn restored(&self) -> Result<Replica<'_>, Finding> {
         let mut replica = self.start()?;
         replica.jump_to_end(self.snapshot.clone())?;
         Ok(replica)

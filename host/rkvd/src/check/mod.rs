@@ -16,10 +16,12 @@ mod compare;
 mod finding;
 mod functions;
 mod history;
+mod last_calls;
 mod replica;
 mod report;
 mod run;
 mod samples;
+mod store;
 mod stored;
 mod text;
 

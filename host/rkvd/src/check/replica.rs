@@ -104,6 +104,10 @@ impl<'a> Replica<'a> {
         self.generation + self.state.usage().rebuilds
     }
 
+    pub(super) fn into_state(self) -> Memory {
+        self.state
+    }
+
     pub(super) fn into_answers(self) -> Vec<Answer> {
         self.answers
     }

@@ -11,12 +11,12 @@ use super::history::{Entry, speaks_kv};
 use super::run::{LIMITS, Options};
 use super::text::Shown;
 use rkv_types::TrapKind;
-use rkv_wasm::{Module, ModuleError};
+use rkv_wasm::Module;
 
 /// Aligns details with the name of the step.
 pub(super) const INDENT: &str = "        ";
 
-pub(super) fn refused(error: &ModuleError, out: &mut impl Write) -> io::Result<()> {
+pub(super) fn refused(error: &str, out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "FAILED  accepted as a module\n{INDENT}{error}")
 }
 

@@ -7,10 +7,11 @@ use std::time::Instant;
 
 use super::baseline::Baseline;
 use super::compare::Scenario;
-use super::history::{Entry, commands_for, history};
+use super::history::{Entry, commands_for, history, speaks_kv};
 use super::text::{BadLine, parse_lines};
-use super::{report, samples};
+use super::{last_calls, report, samples, store};
 use fastrand::Rng;
+use rkv_state::{Rules, Sandbox};
 use rkv_types::Limits;
 use rkv_wasm::{EngineError, MAX_MODULE_BYTES, Module, ModuleError, with_guest_stack};
 
@@ -27,7 +28,7 @@ const MAX_ENTRIES_BYTES: usize = 8 << 20;
 /// Options of `rkvd fsm check`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The module, a WebAssembly component
+    /// The module, a WebAssembly component or a core module
     #[arg(value_name = "FILE")]
     pub module: PathBuf,
 
@@ -50,7 +51,7 @@ pub struct Options {
 }
 
 /// Result of a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
     /// No problem was found.
     Good,
@@ -109,7 +110,6 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
     let started = Instant::now();
     let module = match load(&options.module)? {
         Ok(module) => module,
-        Err(error @ ModuleError::Node(_)) => return Err(CheckError::Node(error)),
         Err(error) => {
             report::refused(&error, out)?;
             return Ok(Verdict::Bad);
@@ -138,8 +138,15 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
     report::sources(options, &module, (given, examples.len() - given), out)?;
     let commands = examples.into_iter().chain(generated).collect();
     let entries = history(commands, &mut rng);
-    with_guest_stack(|| compare(&module, &entries, schema.as_ref(), options, out))
-        .map_err(CheckError::Thread)?
+    let steps = || {
+        let verdict = compare(&module, &entries, schema.as_ref(), options, out)?;
+        if !speaks_kv(module.description()) {
+            return Ok(verdict);
+        }
+        let now = entries.first().map(|it| it.context).unwrap_or_default();
+        Ok(verdict.max(store::check(&super::stored::setup_of(&module), now, out)?))
+    };
+    with_guest_stack(steps).map_err(CheckError::Thread)?
 }
 
 fn compare(
@@ -168,6 +175,15 @@ fn compare(
             verdict = Verdict::Bad;
         }
     }
+    // A failed scenario has already reported a snapshot that cannot be restored.
+    if !speaks_kv(module.description())
+        && let Ok(replica) = baseline.restored()
+    {
+        let now = baseline.entries.last().map(|it| it.context);
+        let state = Box::new(replica.into_state());
+        let sandbox = Sandbox::new(state, Rules::Headroom, now.unwrap_or_default());
+        verdict = verdict.max(last_calls::check(sandbox, entries, out)?);
+    }
     Ok(verdict)
 }
 
@@ -183,21 +199,33 @@ fn read_entries(path: &Path) -> Result<Vec<Vec<u8>>, CheckError> {
     })
 }
 
-/// Loads the module as an upload would.
-fn load(path: &Path) -> Result<Result<Module, ModuleError>, CheckError> {
-    let wasm = read(path, MAX_MODULE_BYTES)?;
+/// Loads the module as an upload would. The inner error is the reason why an upload would be refused.
+fn load(path: &Path) -> Result<Result<Module, String>, CheckError> {
+    let mut wasm = read(path, MAX_MODULE_BYTES)?;
+    if wasm.len() <= MAX_MODULE_BYTES && rkv_guest_build::is_core_module(&wasm) {
+        wasm = match rkv_guest_build::wrap(&wasm) {
+            Ok(component) => component,
+            Err(reason) => {
+                let reason = format!("a core module that cannot be made a component: {reason}");
+                return Ok(Err(reason));
+            }
+        };
+    }
     let loaded = super::cache::engine()?.load(&wasm, MAX_MODULE_BYTES);
-    Ok(loaded.map_err(|error| match (error, fs::metadata(path)) {
+    let refusal = match (loaded, fs::metadata(path)) {
+        (Ok(module), _) => return Ok(Ok(module)),
+        (Err(error @ ModuleError::Node(_)), _) => return Err(CheckError::Node(error)),
         // The size in the error is that of the part that was read.
-        (ModuleError::TooLarge { limit, size }, Ok(file)) => {
+        (Err(ModuleError::TooLarge { limit, size }), Ok(file)) => {
             let in_file = usize::try_from(file.len()).unwrap_or(usize::MAX);
             ModuleError::TooLarge {
                 limit,
                 size: size.max(in_file),
             }
         }
-        (error, _) => error,
-    }))
+        (Err(error), _) => error,
+    };
+    Ok(Err(refusal.to_string()))
 }
 
 /// Reads a file up to one byte more than `max_bytes`, which shows that it is too large.

@@ -5,15 +5,15 @@
 use std::io::{self, Write};
 
 use fastrand::Rng;
-use rkv_state::{Opening, Rules, Saved, Setup, State, StateError, Stored, Switch};
+use rkv_state::{Opening, Rules, Sandbox, Saved, Setup, State, StateError, Stored, Switch};
 use rkv_types::Limits;
 use rkv_wasm::{Context, Module};
 
 use super::answer::{Answer, AnswerKind};
 use super::finding::{Finding, same_bytes};
-use super::history::{Entry, queries_for};
+use super::history::{Entry, queries_for, speaks_kv};
 use super::run::{LIMITS, Options, Verdict};
-use super::{functions, report};
+use super::{functions, last_calls, report};
 
 /// The quota during a check, whose maps are in memory.
 const QUOTA_BYTES: u64 = 256 << 20;
@@ -50,20 +50,28 @@ fn failed(doing: &'static str) -> impl Fn(StateError) -> Finding {
     }
 }
 
+pub(super) fn setup_of(module: &Module) -> Setup {
+    let quota_bytes = if module.description().stored {
+        QUOTA_BYTES
+    } else {
+        0
+    };
+    Setup {
+        module: module.clone(),
+        limits: Limits {
+            quota_bytes,
+            ..LIMITS
+        },
+        maps: None,
+        scratch: None,
+        machine: None,
+    }
+}
+
 impl<'a> Check<'a> {
     fn new(module: &Module, entries: &'a [Entry], seed: u64) -> Self {
-        let setup = Setup {
-            module: module.clone(),
-            limits: Limits {
-                quota_bytes: QUOTA_BYTES,
-                ..LIMITS
-            },
-            maps: None,
-            scratch: None,
-            machine: None,
-        };
         Self {
-            setup,
+            setup: setup_of(module),
             entries,
             seed,
         }
@@ -268,6 +276,10 @@ pub(super) fn check(
         if result.is_err() {
             verdict = Verdict::Bad;
         }
+    }
+    if schema.is_none() && !speaks_kv(module.description()) {
+        let sandbox = Sandbox::new(Box::new(baseline.state), Rules::Bounded, check.last());
+        verdict = verdict.max(last_calls::check(sandbox, entries, out)?);
     }
     Ok(verdict)
 }

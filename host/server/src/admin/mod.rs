@@ -13,8 +13,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
 use rkv_raft::{
-    BackupError, BackupFile, ChangeError, Consensus, DryRun, Leadership, MemberChange,
-    ProposeError, RaftMachine,
+    ActivateRequest, BackupError, BackupFile, ChangeError, Consensus, DryRun, Extent, Leadership,
+    MemberChange, ProposeError, RaftMachine,
 };
 use rkv_types::{ModuleId, NodeId};
 
@@ -113,13 +113,13 @@ impl Service {
             .await
     }
 
-    /// Tries a module on a copy of a machine's state, and replays up to `commands` recent commands. Waits
+    /// Tries a module on a copy of a machine's state, with the limits of `request` if there is one. Waits
     /// for at most `patience` until another dry run has ended.
     pub(crate) async fn dry_run(
         &self,
         machine: &RaftMachine,
-        module: ModuleId,
-        commands: u32,
+        (module, request): (ModuleId, Option<ActivateRequest>),
+        extent: Extent,
         patience: Duration,
     ) -> Result<DryRun, Error> {
         let waited =
@@ -131,7 +131,7 @@ impl Service {
         let modules = machine.modules.clone();
         let work = async move {
             let _permit = permit;
-            modules.dry_run(module, commands).await
+            modules.dry_run(module, request, extent).await
         };
         self.finish("dry-run", work).await
     }

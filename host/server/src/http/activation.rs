@@ -7,6 +7,7 @@ use axum::Json;
 use axum::http::StatusCode;
 
 use super::Api;
+use super::check::{self, Checked};
 use super::machines::Target;
 use super::modules::{find_module, try_now};
 use super::parameters::Parameters;
@@ -14,20 +15,22 @@ use crate::request::{Problem, Remedy};
 use rkv_raft::{ActivateRequest, RaftMachine, StartWith, Switched};
 use rkv_types::{Limits, ModuleId};
 
-/// How long the check for a confirmation waits for another dry run to end.
-const DRY_RUN_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a dry run before an activation waits for another dry run to end.
+pub(super) const DRY_RUN_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) async fn activate(
     api: Api,
     Target(machine): Target,
     parameters: Parameters,
-) -> Result<Json<Switched>, Problem> {
+) -> Result<Json<Checked<Switched>>, Problem> {
     let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
     request.user = api.caller().name().map(str::to_owned);
     catch_up(&machine).await;
+    let dry_run = check::if_asked(&api, &machine, &mut request, &parameters).await?;
     expect_confirmed(&api, &machine, (request.module, request.start), &parameters).await?;
     let work = async move { machine.activations.activate(request).await };
-    Ok(Json(api.admin.finish("activate", work).await?))
+    let done = api.admin.finish("activate", work).await?;
+    Ok(Json(Checked { done, dry_run }))
 }
 
 pub(super) async fn roll_back(
@@ -86,7 +89,7 @@ async fn expect_confirmed(
     if parameters.flag("confirm")? || !returns || !keeps_rows || view.quarantine().is_some() {
         return Ok(());
     }
-    let tried = try_now(api, machine, module, 0, DRY_RUN_PATIENCE)
+    let tried = try_now(api, machine, (module, None), 0, DRY_RUN_PATIENCE)
         .await
         .map_err(Problem::not_applied)?;
     let mut hazards: Vec<&str> = tried.tables.iter().flat_map(|it| it.hazards()).collect();

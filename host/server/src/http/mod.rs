@@ -5,6 +5,7 @@ mod backup;
 mod browse;
 mod browser;
 mod certificates;
+mod check;
 mod commands;
 mod console;
 mod cors;

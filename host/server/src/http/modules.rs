@@ -19,8 +19,8 @@ use super::parameters::Parameters;
 use crate::access::Needs;
 use crate::request::{Problem, Remedy};
 use rkv_raft::{
-    ActiveModule, ClusterStatus, DryRun, LogError, MapStatus, ModuleCallError, ModuleInfo,
-    Previous, RaftMachine,
+    ActivateRequest, ActiveModule, ClusterStatus, DryRun, Extent, LogError, MapStatus,
+    ModuleCallError, ModuleInfo, Previous, RaftMachine,
 };
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
@@ -33,7 +33,7 @@ const SHORT_IDS: Range<usize> = 6..64;
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The default number of commands that a dry run replays.
-const REPLAYED_COMMANDS: u32 = 1_000;
+pub(super) const REPLAYED_COMMANDS: u32 = 1_000;
 
 /// The maximum number of commands that a dry run replays.
 pub(super) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
@@ -97,9 +97,22 @@ pub(super) struct Overview {
 #[derive(Serialize)]
 pub(super) struct DryRunView {
     #[serde(flatten)]
-    result: DryRun,
+    pub(super) result: DryRun,
     #[serde(skip_serializing_if = "Option::is_none")]
-    remedy: Option<Remedy>,
+    pub(super) remedy: Option<Remedy>,
+}
+
+impl DryRunView {
+    pub(super) fn new(machine: &RaftMachine, module: ModuleId, result: DryRun) -> Self {
+        // No parameter helps a module that cannot read its own snapshot.
+        let reason = result
+            .reason
+            .as_deref()
+            .filter(|_| !result.cannot_read_itself);
+        let remedy =
+            reason.and_then(|it| Remedy::of_dry_run(it, !machine.handle.is_next_version(module)));
+        Self { result, remedy }
+    }
 }
 
 impl From<&ActiveModule> for ActiveView {
@@ -292,22 +305,15 @@ pub(super) async fn dry_run(
     })?;
     machine.wait_loaded().await?;
     let module = find_uploaded(&api, &id).await?;
-    let result = try_now(&api, &machine, module, commands, Duration::ZERO).await?;
-    // No parameter helps a module that cannot read its own snapshot.
-    let reason = result
-        .reason
-        .as_deref()
-        .filter(|_| !result.cannot_read_itself);
-    let remedy =
-        reason.and_then(|it| Remedy::of_dry_run(it, !machine.handle.is_next_version(module)));
-    Ok(Json(DryRunView { result, remedy }))
+    let result = try_now(&api, &machine, (module, None), commands, Duration::ZERO).await?;
+    Ok(Json(DryRunView::new(&machine, module, result)))
 }
 
 /// A dry run on the present state, at the present time.
 pub(super) async fn try_now(
     api: &Api,
     machine: &Arc<RaftMachine>,
-    module: ModuleId,
+    module: (ModuleId, Option<ActivateRequest>),
     commands: u32,
     patience: Duration,
 ) -> Result<DryRun, Problem> {
@@ -321,10 +327,9 @@ pub(super) async fn try_now(
         };
         let _ = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, refresh)).await;
     }
-    Ok(api
-        .admin
-        .dry_run(machine, module, commands, patience)
-        .await?)
+    let caller = api.caller().name().map(str::to_owned);
+    let extent = Extent { commands, caller };
+    Ok(api.admin.dry_run(machine, module, extent, patience).await?)
 }
 
 pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem> {

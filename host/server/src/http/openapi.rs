@@ -134,8 +134,8 @@ fn schema(route: &Route, name: &str) -> Value {
         "commands" => {
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_REPLAYED_COMMANDS })
         }
-        "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "replace"
-        | "tags" => {
+        "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "check"
+        | "replace" | "tags" => {
             json!({ "type": "boolean" })
         }
         "consistency" => json!({ "enum": ["linearizable", "stale"] }),
@@ -200,7 +200,11 @@ fn answers(route: &Route) -> Value {
         }),
         "/fsm/modules/{id}/dry-run" => json!({ "application/json": { "schema": {
             "type": "object",
-            "properties": { "accepted": { "type": "boolean" }, "remedy": remedy() },
+            "properties": {
+                "accepted": { "type": "boolean" },
+                "stops": { "type": "array", "items": { "type": "object" } },
+                "remedy": remedy(),
+            },
         } } }),
         "/fsm/export" => json!({ "application/x-ndjson": {} }),
         "/fsm/queries/{name}" => json!({ "application/json": {}, "text/event-stream": {} }),
@@ -237,6 +241,7 @@ pub(super) fn problem() -> Value {
                 "properties": { "code": { "type": "integer" }, "message": text },
             },
             "data": {},
+            "dry_run": { "type": "object" },
             "remedy": remedy(),
             "request_id": text,
         },

@@ -116,8 +116,12 @@ impl Route {
         } else {
             format!("only {}", self.parameters.join(", "))
         };
+        let advice = match path.ends_with("/activate") && unknown == "guard" {
+            true => ". The guard runs in the client: `rkv machine ship --guard 5m`",
+            false => "",
+        };
         Err(Problem::bad_request(format!(
-            "there is no parameter `{unknown}` here: {method} {path} takes {known}"
+            "there is no parameter `{unknown}` here: {method} {path} takes {known}{advice}"
         )))
     }
 }

@@ -101,6 +101,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         "fuel",
         "force",
         "confirm",
+        "check",
     ];
     const ROLLBACK: Names = &["state", "expect", "force", "confirm"];
     const ROWS: Names = &[

@@ -58,6 +58,9 @@ struct Document {
     /// What the author of a service has added to a refusal.
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<Value>,
+    /// The report of the dry run that has stopped an activation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dry_run: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remedy: Option<Remedy>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,6 +93,7 @@ impl Problem {
             revision: None,
             failure: None,
             data: None,
+            dry_run: None,
             remedy: None,
             request_id: None,
             retry_after: None,
@@ -220,6 +224,11 @@ impl Problem {
 
     pub(crate) fn failure(mut self, failure: Failure) -> Self {
         self.0.failure = Some(failure);
+        self
+    }
+
+    pub(crate) fn dry_run(mut self, report: Value) -> Self {
+        self.0.dry_run = Some(report);
         self
     }
 

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use rkv_schema::Kind;
 use rkv_types::TrapKind;
 use rkv_wasm::{Context, Fault, Instance, Snapshot};
 
@@ -26,8 +27,8 @@ use past::Past;
 
 use crate::streak::Streak;
 use crate::{
-    Command, Failed, Frozen, Opening, Outcome, Refusal, Response, Rules, Saved, Setup, State,
-    StateError, Usage,
+    Calls, Command, Failed, Frozen, Opening, Outcome, Refusal, Response, Rules, Saved, Setup,
+    State, StateError, Usage,
 };
 
 /// Fuel of a short call, which takes about a millisecond.
@@ -41,6 +42,7 @@ pub struct Memory {
     fuel: Streak,
     /// How many of the next commands are applied one at a time, because their run has faulted.
     singly: usize,
+    calls: Arc<Calls>,
 }
 
 /// The data that frozen states share with the live state.
@@ -93,6 +95,7 @@ impl Memory {
             }),
             fuel: Streak::default(),
             singly: 0,
+            calls: Arc::default(),
         })
     }
 
@@ -268,19 +271,8 @@ impl Memory {
         }
         Ok(outcomes)
     }
-}
 
-impl State for Memory {
-    fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
-        let (started, rebuilds) = (Instant::now(), self.usage.rebuilds);
-        let outcomes = self.apply_until_trap(run, rules)?;
-        if self.usage.rebuilds != rebuilds {
-            self.usage.recovery = started.elapsed();
-        }
-        Ok(outcomes)
-    }
-
-    fn query(
+    fn answer(
         &mut self,
         now: Context,
         caller: Option<&str>,
@@ -303,9 +295,41 @@ impl State for Memory {
         }
         let mut answers = Vec::with_capacity(queries.len());
         for query in queries {
-            answers.extend(self.query(now, caller, slice::from_ref(query))?);
+            answers.extend(self.answer(now, caller, slice::from_ref(query))?);
         }
         Ok(answers)
+    }
+}
+
+impl State for Memory {
+    fn apply(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
+        let (started, rebuilds) = (Instant::now(), self.usage.rebuilds);
+        let outcomes = self.apply_until_trap(run, rules)?;
+        if self.usage.rebuilds != rebuilds {
+            self.usage.recovery = started.elapsed();
+        }
+        for kind in [Some(Kind::Command), None] {
+            let all = run.iter().zip(&outcomes);
+            let of_kind = all.filter(|(command, _)| command.bytes.is_empty() == kind.is_none());
+            (self.calls).count(kind, of_kind.map(|(_, it)| it.response.as_ref().err()));
+        }
+        Ok(outcomes)
+    }
+
+    fn query(
+        &mut self,
+        now: Context,
+        caller: Option<&str>,
+        queries: &[&[u8]],
+    ) -> Result<Vec<Response>, StateError> {
+        let answers = self.answer(now, caller, queries)?;
+        let failures = answers.iter().map(|it| it.as_ref().err());
+        self.calls.count(Some(Kind::Query), failures);
+        Ok(answers)
+    }
+
+    fn calls(&self) -> Arc<Calls> {
+        Arc::clone(&self.calls)
     }
 
     fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError> {

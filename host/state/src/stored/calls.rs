@@ -1,9 +1,10 @@
-//! Statistics of the calls to a service, for each function.
+//! Statistics of the calls to a module: for each function of a service, and otherwise for each kind of call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rkv_schema::Kind;
 use serde::Serialize;
 
 use super::Done;
@@ -17,6 +18,8 @@ const OTHER: &str = "(other)";
 const MAX_FAILING: usize = 50;
 
 pub(super) const TIMERS: &str = "(timers and jobs)";
+const COMMANDS: &str = "(commands)";
+const QUERIES: &str = "(queries)";
 const OPERATOR: &str = "(operator)";
 
 /// The totals of one function on this node, since the node has loaded the machine.
@@ -36,7 +39,7 @@ pub struct CallTotals {
     pub fuel: u64,
 }
 
-/// The totals of all functions of a service.
+/// The totals of all functions of a machine.
 #[derive(Debug, Default)]
 pub struct Calls(Mutex<Totals>);
 
@@ -96,6 +99,29 @@ impl Calls {
         if let Some(totals) = self.0.lock().now.get_mut(function) {
             totals.refusals += 1;
             totals.exceptions += 1;
+        }
+    }
+
+    /// Counts calls of a module that is no service, by how each has failed. `kind` is `None` for timers.
+    pub(crate) fn count<'a>(
+        &self,
+        kind: Option<Kind>,
+        calls: impl IntoIterator<Item = Option<&'a Failed>>,
+    ) {
+        let name = match kind {
+            Some(Kind::Command) => COMMANDS,
+            Some(Kind::Query) => QUERIES,
+            None => TIMERS,
+        };
+        let all = &mut self.0.lock().now;
+        // `entry` would allocate at every call.
+        let totals = match all.get_mut(name) {
+            Some(totals) => totals,
+            None => all.entry(name.to_owned()).or_default(),
+        };
+        for failed in calls {
+            totals.calls += 1;
+            totals.traps += u64::from(matches!(failed, Some(Failed::Trapped(_))));
         }
     }
 

@@ -68,6 +68,7 @@ pub struct Stored {
     streak: Streak,
     calls: Arc<Calls>,
     recording: Recording,
+    timer_trap: Option<TrapKind>,
 }
 
 /// The result of a transaction, or the reason why it was undone.
@@ -87,6 +88,7 @@ impl Stored {
             streak: Streak::default(),
             calls: Arc::default(),
             recording: Recording::default(),
+            timer_trap: None,
         }
     }
 
@@ -118,6 +120,11 @@ impl Stored {
         (self.for_commands, self.for_queries) = (None, None);
         (self.commands, self.fuel) = (0, 0);
         Ok(self.access().map.add_flush_point(meta)?)
+    }
+
+    /// How `wake` has trapped last.
+    pub(crate) fn timer_trap(&self) -> Option<TrapKind> {
+        self.timer_trap
     }
 
     /// Drops the rollback state.
@@ -202,6 +209,9 @@ impl Stored {
                 Err(failed) => {
                     let (machine, index) = (self.setup.machine.as_deref(), now.index);
                     tracing::warn!(machine, index, traps, ?failed, "a timer failed");
+                    if let Failed::Trapped(kind) = failed {
+                        self.timer_trap = Some(kind);
+                    }
                 }
             }
         }
@@ -378,8 +388,8 @@ impl State for Stored {
         }
     }
 
-    fn calls(&self) -> Option<Arc<Calls>> {
-        Some(Arc::clone(&self.calls))
+    fn calls(&self) -> Arc<Calls> {
+        Arc::clone(&self.calls)
     }
 
     fn stored(&mut self) -> Option<&mut Stored> {

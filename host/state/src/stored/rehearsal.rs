@@ -36,7 +36,7 @@ impl Stored {
         self.setup.module.description().speaks(rkv_schema::PROTOCOL)
     }
 
-    /// Makes a call, and counts and records it if the module is a service. `kind` is `None` for timers.
+    /// Makes a call and counts it. Records it if the module is a service. `kind` is `None` for timers.
     pub(super) fn recorded<T>(
         &mut self,
         kind: Option<Kind>,
@@ -44,7 +44,9 @@ impl Stored {
         call: impl FnOnce(&mut Self) -> Done<T>,
     ) -> Done<T> {
         if !self.is_service() {
-            return call(self);
+            let result = call(self)?;
+            self.calls.count(kind, [result.as_ref().err()]);
+            return Ok(result);
         }
         self.map_mut().watch();
         let (started, fuel) = (Instant::now(), self.fuel_burnt);

@@ -4,7 +4,9 @@
 //! | --- | --- | --- |
 //! | `refuse` | is refused | returns `accepted` |
 //! | `emit 1` | emits one event | emits two |
-//! | `who` | returns the name of the user | traps |
+//! | `emit 7` | emits seven events | does what `break-restore` does |
+//! | `who`, also as a query | returns the name of the user | traps |
+//! | the timer of `panic-in` | traps | does nothing |
 
 use rkv_faulty::{Faulty, Saved, Saving};
 use rkv_fsm::{Context, Description, Events, Failure, Restore, StateMachine};
@@ -35,21 +37,19 @@ impl StateMachine for Next {
         match command.as_slice() {
             b"refuse" => Ok(b"accepted".to_vec()),
             b"emit 1" => self.0.apply(context, b"emit 2".to_vec(), events),
+            b"emit 7" => self.0.apply(context, b"break-restore".to_vec(), events),
             b"who" => panic!("panics in this version"),
             _ => self.0.apply(context, command, events),
         }
     }
 
     fn query(&self, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        assert!(request != b"who", "panics in this version");
         self.0.query(now, request)
     }
 
     fn next_wake(&self) -> Option<u64> {
         self.0.next_wake()
-    }
-
-    fn wake(&mut self, now: &Context, events: &mut Events) {
-        self.0.wake(now, events);
     }
 
     fn freeze(&self) -> Saving {

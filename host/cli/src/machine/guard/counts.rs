@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-/// Stands for the functions of a machine whose calls the node does not count by function.
+/// The name under which nodes count the commands of a machine that is no service.
 const COMMANDS: &str = "(commands)";
 
 /// A machine in the statistics of one node.
@@ -14,7 +14,7 @@ pub(super) struct Reading {
     pub(super) module: Option<String>,
     /// The log index of the activation.
     pub(super) since: Option<u64>,
-    /// `None` if the machine is no service, or the node is older.
+    /// `None` from an older node.
     pub(super) active_calls: Option<Calls>,
     // These three count from the start of the process.
     commands: u64,
@@ -61,7 +61,8 @@ impl Reading {
         self.active_calls.clone().unwrap_or_else(|| {
             let rate = self.command_rate(base);
             Calls {
-                calls: rate.calls + self.queries.saturating_sub(base.queries),
+                // The node does not say which queries have trapped, so none counts as seen.
+                calls: rate.calls,
                 wakes: 0,
                 failing: BTreeMap::from([(COMMANDS.to_owned(), rate)]),
             }
@@ -94,12 +95,7 @@ impl Counts {
     pub(super) fn new(readings: &BTreeMap<u64, Reading>) -> Self {
         let mut old: BTreeMap<String, Rate> = BTreeMap::new();
         for reading in readings.values() {
-            let mut failing = reading.active_calls.clone().unwrap_or_default().failing;
-            failing.insert(
-                COMMANDS.to_owned(),
-                reading.command_rate(&Reading::default()),
-            );
-            for (function, rate) in failing {
+            for (function, rate) in reading.calls_after(&Reading::default()).failing {
                 let sum = old.entry(function).or_default();
                 sum.calls += rate.calls;
                 sum.failures += rate.failures;

@@ -241,15 +241,13 @@ impl Guard {
         let Some(&(node, _)) = current.first() else {
             return Ok(false);
         };
+        if current.iter().any(|(_, it)| it.active_calls.is_none()) {
+            let gap = "older nodes do not count exceptions, queries and timers, so the guard has seen only traps of their commands";
+            self.gaps.insert(gap.to_owned());
+        }
         match self.service_retries().await {
             Ok(None) => {}
-            Ok(Some(retries)) => {
-                self.judge_timers(node, &retries).await?;
-                if current.iter().any(|(_, it)| it.active_calls.is_none()) {
-                    let gap = "older nodes do not count exceptions, so the guard has seen only traps of their commands";
-                    self.gaps.insert(gap.to_owned());
-                }
-            }
+            Ok(Some(retries)) => self.judge_timers(node, &retries).await?,
             Err(error) => {
                 self.gaps.insert(format!(
                     "the guard cannot see whether timers throw: {error}"

@@ -89,6 +89,26 @@ function functionRow({ name, calls, differences, failures, example }) {
   return [h("code", "", name), digits(calls), verdict, shown];
 }
 
+/**
+ * The node's reasons to stop. A refused state and a plan are shown in their own ways.
+ * @param {DryRun | null} tried
+ */
+const objections = (tried) => (tried?.stops ?? []).filter((it) => it.kind !== "state" && it.kind !== "plan");
+
+/** @param {DryRun | null} tried */
+const objectionNotices = (tried) => objections(tried).map((it) => notice("bad", `Do not activate it: ${it.text}.`));
+
+/** @param {NonNullable<DryRun["store"]>} store */
+function storeView({ parts, logged }) {
+  const others = parts.filter((it) => it.result !== "works");
+  const rows = others.map((it) => [it.name, it.result, it.detail ?? ""]);
+  return [
+    h("p", "", `Tried as a store: ${parts.length - others.length} of ${counted(parts.length, "part")} work.`),
+    others.length > 0 && table("Parts of the store", ["Part", "Result", "Finding"], rows),
+    logged && h("p", "", "It has logged ", h("code", "", logged)),
+  ];
+}
+
 /** @param {DryRun} tried @returns {Child} */
 function findings(tried) {
   const {
@@ -100,6 +120,9 @@ function findings(tried) {
     state_changed: changed,
     replay,
     tables,
+    probes = [],
+    store,
+    way_back: wayBack,
   } = tried;
   if (!accepted) {
     const advice = adviceFor(remedy).map((it) => h("p", "", it));
@@ -111,9 +134,11 @@ function findings(tried) {
     replay?.state_differs && "The same commands lead to another state, under the same schema.",
     replay?.refusals_change_state && "Commands that it refuses change its state, and that is not undone.",
     replay?.reason && `Not all commands were tried: ${replay.reason}`,
+    store?.reason && `Not all was tried: ${store.reason}`,
+    wayBack?.reason && `A plain rollback will not work: ${wayBack.reason}`,
     ...(replay?.warnings ?? []),
   ];
-  const { commands: count = 0, differences = 0, failures = 0, first = [], functions = [] } = replay ?? {};
+  const { commands: count = 0, differences = 0, first = [], functions = [] } = replay ?? {};
   const worstFirst = [...functions].sort(
     (a, b) => b.failures - a.failures || b.differences - a.differences || b.calls - a.calls,
   );
@@ -122,9 +147,11 @@ function findings(tried) {
     h(
       "p",
       "",
-      badge("good", "Accepted"),
+      objections(tried).length > 0 ? badge("bad", "Stopped") : badge("good", "Accepted"),
       ` It takes over the state of ${size(bytes)} in ${digits(ms)} ms. Writes wait about that long at the switch.`,
     ),
+    objectionNotices(tried),
+    store && storeView(store),
     tables && [planView(tables), clientWarnings(tables), jobsTable(tables.jobs)],
     count === 0 && h("p", "hint", "The log has no recent commands to compare."),
     count > 0 &&
@@ -134,13 +161,14 @@ function findings(tried) {
         differences ? badge("warn", counted(differences, "difference")) : badge("good", "No difference"),
         ` in the last ${counted(count, "command")}, run by both modules on a copy.`,
       ),
-    failures > 0 && notice("bad", `The new module throws or traps in ${counted(failures, "call")} that succeeded.`),
     functions.length > 0
       ? table("Functions", ["Function", "#Calls", "Result", "Example"], worstFirst.map(functionRow))
       : [
           differences > 0 && table("Differences", ["#Log entry", "Part", "Active module", "New module"], rows),
           differences > first.length && h("p", "hint", `and ${digits(differences - first.length)} more`),
         ],
+    probes.length > 0 && table("Queries and timers", ["Kind", "#Calls", "Result", "Example"], probes.map(functionRow)),
+    wayBack?.works && h("p", "hint", "A plain rollback works on the state that the dry run has left."),
     warnings.map((it) => it && notice("warn", it)),
   ];
 }
@@ -172,8 +200,7 @@ async function activate(machine, module, seen, tried) {
         "",
         `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
       ),
-      Boolean(tried?.replay?.failures) &&
-        notice("bad", "The dry run has shown that it throws or traps in calls that succeeded."),
+      objectionNotices(tried),
       tried?.accepted === false &&
         !plan.content &&
         notice("warn", "The dry run has shown that it cannot take over the present state."),
@@ -191,7 +218,7 @@ async function activate(machine, module, seen, tried) {
       return [calls.activate(machine, module.module, seen.active?.module, values, confirms(values))];
     },
     submit: "Activate",
-    isDangerous: plan.needsConfirmation || Boolean(tried?.replay?.failures),
+    isDangerous: plan.needsConfirmation || objections(tried).length > 0,
     typed: (values) => (values.start === "reset" || kept.isLast || confirms(values) ? machine : ""),
     done: (switched) =>
       afterSwitch(moduleName(module), switched).finally(() => go("machines", { name: machine, tab: "versions" })),

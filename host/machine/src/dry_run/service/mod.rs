@@ -17,7 +17,7 @@ use rkv_wasm::Context;
 use super::comparison::{Comparison, Differing};
 use super::start::Source;
 use super::stop::Stop;
-use super::{Candidate, in_ms};
+use super::{Candidate, in_ms, logged_errors};
 use crate::compat::rules_of;
 use copies::Copies;
 
@@ -27,6 +27,9 @@ const LONGEST_FUNCTION: Duration = Duration::from_secs(2);
 
 /// The newest commands that supply the arguments of made-up queries.
 const ARGUMENT_SOURCES: usize = 200;
+
+/// The commands that the new module runs before the dry run tries a rollback.
+const WAY_BACK_COMMANDS: u32 = 100;
 
 struct Replay<'a> {
     source: &'a Source,
@@ -42,7 +45,28 @@ struct Replay<'a> {
 
 /// Replays up to `commands` of the commands and timers that lead to the map `view`, and the queries between them. Also tries
 /// made-up queries, and the timers that are set.
-pub(super) fn compare(
+pub(super) fn replay(
+    source: &Source,
+    recorded: &(View, Recording),
+    candidate: &Candidate,
+    commands: u32,
+) -> Comparison {
+    let mut comparison = Comparison::default();
+    if let Err(stop) = compare(source, recorded, (candidate, commands), &mut comparison) {
+        comparison.reason = Some(format!("the replay has ended early: {stop}"));
+    }
+    comparison
+}
+
+/// The newest commands of each function, oldest first.
+pub(super) fn newest_commands(recording: &Recording) -> Vec<Call> {
+    let calls = chosen(recording, WAY_BACK_COMMANDS).into_iter();
+    let calls = calls.map(|at| &recording.steps()[at].call);
+    let commands = calls.filter(|call| call.kind == Some(Kind::Command));
+    commands.cloned().collect()
+}
+
+fn compare(
     source: &Source,
     (view, recording): &(View, Recording),
     (candidate, commands): (&Candidate, u32),
@@ -201,7 +225,8 @@ impl Replay<'_> {
             return Ok(Some([old, new]));
         };
         if difference.what == Differing::Trap && matches!(new.response, Err(Failed::Trapped(_))) {
-            difference.new.extend(self.logged_error(started_ms));
+            let logged = logged_errors(&self.source.context, self.candidate.module, started_ms);
+            (difference.new).extend(logged.last().map(|text| format!(": {text}")));
         }
         if self.copies.versions.runs_init() {
             let warning = "only the new version has the rows that `init` writes, which may explain differences";
@@ -210,15 +235,5 @@ impl Replay<'_> {
         self.comparison
             .add_of_function(call.kind, &name, difference);
         Ok(None)
-    }
-
-    /// The error that the new module has logged since this time, such as the message of a panic, as the end of a text.
-    fn logged_error(&self, since_ms: u64) -> Option<String> {
-        let messages = self.source.context.catalog.stores.registry.messages();
-        // The id of a message is at least its time in microseconds.
-        let mut messages = messages.after((since_ms * 1_000).saturating_sub(1));
-        messages.retain(|it| it.module == self.candidate.module && it.level == "error");
-        let text = super::excerpt::excerpt(messages.last()?.text.as_bytes());
-        Some(format!(": {text}"))
     }
 }

@@ -1,0 +1,89 @@
+//! `ship` and its guard, for the store and for plain modules.
+
+use super::*;
+
+/// The quota chooses the mistake of `tests/guests/slips`, and a dry run has the quota of the active module.
+async fn choose_slip(nodes: &[SocketAddr], quota_mb: &str) {
+    let status = said(nodes, &["machine", "status", "main", "-o", "json"], 0).await;
+    let status: Value = serde_json::from_str(&status).expect("JSON");
+    let store = status["active"]["module"].as_str().expect("an id");
+    let activate = ["machine", "activate", "main", store, "--quota-mb", quota_mb];
+    said(nodes, &activate, 0).await;
+}
+
+/// Ships with a guard while `call` is repeated, and returns what `ship` says when it has switched back.
+async fn switched_back(nodes: &[SocketAddr], [name, file]: [&str; 2], call: &[&str]) -> String {
+    let ship = ["machine", "ship", name, file];
+    let ship = [&ship[..], &["--unchecked", "--yes", "--guard", "5m"]].concat();
+    let calls = async {
+        loop {
+            run(nodes, call, b"").await;
+        }
+    };
+    let told = tokio::select! {
+        told = warned(nodes, &ship, 1) => told,
+        never = calls => never,
+    };
+    assert_contains!(told, "the guard has switched back");
+    told
+}
+
+#[tokio::test]
+async fn a_sound_wrapper_ships_without_a_warning_on_a_new_cluster() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let file = component(&cluster, "rkv-quota");
+    let ship = [
+        "machine", "ship", "main", &file, "--strict", "--", "--count", "10",
+    ];
+    let told = warned(&nodes, &ship, 0).await;
+    assert_contains!(told, "ok      works as a store", "a plain rollback works");
+    for doubt in ["warning", "WARNING", "UNTRIED", "not all"] {
+        assert!(!told.contains(doubt), "{told}");
+    }
+}
+
+#[tokio::test]
+async fn a_wrapper_without_timers_stops_the_check_and_the_dry_run() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let file = component(&cluster, "rkv-slips");
+    let ship = ["machine", "ship", "main", &file];
+    let told = warned(&nodes, &[&ship[..], &["--", "--count", "10"]].concat(), 1).await;
+    assert_contains!(told, "FAILED  works as a store", "a lease never ends");
+
+    choose_slip(&nodes, "113").await;
+    let told = warned(&nodes, &[&ship[..], &["--unchecked"]].concat(), 1).await;
+    assert_contains!(told, "nothing was changed", "a lease never ends", "--yes");
+    let strict = [&ship[..], &["--unchecked", "--yes", "--strict"]].concat();
+    assert_contains!(warned(&nodes, &strict, 1).await, "nothing was changed");
+}
+
+#[tokio::test]
+async fn the_guard_sees_the_reads_and_the_timers_of_a_store() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let file = component(&cluster, "rkv-slips");
+    said(&nodes, &["put", "a", "1"], 0).await;
+    choose_slip(&nodes, "118").await;
+    let told = switched_back(&nodes, ["main", &file], &["get", "a"]).await;
+    assert_contains!(told, "(queries) threw or trapped", "no reads");
+    assert_eq!(said(&nodes, &["get", "a"], 0).await, "1");
+
+    choose_slip(&nodes, "114").await;
+    let lease = ["api", "POST", "/leases?ttl=1"];
+    let told = switched_back(&nodes, ["main", &file], &lease).await;
+    assert_contains!(told, "(timers and jobs) threw or trapped");
+}
+
+#[tokio::test]
+async fn the_guard_sees_the_queries_of_a_memory_machine() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let old = component(&cluster, "rkv-faulty");
+    said(&nodes, &["machine", "ship", "jobs", &old, "--unchecked"], 0).await;
+    let new = component(&cluster, "rkv-faulty-next");
+    let query = ["machine", "query", "jobs", "--raw", "who"];
+    let told = switched_back(&nodes, ["jobs", &new], &query).await;
+    assert_contains!(told, "(queries) threw or trapped");
+}

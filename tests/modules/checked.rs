@@ -1,0 +1,192 @@
+//! `activate?check=true`, and what the dry run tries besides commands: the store, queries, timers and the way back.
+
+use rkv_tests::{Client, Cluster, assert_contains, guest};
+use serde_json::{Value, json};
+
+use crate::guests::{faulty, faulty_next, fsm, ledger, quota, upload};
+
+/// The quota that chooses a mistake of `tests/guests/slips`, a part that the mistake breaks, and words of the finding.
+const SLIPS: [(u64, &str, &str); 20] = [
+    (101, "takeover", "a key from before is gone"),
+    (102, "takeover", "a lease never ends"),
+    (103, "put and get", "`put` instead of `put with events [a]`"),
+    (104, "put and get", "`[a=1 v2]` instead of `[a=1]`"),
+    (105, "put and get", "`done with events [a]` instead of"),
+    (106, "errors", "instead of `refused with code 17`"),
+    (107, "TTL of a key", "a lease never ends"),
+    (108, "unusual keys and values", "malformed"),
+    (109, "unusual keys and values", "a put traps"),
+    (110, "transaction", "is refused: forbidden"),
+    (111, "compaction", "a compaction traps"),
+    (112, "renewal of a lease", "instead of `renewed for [10] s`"),
+    (113, "expiry of leases", "a lease never ends"),
+    (114, "takeover", "`wake` traps"),
+    (115, "expiry of leases", "`wake` gives `done` instead of"),
+    (116, "expiry of leases", "a lease never ends"),
+    (117, "rest of the timer", "always due"),
+    (118, "put and get", "a get traps"),
+    (119, "watch", "a watch is refused"),
+    (120, "snapshot", "failed when it was asked for its state"),
+];
+
+async fn start() -> (Cluster, Client) {
+    let mut cluster = Cluster::start(1).await;
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    (cluster, client)
+}
+
+/// Returns the problem document.
+async fn stopped(client: &Client, query: &str) -> Value {
+    let before = fsm(client).await.active.since;
+    let target = format!("/machines/main/activate?check=true&module={query}");
+    let problem: Value = client.post(&target, "").await.expect(422).json();
+    assert_eq!(problem["code"], "check_failed", "{problem}");
+    assert_eq!(problem["outcome"], "not_applied", "{problem}");
+    assert_eq!(fsm(client).await.active.since, before);
+    problem
+}
+
+/// Returns the report of the dry run.
+async fn passed(client: &Client, query: &str) -> Value {
+    let target = format!("/fsm/activate?check=true&module={query}");
+    let mut done: Value = client.post(&target, "").await.expect(200).json();
+    assert_eq!(done["module"], fsm(client).await.active.module);
+    assert_eq!(done["dry_run"]["stops"], json!([]), "{done}");
+    done["dry_run"].take()
+}
+
+fn parts(report: &Value) -> &[Value] {
+    report["store"]["parts"].as_array().expect("parts")
+}
+
+fn assert_store_works(report: &Value) {
+    let works = parts(report).iter().all(|it| it["result"] == "works");
+    assert!(works && parts(report).len() > 20, "{report}");
+    assert_eq!(report["way_back"]["works"], true, "{report}");
+    assert_eq!(report["state_changed"], false, "{report}");
+}
+
+#[tokio::test]
+async fn each_mistake_in_a_wrapper_stops_the_activation_on_an_empty_cluster() {
+    let (mut cluster, client) = start().await;
+    let module = upload(&mut cluster, guest("rkv-slips")).await.module;
+    for (quota, name, words) in SLIPS {
+        let problem = stopped(&client, &format!("{module}&quota_mb={quota}")).await;
+        let report = &problem["dry_run"];
+        assert_eq!(report["stops"][0]["kind"], "store", "{quota}: {report}");
+        let part = parts(report).iter().find(|it| it["name"] == name);
+        let detail = part.and_then(|it| it["detail"].as_str());
+        assert!(
+            detail.is_some_and(|it| it.contains(words)),
+            "{quota}: {report}"
+        );
+    }
+    assert_store_works(&passed(&client, &format!("{module}&quota_mb=100")).await);
+    assert_eq!(client.get("/keys/k").await.status, 404);
+}
+
+#[tokio::test]
+async fn a_lost_protocol_or_name_stops_the_activation() {
+    let (mut cluster, client) = start().await;
+    let unlisted = upload(&mut cluster, guest("unlisted-slips")).await.module;
+    let problem = stopped(&client, &unlisted).await.to_string();
+    assert_contains!(problem, "does not list rkv:kv@2", "omit check=true");
+
+    let misnamed = upload(&mut cluster, guest("misnamed-slips")).await.module;
+    let way_back = &stopped(&client, &misnamed).await["dry_run"]["way_back"];
+    assert_eq!(way_back["works"], false);
+    assert_contains!(way_back.to_string(), "reads no state of mine");
+}
+
+#[tokio::test]
+async fn stores_with_rules_pass() {
+    let (mut cluster, client) = start().await;
+    let store = fsm(&client).await.active.module;
+    client.put("app/1", "1").await;
+    let slips = upload(&mut cluster, guest("rkv-slips")).await.module;
+    for rule in [201, 202] {
+        passed(&client, &format!("{slips}&quota_mb={rule}")).await;
+        assert_store_works(&passed(&client, &store).await);
+    }
+    // The quota is used up, so all puts are refused on the present state.
+    client.put("quota/", "keys=1").await;
+    client
+        .post_ok(&format!("/fsm/activate?module={store}"), "")
+        .await;
+    for module in [guest("rkv-quota"), quota()] {
+        let module = upload(&mut cluster, module).await.module;
+        assert_store_works(&passed(&client, &module).await);
+        assert_store_works(&passed(&client, &store).await);
+    }
+}
+
+#[tokio::test]
+async fn a_broken_store_can_be_replaced() {
+    let (mut cluster, client) = start().await;
+    let store = fsm(&client).await.active.module;
+    let slips = upload(&mut cluster, guest("rkv-slips")).await.module;
+    for quota in [113, 118] {
+        let target = format!("/fsm/activate?module={slips}&quota_mb={quota}");
+        client.post_ok(&target, "").await;
+        passed(&client, &store).await;
+    }
+}
+
+#[tokio::test]
+async fn a_refused_state_and_unfit_parameters_name_a_way_out() {
+    let (mut cluster, client) = start().await;
+    let module = upload(&mut cluster, ledger()).await.module;
+    let problem = stopped(&client, &module).await;
+    assert_eq!(problem["dry_run"]["stops"][0]["kind"], "state");
+    assert_eq!(problem["remedy"]["actions"], json!(["reset_state"]));
+    for (query, words) in [
+        ("check=true&state=reset", "omit check=true"),
+        ("guard=5m", "`rkv machine ship --guard"),
+    ] {
+        let target = format!("/fsm/activate?module={module}&{query}");
+        assert_contains!(client.post(&target, "").await.problem(400).detail, words);
+    }
+}
+
+#[tokio::test]
+async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
+    let (mut cluster, client) = start().await;
+    let old = upload(&mut cluster, faulty()).await.module;
+    let new = upload(&mut cluster, faulty_next()).await.module;
+    let dry_run = async |module: &str| -> Value {
+        let target = format!("/fsm/modules/{module}/dry-run");
+        client.post(&target, "").await.expect(200).json()
+    };
+    client
+        .post_ok(&format!("/fsm/activate?module={old}&state=reset"), "")
+        .await;
+    client.post_ok("/fsm/apply", "add").await;
+    let report = dry_run(&new).await;
+    assert_eq!(report["way_back"], json!({ "works": true, "commands": 1 }));
+    assert_eq!(report["probes"][0]["calls"], 0, "{report}");
+
+    client.post_ok("/fsm/apply", "emit 7").await;
+    let report = dry_run(&new).await;
+    assert_contains!(report["way_back"].to_string(), "the restore is refused");
+    assert_eq!(report["stops"], json!([]), "{report}");
+
+    for query in ["get", "who", "get"] {
+        client.post_ok("/fsm/query", query).await;
+    }
+    let report = &stopped(&client, &new).await["dry_run"];
+    let queries = &report["probes"][0];
+    assert_eq!(
+        [&queries["calls"], &queries["failures"]],
+        [2, 1],
+        "{report}"
+    );
+    assert_eq!(queries["example"]["call"], "who");
+
+    client
+        .post_ok(&format!("/fsm/activate?module={new}"), "")
+        .await;
+    client.post_ok("/fsm/apply", "panic-in 100000000").await;
+    let report = &stopped(&client, &old).await["dry_run"];
+    assert_eq!(report["probes"][1]["failures"], 1, "{report}");
+}
