@@ -222,3 +222,22 @@ async fn the_queries_and_timers_of_a_plain_module_are_tried() {
     let late = check("panic-in 100000000\n").await;
     assert_exit(&late, 1, &["FAILED  runs its queries and its next timers"]);
 }
+
+#[tokio::test]
+async fn a_generator_that_is_seeded_once_is_found_and_the_secure_source_passes() {
+    for package in ["rkv-wasi", "rkv-wasi-stored"] {
+        let module = ModuleFile::new(&rkv_tests::guest(package));
+        let check = async |line: &str| {
+            let entries = module.entries(&line.repeat(50));
+            let arguments = [
+                "--count".as_ref(),
+                "0".as_ref(),
+                "--entries".as_ref(),
+                entries.as_ref(),
+            ];
+            module.check(&arguments).await
+        };
+        assert_exit(&check("inputs\n").await, 0, &[]);
+        assert_exit(&check("generator\n").await, 1, &["`os.urandom`"]);
+    }
+}

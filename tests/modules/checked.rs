@@ -40,7 +40,8 @@ async fn start() -> (Cluster, Client) {
 async fn stopped(client: &Client, query: &str) -> Value {
     let before = fsm(client).await.active.since;
     let target = format!("/machines/main/activate?check=true&module={query}");
-    let problem: Value = client.post(&target, "").await.expect(422).json();
+    let answer = client.post(&target, "").await.expect(422);
+    let problem: Value = serde_json::from_str(&answer.text()).expect("JSON");
     assert_eq!(problem["code"], "check_failed", "{problem}");
     assert_eq!(problem["outcome"], "not_applied", "{problem}");
     assert_eq!(fsm(client).await.active.since, before);
@@ -68,7 +69,7 @@ fn assert_store_works(report: &Value) {
 }
 
 #[tokio::test]
-async fn each_mistake_in_a_wrapper_stops_the_activation_on_an_empty_cluster() {
+async fn each_mistake_in_a_wrapper_stops_the_activation() {
     let (mut cluster, client) = start().await;
     let module = upload(&mut cluster, guest("rkv-slips")).await.module;
     for (quota, name, words) in SLIPS {
@@ -82,7 +83,18 @@ async fn each_mistake_in_a_wrapper_stops_the_activation_on_an_empty_cluster() {
             "{quota}: {report}"
         );
     }
+    // This mistake concerns only the keys below one prefix.
+    for key in ["a/1", "a/2", "ports/web"] {
+        client.put(key, "1").await;
+    }
+    let problem = stopped(&client, &format!("{module}&quota_mb=121")).await;
+    assert_contains!(
+        problem["detail"].to_string(),
+        "existing keys",
+        "a delete traps"
+    );
     assert_store_works(&passed(&client, &format!("{module}&quota_mb=100")).await);
+    assert_eq!(client.value("ports/web").await.expect("a value"), "1");
     assert_eq!(client.get("/keys/k").await.status, 404);
 }
 

@@ -152,6 +152,19 @@ pub(super) fn left_out(left: usize, why: &str, out: &mut impl Write) -> io::Resu
     out.flush()
 }
 
+/// Follows a step that has found other results in a new instance.
+pub(super) fn advise_on_generators(module: &Module, out: &mut impl Write) -> io::Result<()> {
+    if !module.uses_wasi() {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "{INDENT}one cause is a random generator that the runtime seeds once for each instance: Python's `random`, Go's\n\
+         {INDENT}math/rand, Rust's `rand::rng` or JavaScript's `Math.random`. Call the secure source instead: `os.urandom`\n\
+         {INDENT}or `secrets`, crypto/rand, `getrandom` or `crypto.getRandomValues`"
+    )
+}
+
 pub(super) fn step(
     step: impl Display,
     result: &Result<(), Finding>,

@@ -172,6 +172,9 @@ fn compare(
         let compared = baseline.compare(scenario, options.seed);
         report::step(scenario, &compared, out)?;
         if compared.is_err() {
+            if scenario == Scenario::Restarts {
+                report::advise_on_generators(module, out)?;
+            }
             verdict = Verdict::Bad;
         }
     }

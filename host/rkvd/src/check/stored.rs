@@ -253,6 +253,12 @@ pub(super) fn check(
         verdict = functions::report(&tallies, options.allow_exceptions, out)?;
     }
     let hides_nothing = check.hides_nothing(&mut baseline);
+    let step = "keeps nothing in its memory from one call to the next";
+    report::step(step, &hides_nothing, out)?;
+    if hides_nothing.is_err() {
+        report::advise_on_generators(module, out)?;
+        verdict = Verdict::Bad;
+    }
     let moves = check.moves(&mut baseline.state);
     let adopts = baseline.state.switch(
         check.setup.clone(),
@@ -260,10 +266,6 @@ pub(super) fn check(
         Switch::default(),
     );
     let steps = [
-        (
-            "keeps nothing in its memory from one call to the next",
-            Some(hides_nothing),
-        ),
         ("moves its state to a snapshot and back", moves),
         (
             "adopts the map that it has written",

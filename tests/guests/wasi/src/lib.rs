@@ -53,6 +53,10 @@ pub fn run(word: &[u8]) -> Vec<u8> {
                 socket.map(|it| it.name())
             )
         }
+        b"generator" => {
+            static SEED: std::sync::OnceLock<Vec<u8>> = std::sync::OnceLock::new();
+            format!("{:?}", SEED.get_or_init(|| random::get_random_bytes(8)))
+        }
         b"print" => {
             print(&stdout::get_stdout(), "one\ntwo");
             print(&stderr::get_stderr(), "three\n");

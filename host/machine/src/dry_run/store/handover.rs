@@ -1,16 +1,15 @@
 //! Hands a store from one module to the next, and checks that keys and leases arrive.
 
 use rkv_kv_api::etcd::{KeyValue, RangeRequest};
-use rkv_kv_api::{Query, answer, query};
+use rkv_kv_api::{answer, prefix_end, query};
 use rkv_state::{Rules, Saved};
 use rkv_wasm::Context;
 
 use super::scenes::leased;
 use super::session::{Miss, Session, Tried, ensure};
 
-/// The first keys of the state that are compared, and the limit of their size.
-const SAMPLE_KEYS: i64 = 20;
-const SAMPLE_BYTES: u64 = 1 << 20;
+/// The number of keys of the state that are compared.
+const SAMPLE_KEYS: usize = 20;
 
 const LEASE_SECONDS: u64 = 10;
 
@@ -38,7 +37,7 @@ impl Handover {
 
     /// Writes keys for the next module, as far as this module can. The scenes report what it cannot do.
     pub(super) fn leave(store: &mut Session) -> Tried<Self> {
-        let mut pairs = first_pairs(store).unwrap_or_default();
+        let mut pairs = sample(store);
         let kept = store.put("kept", "1");
         pairs.extend(
             kept.and_then(|_| store.pair(&store.key("kept")))
@@ -77,20 +76,26 @@ impl Handover {
     }
 }
 
-fn first_pairs(store: &mut Session) -> Tried<Vec<KeyValue>> {
-    let all = RangeRequest {
-        key: vec![0],
-        range_end: vec![0],
-        limit: SAMPLE_KEYS,
-        no_count: true,
-        ..RangeRequest::default()
-    };
-    let query = Query {
-        kind: Some(query::Kind::Range(all)),
-        max_bytes: SAMPLE_BYTES,
-    };
-    Ok(match store.look(query)? {
-        Some(answer::Kind::Range(range)) => range.kvs,
-        _ => Vec::new(),
-    })
+/// One key from each of the first top-level prefixes, because a module may treat each prefix in its own way.
+fn sample(store: &mut Session) -> Vec<KeyValue> {
+    let (mut pairs, mut key) = (Vec::new(), vec![0]);
+    while pairs.len() < SAMPLE_KEYS {
+        let next = query::Kind::Range(RangeRequest {
+            key,
+            range_end: vec![0],
+            limit: 1,
+            no_count: true,
+            ..RangeRequest::default()
+        });
+        let Ok(Some(answer::Kind::Range(mut range))) = store.look(next) else {
+            break;
+        };
+        let Some(pair) = range.kvs.pop() else { break };
+        key = match pair.key.iter().skip(1).position(|byte| *byte == b'/') {
+            Some(at) => prefix_end(&pair.key[..at + 2]),
+            None => [&pair.key[..], &[0]].concat(),
+        };
+        pairs.push(pair);
+    }
+    pairs
 }

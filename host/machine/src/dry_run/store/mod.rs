@@ -176,7 +176,12 @@ impl StoreTrial<'_> {
             store.prefix = [&prefix[..], format!("{number}/").as_bytes()].concat();
             results.push((name, scene(&mut store)));
         }
-        // These two would take too long on a large state.
+        store.prefix = [&prefix[..], b"none/"].concat();
+        results.push((
+            "existing keys",
+            scenes::existing_keys(&mut store, &first.pairs),
+        ));
+        // A large state may have work left, and its snapshot would take too long.
         let is_small = start.is_none();
         if is_small {
             results.push(("rest of the timer", scenes::rest(&mut store)));

@@ -94,21 +94,25 @@ impl Session {
 
     /// Expects that a key exists now, and that its lease ends it within `seconds`.
     pub(super) fn expect_expiry(&mut self, name: &str, seconds: u64) -> Tried {
-        let key = self.key(name);
-        if self.pair(&key)?.is_none() {
+        let found = format!("done{}", self.wait_until_gone(&self.key(name), seconds)?);
+        same("`wake`", &found, &format!("done with events [{name}]"))
+    }
+
+    /// Returns the events.
+    pub(super) fn wait_until_gone(&mut self, key: &[u8], seconds: u64) -> Tried<String> {
+        if self.pair(key)?.is_none() {
             return Err(Miss::Fails(
                 "a key is gone before its lease ends".to_owned(),
             ));
         }
         let events = self.wait(seconds)?;
-        if self.pair(&key)?.is_some() {
+        if self.pair(key)?.is_some() {
             return Err(Miss::Fails(
                 "a lease never ends: its key still exists after the TTL. A wrapper must pass `wake` on to the store, \
                  and keep the store's timer"
                     .to_owned(),
             ));
         }
-        let found = format!("done{events}");
-        same("`wake`", &found, &format!("done with events [{name}]"))
+        Ok(events)
     }
 }
