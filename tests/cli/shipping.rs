@@ -1,5 +1,7 @@
 //! `ship` and its guard, for the store and for plain modules.
 
+use std::cell::Cell;
+
 use super::*;
 
 /// The quota chooses the mistake of `tests/guests/slips`, and a dry run has the quota of the active module.
@@ -15,15 +17,18 @@ async fn choose_slip(nodes: &[SocketAddr], quota_mb: &str) {
 async fn switched_back(nodes: &[SocketAddr], [name, file]: [&str; 2], call: &[&str]) -> String {
     let ship = ["machine", "ship", name, file];
     let ship = [&ship[..], &["--unchecked", "--yes", "--guard", "5m"]].concat();
+    let has_ended = Cell::new(false);
+    let shipping = async {
+        let told = warned(nodes, &ship, 1).await;
+        has_ended.set(true);
+        told
+    };
     let calls = async {
-        loop {
+        while !has_ended.get() {
             run(nodes, call, b"").await;
         }
     };
-    let told = tokio::select! {
-        told = warned(nodes, &ship, 1) => told,
-        never = calls => never,
-    };
+    let (told, ()) = tokio::join!(shipping, calls);
     assert_contains!(told, "the guard has switched back");
     told
 }

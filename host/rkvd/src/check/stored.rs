@@ -23,10 +23,13 @@ const FUEL_OF_ENTRIES: u64 = 4;
 
 const QUERIES: usize = 200;
 
-/// A new instance of a script takes as long as a hundred calls, so after the first calls only some get one. State in the
+/// A new instance of a script or of a large module takes as long as a hundred calls, so after the first calls only some get one. State in the
 /// module's memory still shows, because the first call of a new instance lacks that state.
 const FIRST_CALLS: usize = 48;
 const CALLS_PER_INSTANCE: usize = 24;
+
+/// A module of this size brings a runtime along, as those of Python and JavaScript do.
+const LARGE_MODULE_BYTES: usize = 2 << 20;
 
 /// A map with the module's answers so far.
 struct Run {
@@ -90,9 +93,9 @@ impl<'a> Check<'a> {
     }
 
     fn needs_new_instance(&self, call: usize) -> bool {
-        !self.setup.module.description().has_script()
-            || call < FIRST_CALLS
-            || call.is_multiple_of(CALLS_PER_INSTANCE)
+        let module = &self.setup.module;
+        let starts_slowly = module.description().has_script() || module.size() > LARGE_MODULE_BYTES;
+        !starts_slowly || call < FIRST_CALLS || call.is_multiple_of(CALLS_PER_INSTANCE)
     }
 
     /// Applies the history to an empty map. With a `baseline`, the entries run on new instances,
