@@ -1,12 +1,16 @@
 //! Builds a state machine of this workspace as a component: the bundled store for `host/bundled`,
 //! others for tests and benchmarks.
 
+mod wrap;
+
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+pub use wrap::{is_core_module, wrap};
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
@@ -121,20 +125,6 @@ pub fn component(package: &str, target_dir: &Path) -> Result<Vec<u8>, String> {
     let module = target_dir.join(TARGET).join(file);
     let module = fs::read(&module).map_err(|error| cannot("read", &module, error))?;
     wrap(&module).map_err(|error| format!("the state machine {package} is no component: {error}"))
-}
-
-/// Whether these bytes begin as a core module. A component has another version after the same magic number.
-pub fn is_core_module(bytes: &[u8]) -> bool {
-    bytes.starts_with(b"\0asm\x01\0\0\0")
-}
-
-/// Wraps a core module into a component, as `wasm-tools component new` does.
-pub fn wrap(module: &[u8]) -> Result<Vec<u8>, String> {
-    wit_component::ComponentEncoder::default()
-        .validate(true)
-        .module(module)
-        .and_then(|mut encoder| encoder.encode())
-        .map_err(|error| format!("{error:#}"))
 }
 
 /// A compiler for WebAssembly.

@@ -7,19 +7,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result};
 use clap::Parser;
 use wit_bindgen_core::Files;
 use wit_bindgen_core::wit_parser::Resolve;
-use wit_component::ComponentEncoder;
 
 #[derive(Debug, Parser)]
 enum Step {
     /// Generates C bindings for a world.
     CBindings {
-        /// Folders of WIT packages, each after those that it uses. The last one has the world.
-        #[arg(required = true)]
-        wit: Vec<PathBuf>,
+        /// The folder of the WIT package.
+        wit: PathBuf,
         /// Folder for the header, the source and the object file with the component type.
         out: PathBuf,
         /// The world, if the package has several.
@@ -42,13 +40,10 @@ fn main() -> Result<()> {
     }
 }
 
-fn c_bindings(wit: &[PathBuf], world: Option<&str>, out: &Path) -> Result<()> {
+fn c_bindings(wit: &Path, world: Option<&str>, out: &Path) -> Result<()> {
     let mut resolve = Resolve::default();
-    let mut package = None;
-    for folder in wit {
-        package = Some(resolve.push_path(folder)?.0);
-    }
-    let world = resolve.select_world(package.as_slice(), world)?;
+    let (package, _) = resolve.push_path(wit)?;
+    let world = resolve.select_world(&[package], world)?;
     let mut files = Files::default();
     wit_bindgen_c::Opts::default()
         .build()
@@ -62,10 +57,8 @@ fn c_bindings(wit: &[PathBuf], world: Option<&str>, out: &Path) -> Result<()> {
 
 fn component(module: &Path, out: &Path) -> Result<()> {
     let core = fs::read(module).with_context(|| format!("cannot read {}", module.display()))?;
-    let component = ComponentEncoder::default()
-        .validate(true)
-        .module(&core)
-        .and_then(|mut encoder| encoder.encode())
+    let component = rkv_guest_build::wrap(&core)
+        .map_err(Error::msg)
         .with_context(|| format!("cannot convert {} to a component", module.display()))?;
     write(out, &component)
 }
