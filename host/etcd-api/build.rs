@@ -50,6 +50,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut files = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), files.encode_to_vec())?;
+    // For `tests/kv_proto.rs`. As a dev-dependency, protox would be compiled a second time.
+    println!("cargo:rerun-if-changed=../../wit/kv.proto");
+    let of_store = protox::compile(["kv.proto"], ["../../wit"])?;
+    fs::write(out.join("kv.bin"), of_store.encode_to_vec())?;
     keep_events_encoded(&mut files).ok_or("WatchResponse.events is missing")?;
     let mut builder = tonic_prost_build::configure()
         .build_transport(false)

@@ -1,7 +1,8 @@
 //! The messages of the key-value store, which the daemon and the store share.
 //!
 //! [`etcd`] has the messages of etcd's API, which the store takes unchanged. [`Command`] and [`Query`] contain one
-//! of them, or an operation that etcd does not have. Field numbers never change.
+//! of them, or an operation that etcd does not have. Field numbers never change. `wit/kv.proto` has the same messages
+//! for other languages.
 
 pub mod etcd;
 mod refusal;
