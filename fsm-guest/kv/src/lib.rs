@@ -10,7 +10,7 @@
 //! The rules exist once, over a trait of the data. [`Store`] has the data in the module's heap, and is what
 //! this package exports. [`StoredStore`] has them in the host's map, and `rkv-kv-stored` exports it.
 //!
-//! A state machine with rules of its own can wrap either of them, as `examples/quota` wraps [`StoredStore`]. It
+//! To add rules of its own, a module implements [`Rules`], as `examples/quota` does, or wraps either store by hand. It
 //! disables the feature `component`, because a component has only one state machine.
 
 mod commands;
@@ -36,7 +36,9 @@ mod writes;
 pub use heap::{Store, StoreRecords, StoreRestore};
 pub use key::Key;
 pub use protocol::SCHEMA;
-pub use stored::{KeyChange, MapRestore, MapSnapshot, StoredStore};
+pub use stored::{KeyChange, MapRestore, MapSnapshot, Rules, StoreWith, StoredStore};
+// A store with rules needs no other dependency.
+pub use {rkv_fsm as sdk, rkv_kv_api as api};
 
 #[cfg(feature = "component")]
 rkv_fsm::export!(Store);

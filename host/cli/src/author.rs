@@ -11,33 +11,50 @@ use serde::Deserialize;
 
 use crate::{script, sdk};
 
+/// What a new folder in Rust implements.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Kind {
+    Tables,
+    Memory,
+    Store,
+}
+
 /// The files of a new folder.
 struct Template {
     manifest: &'static str,
     source: &'static str,
-    second_source: &'static str,
+    second_source: Option<&'static str>,
     /// The quoted package name in these files, which `new` replaces.
     name: &'static str,
-    /// The location of the SDK in the manifest, which `new` may replace.
-    place: &'static str,
+    /// The folder of the crate that the manifest uses, within a copy of the SDK. `None` for the SDK's own crate.
+    part: Option<&'static str>,
 }
 
 /// The service of `docs/services/tutorial-rust.md`.
 const TABLES: Template = Template {
     manifest: include_str!("../template/tables/manifest.toml"),
     source: include_str!("../template/tables/lib.rs"),
-    second_source: include_str!("../template/tables/version-2.rs"),
+    second_source: Some(include_str!("../template/tables/version-2.rs")),
     name: "\"todo\"",
-    place: "path = \"sdk/tables\"",
+    part: Some("tables"),
 };
 
 /// The state machine of `docs/services/memory-machines.md`.
 const MEMORY: Template = Template {
     manifest: include_str!("../template/memory/manifest.toml"),
     source: include_str!("../template/memory/lib.rs"),
-    second_source: include_str!("../template/memory/version-2.rs"),
+    second_source: Some(include_str!("../template/memory/version-2.rs")),
     name: "\"jobs\"",
-    place: "path = \"sdk\"",
+    part: None,
+};
+
+/// The bundled store with one rule.
+const STORE: Template = Template {
+    manifest: include_str!("../template/store/manifest.toml"),
+    source: include_str!("../template/store/lib.rs"),
+    second_source: None,
+    name: "\"my-store\"",
+    part: Some("kv"),
 };
 
 /// The versions with which the SDK is tested: its checks of types depend on details of serde and schemars. At the first build, cargo
@@ -65,16 +82,17 @@ pub(crate) fn name_of_new(folder: &Path) -> anyhow::Result<&str> {
 }
 
 /// Creates a folder with the source of a module in Rust.
-pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::Result<()> {
-    let (template, name) = (
-        if in_memory { MEMORY } else { TABLES },
-        name_of_new(folder)?,
-    );
+pub(crate) fn new(folder: &Path, sdk: Option<&str>, kind: Kind) -> anyhow::Result<()> {
+    let name = name_of_new(folder)?;
+    let template = match kind {
+        Kind::Tables => TABLES,
+        Kind::Memory => MEMORY,
+        Kind::Store => STORE,
+    };
     let package_in = |sdk: PathBuf| -> anyhow::Result<String> {
-        let path = if in_memory {
-            sdk
-        } else {
-            tables_of(folder, &sdk)?
+        let path = match template.part {
+            Some(part) => part_of(folder, &sdk, part)?,
+            None => sdk,
         };
         Ok(format!("path = {path:?}"))
     };
@@ -87,7 +105,9 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
     let named = |text: &str| text.replace(template.name, &format!("{name:?}"));
     fs::write(source.join("lib.rs"), named(template.source))?;
-    fs::write(folder.join("version-2.rs"), named(template.second_source))?;
+    if let Some(second_source) = template.second_source {
+        fs::write(folder.join("version-2.rs"), named(second_source))?;
+    }
     fs::write(folder.join(".gitignore"), "/target\n")?;
 
     // Write the manifest without dependencies first, so that cargo can tell which workspace the package is in. The
@@ -111,20 +131,23 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, in_memory: bool) -> anyhow::
         None => shared().map(package_in).transpose()?,
     };
     match place {
-        Some(place) => manifest = manifest.replace(template.place, &place),
+        Some(place) => {
+            let copy: PathBuf = [SDK_FOLDER].into_iter().chain(template.part).collect();
+            manifest = manifest.replace(&format!("path = {copy:?}"), &place);
+        }
         None => sdk::write(&folder.join(SDK_FOLDER))?,
     }
     Ok(fs::write(path, manifest)?)
 }
 
-/// Finds the `rkv-tables` crate, which is inside a copy of the SDK but next to the SDK in a checkout. A relative `sdk`
+/// Finds a crate such as `tables`, which is inside a copy of the SDK but next to the SDK in a checkout. A relative `sdk`
 /// is relative to `folder`.
-fn tables_of(folder: &Path, sdk: &Path) -> anyhow::Result<PathBuf> {
-    let mut places = [sdk.join("tables"), sdk.with_file_name("tables")].into_iter();
+fn part_of(folder: &Path, sdk: &Path, part: &str) -> anyhow::Result<PathBuf> {
+    let mut places = [sdk.join(part), sdk.with_file_name(part)].into_iter();
     let found = places.find(|place| folder.join(place).join("Cargo.toml").exists());
     found.with_context(|| {
         format!(
-            "the SDK in {} is older than tables: replace it by the one of a new folder outside of this workspace, or pass \
+            "the SDK in {} is older than {part}: replace it by the one of a new folder outside of this workspace, or pass \
              --memory",
             sdk.display()
         )
@@ -240,13 +263,14 @@ mod tests {
         let outer = fs::canonicalize(outer.path()).expect("a path");
         let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"listed*\"]\n";
         fs::write(outer.join("Cargo.toml"), manifest).expect("writes");
-        for (name, root, in_memory) in [
-            ("listed", outer.clone(), true),
-            ("listed-too", outer.clone(), false),
-            ("other", outer.join("other"), false),
+        for (name, root, kind) in [
+            ("listed", outer.clone(), Kind::Memory),
+            ("listed-too", outer.clone(), Kind::Tables),
+            ("listed-store", outer.clone(), Kind::Store),
+            ("other", outer.join("other"), Kind::Tables),
         ] {
             let folder = outer.join(name);
-            new(&folder, None, in_memory).expect("a new folder");
+            new(&folder, None, kind).expect("a new folder");
             let workspace = Workspace::of(&folder.join("Cargo.toml")).expect("cargo reads it");
             assert_eq!(workspace.workspace_root, root);
             // The SDK must be a copy, because an installed `rkv` has no checkout to refer to.
@@ -258,17 +282,17 @@ mod tests {
 
     #[test]
     fn a_new_folder_resolves_to_the_tested_versions() {
-        for in_memory in [true, false] {
+        for kind in [Kind::Tables, Kind::Memory, Kind::Store] {
             let outer = tempfile::tempdir().expect("a folder");
             let folder = outer.path().join("new");
-            new(&folder, None, in_memory).expect("a new folder");
+            new(&folder, None, kind).expect("a new folder");
             let lock = || fs::read_to_string(folder.join("Cargo.lock")).expect("a lock file");
             let given = lock();
             let mut cargo = Command::new("cargo");
             cargo.args(["update", "--workspace", "--offline", "--quiet"]);
             assert!(cargo.current_dir(&folder).status().unwrap().success());
             let resolved = lock();
-            assert!(resolved.contains("name = \"serde\"") && !resolved.contains("openraft"));
+            assert!(resolved.contains("name = \"wit-bindgen\"") && !resolved.contains("openraft"));
             for checksum in resolved.lines().filter(|it| it.starts_with("checksum")) {
                 assert!(given.contains(checksum), "{checksum} in {resolved}");
             }
@@ -296,7 +320,8 @@ mod tests {
             let code: Vec<&str> = code.collect();
             assert!(code.len() >= 4);
             for block in code {
-                let files = [template.manifest, template.source, template.second_source];
+                let second_source = template.second_source.unwrap_or_default();
+                let files = [template.manifest, template.source, second_source];
                 assert!(files.iter().any(|file| file.contains(block)), "{block}");
             }
         }

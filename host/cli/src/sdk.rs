@@ -10,8 +10,20 @@ use include_dir::{Dir, DirEntry, include_dir};
 pub(crate) const PACKAGE: &str = "rkv-fsm-sdk";
 
 const WORKSPACE: &str = include_str!("../../../Cargo.toml");
-const WIT: &str = include_str!("../../../wit/fsm.wit");
-const STORED_WIT: &str = include_str!("../../../wit/stored/stored.wit");
+
+/// The files of `wit/` that authors need.
+const INTERFACES: [(&str, &[u8]); 4] = [
+    ("fsm.wit", include_bytes!("../../../wit/fsm.wit")),
+    ("kv.proto", include_bytes!("../../../wit/kv.proto")),
+    (
+        "stored/stored.wit",
+        include_bytes!("../../../wit/stored/stored.wit"),
+    ),
+    (
+        "stored/deps/fsm.wasm",
+        include_bytes!("../../../wit/stored/deps/fsm.wasm"),
+    ),
+];
 
 /// The prefix of the WIT paths in the bindings: in a checkout, and in the copy.
 const WIT_PLACES: (&str, &str) = ("\"../../wit", "\"wit");
@@ -25,7 +37,7 @@ struct Package {
     sources: Dir<'static>,
 }
 
-static PACKAGES: [Package; 4] = [
+static PACKAGES: [Package; 6] = [
     Package {
         folder: ".",
         manifest: include_str!("../../../fsm-guest/sdk/Cargo.toml"),
@@ -45,6 +57,16 @@ static PACKAGES: [Package; 4] = [
         folder: "tuple",
         manifest: include_str!("../../../fsm-guest/tuple/Cargo.toml"),
         sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/tuple/src"),
+    },
+    Package {
+        folder: "kv",
+        manifest: include_str!("../../../fsm-guest/kv/Cargo.toml"),
+        sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/kv/src"),
+    },
+    Package {
+        folder: "kv-api",
+        manifest: include_str!("../../../fsm-guest/kv-api/Cargo.toml"),
+        sources: include_dir!("$CARGO_MANIFEST_DIR/../../fsm-guest/kv-api/src"),
     },
 ];
 
@@ -79,15 +101,23 @@ impl Package {
     }
 }
 
+/// Writes a file, and the folders that lead to it.
+fn write_file(folder: &Path, name: &Path, content: &[u8]) -> io::Result<()> {
+    let path: PathBuf = folder.join(name).components().collect();
+    fs::create_dir_all(path.parent().unwrap_or(folder))?;
+    fs::write(path, content)
+}
+
+/// Writes the WIT packages and the store's messages.
+pub(crate) fn write_interfaces(folder: &Path) -> io::Result<()> {
+    let mut files = INTERFACES.iter();
+    files.try_for_each(|(name, content)| write_file(folder, name.as_ref(), content))
+}
+
 /// Writes a copy of the SDK that does not depend on a checkout of rkv.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
-    let write = |name: &Path, text: &str| {
-        let path: PathBuf = folder.join(name).components().collect();
-        fs::create_dir_all(path.parent().unwrap_or(folder))?;
-        fs::write(path, text)
-    };
-    write("wit/fsm.wit".as_ref(), WIT)?;
-    write("wit/stored/stored.wit".as_ref(), STORED_WIT)?;
+    let write = |name: &Path, text: &str| write_file(folder, name, text.as_bytes());
+    write_interfaces(&folder.join("wit"))?;
     let (checkout, copy) = WIT_PLACES;
     for package in &PACKAGES {
         let own = Path::new(package.folder);

@@ -20,9 +20,9 @@ impl Syntax {
     }
 
     /// The command that ships a folder made by `new`.
-    pub(crate) fn ship_new_folder(self, package: &str, folder: &str, is_service: bool) -> String {
+    pub(crate) fn ship_new_folder(self, machine: &str, folder: &str, is_service: bool) -> String {
         match (self, is_service) {
-            (Self::Current, _) => format!("rkv machine ship {package} {folder}"),
+            (Self::Current, _) => format!("rkv machine ship {machine} {folder}"),
             (Self::Fsm, true) => format!("rkv fsm ship {folder}"),
             (Self::Fsm, false) => format!("rkv fsm ship {folder} --machine NAME"),
         }

@@ -4,72 +4,39 @@
 //! that begin with `tenant-1/`. Either number can be left out. A command that would exceed a quota is refused
 //! as a whole.
 //!
-//! The module wraps the bundled store and uses the same map, so the two can replace each other without copying keys.
+//! The module adds rules to the bundled store and uses the same map, so the two can replace each other without copying keys.
 
 mod quotas;
 
-use rkv_fsm::stored::{Map, Portable, StoredMachine};
-use rkv_fsm::{Context, Description, Events, Failure};
-use rkv_kv::{MapRestore, MapSnapshot, StoredStore};
+use rkv_fsm::stored::Map;
+use rkv_fsm::{Context, Failure};
+use rkv_kv::{KeyChange, Rules, StoreWith};
 
 pub use quotas::{BAD_QUOTA, OVER_QUOTA};
 
 rkv_fsm::export_portable!(LimitedStore);
 
 /// The store with quotas.
-#[derive(Debug)]
-pub struct LimitedStore;
+pub type LimitedStore = StoreWith<Quotas>;
 
-impl StoredMachine for LimitedStore {
-    fn describe() -> Description {
-        Description {
-            version: concat!(env!("CARGO_PKG_VERSION"), "-quota").to_owned(),
-            ..StoredStore::describe()
-        }
+/// The rules of [`LimitedStore`].
+#[derive(Debug)]
+pub struct Quotas;
+
+impl Rules for Quotas {
+    const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-quota");
+
+    fn check(map: &mut Map, _: &Context, changes: &[KeyChange]) -> Result<(), Failure> {
+        quotas::update(map, changes)
     }
 
-    fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<(), Failure> {
-        StoredStore::adopt(map, now, before)?;
+    fn expired(map: &mut Map, _: &Context, changes: &[KeyChange]) {
+        quotas::update(map, changes).expect("deleting expired keys exceeds no quota");
+    }
+
+    fn adopt(map: &mut Map, _: &Context) -> Result<(), Failure> {
         // The bundled store does not update the counters while it is active.
         quotas::count_all(map);
         Ok(())
-    }
-
-    fn apply(
-        map: &mut Map,
-        now: &Context,
-        command: Vec<u8>,
-        events: &mut Events,
-    ) -> Result<Vec<u8>, Failure> {
-        let mut changes = Vec::new();
-        let reply =
-            StoredStore::apply_with_changes(map, now, &command, events, Some(&mut changes))?;
-        // After a failure, the host undoes all writes of the command.
-        quotas::update(map, &changes)?;
-        Ok(reply)
-    }
-
-    fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
-        let mut changes = Vec::new();
-        StoredStore::wake_with_changes(map, now, traps, events, Some(&mut changes));
-        quotas::update(map, &changes).expect("deleting expired keys exceeds no quota");
-    }
-
-    fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
-        StoredStore::query(map, now, request)
-    }
-}
-
-/// Lets the module take over from a store that keeps its keys in memory, and hand them back.
-impl Portable for LimitedStore {
-    type Snapshot = MapSnapshot;
-    type Restore = MapRestore;
-
-    fn snapshot(map: &Map) -> MapSnapshot {
-        StoredStore::snapshot(map)
-    }
-
-    fn restore(saved: Description) -> Result<MapRestore, Failure> {
-        StoredStore::restore(saved)
     }
 }

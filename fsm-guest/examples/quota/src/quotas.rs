@@ -39,9 +39,6 @@ pub(crate) fn count_all(map: &mut Map) {
 
 /// Adds the changes of a call to the counters. Fails if the changes exceed a quota.
 pub(crate) fn update(map: &mut Map, changes: &[KeyChange]) -> Result<(), Failure> {
-    if changes.is_empty() {
-        return Ok(());
-    }
     let counters: Vec<_> = map.scan(Span::prefix(COUNTERS)).collect();
     for (counter, bytes) in counters {
         let prefix = &counter[COUNTERS.len()..];

@@ -8,7 +8,9 @@ mod layout;
 mod machine;
 mod record;
 mod room;
+mod rules;
 mod wrapping;
 
 pub use machine::{MapRestore, MapSnapshot, StoredStore};
+pub use rules::{Rules, StoreWith};
 pub use wrapping::KeyChange;

@@ -1,4 +1,4 @@
-//! What a stored machine needs to add its own rules to the store. `examples/quota` shows how.
+//! What a stored machine needs to add its own rules to the store. [`Rules`](super::Rules) builds on it.
 
 use rkv_fsm::stored::{Map, Span};
 

@@ -17,6 +17,14 @@ pub(crate) enum Module {
         #[arg(default_value = ".")]
         source: PathBuf,
     },
+    /// Write the interfaces of modules into a folder, for the tools of any language
+    ///
+    /// FOLDER has the world `fsm` of memory machines, and FOLDER/stored the worlds `stored` and `portable`. FOLDER/kv.proto
+    /// has the messages of the store. Replaces these files if they exist.
+    Wit {
+        /// The folder to write, usually `wit`
+        folder: PathBuf,
+    },
     /// Remove a module from the cluster
     ///
     /// Refused while the module is active in a machine, or a rollback needs it.
@@ -43,6 +51,9 @@ pub(crate) enum SharedModule {
         /// Write the service in TypeScript instead of Rust
         #[arg(long, conflicts_with_all = ["sdk", "memory"])]
         ts: bool,
+        /// Create the bundled key-value store with a rule of your own, for the machine `main`
+        #[arg(long, conflicts_with_all = ["memory", "ts"])]
+        store: bool,
     },
     /// Build a script or a folder, and print the path of the component
     Build {

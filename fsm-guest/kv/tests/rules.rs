@@ -1,0 +1,133 @@
+//! No command gets past the rules of a store.
+
+use rkv_fsm::stored::Map;
+use rkv_fsm::stored::testing::Host;
+use rkv_fsm::testing::context;
+use rkv_fsm::{Context, Failure};
+use rkv_kv::{KeyChange, Rules, StoreWith, StoredStore};
+use rkv_kv_api::command::Kind;
+use rkv_kv_api::etcd::{
+    LeaseGrantRequest, LeaseRevokeRequest, Operation, PutRequest, RequestOp, TxnRequest,
+};
+use rkv_kv_api::{Add, Command, DeletePart, HistoryLimits, Message, PutAll};
+
+const KEY: &[u8] = b"fixed";
+const REFUSED: u32 = 30;
+const LEASE: i64 = 7;
+
+/// [`KEY`] can be created, but not changed or deleted.
+struct Fixed;
+
+impl Rules for Fixed {
+    const VERSION: &str = "1";
+
+    fn check(_: &mut Map, _: &Context, changes: &[KeyChange]) -> Result<(), Failure> {
+        match changes
+            .iter()
+            .any(|it| it.key == KEY && it.len_before.is_some())
+        {
+            true => Err(Failure {
+                code: REFUSED,
+                message: "fixed".to_owned(),
+            }),
+            false => Ok(()),
+        }
+    }
+
+    fn expired(map: &mut Map, _: &Context, changes: &[KeyChange]) {
+        map.set(StoredStore::WRAPPER_PREFIX, &changes[0].key);
+    }
+}
+
+fn run(store: &mut Host<StoreWith<Fixed>>, command: impl Into<Command>) -> Result<(), u32> {
+    let outcome = store.apply(context(1), command.into().encode_to_vec());
+    outcome.response.map(drop).map_err(|failure| failure.code)
+}
+
+fn put(key: &[u8], lease: i64) -> PutRequest {
+    PutRequest {
+        key: key.to_vec(),
+        value: b"1".to_vec(),
+        lease,
+        ..PutRequest::default()
+    }
+}
+
+fn txn(operations: impl IntoIterator<Item = Operation>) -> TxnRequest {
+    let operations = operations
+        .into_iter()
+        .map(|it| RequestOp { request: Some(it) });
+    TxnRequest {
+        success: operations.collect(),
+        ..TxnRequest::default()
+    }
+}
+
+/// The changes come from the history, so the history is as short as it can be.
+fn store() -> Host<StoreWith<Fixed>> {
+    let mut store = Host::new();
+    for kind in [
+        Kind::LimitHistory(HistoryLimits {
+            changes: 1,
+            bytes: 1,
+        }),
+        Kind::Grant(LeaseGrantRequest { ttl: 5, id: LEASE }),
+        Kind::Put(put(KEY, LEASE)),
+    ] {
+        assert_eq!(run(&mut store, kind), Ok(()));
+    }
+    store
+}
+
+#[test]
+fn every_kind_of_write_is_checked_and_undone_as_a_whole() {
+    let mut store = store();
+    let add = Add {
+        key: KEY.to_vec(),
+        delta: 1,
+    };
+    let batch = || [put(b"a", 0), put(KEY, 0), put(b"z", 0)];
+    let part = DeletePart {
+        key: vec![0],
+        range_end: vec![0],
+        max_revision: i64::MAX,
+        max_keys: 10,
+    };
+    let before = store.snapshot(1 << 20);
+    for command in [
+        Command::put(KEY, "2"),
+        Command::delete(KEY),
+        Kind::Add(add.clone()).into(),
+        Kind::PutAll(PutAll {
+            puts: batch().into(),
+        })
+        .into(),
+        Kind::Txn(txn(batch().map(Operation::Put))).into(),
+        Kind::Txn(txn([Operation::Txn(txn([Operation::Add(add)]))])).into(),
+        Kind::DeletePart(part).into(),
+        Kind::Revoke(LeaseRevokeRequest { id: LEASE }).into(),
+    ] {
+        assert_eq!(
+            run(&mut store, command.clone()),
+            Err(REFUSED),
+            "{command:?}"
+        );
+        assert_eq!(store.snapshot(1 << 20), before);
+    }
+    assert_eq!(run(&mut store, Command::put("other", "1")), Ok(()));
+}
+
+#[test]
+fn a_lease_expires_and_the_rules_are_told() {
+    let mut store = store();
+    let steady_ms = store.wake_ms().expect("the end of the lease");
+    store.tick(Context {
+        steady_ms,
+        ..context(2)
+    });
+    assert_eq!(StoredStore::value(store.map(), KEY), None);
+    assert_eq!(
+        store.map().get(StoredStore::WRAPPER_PREFIX),
+        Some(KEY.to_vec())
+    );
+}
