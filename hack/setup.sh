@@ -2,7 +2,7 @@
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
 # Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --lint | --console | --kubernetes | --helm | --bench]
 # --all installs what `hack/test.sh --all` needs, and lists it first.
-# --guests installs tools for hack/guests.sh: state machines in C and Python.
+# --guests installs tools for hack/guests.sh: state machines in C, Python, JavaScript, Go, and Rust with WASI.
 # --metrics installs Prometheus for tests, without starting it.
 # --etcd installs etcd, its command line, and what its published clients need, for tests.
 # --patroni installs PostgreSQL and Patroni for hack/patroni.py, without starting them.
@@ -137,6 +137,22 @@ install_python() {
   fi
 }
 
+install_guests() {
+  local go=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/go target
+  install_python
+  has npm || apt_install "Node and npm" nodejs npm
+  for target in wasm32-wasip1 wasm32-wasip2; do
+    [[ ! -d "$(rustc --print sysroot)/lib/rustlib/$target/lib" ]] || continue
+    say "target $target: rustup target add"
+    rustup --quiet target add "$target" || fail "target $target: rustup could not add it; add it to your toolchain"
+  done
+  # Go exports functions from version 1.24 on, and Debian 12 has 1.19.
+  [[ ! -x $go/bin/go ]] || return 0
+  has micromamba || fail "Go: install micromamba, or unpack Go 1.24 or newer so that $go/bin/go exists"
+  say "Go: installing from conda-forge"
+  micromamba create --quiet --yes --prefix "$go" --override-channels --channel conda-forge go-nocgo=1.26.3
+}
+
 install_metrics() {
   if has prometheus && has promtool; then
     return
@@ -224,7 +240,7 @@ install_for_all_tests() {
 
 install_all() {
   local missing
-  say "tests download their tools from PyPI and crates.io into the target folder"
+  say "tests download their tools from PyPI, npm and crates.io into the target folder"
   missing=$(only_list=true install_for_all_tests)
   if [[ -n $missing ]]; then
     say "these Debian packages are installed now, as root. Their services are not started:"$'
@@ -234,6 +250,7 @@ install_all() {
     [[ -z $missing ]] || fail "programs of these packages are still not on the PATH:"$'
 '"$missing"
   fi
+  install_guests
   install_routines
   install_console
   install_helm
@@ -246,11 +263,11 @@ install_lint() {
   has c++ || apt_install "C++ compiler for libFuzzer" g++
   # In a folder of their own: Debian's Python does not let pip install programs.
   local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/lint
-  if [[ ! -x $place/bin/ruff || ! -x $place/bin/mypy ]]; then
+  if [[ ! -x $place/bin/ruff || ! -x $place/bin/mypy || ! -x $place/bin/componentize-py ]]; then
     install_python
-    say "ruff and mypy: installing with pip"
+    say "ruff, mypy and componentize-py: installing with pip"
     python3 -m venv "$place"
-    "$place/bin/pip" --quiet --disable-pip-version-check install "ruff==0.14.*" "mypy==1.18.*"
+    "$place/bin/pip" --quiet --disable-pip-version-check install "ruff==0.14.*" "mypy==1.18.*" componentize-py==0.25.1
   fi
 }
 
@@ -345,7 +362,7 @@ case "$*" in
   install_target
   ;;
 --all) install_all ;;
---guests) install_python ;;
+--guests) install_guests ;;
 --metrics) install_metrics ;;
 --etcd) install_etcd ;;
 --patroni) install_patroni ;;

@@ -1,6 +1,7 @@
 //! What the documentation shows, as it is written there.
 
 mod links;
+mod own_module;
 
 use rkv_tests::SteadyCluster;
 

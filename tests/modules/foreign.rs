@@ -40,7 +40,7 @@ async fn activate(client: &Client, module: &str, parameters: &str) {
 
 /// Uploads a module that takes longer to compile than the request timeout. The node continues to
 /// compile it, so a repeated upload succeeds.
-async fn upload_large(cluster: &mut Cluster, bytes: Bytes) -> ModuleView {
+pub(crate) async fn upload_large(cluster: &mut Cluster, bytes: Bytes) -> ModuleView {
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     let view: ModuleView = until("the module is uploaded", COMPILE_TIMEOUT, async || {

@@ -198,7 +198,11 @@ fn compile(name: &str, component: &[u8]) -> Result<()> {
     let cache = components().join("native").join(name);
     let engine = Engine::new(Some(cache.clone()))?;
     let before = files(&cache)?;
-    engine.load(component, MAX_MODULE_BYTES)?;
+    // A test uploads a core module as it is, and the node wraps it.
+    let wrapped =
+        rkv_guest_build::is_core_module(component).then(|| rkv_guest_build::wrap(component));
+    let wrapped = wrapped.transpose().map_err(Error::msg)?;
+    engine.load(wrapped.as_deref().unwrap_or(component), MAX_MODULE_BYTES)?;
     if files(&cache)?.len() > before.len() {
         before.iter().try_for_each(fs::remove_file)?;
     }

@@ -1,0 +1,3 @@
+module example/map
+
+go 1.24
