@@ -124,22 +124,24 @@ async fn query_does_not_run_a_command_of_a_service() {
     assert!(said(&nodes, &mine, 0).await.contains("A1"));
 }
 
-/// Another activation would replace the rollback state.
 #[tokio::test]
 async fn shipping_the_active_module_again_changes_nothing() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
     let ship = ["machine", "ship", "shop", &seats, "--unchecked"];
-    let has_rollback_state = async || {
+    let active = async || {
         let status = said(&nodes, &["machine", "status", "shop", "-o", "json"], 0).await;
-        !serde_json::from_str::<Value>(&status).expect("JSON")["previous"].is_null()
+        let status: Value = serde_json::from_str(&status).expect("JSON");
+        assert_eq!(status["previous"], Value::Null);
+        status["active"].clone()
     };
     said(&nodes, &ship, 0).await;
+    let first = active().await;
     said(&nodes, &ship, 0).await;
-    assert!(!has_rollback_state().await);
+    assert_eq!(active().await, first);
     said(&nodes, &[&ship[..], &["--quota-mb", "9"]].concat(), 0).await;
-    assert!(has_rollback_state().await);
+    assert_ne!(active().await, first);
 }
 
 #[tokio::test]

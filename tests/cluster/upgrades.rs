@@ -91,7 +91,7 @@ async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     for _ in 0..5 {
         clients.progress().await;
     }
-    wait_for_log_version(&mut cluster, 11).await;
+    wait_for_log_version(&mut cluster, 12).await;
     cluster.client(old).get("/health").await.expect(200);
 
     cluster.node_mut(old).stop().await;

@@ -57,7 +57,7 @@ const SCRIPTS: [&str; 8] = [
 ];
 
 /// Components that also exist as `next-{name}`, with an empty custom section that gives them another id.
-const WITH_NEXT: [&str; 3] = ["store", "rkv-faulty", "rkv-rows-stored"];
+const WITH_NEXT: [&str; 4] = ["store", "rkv-faulty", "rkv-post", "rkv-rows-stored"];
 
 /// Builds and compiles the state machines that tests use
 #[derive(Debug, Parser)]

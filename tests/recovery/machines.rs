@@ -173,9 +173,9 @@ async fn a_deleted_module_stays_as_long_as_a_replay_needs_it() {
         upload(&client, "rkv-faulty-next").await,
     );
     client.post("/machines/x/apply", "add").await.expect(200);
-    for _ in 0..2 {
+    for module in [upload(&client, "next-rkv-faulty").await, next] {
         // A short id will do.
-        let activate = format!("/machines/x/activate?module={}", &next[..12]);
+        let activate = format!("/machines/x/activate?module={}", &module[..12]);
         client.post_ok(&activate, "").await;
     }
     client
@@ -300,7 +300,7 @@ async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
             .follow(Method::POST, "/upgrade", "")
             .await
             .expect(200);
-        assert_eq!(finished.json::<Value>(), json!({"log_version": 11}));
+        assert_eq!(finished.json::<Value>(), json!({"log_version": 12}));
     }
     assert_eq!(
         summary(&restored(&client).await.client(1), "x").await,

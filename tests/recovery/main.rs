@@ -4,6 +4,7 @@ mod backup;
 mod end_users;
 mod files;
 mod formats;
+mod last_copy;
 mod machines;
 mod maps;
 mod modules;

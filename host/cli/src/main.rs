@@ -168,7 +168,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Txn { file } => keys::txn(&client, output, &file).await,
         Command::Lock(hold) | Command::Elect(hold) => held::run(&client, hold).await,
         Command::Lease(lease) => lease::run(&client, output, lease).await,
-        Command::Export { prefix } => transfer::export(&client, &prefix).await,
+        Command::Export { prefix, previous } => transfer::export(&client, &prefix, previous).await,
         Command::Import { from: None, file } => transfer::import(&client, output, &file).await,
         Command::Import {
             from: Some(node), ..

@@ -323,7 +323,23 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn listing(&self, prefix: &str) -> Result<Listing, Error> {
-        let target = format!("/keys?values=true&prefix={}", encoded(prefix));
+        self.listing_of(format!("/keys?values=true&prefix={}", encoded(prefix)))
+            .await
+    }
+
+    /// As [`listing`](Self::listing), but of the store's rollback state. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`]. The status is 409 without a rollback state, and 404 from an older node.
+    pub async fn previous_listing(&self, prefix: &str) -> Result<Listing, Error> {
+        self.listing_of(format!(
+            "/machines/main/previous/keys?prefix={}",
+            encoded(prefix)
+        ))
+        .await
+    }
+
+    async fn listing_of(&self, target: String) -> Result<Listing, Error> {
         let call = Call::stream(target).header(header::ACCEPT.as_str(), "application/x-ndjson");
         Ok(Listing {
             answer: self.call(call, Repeat::Read).await?,
@@ -386,6 +402,24 @@ impl Listing {
     /// # Errors
     /// If the response ends early, or stalls for longer than the client's timeout.
     pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
+        self.next_as().await
+    }
+
+    /// As [`next`](Self::next), with the seconds that the key's lease has left. Only a listing of the rollback state has them.
+    ///
+    /// # Errors
+    /// As [`next`](Self::next).
+    pub async fn next_with_ttl(&mut self) -> Result<Option<(KeyValue, Option<u64>)>, Error> {
+        #[derive(Deserialize)]
+        struct Line {
+            #[serde(flatten)]
+            kv: KeyValue,
+            ttl: Option<u64>,
+        }
+        Ok(self.next_as().await?.map(|it: Line| (it.kv, it.ttl)))
+    }
+
+    async fn next_as<T: serde::de::DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
         while self.revision.is_none() {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.received.drain(..=end).collect();

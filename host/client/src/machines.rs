@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use http::Method;
 use serde::{Deserialize, Serialize};
 
-use crate::call::Repeat;
 use crate::keys::encoded;
 use crate::machine::Switched;
 use crate::stored::MapSize;
-use crate::transport::Call;
+use crate::switch::Discarded;
 use crate::{Client, Error};
 
 /// The name of the machine that every cluster has. It runs the key-value store, unless another module replaces the
@@ -116,8 +114,16 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn remove_machine(&self, name: &str) -> Result<(), Error> {
-        let call = Call::new(Method::DELETE, format!("/machines/{}", encoded(name)));
-        self.call(call, Repeat::Unsafe).await.map(drop)
+        self.remove_machine_with(name, false).await.map(drop)
+    }
+
+    /// As [`remove_machine`](Self::remove_machine). With `force`, the nodes keep no backup of the state.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn remove_machine_with(&self, name: &str, force: bool) -> Result<Discarded, Error> {
+        self.discard(format!("/machines/{}", encoded(name)), force)
+            .await
     }
 
     /// The path of the state machine that this client is for. Older nodes know only `/fsm`.

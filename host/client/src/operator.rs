@@ -396,10 +396,22 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn export_rows(&self, table: Option<&str>) -> Result<Export, Error> {
+        self.export_of("export", table).await
+    }
+
+    /// As [`export_rows`](Self::export_rows), but of the rollback state.
+    ///
+    /// # Errors
+    /// See [`Error`]. The status is 409 without a rollback state, and 404 from an older node.
+    pub async fn export_previous_rows(&self, table: Option<&str>) -> Result<Export, Error> {
+        self.export_of("previous/export", table).await
+    }
+
+    async fn export_of(&self, route: &str, table: Option<&str>) -> Result<Export, Error> {
         let table = table
             .map(|it| format!("?table={}", encoded(it)))
             .unwrap_or_default();
-        let call = Call::stream(self.named(&format!("export{table}")));
+        let call = Call::stream(self.named(&format!("{route}{table}")));
         Ok(Export {
             answer: self.call(call, Repeat::Read).await?,
             timeout: self.timeout,

@@ -48,7 +48,7 @@ impl Options {
         Self { quota_mb, ..self }
     }
 
-    /// Accepts more memory than the smallest node can give, and a reset whose old state cannot be kept.
+    /// Accepts more memory than the smallest node can give, and discards the last copy of a state without a backup.
     #[must_use]
     pub fn force(self, force: bool) -> Self {
         Self { force, ..self }
@@ -95,6 +95,9 @@ pub struct Activated {
     /// What is active now.
     #[serde(flatten)]
     pub switched: Switched,
+    /// The backup that has a state of which the switch has discarded the last copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<KeptBackup>,
     /// Human-readable warnings, such as that the memory limits add up to more than a node has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -107,12 +110,46 @@ pub struct Activated {
 pub struct Overview {
     /// `None` until a module is activated.
     pub active: Option<Activation>,
-    /// The earlier modules, oldest first. A rollback returns to the last one.
+    /// The earlier modules, oldest first. A change of limits counts as an activation.
     pub history: Vec<Activation>,
     /// The rollback state: the state from before the last activation, if it was kept.
     pub previous: Option<Kept>,
     /// The compilation status of the uploaded modules on each member.
     pub nodes: Vec<Compiled>,
+    /// The backups that nodes keep of discarded states of this machine, oldest first.
+    pub backups: Vec<KeptBackup>,
+}
+
+impl Overview {
+    /// The module of a plain rollback: the newest one that is not active.
+    pub fn earlier(&self) -> Option<&Activation> {
+        let active = &self.active.as_ref()?.module;
+        self.history.iter().rfind(|it| it.module != *active)
+    }
+}
+
+/// A backup that the nodes have written before a request discarded the last copy of a state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct KeptBackup {
+    /// The name of the file in the folder `kept` of a data directory.
+    pub file: String,
+    /// The nodes that have the file.
+    pub nodes: Vec<u64>,
+    /// When the first node deletes the file, in ms since 1970.
+    pub until_ms: u64,
+}
+
+/// The result of deleting a machine or a rollback state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Discarded {
+    /// The backup that has the state, if that was its last copy.
+    pub backup: Option<KeptBackup>,
+    /// Human-readable notes, such as where that backup is.
+    pub warnings: Vec<String>,
 }
 
 /// The modules on one node, by their sha256.
@@ -149,7 +186,7 @@ pub struct Activation {
     pub description: Description,
 }
 
-/// A rollback state. The next activation drops it.
+/// A rollback state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -189,7 +226,7 @@ impl Client {
         self.get_json(&self.path()).await
     }
 
-    /// Activates a module, at the same log index on every node. This drops the rollback state, [`Overview::previous`].
+    /// Activates a module, at the same log index on every node. Another module replaces the rollback state, [`Overview::previous`].
     ///
     /// # Errors
     /// See [`Error`]. The outcome can be unknown: [`overview`](Self::overview) tells which module is active.
@@ -304,8 +341,12 @@ impl Client {
             done => return done,
         };
         // After a reset, the same module can be on both sides of the rollback.
-        let intended = match (&seen.active, seen.history.last()) {
-            (Some(active), Some(before)) if active.module != before.module => &before.module,
+        let intended = match with_previous_state {
+            true => seen.previous.as_ref().map(|it| &it.module),
+            false => seen.earlier().map(|it| &it.module),
+        };
+        let intended = match (&seen.active, intended) {
+            (Some(active), Some(intended)) if active.module != *intended => intended,
             _ => return Err(unknown),
         };
         while !self.is_single_round && Instant::now() + PAUSE < deadline {
@@ -339,8 +380,26 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn drop_previous(&self) -> Result<(), Error> {
-        let call = Call::new(Method::DELETE, self.route("previous"));
-        self.call(call, Repeat::Unsafe).await.map(drop)
+        self.drop_previous_with(false).await.map(drop)
+    }
+
+    /// As [`drop_previous`](Self::drop_previous). With `force`, the nodes keep no backup of a last copy.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn drop_previous_with(&self, force: bool) -> Result<Discarded, Error> {
+        self.discard(self.route("previous"), force).await
+    }
+
+    pub(crate) async fn discard(&self, path: String, force: bool) -> Result<Discarded, Error> {
+        let target = if force { path + "?force=true" } else { path };
+        // A backup may come first, so wait for as long as for a compiler.
+        let call = Call::new(Method::DELETE, target).compiling();
+        let answer = self.call(call, Repeat::Unsafe).await?;
+        match answer.body.is_empty() {
+            true => Ok(Discarded::default()),
+            false => answer.json(),
+        }
     }
 
     async fn switch(&self, method: Method, target: String) -> Result<Activated, Error> {
@@ -364,6 +423,7 @@ fn found(active: Activation, restored: Option<&Kept>) -> Activated {
             index: Some(active.since),
             dropped_commands: restored.map_or(0, |kept| kept.commands_since),
         },
+        backup: None,
         warnings: Vec::new(),
     }
 }

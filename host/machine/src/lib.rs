@@ -37,16 +37,17 @@ mod meta;
 mod raft_state_machine;
 mod registry;
 mod rollback_plan;
+mod rollback_reader;
 mod snapshot;
 
-pub use apply::{Answers, Quarantine, QueryError, meta_of_map};
+pub use apply::{Answers, LAST_COPY, Quarantine, QueryError, meta_of_map};
 pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
 pub use dispatch::{Cluster, Machines, Pace};
 pub use dry_run::{
     Candidate, Comparison, Difference, Differing, DryRun, Extent, FunctionReport, Ground,
-    Objection, PartReport, PartResult, StoreReport, StoreTrial, WayBack,
+    Objection, PartReport, PartResult, StoreReport, StoreTrial, WayBackReport,
 };
 pub use error::MachineError;
 pub use events::{
@@ -57,10 +58,11 @@ pub use handle::{
     Divergence, MachineHandle, MachineStatus, MapStatus, Pairs, Responder, Subject, View,
 };
 pub use live::{LiveError, LiveQuery, LiveResult, LiveTotals, MAX_LIVE_BYTES, Source};
-pub use meta::{ActiveModule, Header, MAX_KEYS, MachineMeta, Previous};
+pub use meta::{ActiveModule, Fate, Header, MAX_KEYS, MachineMeta, Previous, WayBack};
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
 pub use rollback_plan::RollbackPlan;
+pub use rollback_reader::RollbackReader;
 pub use snapshot::{
     Actions, Backup, BackupError, BackupPairs, FirstSnapshot, MainState, Observed, Policy,
     Progress, Provenance, Purpose, SnapshotJob,

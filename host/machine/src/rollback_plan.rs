@@ -1,10 +1,10 @@
 //! Tells what a return to the rollback state would discard. Runs no module, and changes nothing.
 
-use rkv_map::{Import, Map, Maps, View};
+use rkv_map::{Import, Map, Maps};
 use rkv_schema::{Service, Setback};
 use serde::Serialize;
 
-use crate::apply::Fresh;
+use crate::apply::{Fresh, MachineContext, rollback_state};
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 
@@ -61,48 +61,36 @@ impl MachineHandle {
     async fn compare_with_rollback_state(&self) -> Result<Setback, String> {
         let fresh = self.call(|machine| machine.freeze()?.fresh).await;
         let fresh = fresh.map_err(|error| error.to_string())?;
-        let compared = on_thread(move || Ok(compare(&fresh).map_err(|error| error.to_string())));
+        let context = self.0.context.clone();
+        let compared =
+            on_thread(move || Ok(compare(&context, &fresh).map_err(|error| error.to_string())));
         compared.await.map_err(|error| error.to_string())?
     }
 }
 
-fn compare(fresh: &Fresh) -> Result<Setback, Box<dyn std::error::Error>> {
+fn compare(context: &MachineContext, fresh: &Fresh) -> Result<Setback, Box<dyn std::error::Error>> {
     const CHANGED: &str = "the machine has just changed: ask again";
     let (setup, frozen) = fresh.state.as_ref().ok_or(CHANGED)?;
     let present = frozen.map().ok_or(CHANGED)?;
     let previous = fresh.meta.previous.as_ref().ok_or(CHANGED)?;
-    let kept = if previous.is_in_map {
-        gone_back(&present)?.ok_or(CHANGED)?
-    } else {
-        let saved = fresh.previous.as_ref();
-        let saved = saved.ok_or(MachineError::NoPrevious(previous.until))?;
-        match saved.map() {
-            Some((view, _)) => Map::from(view),
-            None if saved.bytes() > MAX_COPIED_BYTES => {
-                return Err("the rollback state has more than 256 MiB".into());
+    let data = (Some(present.clone()), fresh.previous.clone());
+    let saved = rollback_state(context, previous, data)?;
+    let saved = saved.ok_or(MachineError::NoPrevious(previous.until))?;
+    let kept = match saved.map() {
+        Some((view, _)) => Map::from(view),
+        None if saved.bytes() > MAX_COPIED_BYTES => {
+            return Err("the rollback state has more than 256 MiB".into());
+        }
+        None => {
+            let mut import = Import::new(Maps::scratch(setup.scratch.as_deref())?);
+            for chunk in saved.chunks() {
+                import.write(&chunk?)?;
             }
-            None => {
-                let mut import = Import::new(Maps::scratch(setup.scratch.as_deref())?);
-                for chunk in saved.chunks() {
-                    import.write(&chunk?)?;
-                }
-                import.finish()?
-            }
+            import.finish()?
         }
     };
     let (present, earlier) = (Service::open(present)?, Service::open(kept.view())?);
     let is_ancestor = fresh.meta.state_since < previous.until;
     let compared = Setback::between(&present, &earlier, fresh.meta.time, is_ancestor);
     Ok(compared?)
-}
-
-/// A copy of a map at its rollback state. The old values are in memory, and the map limits their size.
-fn gone_back(present: &View) -> Result<Option<Map>, MachineError> {
-    let Some(rollback) = present.stats().rollback else {
-        return Ok(None);
-    };
-    let mut map = Map::from(present.clone());
-    map.drop_rollback_state();
-    map.go_back(rollback)?;
-    Ok(Some(map))
 }

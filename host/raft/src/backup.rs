@@ -71,7 +71,7 @@ enum Content {
 /// Writes backups.
 #[derive(Debug, Clone)]
 pub struct Backups {
-    pub(super) node: Arc<RaftNode>,
+    pub(crate) node: Arc<RaftNode>,
     pub(super) catch_up: CatchUp,
 }
 
@@ -82,13 +82,14 @@ impl Backups {
     /// # Errors
     /// Why no backup was written.
     pub async fn write(&self, is_stale: bool) -> Result<BackupFile, BackupError> {
-        self.after_other_work(|| self.try_write(is_stale)).await
+        let (file, cluster) = self.after_other_work(|| self.try_write(is_stale)).await?;
+        Ok(BackupFile::of(file, cluster))
     }
 
     /// Repeats `write` while it lacks the space that a snapshot for a peer or the shrinking of a map may soon free.
-    async fn after_other_work<F>(&self, write: impl Fn() -> F) -> Result<BackupFile, BackupError>
+    async fn after_other_work<T, F>(&self, write: impl Fn() -> F) -> Result<T, BackupError>
     where
-        F: Future<Output = Result<BackupFile, BackupError>>,
+        F: Future<Output = Result<T, BackupError>>,
     {
         let (node, started) = (&self.node, Instant::now());
         let is_busy =
@@ -107,7 +108,13 @@ impl Backups {
         }
     }
 
-    async fn try_write(&self, is_stale: bool) -> Result<BackupFile, BackupError> {
+    /// As [`Self::write`], for a backup that stays on this node.
+    pub(crate) async fn snapshot(&self) -> Result<SnapshotFile, BackupError> {
+        let written = self.after_other_work(|| self.try_write(false)).await;
+        written.map(|(file, _)| file)
+    }
+
+    async fn try_write(&self, is_stale: bool) -> Result<(SnapshotFile, ClusterId), BackupError> {
         if !is_stale {
             self.catch_up.wait().await?;
         }
@@ -115,7 +122,25 @@ impl Backups {
         let (cluster, purpose) = (provenance.cluster, Purpose::Copy(Some(provenance)));
         let file = self.node.machines.write_snapshot(purpose).await?;
         tracing::info!(backup = %file.id(), "wrote a backup");
-        Ok(BackupFile::of(file, cluster))
+        Ok((file, cluster))
+    }
+
+    /// The name of the newest backup that this node keeps because of `machine`.
+    pub fn newest_kept(&self, machine: &str) -> Option<String> {
+        let mut all = self.node.kept.list().into_iter();
+        all.rfind(|it| it.machine == machine).map(|it| it.name)
+    }
+
+    /// Opens a backup that this node has kept. `None` if it has none of that name.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub async fn kept(&self, name: String) -> Result<Option<BackupFile>, BackupError> {
+        let (kept, cluster) = (self.node.kept.clone(), self.provenance()?.cluster);
+        let opened = tokio::task::spawn_blocking(move || kept.open(&name)).await;
+        let opened = opened.map_err(|panic| MachineError::Fault(panic.to_string()))?;
+        let file = opened.map_err(MachineError::from)?;
+        Ok(file.map(|file| BackupFile::of(file, cluster)))
     }
 
     /// Writes a snapshot that etcd can restore, and that also contains a backup. Like etcd, falls back to this node's own

@@ -10,6 +10,7 @@ use crate::machines::{
 };
 use crate::members::{Elections, LeadershipTransfer, Members};
 use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
+use crate::safekeeping::Safekeeping;
 use crate::status::Status;
 use parking_lot::Mutex;
 use rkv_auth::Auth;
@@ -56,7 +57,17 @@ impl Consensus {
             contacts: Arc::default(),
             server: Arc::default(),
         };
+        let backups = Backups {
+            node: node.clone(),
+            catch_up: catch_up.clone(),
+        };
+        let safekeeping = Safekeeping::new(backups.clone());
+        node.tasks
+            .spawn("kept backups", safekeeping.clone().sweep());
+        node.tasks
+            .spawn("expiring states", safekeeping.clone().keep_expiring());
         let shared = Shared {
+            safekeeping,
             node: node.clone(),
             status: status.clone(),
             leadership: leadership.clone(),
@@ -78,10 +89,7 @@ impl Consensus {
                 node: node.clone(),
                 leadership: leadership.clone(),
             },
-            backups: Backups {
-                node: node.clone(),
-                catch_up: catch_up.clone(),
-            },
+            backups,
             node,
             leadership,
             status,
@@ -167,6 +175,7 @@ impl Consensus {
                     module,
                     index: Some(active.since),
                     dropped_commands: 0,
+                    backup: None,
                     warnings: Vec::new(),
                 };
                 Ok((switched, false))
@@ -178,12 +187,8 @@ impl Consensus {
         }
     }
 
-    /// Removes a state machine with its state.
-    pub async fn remove_machine(&self, name: &MachineName) -> Result<(), ModuleCallError> {
-        self.node.expect_leader()?;
-        let machine = name.clone();
-        carry_out(&self.node, Proposal::RemoveMachine { machine }).await?;
-        Ok(())
+    pub(crate) fn safekeeping(&self) -> &Safekeeping {
+        &self.shared.safekeeping
     }
 
     /// The state machines of this node whose state is wrong or missing.

@@ -23,20 +23,22 @@ mod members;
 mod module_log;
 mod node;
 mod peers;
+mod safekeeping;
 mod serve;
 mod status;
 
 pub use backup::{BackupError, BackupFile, Backups};
 pub use base::{
-    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, Leadership, Local,
-    MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Role, Security,
+    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
+    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Role, Security,
     ServerStatus, Serving, SetBack, serve_in_rounds,
 };
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};
 pub use machines::{
     ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
-    QUOTA_FLAG, RaftMachine, Reads, StartWith, Switched, largest_quota, quota_for_memory,
+    QUOTA_FLAG, RaftMachine, Reads, RollbackRequest, StartWith, Switched, largest_quota,
+    quota_for_memory,
 };
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;
@@ -44,13 +46,14 @@ pub use node::{Checkpoints, NodeParts, RaftNode, ReadError, start};
 #[doc(hidden)]
 pub use peers::fuzz;
 pub use peers::{History, Network};
+pub use safekeeping::KeptCopy;
 pub use serve::serve;
 pub use status::{Check, Condition, Outage, ServerReport, Status};
 
-pub use rkv_machine::RollbackPlan;
 pub use rkv_machine::{
     ActiveModule, CallTotals, Cluster, DryRun, EmittedEvent, EventId, EventNews, EventReader,
     Events, EventsGone, Extent, Ground, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS,
     MAX_LIVE_BYTES, MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Source,
     Subscription,
 };
+pub use rkv_machine::{RollbackPlan, RollbackReader};

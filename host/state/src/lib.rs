@@ -37,8 +37,8 @@ pub use rkv_schema::EXCEPTION;
 pub use sandbox::Sandbox;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
-    Call, CallTotals, Calls, Effects, ROLLBACK_MS, Recording, Step, Stored, Switch, frozen_map,
-    read_portable,
+    Call, CallTotals, Calls, Effects, Keeps, ROLLBACK_MS, Recording, Step, Stored, Switch,
+    frozen_map, read_portable,
 };
 
 /// A module with its state. Must not be used after a method has returned an error.

@@ -141,7 +141,13 @@ impl DataDir {
             self.snapshots(),
             self.modules(),
             self.cache(),
+            self.kept(),
         ]
+    }
+
+    /// The folder of [`KeptBackups`](crate::KeptBackups). It exists only once the node has kept a backup.
+    pub(super) fn kept(&self) -> PathBuf {
+        self.path.join("kept")
     }
 
     /// The directory itself.

@@ -26,6 +26,7 @@ mod files;
 mod force_new_cluster;
 mod identity;
 mod inspection;
+mod kept_backups;
 mod log;
 mod machine_folders;
 #[cfg(test)]
@@ -50,6 +51,7 @@ pub use error::StorageError;
 pub use force_new_cluster::{NewCluster, force_new_cluster};
 pub use identity::{Identity, Origin, random_bytes, random_secret};
 pub use inspection::{Inspection, LogSummary};
+pub use kept_backups::{KEPT_FOR, KeptBackups, KeptFile};
 pub use log::{LogFile, LogLimits, LogStore, Pages, PurgeFloor, WriterStats};
 pub use machine_folders::MachineFolders;
 pub use markers::{Markers, Recorded, SetBack};

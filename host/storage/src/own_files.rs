@@ -14,6 +14,7 @@ pub(crate) enum Place {
     Snapshots,
     Modules,
     Maps,
+    Kept,
     /// The parent of the folders of state machines.
     Machines,
     /// The folder of one state machine.
@@ -21,7 +22,8 @@ pub(crate) enum Place {
 }
 
 impl Place {
-    /// `#` stands for a decimal number, `%` for a log index or term of 20 digits, and `*` for a sha256.
+    /// `#` stands for a decimal number, `%` for a log index or term of 20 digits, `*` for a sha256, and `@` for the
+    /// name of a machine.
     fn file_patterns(self) -> &'static [&'static str] {
         match self {
             Self::Top => &[
@@ -51,6 +53,7 @@ impl Place {
             ],
             Self::Modules => &["*.wasm", "*.#.tmp"],
             Self::Machine => &["crashes", "%.previous", "%.#.tmp"],
+            Self::Kept => &["#-@.rkv", "#-@.tmp"],
             Self::Maps | Self::Machines => &[],
         }
     }
@@ -64,6 +67,7 @@ impl Place {
                 "machines",
                 "cache",
                 "client",
+                "kept",
             ],
             Self::Machines => &["#"],
             _ => &[],
@@ -128,6 +132,8 @@ fn matches(pattern: &str, name: &str) -> bool {
             '#' => (10, 1..=20),
             '%' => (10, 20..=20),
             '*' => (16, 64..=64),
+            // A name may contain dots, so it ends at the extension.
+            '@' => return rest.rfind('.').map(|at| &rest[at..]),
             literal => return rest.strip_prefix(literal),
         };
         let after = rest.trim_start_matches(|it: char| it.is_digit(radix));

@@ -151,6 +151,8 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
             Some("maps") => found.extend(Place::Maps.list(entry)?),
             // These folders may stay: a node checks their content before it uses it.
             Some("cache" | "machines") => {}
+            // The restore may be of one of these backups.
+            Some("kept") => {}
             Some("log.wal" | "log.tmp") if unfinished => found.push(entry.clone()),
             _ => return Err(not_empty(path, entry)),
         }

@@ -10,6 +10,9 @@ use serde::Serialize;
 /// The number of messages that are kept. At up to 4 KiB each, they take at most 4 MiB.
 const MAX_KEPT: usize = 1_000;
 
+/// The beginning of the host's message about a trap, which has the backtrace.
+pub(crate) const TRAP: &str = "trap: ";
+
 /// A message of a module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Message {
@@ -24,6 +27,13 @@ pub struct Message {
     pub module: ModuleId,
     /// The text of the message.
     pub text: String,
+}
+
+impl Message {
+    /// Whether the module has logged an error, such as the message of a panic.
+    pub fn is_own_error(&self) -> bool {
+        self.level == "error" && !self.text.starts_with(TRAP)
+    }
 }
 
 /// The newest messages. Clones share them.

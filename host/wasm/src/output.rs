@@ -4,7 +4,7 @@
 use rkv_types::ModuleId;
 use wasmtime::WasmBacktrace;
 
-use crate::messages::Messages;
+use crate::messages::{Messages, TRAP};
 use crate::trap::shorten;
 
 /// The number of messages that a module may log during one call. More are dropped.
@@ -127,7 +127,7 @@ impl Output {
         if let text @ [_, ..] = errors.trim_ascii() {
             self.add(ERROR, shorten(&String::from_utf8_lossy(text), TRAP_BYTES));
         }
-        let mut text = reason.to_string();
+        let mut text = format!("{TRAP}{reason}");
         // The host interrupts a call that breaks a rule of the map, and the reason names that rule.
         if error.downcast_ref() != Some(&wasmtime::Trap::Interrupt) {
             text = format!("{text}: {}", error.root_cause());
@@ -209,6 +209,6 @@ mod tests {
         };
         assert_eq!(found.len(), MESSAGES_PER_CALL as usize + 2);
         assert!(*level == "error" && message.ends_with("\nKeyError: 'a'"));
-        assert_eq!(trap, "it failed: unreachable");
+        assert_eq!(trap, "trap: it failed: unreachable");
     }
 }

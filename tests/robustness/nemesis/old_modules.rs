@@ -1,7 +1,7 @@
 //! Deletes modules while the log still contains commands that they have run.
 
 use reqwest::Method;
-use rkv_tests::Outcome;
+use rkv_tests::{Outcome, guest};
 use serde::Deserialize;
 
 use super::{LIMITS, Nemesis};
@@ -31,13 +31,14 @@ impl Nemesis {
     /// Returns `None` if a step fails, which is then recorded as a violation.
     async fn outlive_module(&mut self) -> Option<()> {
         let old = self.upload(guests::faulty_next()).await?;
+        let between = self.upload(guest("next-rkv-faulty")).await?;
         let new = self.upload(guests::faulty()).await?;
         let target = format!("{AGING}?module={old}{LIMITS}");
         self.insist_on(Method::PUT, &target, &[200, 201]).await?;
         let mut outcomes = self.add_some().await;
-        // Twice, because the module before the active one is kept for a rollback.
-        for _ in 0..2 {
-            let target = format!("{AGING}/activate?module={new}");
+        // Two modules, because the module before the active one is kept for a rollback.
+        for module in [between, new] {
+            let target = format!("{AGING}/activate?module={module}");
             self.insist_on(Method::POST, &target, &[200]).await?;
             self.tally.activations += 1;
             outcomes.extend(self.add_some().await);

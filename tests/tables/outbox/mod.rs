@@ -265,7 +265,7 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
     };
     let activation = format!(
         "{POST}/activate?module={}&quota_mb=50",
-        upload(&client, "rkv-post").await
+        upload(&client, "next-rkv-post").await
     );
     client.post_ok(&activation, "").await;
     ask().await;

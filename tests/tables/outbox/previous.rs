@@ -15,7 +15,7 @@ async fn the_plan_of_previous_lists_commands_and_messages() {
         serde_json::from_str(answer.text()).unwrap_or_default()
     };
     command("ask", json!({"numbers": [1]})).await;
-    let module = upload(&client, "rkv-post").await;
+    let module = upload(&client, "next-rkv-post").await;
     let activation = format!("{POST}/activate?module={module}&quota_mb=50");
     client.post_ok(&activation, "").await;
     let taken = command("asked_take", json!({})).await;
@@ -28,6 +28,9 @@ async fn the_plan_of_previous_lists_commands_and_messages() {
     assert_eq!(plan["warnings"], json!([]), "{plan}");
     let schema: Value = client.get(&format!("{POST}/schema")).await.json();
     assert_eq!(schema["outboxes"]["asked"]["stable_ids"], true);
+    let export = ["machine", "export", "post", "--table", "asked"];
+    let earlier = said(&nodes, &[&export[..], &["--previous"]].concat(), 0).await;
+    assert_ne!(said(&nodes, &export, 0).await, earlier);
     let back = ["machine", "rollback", "post", "--previous"];
     let told = warned(&nodes, &back, 0).await;
     assert_contains!(
@@ -36,6 +39,12 @@ async fn the_plan_of_previous_lists_commands_and_messages() {
         "outbox asked: delivers 1 message AGAIN",
         "outbox asked: discards 1 message"
     );
+    let rows = |export: &str| -> Vec<String> {
+        let rows = export.lines().filter(|it| it.starts_with("{\"table\""));
+        rows.map(str::to_owned).collect()
+    };
+    assert_eq!(rows(&earlier).len(), 1, "{earlier}");
+    assert_eq!(rows(&said(&nodes, &export, 0).await), rows(&earlier));
     let again = command("asked_take", json!({})).await;
     assert_eq!(again["messages"][0]["id"], taken["messages"][0]["id"]);
 

@@ -65,6 +65,9 @@ pub(crate) struct Export {
     /// Read a file of `rkv backup` instead of the cluster. Needs rkvd on this machine
     #[arg(long, value_name = "BACKUP")]
     pub(crate) from: Option<PathBuf>,
+    /// Read the rollback state instead of the present state
+    #[arg(long, conflicts_with = "from")]
+    pub(crate) previous: bool,
 }
 
 #[derive(Debug, clap::Args)]

@@ -42,7 +42,7 @@ pub(crate) enum Machine {
     /// Delete the rollback state of a machine, to free its space
     ///
     /// `rkv machine rollback --previous` then fails until the next activation.
-    DropPrevious(Named<Confirmed>),
+    DropPrevious(Named<Discard>),
     /// Run a command, and print its result
     ///
     /// For a service, name one of its commands or queries. For any other machine, use --raw or --file.
@@ -101,7 +101,7 @@ pub(crate) enum Machine {
     #[command(alias = "log")]
     Logs(Named<Logs>),
     /// Remove a machine and its state. Its module stays uploaded
-    Rm(Named<Confirmed>),
+    Rm(Named<Discard>),
 }
 
 #[derive(Debug, clap::Args)]
@@ -129,10 +129,13 @@ pub(crate) struct Generate {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Confirmed {
+pub(crate) struct Discard {
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,
+    /// Keep no backup. Otherwise the nodes keep the last copy of a state for a week
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, clap::Args)]

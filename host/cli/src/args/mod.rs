@@ -223,6 +223,9 @@ pub(crate) enum Command {
         /// Only keys with this prefix
         #[arg(default_value = "")]
         prefix: String,
+        /// Read the store's rollback state instead of its present state. Needs the role root
+        #[arg(long)]
+        previous: bool,
     },
     /// Import keys from an export of rkv, etcd or Consul, or from another cluster
     ///

@@ -85,6 +85,14 @@ fn status_lines(overview: &Overview) -> Vec<String> {
             state.module, state.commands_since
         )
     }));
+    lines.extend(overview.backups.iter().rev().map(|it| {
+        format!(
+            "backup\tkept/{}\tthe last copy of a state, on nodes {:?} until {}",
+            shown(it.file.as_bytes()),
+            it.nodes,
+            rkv_tuple::time::format(it.until_ms.cast_signed())
+        )
+    }));
     lines
 }
 

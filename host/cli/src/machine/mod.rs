@@ -72,7 +72,12 @@ pub(crate) async fn run(
                 shown(name.as_bytes())
             );
             ask_on_terminal(&question, args.yes)?;
-            client_of(&name).drop_previous().await?;
+            switch::warn(
+                &client_of(&name)
+                    .drop_previous_with(args.force)
+                    .await?
+                    .warnings,
+            );
         }
         Machine::Call(Named { name, args }) => calls::call(&client_of(&name), output, args).await?,
         Machine::Query(Named { name, args }) => {
@@ -126,7 +131,12 @@ pub(crate) async fn run(
                 shown(name.as_bytes())
             );
             ask_on_terminal(&question, args.yes)?;
-            client_of(&name).remove_machine(&name).await?;
+            switch::warn(
+                &client_of(&name)
+                    .remove_machine_with(&name, args.force)
+                    .await?
+                    .warnings,
+            );
             crate::end_users::warn_of_issuers(client, &name).await;
         }
     }

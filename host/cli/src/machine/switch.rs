@@ -39,13 +39,18 @@ impl Target {
         self.output.syntax.restore_rollback_state(&self.name)
     }
 
-    /// A machine has only one rollback state, so each activation drops the existing one. Fails if the rollback state has
+    /// A machine has only one rollback state, so an activation can drop the existing one. Fails if the rollback state has
     /// data that the current state lacks.
     fn protect_last_copy(&self, yes: bool) -> anyhow::Result<()> {
         let Some(kept) = &self.seen.previous else {
             return Ok(());
         };
-        let owner = self.seen.history.last().map(|it| &it.description.name);
+        let owner = self
+            .seen
+            .history
+            .iter()
+            .rfind(|it| it.module == kept.module);
+        let owner = owner.map(|it| &it.description.name);
         let active = self.seen.active.as_ref().map(|it| &it.description.name);
         // The size is 0 if the rollback state shares the map of a stored machine.
         let size = (kept.bytes > 0).then(|| format!(" ({} bytes)", kept.bytes));
@@ -59,7 +64,9 @@ impl Target {
         match kept.last_copy {
             Some(true) => bail!(
                 "nothing was changed: this would drop the last copy of {state}. {way_back} brings it back and keeps the \
-                 present state in its place. --force drops it"
+                 present state in its place. To go on, run `rkv machine drop-previous {}` first, after which nodes of 0.4.0 or \
+                 newer keep a backup for a week. --force drops it",
+                self.name
             ),
             // Older nodes do not report `last_copy`. If the module's name has changed, assume that the state was reset.
             None if owner != active => {
@@ -154,7 +161,7 @@ impl Target {
         for line in plan_lines(plan, kept) {
             eprintln!("{}", shown(line.as_bytes()));
         }
-        // After a plain rollback, the rollback state is that of the module which was rolled back.
+        // Before log version 12: after a plain rollback, the rollback state is that of the module which was rolled back.
         if let [.., earlier, _] = &self.seen.history[..]
             && let Some(active) = &self.seen.active
             && active.module == earlier.module
@@ -174,7 +181,7 @@ impl Target {
             self.protect_last_copy(how.yes)?;
         }
         let client = Advice::new(self.output.syntax, &self.name).attach(&self.client);
-        let is_confirmed = match self.seen.history.last().filter(|_| !how.previous) {
+        let is_confirmed = match self.seen.earlier().filter(|_| !how.previous) {
             Some(before) => self.review_plan(&before.module, how.yes).await?,
             None => false,
         };
@@ -223,7 +230,10 @@ fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {
 /// Explains a 404 from a node that is too old to have the route.
 pub(crate) fn older_node(error: Error) -> anyhow::Error {
     match error {
-        Error::Refused { node, problem } if problem.status == 404 => {
+        Error::Refused { node, problem }
+            if problem.code == "no_such_route"
+                || problem.status == 404 && problem.code.is_empty() =>
+        {
             anyhow!("{node} runs an older version of rkvd: upgrade every node first")
         }
         error => error.into(),
@@ -232,8 +242,12 @@ pub(crate) fn older_node(error: Error) -> anyhow::Error {
 
 /// Prints which module is active now, and the warnings of the cluster.
 pub(crate) fn report(output: Output, done: &Activated) -> io::Result<()> {
-    for warning in &done.warnings {
+    warn(&done.warnings);
+    output.print(done, |done| format!("{} is active", done.switched.module))
+}
+
+pub(super) fn warn(warnings: &[String]) {
+    for warning in warnings {
         eprintln!("warning: {}", shown(with_flags(warning).as_bytes()));
     }
-    output.print(done, |done| format!("{} is active", done.switched.module))
 }

@@ -17,6 +17,7 @@ use serde::Serialize;
 use crate::Outcome;
 use crate::connection::Connection;
 use crate::input;
+use crate::machine::switch::older_node;
 use crate::output::Output;
 use fields::Place;
 use source::Keys;
@@ -57,7 +58,11 @@ impl fmt::Display for Record {
     }
 }
 
-pub(crate) async fn export(client: &Client, prefix: &str) -> anyhow::Result<Outcome> {
+pub(crate) async fn export(
+    client: &Client,
+    prefix: &str,
+    previous: bool,
+) -> anyhow::Result<Outcome> {
     #[derive(Serialize)]
     struct Line {
         #[serde(flatten)]
@@ -66,7 +71,12 @@ pub(crate) async fn export(client: &Client, prefix: &str) -> anyhow::Result<Outc
         #[serde(skip_serializing_if = "Option::is_none")]
         ttl: Option<u64>,
     }
-    let mut keys = Keys::of(client, prefix).await?;
+    let mut keys = match previous {
+        true => Keys::of_previous(client, prefix)
+            .await
+            .map_err(older_node)?,
+        false => Keys::of(client, prefix).await?,
+    };
     let mut stdout = io::BufWriter::new(io::stdout());
     let mut unknown = 0;
     while let Some((kv, life)) = keys.next().await? {

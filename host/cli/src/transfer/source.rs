@@ -31,19 +31,45 @@ pub(super) struct Keys<'a> {
     page: VecDeque<KeyValue>,
     /// The leases of the keys in the current page.
     leases: BTreeMap<i64, Life>,
+    /// Whether the keys are those of the rollback state, whose listing has the time of each lease.
+    is_previous: bool,
 }
 
 impl<'a> Keys<'a> {
     pub(super) async fn of(client: &'a Client, prefix: &str) -> Result<Self, Error> {
-        Ok(Self {
+        Ok(Self::new(client, client.listing(prefix).await?, false))
+    }
+
+    pub(super) async fn of_previous(client: &'a Client, prefix: &str) -> Result<Self, Error> {
+        Ok(Self::new(
             client,
-            listing: client.listing(prefix).await?,
+            client.previous_listing(prefix).await?,
+            true,
+        ))
+    }
+
+    fn new(client: &'a Client, listing: Listing, is_previous: bool) -> Self {
+        Self {
+            client,
+            listing,
             page: VecDeque::new(),
             leases: BTreeMap::new(),
-        })
+            is_previous,
+        }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<(KeyValue, Life)>, Error> {
+        if self.is_previous {
+            return Ok(self
+                .listing
+                .next_with_ttl()
+                .await?
+                .map(|(kv, ttl)| match ttl {
+                    _ if kv.lease == 0 => (kv, Life::Permanent),
+                    Some(ttl) => (kv, life_of(ttl)),
+                    None => (kv, Life::Unknown),
+                }));
+        }
         if self.page.is_empty() {
             let mut bytes = 0;
             while self.page.len() < PAGE
@@ -66,6 +92,11 @@ impl<'a> Keys<'a> {
     }
 }
 
+/// A node rounds the seconds down.
+fn life_of(ttl: u64) -> Life {
+    Life::For(Duration::from_secs(ttl.max(1)))
+}
+
 async fn life(client: &Client, lease: i64) -> Result<Life, Error> {
     #[derive(Deserialize)]
     struct Lease {
@@ -75,8 +106,7 @@ async fn life(client: &Client, lease: i64) -> Result<Life, Error> {
         return Ok(Life::Permanent);
     }
     match client.get_json(&format!("/leases/{lease}")).await {
-        // The seconds are rounded down.
-        Ok(Lease { ttl }) => Ok(Life::For(Duration::from_secs(ttl.max(1)))),
+        Ok(Lease { ttl }) => Ok(life_of(ttl)),
         // The lease has expired meanwhile, or also has keys that this user may not read.
         Err(Error::Refused { problem, .. }) if [403, 404].contains(&problem.status) => {
             Ok(Life::Unknown)

@@ -2,22 +2,27 @@
 
 use std::time::Instant;
 
-use rkv_state::{Opening, Rules, Saved, Setup, State, StateError, Switch};
+use rkv_map::Map;
+use rkv_state::{Keeps, Opening, Rules, Saved, Setup, State, StateError, Switch};
 use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
 use rkv_wasm::Context;
 use rkv_wire::{Activation, Reply, StateSource};
 
-use super::Machine;
+use super::{Machine, rollback_state};
 use crate::cluster::MachineEntry;
+use crate::compat;
 use crate::error::MachineError;
-use crate::meta::{ActiveModule, KnownReplies, Previous};
+use crate::meta::{ActiveModule, Fate, KnownReplies};
+
+/// The rejection of an activation with [`Activation::spares_last_copy`].
+pub const LAST_COPY: &str = "the activation would discard the last copy of a state";
 
 /// A state that is ready to become the active one.
 #[derive(Default)]
 pub(super) struct Next {
     /// `None` if the new module has taken over the map, so that the current state stays in use.
     pub(super) state: Option<Box<dyn State>>,
-    /// The state that is replaced, if it is kept as the rollback state.
+    /// The rollback state afterwards, unless it is in the map.
     pub(super) previous: Option<Saved>,
     /// The number of commands whose effects are missing from the new state.
     pub(super) dropped: u64,
@@ -73,7 +78,7 @@ impl Machine {
             Some(cluster_reply) => return Ok(cluster_reply.clone()),
             None => {}
         }
-        if let Some(reason) = self.objection(activation) {
+        if let Some(reason) = self.objection(activation, entry.log_version) {
             return Ok(Reply::Rejected(reason));
         }
         failpoint::crash_at("activate-before");
@@ -83,14 +88,15 @@ impl Machine {
         let setup =
             (self.context).lasting(self.context.setup(module, &activation.limits, secret)?);
         let active = ActiveModule::new(activation, setup.module.description().clone(), entry);
-        let next = match self.prepare(activation, entry, setup) {
+        let fate = self.meta.way_back().fate(activation, entry.log_version);
+        let next = match self.prepare((activation, fate), entry, setup) {
             Ok(next) => next,
             Err(NoSwitch::Refused(failure)) => return Ok(Reply::Refused(failure)),
             Err(NoSwitch::Node(error)) => return Err(error),
         };
         failpoint::crash_at("activate-with-state");
         let dropped = next.dropped;
-        self.switch_to(next, active, activation, entry.log_version);
+        self.switch_to(next, active, (activation, fate), entry.log_version);
         failpoint::crash_at("activate-after");
         tracing::info!(
             machine = self.context.label(),
@@ -104,7 +110,7 @@ impl Machine {
     }
 
     /// Why an activation is rejected before any module is called.
-    fn objection(&self, activation: &Activation) -> Option<String> {
+    fn objection(&self, activation: &Activation, log_version: u32) -> Option<String> {
         let (meta, module) = (&self.meta, activation.module);
         let active = meta.active.as_ref().map(|active| active.module);
         if let Some(active) = active.filter(|_| activation.only_first) {
@@ -117,6 +123,15 @@ impl Machine {
             return Some(format!(
                 "module {expected} was expected to be active, but {found} is"
             ));
+        }
+        // The leader has found nothing to keep, but a command may have filled an empty state since. A halted node takes part
+        // in activations that keep no state, and does not know its rollback state.
+        if activation.spares_last_copy
+            && activation.keep_previous
+            && compat::spares_rollback_state(log_version)
+            && meta.way_back().loses_last_copy(activation, log_version)
+        {
+            return Some(LAST_COPY.to_owned());
         }
         match (activation.state, &meta.previous) {
             (StateSource::Previous, Some(previous)) if previous.active.module == module => None,
@@ -137,12 +152,12 @@ impl Machine {
     /// Builds the state that the activation asks for, for the new module. Does not replace the active state.
     fn prepare(
         &mut self,
-        activation: &Activation,
+        (activation, fate): (&Activation, Fate),
         entry: &MachineEntry,
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
         let now = self.meta.at_activation(activation, entry.id, entry.seed);
-        if let Some(next) = self.hand_over_map(activation, (entry.rules(), now), &setup)? {
+        if let Some(next) = self.hand_over_map((activation, fate), (entry.rules(), now), &setup)? {
             return Ok(next);
         }
         let opening = Opening::Activation(entry.rules(), now);
@@ -151,8 +166,11 @@ impl Machine {
             StateSource::Migrate => {
                 let present = self.save(entry)?;
                 let mut next = Next::open(setup, present.clone(), opening)?;
-                next.previous = present.filter(|_| activation.keep_previous);
-                return Ok(next);
+                if fate == Fate::Replaced {
+                    next.previous = present;
+                    return Ok(next);
+                }
+                next
             }
             StateSource::Reset => Next::open(setup, None, opening)?,
             StateSource::Previous => {
@@ -167,9 +185,15 @@ impl Machine {
                 next
             }
         };
-        if activation.keep_previous {
-            next.previous = self.save(entry)?;
-        }
+        next.previous = match (fate, self.meta.previous.as_deref()) {
+            (Fate::Replaced, _) => self.save(entry)?,
+            // The present map is about to be deleted, so a rollback state in it has to move out.
+            (Fate::Stays, Some(kept)) => {
+                let data = (self.map().map(Map::view), self.previous.clone());
+                rollback_state(&self.context, kept, data)?
+            }
+            (Fate::Stays | Fate::Dropped, _) => None,
+        };
         match next.previous.as_ref().and_then(Saved::trap) {
             Some(kind) => Err(NoSwitch::Refused(not_kept(kind))),
             None => Ok(next),
@@ -179,7 +203,7 @@ impl Machine {
     /// Lets the new module take over the current map. `None` if the requested state is not in that map.
     fn hand_over_map(
         &mut self,
-        activation: &Activation,
+        (activation, fate): (&Activation, Fate),
         at: (Rules, Context),
         setup: &Setup,
     ) -> Result<Option<Next>, NoSwitch> {
@@ -194,11 +218,16 @@ impl Machine {
         };
         let how = Switch {
             goes_back: activation.state == StateSource::Previous,
-            keeps: activation.keep_previous,
+            keeps: match fate {
+                Fate::Replaced => Keeps::Present,
+                Fate::Stays => Keeps::Same,
+                Fate::Dropped => Keeps::Nothing,
+            },
         };
         stored.switch(setup.clone(), at, how)?;
         Ok(Some(Next {
             dropped,
+            previous: self.previous.clone().filter(|_| fate == Fate::Stays),
             ..Next::default()
         }))
     }
@@ -224,23 +253,13 @@ impl Machine {
         &mut self,
         next: Next,
         active: ActiveModule,
-        activation: &Activation,
+        (activation, fate): (&Activation, Fate),
         log_version: u32,
     ) {
         let (meta, index): (_, LogIndex) = (&mut self.meta, active.since);
-        let is_in_map = next.state.is_none() && activation.keep_previous;
-        let kept = meta.active.as_deref();
-        let kept = kept.filter(|_| is_in_map || next.previous.is_some());
-        let previous = kept.map(|old| Previous {
-            active: old.clone(),
-            until: index,
-            bytes: next.previous.as_ref().map_or(0, Saved::bytes),
-            commands: meta.commands,
-            ticks: meta.ticks,
-            is_in_map,
-        });
         meta.note_time_of(activation);
-        meta.activate(active, activation.state, previous, log_version);
+        let saved_bytes = next.previous.as_ref().map(Saved::bytes);
+        meta.activate(active, (activation.state, fate), saved_bytes, log_version);
         if let Some(replies) = next.replies {
             meta.replies = replies;
         }

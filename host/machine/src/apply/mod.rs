@@ -10,6 +10,7 @@ mod halt;
 mod load;
 mod queries;
 mod recent_queries;
+mod rollback_state;
 mod saved_calls;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
+pub use activation::LAST_COPY;
 pub use flush_points::meta_of_map;
 pub(crate) use flush_points::{FlushPoints, meta_for_map};
 pub(crate) use frozen::{Fresh, FrozenMachine};
@@ -27,6 +29,7 @@ use halt::Halt;
 pub use halt::Quarantine;
 pub use queries::{Answers, QueryError};
 pub(crate) use recent_queries::{RecentQueries, RecentQuery};
+pub(crate) use rollback_state::rollback_state;
 
 use crate::catalog::SnapshotCatalog;
 use crate::cluster::{MachineEntry, Seeds};

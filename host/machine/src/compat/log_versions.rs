@@ -49,3 +49,9 @@ pub(crate) fn has_full_history(log_version: u32) -> bool {
 pub(crate) fn with_secret(log_version: u32) -> u32 {
     log_version.max(versions::HAS_SECRET)
 }
+
+/// Whether some activations leave the rollback state alone, and machines know whether their state is empty. In earlier
+/// versions every activation replaces the rollback state.
+pub(crate) fn spares_rollback_state(log_version: u32) -> bool {
+    log_version >= versions::HAS_SECRET
+}

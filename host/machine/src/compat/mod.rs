@@ -17,6 +17,7 @@ pub(crate) mod v5;
 
 pub(crate) use log_versions::{
     ages_keys_by_cluster_time, discards_abandoned_uploads, expires_keys_at_every_command,
-    has_full_history, rules_of, seeds_activations, skips_idle_flushes, with_secret,
+    has_full_history, rules_of, seeds_activations, skips_idle_flushes, spares_rollback_state,
+    with_secret,
 };
 pub(crate) use snapshot_pin::SnapshotPin;

@@ -5,7 +5,7 @@ use rkv_types::clock::now_ms;
 
 use super::start::Source;
 use super::store::{PartResult, ROLLBACK, StoreTrial};
-use super::way_back::{self, WayBack, Written};
+use super::way_back::{self, WayBackReport, Written};
 use super::{Candidate, DryRun, Present, logged_errors, objections, probes, replay, service};
 use crate::apply::MachineContext;
 use crate::error::{MachineError, on_thread};
@@ -128,7 +128,7 @@ impl DryRun {
         if let Some(part) = rollback.filter(|it| it.result.stops()) {
             // The trial has looked further than the takeover by the active module. Untried, nothing is known.
             let commands = self.way_back.take().map_or(0, |it| it.commands);
-            self.way_back = part.detail.clone().map(|reason| WayBack {
+            self.way_back = part.detail.clone().map(|reason| WayBackReport {
                 works: false,
                 reason: Some(reason),
                 commands,

@@ -41,7 +41,7 @@ pub use comparison::{Comparison, Difference, Differing, FunctionReport};
 pub use full::Extent;
 pub use objections::{Ground, Objection};
 pub use store::{PartReport, PartResult, StoreReport, StoreTrial};
-pub use way_back::WayBack;
+pub use way_back::WayBackReport;
 
 /// A module as it would be activated.
 #[derive(Debug, Clone)]
@@ -105,7 +105,7 @@ pub struct DryRun {
     pub store: Option<StoreReport>,
     /// Whether a plain rollback would work. `None` if it was not tried.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub way_back: Option<WayBack>,
+    pub way_back: Option<WayBackReport>,
     /// The reasons not to activate the module.
     pub stops: Vec<Objection>,
 }
@@ -133,8 +133,7 @@ fn logged_errors(
     let messages = context.catalog.stores.registry.messages();
     // The id of a message is at least its time in microseconds.
     let messages = messages.after((since_ms * 1_000).saturating_sub(1));
-    let errors =
-        (messages.into_iter()).filter(move |it| it.module == module && it.level == "error");
+    let errors = (messages.into_iter()).filter(move |it| it.module == module && it.is_own_error());
     errors.map(|it| excerpt::excerpt(it.text.as_bytes()))
 }
 

@@ -12,7 +12,7 @@ const MAX_TICKS: usize = 20;
 
 /// Whether the active module could return without its rollback state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct WayBack {
+pub struct WayBackReport {
     /// Whether the active module has taken over the state of the new module.
     pub works: bool,
     /// Why it has not.
@@ -35,7 +35,7 @@ pub(super) fn try_it(
     present: &Present,
     new: &Setup,
     written: Written,
-) -> Result<Option<WayBack>, MachineError> {
+) -> Result<Option<WayBackReport>, MachineError> {
     let Some((active, saved)) = &present.state else {
         return Ok(None);
     };
@@ -62,7 +62,7 @@ pub(super) fn try_it(
         }
         Err(error) => Some(refusal(error)?.failure().message),
     };
-    Ok(Some(WayBack {
+    Ok(Some(WayBackReport {
         works: reason.is_none(),
         reason,
         commands,

@@ -9,7 +9,7 @@ use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
 use crate::apply::{Machine, Quarantine};
-use crate::meta::{ActiveModule, Previous};
+use crate::meta::{ActiveModule, Previous, WayBack};
 
 /// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
 /// in the log.
@@ -85,8 +85,8 @@ pub struct View {
     pub file: Option<Arc<MapFile>>,
     /// Incremented whenever the state is loaded from a snapshot.
     pub(crate) loads: u64,
-    /// The modules that are active, or needed for a rollback.
-    needed: [Option<ModuleId>; 3],
+    /// See [`WayBack`].
+    is_empty: bool,
     /// Why the machine is halted.
     halted: Option<Quarantine>,
     /// Why the state differs from the majority's state.
@@ -143,7 +143,7 @@ impl View {
             usage,
             file: machine.map().and_then(|map| map.file().cloned()),
             loads: machine.loads,
-            needed: meta.needed_modules(),
+            is_empty: meta.way_back().is_empty,
             halted: machine.halted().cloned(),
             diverged: self.diverged.clone(),
             snapshots: Arc::clone(&self.snapshots),
@@ -182,7 +182,24 @@ impl View {
 
     /// Whether a module is active, or needed for a rollback.
     pub fn needs(&self, module: ModuleId) -> bool {
-        self.needed.contains(&Some(module))
+        let way = self.way_back();
+        let needed = [
+            way.active,
+            way.earlier_module(),
+            way.previous.map(|it| &it.active),
+        ];
+        needed.into_iter().flatten().any(|it| it.module == module)
+    }
+
+    /// The rules for rollbacks, at this state.
+    pub fn way_back(&self) -> WayBack<'_> {
+        WayBack {
+            active: self.active.as_deref(),
+            history: &self.history,
+            previous: self.previous.as_deref(),
+            state_since: self.state_since,
+            is_empty: self.is_empty,
+        }
     }
 
     /// Whether the active module is a stored machine.
@@ -208,12 +225,6 @@ impl View {
     /// Whether commands that may need more room are refused.
     pub fn is_full(&self) -> bool {
         self.room().0 > self.soft_limit()
-    }
-
-    /// Whether the rollback state has effects of commands that the current state lacks.
-    pub fn is_previous_the_last_copy(&self) -> bool {
-        let previous = self.previous.as_deref();
-        previous.is_some_and(|kept| kept.until == self.state_since && kept.commands > 0)
     }
 
     /// A message if the machine has been waiting for a flush of its map for too long.

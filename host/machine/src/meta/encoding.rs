@@ -72,10 +72,12 @@ struct MetaMessage {
     alarms: Vec<u64>,
     #[prost(bytes = "bytes", optional, tag = "22")]
     secret: Option<Bytes>,
+    #[prost(uint64, optional, tag = "23")]
+    empty_at: Option<u64>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 22;
+    const LAST_FIELD: u32 = 23;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -146,6 +148,8 @@ struct PreviousMessage {
     is_in_map: bool,
     #[prost(uint64, tag = "6")]
     ticks: u64,
+    #[prost(bool, tag = "7")]
+    was_empty: bool,
 }
 
 impl Wire for Header {
@@ -230,6 +234,7 @@ impl From<&MachineMeta> for MetaMessage {
             previous: meta.previous.as_deref().map(Into::into),
             commands: meta.commands,
             ticks: meta.ticks,
+            empty_at: meta.empty_at,
             kept_replies: meta.kept_replies.as_ref().map(|kept| KeptRepliesMessage {
                 replies: kept.replies.to_messages(),
                 keys: kept.replies.bare_keys(),
@@ -258,6 +263,7 @@ impl TryFrom<MetaMessage> for MachineMeta {
         });
         Ok(Self {
             applied: None,
+            empty_at: message.empty_at,
             ticks: message.ticks,
             kept_replies: kept_replies.transpose()?,
             time: Time {
@@ -344,6 +350,7 @@ impl From<&Previous> for PreviousMessage {
             commands: previous.commands,
             ticks: previous.ticks,
             is_in_map: previous.is_in_map,
+            was_empty: previous.was_empty,
         }
     }
 }
@@ -359,6 +366,7 @@ impl TryFrom<PreviousMessage> for Previous {
             bytes: message.bytes,
             commands: message.commands,
             is_in_map: message.is_in_map,
+            was_empty: message.was_empty,
             ticks: message.ticks,
         })
     }

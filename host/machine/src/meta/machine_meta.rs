@@ -10,6 +10,7 @@ use rkv_wasm::Context;
 use rkv_wire::{Activation, LogId, StateSource};
 
 use super::replies::{KEPT_MS, KnownReplies};
+use super::way_back::{Fate, WayBack};
 use crate::cluster::MachineEntry;
 use crate::compat;
 
@@ -58,7 +59,7 @@ impl ActiveModule {
     }
 }
 
-/// Describes the rollback state: the state that the last activation replaced. Its data is in the snapshots, or in
+/// Describes the rollback state: the state that an activation replaced. Its data is in the snapshots, or in
 /// the map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Previous {
@@ -74,6 +75,8 @@ pub struct Previous {
     pub ticks: u64,
     /// Whether the state is in a stored machine's map, as the old values of the keys that have changed since.
     pub is_in_map: bool,
+    /// Whether the state is known to be that of a reset.
+    pub was_empty: bool,
 }
 
 /// The idempotency keys of a rollback state that has commands which the current state lacks.
@@ -113,6 +116,8 @@ pub struct MachineMeta {
     pub commands: u64,
     /// How many of these commands were ticks. Counted from log version 10.
     pub ticks: u64,
+    /// The value of `commands` when the state was last known to be that of a reset. From log version 12.
+    pub empty_at: Option<u64>,
     /// Replies to the last commands with an idempotency key.
     pub(crate) replies: KnownReplies,
     pub(crate) kept_replies: Option<KeptReplies>,
@@ -125,7 +130,18 @@ pub struct MachineMeta {
 }
 
 impl MachineMeta {
-    /// The modules that are active, or needed for a rollback.
+    /// The rules for rollbacks, at this state.
+    pub(crate) fn way_back(&self) -> WayBack<'_> {
+        WayBack {
+            active: self.active.as_deref(),
+            history: &self.history,
+            previous: self.previous.as_deref(),
+            state_since: self.state_since,
+            is_empty: self.empty_at == Some(self.commands),
+        }
+    }
+
+    /// The modules that cannot be removed before log version 6, in which the machine decides that.
     pub(crate) fn needed_modules(&self) -> [Option<ModuleId>; 3] {
         [
             self.active.as_ref().map(|active| active.module),
@@ -195,14 +211,24 @@ impl MachineMeta {
         now
     }
 
-    /// Makes `next` the active module. `previous` is the new rollback state, if one is kept.
+    /// Makes `next` the active module. `saved_bytes` is the size of the rollback state afterwards, or `None` if that state is
+    /// in the map.
     pub(crate) fn activate(
         &mut self,
         next: ActiveModule,
-        state: StateSource,
-        previous: Option<Previous>,
+        (state, fate): (StateSource, Fate),
+        saved_bytes: Option<u64>,
         log_version: u32,
     ) {
+        let previous = self.next_previous(next.since, fate, saved_bytes);
+        let is_empty = match state {
+            StateSource::Reset => true,
+            StateSource::Migrate => self.active.is_none() || self.way_back().is_empty,
+            StateSource::Previous => self.previous.as_ref().is_some_and(|it| it.was_empty),
+            StateSource::Snapshot(_) => false,
+        };
+        let is_known = is_empty && compat::spares_rollback_state(log_version);
+        self.empty_at = is_known.then_some(self.commands);
         if state != StateSource::Migrate {
             self.state_since = next.since;
             if self.active.is_some() {
@@ -216,7 +242,10 @@ impl MachineMeta {
             replies: self.replies.clone(),
             until_ms: self.time.steady_ms.saturating_add(KEPT_MS),
         });
-        let kept = std::mem::replace(&mut self.kept_replies, set_aside);
+        let kept = match fate {
+            Fate::Stays => None,
+            Fate::Replaced | Fate::Dropped => std::mem::replace(&mut self.kept_replies, set_aside),
+        };
         match (state, &self.previous) {
             (StateSource::Previous, _) if let Some(kept) = kept => self.replies = kept.replies,
             // Forget the replies to commands that the new state lacks, so that a retry applies them. After a
@@ -230,8 +259,43 @@ impl MachineMeta {
         if let Some(replaced) = self.active.replace(Arc::new(next)) {
             let history = Arc::make_mut(&mut self.history);
             history.push(Arc::unwrap_or_clone(replaced));
-            let surplus = history.len().saturating_sub(MAX_HISTORY);
-            history.drain(..surplus);
+        }
+        if self.history.len() > MAX_HISTORY {
+            // Changes of limits must not push out the module of a rollback.
+            let earlier = self.way_back().earlier_module().map(|it| it.since);
+            let is_needed = earlier == Some(self.history[0].since)
+                && compat::spares_rollback_state(log_version);
+            Arc::make_mut(&mut self.history).remove(usize::from(is_needed));
+        }
+    }
+
+    /// The description of the rollback state after the activation at `index`.
+    fn next_previous(
+        &self,
+        index: LogIndex,
+        fate: Fate,
+        saved_bytes: Option<u64>,
+    ) -> Option<Previous> {
+        let (bytes, is_in_map) = (saved_bytes.unwrap_or_default(), saved_bytes.is_none());
+        match fate {
+            Fate::Dropped => None,
+            Fate::Stays => self.previous.as_deref().map(|kept| match kept.is_in_map {
+                true => Previous {
+                    bytes,
+                    is_in_map,
+                    ..kept.clone()
+                },
+                false => kept.clone(),
+            }),
+            Fate::Replaced => self.active.as_deref().map(|active| Previous {
+                active: active.clone(),
+                until: index,
+                bytes,
+                commands: self.commands,
+                ticks: self.ticks,
+                is_in_map,
+                was_empty: self.way_back().is_empty,
+            }),
         }
     }
 }

@@ -7,9 +7,11 @@ mod digest;
 mod encoding;
 mod machine_meta;
 mod replies;
+mod way_back;
 
 pub(crate) use admission::{Executor, Handled, reply_of};
 pub use encoding::Header;
 pub use machine_meta::{ActiveModule, MachineMeta, Previous};
 pub(crate) use replies::KnownReplies;
 pub use replies::MAX_KEYS;
+pub use way_back::{Fate, WayBack};

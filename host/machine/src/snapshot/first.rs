@@ -17,7 +17,7 @@ use crate::apply::meta_for_map;
 use crate::catalog::{Kind, Label, MapName};
 use crate::cluster::{ClusterState, MAIN};
 use crate::error::{MachineError, with_module_stack};
-use crate::meta::{ActiveModule, Header, MachineMeta};
+use crate::meta::{ActiveModule, Fate, Header, MachineMeta};
 
 /// The quota while the map is filled, in bytes. The real quota depends on the result.
 const NO_QUOTA: u64 = 1 << 60;
@@ -87,7 +87,13 @@ impl FirstSnapshot<'_> {
             user: None,
             secret: Some(machine_secret(&self.secret, MAIN)),
         };
-        meta.activate(active, StateSource::Reset, None, FOUNDING_LOG);
+        meta.activate(
+            active,
+            (StateSource::Reset, Fate::Dropped),
+            None,
+            FOUNDING_LOG,
+        );
+        meta.empty_at = None;
         let map = MapName {
             id: flush(&mut stored, &meta)?,
             flush_point: self.index,

@@ -70,12 +70,13 @@ impl Keys {
     }
 
     /// Updates the keys for an activation. For a rollback, `until` is the index of the activation
-    /// that replaced the restored state. `keeps` is true if the replaced state is kept with its keys.
-    pub(crate) fn activate(&mut self, state: StateSource, until: LogIndex, keeps: bool) {
-        let replaced = (keeps && state != StateSource::Migrate).then(|| self.current.clone());
-        if let (Some(kept), StateSource::Previous) =
-            (std::mem::replace(&mut self.kept, replaced), state)
-        {
+    /// that replaced the restored state. `keeps` is true if the replaced state is kept with its keys, and
+    /// `None` if the rollback state stays.
+    pub(crate) fn activate(&mut self, state: StateSource, until: LogIndex, keeps: Option<bool>) {
+        let replaced =
+            (keeps == Some(true) && state != StateSource::Migrate).then(|| self.current.clone());
+        let kept = keeps.and_then(|_| std::mem::replace(&mut self.kept, replaced));
+        if let (Some(kept), StateSource::Previous) = (kept, state) {
             self.current = kept;
             return;
         }

@@ -91,6 +91,9 @@ pub(crate) struct Kept {
     pub(crate) is_in_map: bool,
     /// Whether a rollback has left this state, which may then have rows that are added again.
     pub(crate) is_newer: bool,
+    was_empty: bool,
+    /// Whether the present state does not descend from this one.
+    is_set_aside: bool,
     /// The time of the first command after the activation.
     first_ms: Option<u64>,
 }
@@ -108,8 +111,11 @@ pub(crate) struct Machine {
     /// The index of the entry that added the machine. The name may have been used before.
     pub(crate) since: LogIndex,
     pub(crate) module: Option<ModuleId>,
-    /// The module that was active before.
-    pub(crate) before: Option<ModuleId>,
+    /// The earlier activations, with their indexes.
+    history: Vec<(ModuleId, LogIndex)>,
+    activated_at: LogIndex,
+    /// Whether the state has had no command since a reset.
+    is_empty: bool,
     pub(crate) memory_limit: u64,
     pub(crate) rows: Rows,
     pub(crate) kept: Option<Kept>,
@@ -129,11 +135,37 @@ impl Machine {
     /// Whether a leader would refuse to remove `module` because of this machine.
     pub(crate) fn needs(&self, module: ModuleId) -> bool {
         let kept = self.kept.as_ref().map(|kept| kept.module);
-        self.is_quarantined || [self.module, self.before, kept].contains(&Some(module))
+        self.is_quarantined || [self.module, self.before(), kept].contains(&Some(module))
+    }
+
+    fn earlier(&self) -> Option<&(ModuleId, LogIndex)> {
+        self.history.iter().rfind(|it| Some(it.0) != self.module)
+    }
+
+    /// The module of a plain rollback.
+    pub(crate) fn before(&self) -> Option<ModuleId> {
+        self.earlier().map(|it| it.0)
+    }
+
+    fn has_last_copy(&self) -> bool {
+        let kept = self.kept.as_ref().filter(|kept| !kept.was_empty);
+        kept.is_some_and(|kept| {
+            kept.is_set_aside || self.earlier().is_some_and(|it| it.1 >= kept.until)
+        })
+    }
+
+    /// Whether an activation leaves the rollback state alone, by the newest rules.
+    fn spares_kept(&self, activation: &Activation) -> bool {
+        let is_plain = activation.state == StateSource::Migrate;
+        let starts_empty = self.is_empty && (is_plain || activation.state == StateSource::Reset);
+        activation.keep_previous
+            && (is_plain && self.module == Some(activation.module)
+                || is_plain && activation.is_rollback && self.kept.is_some()
+                || starts_empty && self.has_last_copy())
     }
 
     /// The state that an activation begins with, or the reply that it fails with.
-    fn next_state(&self, activation: &Activation) -> Result<Rows, Expected> {
+    fn next_state(&self, activation: &Activation, stays: bool) -> Result<Rows, Expected> {
         let quota = Some(activation.limits.quota_bytes).filter(|quota| *quota > 0);
         if activation.expect.is_some() && activation.expect != self.module {
             return Err(Expected::Rejected);
@@ -142,7 +174,7 @@ impl Machine {
         let kept = kept.filter(|kept| kept.module == activation.module);
         // From one stored machine to another, the pairs move without a snapshot.
         let is_stuck = |rows: &Rows| rows.is_broken() && !(rows.is_stored() && quota.is_some());
-        let cannot_be_kept = self.rows.is_unwritable && !self.rows.is_stored();
+        let cannot_be_kept = !stays && self.rows.is_unwritable && !self.rows.is_stored();
         let rows = match (activation.state, kept) {
             (StateSource::Previous, None) => Err(Expected::Rejected),
             (StateSource::Snapshot(base), _) if self.rows.is_stored() || base < self.first_base => {
@@ -247,6 +279,7 @@ impl Model {
         let keys = self.keys.get_mut(name).unwrap();
         let steady_ms = machine.rows.clock(context.steady_ms);
         machine.commands += u64::from(request.op != Op::Tick || !self.state.has_new_rules);
+        machine.is_empty = false;
         if machine.is_quarantined {
             return Expected::Unapplied;
         }
@@ -289,8 +322,15 @@ impl Model {
         activation: &Activation,
         index: LogIndex,
     ) -> Expected {
+        let has_new_rules = self.state.has_new_rules;
         let machine = self.machine(name);
-        let rows = match machine.next_state(activation) {
+        let stays = has_new_rules && machine.spares_kept(activation);
+        let displaces =
+            !stays && activation.keep_previous && activation.state != StateSource::Previous;
+        if has_new_rules && activation.spares_last_copy && displaces && machine.has_last_copy() {
+            return Expected::Rejected;
+        }
+        let rows = match machine.next_state(activation, stays) {
             Ok(rows) => rows,
             Err(expected) => return expected,
         };
@@ -307,8 +347,26 @@ impl Model {
             machine.first_base = index;
         }
         let replaced = std::mem::replace(&mut machine.rows, rows);
-        let kept = machine.module.filter(|_| activation.keep_previous);
-        machine.kept = kept.map(|module| Kept {
+        let is_set_aside = activation.state != StateSource::Migrate;
+        let was_empty = machine.is_empty;
+        machine.is_empty = has_new_rules
+            && match activation.state {
+                StateSource::Reset => true,
+                StateSource::Migrate => was_empty || machine.module.is_none(),
+                StateSource::Previous => machine.kept.as_ref().is_some_and(|kept| kept.was_empty),
+                StateSource::Snapshot(_) => false,
+            };
+        let staying = machine.kept.take().filter(|_| stays).map(|kept| Kept {
+            is_in_map: kept.is_in_map && is_in_map,
+            is_set_aside: kept.is_set_aside || is_set_aside,
+            ..kept
+        });
+        let kept = machine
+            .module
+            .filter(|_| activation.keep_previous && !stays);
+        machine.kept = staying.or(kept.map(|module| Kept {
+            was_empty,
+            is_set_aside,
             module,
             until: index,
             rows: replaced,
@@ -316,13 +374,18 @@ impl Model {
             is_in_map,
             is_newer: activation.state == StateSource::Previous,
             first_ms: None,
-        });
-        machine.before = machine.module.replace(activation.module);
+        }));
+        let before = machine.module.replace(activation.module);
+        let since = std::mem::replace(&mut machine.activated_at, index);
+        machine.history.extend(before.map(|module| (module, since)));
+        if !activation.keep_previous && activation.state == StateSource::Reset {
+            machine.history.clear();
+        }
         machine.memory_limit = activation.limits.memory_bytes;
         machine.is_quarantined = false;
         let keeps_keys = machine.kept.is_some() && self.state.has_new_rules;
         let keys = self.keys.get_mut(name).unwrap();
-        keys.activate(activation.state, until, keeps_keys);
+        keys.activate(activation.state, until, (!stays).then_some(keeps_keys));
         Expected::Exactly(Reply::Activated { dropped })
     }
 }

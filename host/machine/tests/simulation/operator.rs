@@ -199,6 +199,10 @@ impl World<'_> {
             ..self.activation(module, StateSource::Reset, 0)
         };
         if keep_previous {
+            // A client repeats its request.
+            if self.record.end().is_multiple_of(2) {
+                self.activate("reset", name, activation.clone());
+            }
             self.activate("reset", name, activation);
             return Ok(());
         }
@@ -209,13 +213,14 @@ impl World<'_> {
     fn roll_back(&mut self, name: Name) {
         let machine = self.model.machine(name);
         let (expect, bytes) = (machine.module, machine.rows.peak_bytes);
-        if let Some(module) = machine.before {
+        if let Some(module) = machine.before() {
             let activation = self.activation(module, StateSource::Migrate, bytes);
             self.activate(
                 "roll back",
                 name,
                 Activation {
                     expect,
+                    is_rollback: true,
                     ..activation
                 },
             );
@@ -256,6 +261,7 @@ impl World<'_> {
         let module = machine.module.unwrap();
         let activation = Proposal::Activate(Activation {
             fingerprint: [0xff; 32],
+            spares_last_copy: false,
             ..self.activation(module, StateSource::Migrate, 0)
         });
         self.propose(
@@ -353,7 +359,7 @@ impl World<'_> {
         Activation {
             only_first: false,
             is_rollback: false,
-            spares_last_copy: false,
+            spares_last_copy: self.record.end().is_multiple_of(3),
             user: self.model.state.has_new_rules.then(|| "root".to_owned()),
             module,
             time_ms: self.steady_ms,

@@ -3,6 +3,7 @@
 mod batch;
 mod client_command;
 mod cluster_view;
+mod kept;
 mod local;
 mod member_change;
 mod membership_error;
@@ -14,6 +15,8 @@ pub(crate) use batch::receive_batch;
 pub use client_command::ClientCommand;
 pub use cluster_view::ClusterView;
 pub(crate) use cluster_view::has_quorum;
+pub(crate) use kept::Endangered;
+pub use kept::KeptStatus;
 pub use local::{Local, Security};
 pub use member_change::{ChangeError, Declined, MemberChange, Newcomer};
 pub use membership_error::MembershipError;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::KeptStatus;
 use rkv_machine::{MachineStatus, Space};
 use rkv_metrics::{Resources, Traffic};
 use rkv_storage::WriterStats;
@@ -121,6 +122,9 @@ pub struct NodeStatus {
     /// The node's flags for the store, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_flags: Option<StoreFlags>,
+    /// The backups that the node keeps of discarded states, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept_backups: Vec<KeptStatus>,
     /// The status of the HTTP server.
     pub server: Option<Serving>,
 }

@@ -1,17 +1,19 @@
-//! Replacing the active module of a state machine, and going back. This happens on the leader.
+//! Replacing the active module of a state machine. This happens on the leader.
 
 use std::sync::Arc;
 
 use serde::Serialize;
-use tokio::sync::RwLock;
+use tokio::sync::{Mutex, RwLock};
 
 use super::activation_limits::QUOTA_FLAG;
 use super::commands::Commands;
 use super::modules::{ModuleCallError, carry_out};
+use super::way_back::Rollback;
 use crate::base::{NodeStatus, ProposeError};
 use crate::node::{Checkpoints, RaftNode};
+use crate::safekeeping::{KeptCopy, Safekeeping};
 use crate::status::Status;
-use rkv_machine::{Candidate, MachineHandle};
+use rkv_machine::{Candidate, LAST_COPY, MachineHandle};
 use rkv_types::clock;
 use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
 use rkv_wire::{Activation, Proposal, StateSource};
@@ -48,8 +50,8 @@ pub struct ActivateRequest {
     pub quota_bytes: Option<u64>,
     /// The state that the module starts with.
     pub start: StartWith,
-    /// Allows a memory limit that not every member can provide, and allows discarding a state that
-    /// cannot be kept for a rollback.
+    /// Allows a memory limit that not every member can provide, and allows discarding the last copy of a
+    /// state.
     pub force: bool,
     /// The user who asks, for the history.
     pub user: Option<String>,
@@ -64,7 +66,10 @@ pub struct Switched {
     pub index: Option<LogIndex>,
     /// The number of commands whose effect is missing from the new state.
     pub dropped_commands: u64,
-    /// Problems to expect with these limits, or with voters that were not ready.
+    /// The backup that has a state of which the activation has discarded the last copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<KeptCopy>,
+    /// Problems to expect with these limits or with voters that were not ready, and a note about `backup`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -77,16 +82,70 @@ pub struct Activations {
     pub(super) status: Status,
     pub(super) commands: Commands,
     pub(super) checkpoints: Checkpoints,
+    pub(super) safekeeping: Safekeeping,
+    /// Locked from the decision whether a backup is needed until the entry is applied.
+    pub(super) turn: Arc<Mutex<()>>,
     /// Locked while a module or an empty machine is removed.
     pub(super) removals: Arc<RwLock<()>>,
 }
 
 impl Activations {
     /// Makes a module the machine's active module, on every node at the same log index.
-    pub async fn activate(
+    pub async fn activate(&self, request: ActivateRequest) -> Result<Switched, ModuleCallError> {
+        self.switch(request, None).await
+    }
+
+    pub(super) async fn switch(
         &self,
         mut request: ActivateRequest,
+        rollback: Option<Rollback>,
     ) -> Result<Switched, ModuleCallError> {
+        let (voters, limits) = self.prepare(&mut request).await?;
+        let _turn = self.turn.lock().await;
+        self.node.wait_for_machine(&self.handle).await?;
+        let mut activation = self.entry_for(&request, limits, rollback.is_some());
+        let endangered = self.endangered_by(&activation, rollback);
+        let mut backup = self.keep(endangered.filter(|_| !request.force)).await?;
+        activation.spares_last_copy = backup.is_none() && !request.force;
+        let mut activated = self.commit(&request, activation.clone()).await;
+        if matches!(&activated, Err(ModuleCallError::Conflict(reason)) if reason == LAST_COPY) {
+            self.node.wait_for_machine(&self.handle).await?;
+            backup = self.keep(self.last_copy()).await?;
+            activation.spares_last_copy = false;
+            activated = self.commit(&request, activation).await;
+        }
+        let dropped_commands = activated.map_err(|error| match error {
+            ModuleCallError::Refused { failure, .. } => {
+                let advice = self.advice(&request, &failure);
+                ModuleCallError::Refused { failure, advice }
+            }
+            error => error,
+        })?;
+        self.safekeeping
+            .begin_if_expiring(self.handle.name(), &self.handle.view());
+        let active = self
+            .handle
+            .active()
+            .filter(|it| it.module == request.module);
+        let warnings = [
+            backup.as_ref().map(KeptCopy::note),
+            self.status.memory_warning(),
+            self.warning_of_missing(&voters),
+        ];
+        Ok(Switched {
+            module: request.module,
+            index: active.map(|active| active.since),
+            dropped_commands,
+            backup,
+            warnings: warnings.into_iter().flatten().collect(),
+        })
+    }
+
+    /// Checks that the activation is possible. Returns the voters that are ready for it, and its limits.
+    async fn prepare(
+        &self,
+        request: &mut ActivateRequest,
+    ) -> Result<(Vec<NodeStatus>, Limits), ModuleCallError> {
         self.node.expect_leader()?;
         let module = request.module;
         let handle = &self.handle;
@@ -112,12 +171,12 @@ impl Activations {
             )));
         }
         let fingerprint = handle.registry().fingerprint();
-        let voters = self.voters_ready_for(&request, fingerprint).await?;
-        self.expect_no_state_lost(&request, &voters)?;
-        let limits = self.limits_for(&request).await?;
+        let voters = self.voters_ready_for(request, fingerprint).await?;
+        self.expect_no_state_lost(request, &voters)?;
+        let limits = self.limits_for(request).await?;
         if limits.quota_bytes == 0 {
-            self.expect_readable(&request, &limits).await?;
-        } else if self.first_quota(&request).is_some() {
+            self.expect_readable(request, &limits).await?;
+        } else if self.first_quota(request).is_some() {
             request.user = Some(QUOTA_FLAG.to_owned());
         }
         if request.start == StartWith::State
@@ -125,42 +184,57 @@ impl Activations {
         {
             self.node.expect_room(keeping).await?;
         }
-        let mut turn = None;
-        let state = match request.start {
-            StartWith::State => StateSource::Migrate,
-            StartWith::Nothing | StartWith::First => StateSource::Reset,
-            StartWith::Previous => StateSource::Previous,
-            StartWith::Snapshot => {
-                let turn = turn.insert(self.checkpoints.snapshot_turn().await);
-                StateSource::Snapshot(self.base(&request, fingerprint, turn).await?)
-            }
-        };
-        let (skip, paused) = match state {
-            StateSource::Snapshot(base) => {
-                // Pause commands: one that failed after the skip list was built, but before the
-                // activation, would be missing from the list.
-                let paused = self.commands.pause().await;
-                (self.left_out_after(base).await?, Some(paused))
-            }
-            _ => (Vec::new(), None),
-        };
-        let activation = Activation {
-            module,
-            time_ms: clock::now_ms(),
+        Ok((voters, limits))
+    }
+
+    /// [`Self::commit`] fills in the base of [`StateSource::Snapshot`].
+    fn entry_for(
+        &self,
+        request: &ActivateRequest,
+        limits: Limits,
+        is_rollback: bool,
+    ) -> Activation {
+        Activation {
+            module: request.module,
+            time_ms: 0,
             limits,
-            fingerprint,
+            fingerprint: self.handle.registry().fingerprint(),
             expect: request.expect,
-            state,
+            state: match request.start {
+                StartWith::State => StateSource::Migrate,
+                StartWith::Nothing | StartWith::First => StateSource::Reset,
+                StartWith::Previous => StateSource::Previous,
+                StartWith::Snapshot => StateSource::Snapshot(0),
+            },
             // A quarantined leader has no state to keep.
-            keep_previous: handle.quarantine().is_none()
-                && !matches!(state, StateSource::Snapshot(_)),
-            skip,
+            keep_previous: self.handle.quarantine().is_none()
+                && request.start != StartWith::Snapshot,
+            skip: Vec::new(),
             user: request.user.clone().filter(|_| self.node.records_users()),
-            only_first: is_first && self.node.can_activate_only_first(),
-            is_rollback: false,
+            only_first: request.start == StartWith::First && self.node.can_activate_only_first(),
+            is_rollback,
             spares_last_copy: false,
-        };
-        let can_give_up = matches!(state, StateSource::Reset | StateSource::Previous);
+        }
+    }
+
+    /// Proposes an activation. Returns how many commands it has dropped.
+    async fn commit(
+        &self,
+        request: &ActivateRequest,
+        mut activation: Activation,
+    ) -> Result<u64, ModuleCallError> {
+        let (mut turn, mut paused) = (None, None);
+        if request.start == StartWith::Snapshot {
+            let turn = turn.insert(self.checkpoints.snapshot_turn().await);
+            let base = self.base(request, activation.fingerprint, turn).await?;
+            // Pause commands: one that failed after the skip list was built, but before the
+            // activation, would be missing from the list.
+            paused = Some(self.commands.pause().await);
+            activation.state = StateSource::Snapshot(base);
+            activation.skip = self.left_out_after(base).await?;
+        }
+        activation.time_ms = clock::now_ms();
+        let can_give_up = matches!(activation.state, StateSource::Reset | StateSource::Previous);
         let mut is_kept = activation.keep_previous;
         let activated = if !is_kept {
             self.activate_without_keeping(activation).await
@@ -184,24 +258,7 @@ impl Activations {
         {
             tracing::debug!(%error, "no snapshot after the activation");
         }
-        let dropped_commands = activated.map_err(|error| match error {
-            ModuleCallError::Refused { failure, .. } => {
-                let advice = self.advice(&request, &failure);
-                ModuleCallError::Refused { failure, advice }
-            }
-            error => error,
-        })?;
-        let active = handle.active().filter(|active| active.module == module);
-        let warnings = [
-            self.status.memory_warning(),
-            self.warning_of_missing(&voters),
-        ];
-        Ok(Switched {
-            module,
-            index: active.map(|active| active.since),
-            dropped_commands,
-            warnings: warnings.into_iter().flatten().collect(),
-        })
+        activated
     }
 
     /// A quarantined leader keeps no rollback state when it resets the machine. So the reset needs
@@ -326,44 +383,6 @@ impl Activations {
             }
         }
         self.propose(activation).await
-    }
-
-    /// Activates the previous module again, either with the current state, which that module must
-    /// be able to restore, or with the rollback state. With `expect`, a repeated request does not
-    /// undo the rollback.
-    pub async fn roll_back(
-        &self,
-        start: StartWith,
-        expect: Option<ModuleId>,
-        force: bool,
-        user: Option<String>,
-    ) -> Result<Switched, ModuleCallError> {
-        self.node.expect_leader()?;
-        self.node.wait_for_machine(&self.handle).await?;
-        let view = self.handle.view();
-        let active = view.active.as_ref().map(|active| active.module);
-        if let (Some(expected), Some(active)) = (expect, active)
-            && expected != active
-        {
-            return Err(ModuleCallError::Conflict(format!(
-                "module {expected} was expected to be active, but {active} is"
-            )));
-        }
-        let before = view.history.last().cloned().ok_or_else(|| {
-            ModuleCallError::Conflict("no module was active before this one".to_owned())
-        })?;
-        let request = ActivateRequest {
-            module: before.module,
-            expect: active,
-            limits: Some(before.limits),
-            memory_bytes: None,
-            fuel_per_entry: None,
-            quota_bytes: None,
-            start,
-            force,
-            user,
-        };
-        self.activate(request).await
     }
 
     /// Removes the machine unless it has a module. No activation can get between the check and the removal.

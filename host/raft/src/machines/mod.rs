@@ -14,6 +14,7 @@ mod repairs;
 mod steady_clock;
 mod ticks;
 mod trap_throttle;
+mod way_back;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode, ReadError};
 use crate::peers::ForwardPool;
+use crate::safekeeping::Safekeeping;
 use crate::status::Status;
 use rkv_machine::MachineHandle;
 use tokio::sync::{Mutex, RwLock};
@@ -33,6 +35,7 @@ pub(crate) use modules::carry_out;
 pub use modules::{ModuleCallError, ModuleInfo, Modules};
 pub use reads::Reads;
 use repairs::Repairs;
+pub use way_back::RollbackRequest;
 
 /// A state machine, with the components that exist once per machine.
 #[derive(Debug)]
@@ -61,6 +64,7 @@ pub struct RaftMachine {
 pub(crate) struct Shared {
     pub(crate) node: Arc<RaftNode>,
     pub(crate) status: Status,
+    pub(crate) safekeeping: Safekeeping,
     pub(crate) leadership: LeadershipTransfer,
     pub(crate) forward_pool: Arc<ForwardPool>,
     /// How long the receiver of a snapshot may make no progress.
@@ -112,6 +116,8 @@ impl RaftMachine {
                 handle: handle.clone(),
                 status: status.clone(),
                 commands,
+                safekeeping: shared.safekeeping.clone(),
+                turn: Arc::default(),
                 checkpoints: checkpoints.clone(),
                 removals: shared.removals.clone(),
             },

@@ -14,6 +14,9 @@ use rkv_machine::{Candidate, DryRun, Extent, MachineError, MachineHandle, Operat
 use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 
+const WHICH_ID: &str = "Use the id from the response to the upload, or from GET /fsm/modules: a core module is wrapped into a \
+                        component, so its id is not the sha256sum of its file";
+
 /// An uploaded module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModuleInfo {
@@ -36,10 +39,10 @@ pub enum ModuleCallError {
     #[error("{0}")]
     Invalid(String),
     /// No module has an id that begins like this.
-    #[error("no module was uploaded whose id begins with {0}")]
+    #[error("no module was uploaded whose id begins with {0}. {WHICH_ID}")]
     UnknownPrefix(String),
     /// No such module.
-    #[error("module {0} was not uploaded")]
+    #[error("module {0} was not uploaded. {WHICH_ID}")]
     Unknown(ModuleId),
     /// Too few voters are ready for the module, or one cannot run it.
     #[error(
@@ -145,8 +148,8 @@ impl Modules {
         if let Some(before) = self
             .handle
             .view()
-            .history
-            .last()
+            .way_back()
+            .earlier_module()
             .filter(|it| it.module == module)
         {
             limits.fuel_per_entry = limits.fuel_per_entry.max(before.limits.fuel_per_entry);
@@ -192,14 +195,6 @@ impl Modules {
             }
         }
         carry_out(&self.node, Proposal::RemoveModule { module }).await?;
-        Ok(())
-    }
-
-    /// Deletes the rollback state on every node.
-    pub async fn drop_previous(&self) -> Result<(), ModuleCallError> {
-        self.node.expect_leader()?;
-        let proposal = self.handle.addressed(Proposal::DropPrevious);
-        carry_out(&self.node, proposal).await?;
         Ok(())
     }
 

@@ -45,6 +45,11 @@ impl RaftNode {
         self.log_version() >= versions::HAS_BOUNDS
     }
 
+    /// Whether a change of limits leaves the rollback state alone.
+    pub fn spares_rollback_state(&self) -> bool {
+        self.log_version() >= versions::HAS_SECRET
+    }
+
     /// Whether a module that imports WASI can be activated.
     pub(crate) fn allows_wasi(&self) -> bool {
         self.log_version() >= versions::HAS_SECRET

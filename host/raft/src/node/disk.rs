@@ -114,7 +114,15 @@ impl RaftNode {
                 self.local.id
             )
         });
-        let warnings = warnings.chain(waiting);
+        let kept: u64 = self.kept.list().iter().map(|it| it.bytes).sum();
+        let kept = (kept > 0 && self.disk().and_then(Disk::shortage).is_some()).then(|| {
+            format!(
+                "node {} has {} MiB of backups in the folder `kept` of its data directory, which you may move or delete",
+                self.local.id,
+                kept.div_ceil(1 << 20)
+            )
+        });
+        let warnings = warnings.chain(waiting).chain(kept);
         warnings.map(|warning| format!("disk: {warning}"))
     }
 

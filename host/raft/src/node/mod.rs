@@ -38,7 +38,7 @@ use crate::peers::{CallError, Network};
 use rkv_machine::{Cluster, MachineHandle, Machines, StateMachine};
 use rkv_metrics::ConsensusMetrics;
 use rkv_net::tasks::Tasks;
-use rkv_storage::{LogStore, SnapshotStore};
+use rkv_storage::{KeptBackups, LogStore, SnapshotStore};
 use rkv_types::config::{RequestLimits, StoreFlags};
 use rkv_types::{NodeId, NodeInfo};
 use rkv_wire::{LogId, TypeConfig};
@@ -77,6 +77,8 @@ pub struct NodeParts {
     pub log: LogStore,
     /// The snapshots.
     pub snapshots: SnapshotStore,
+    /// The backups of discarded states.
+    pub kept: KeptBackups,
     /// Limits of requests.
     pub limits: RequestLimits,
     /// This node's flags for the store.
@@ -104,6 +106,8 @@ pub struct RaftNode {
     pub log: LogStore,
     /// The snapshots of this node.
     pub snapshots: SnapshotStore,
+    /// The backups of discarded states.
+    pub kept: KeptBackups,
     /// Runs background work, and work that must outlive the request that started it.
     pub tasks: Tasks,
     /// Counts elections and failed proposals.
@@ -146,6 +150,7 @@ impl RaftNode {
             network: parts.network,
             log: parts.log,
             snapshots: parts.snapshots,
+            kept: parts.kept,
             tasks: parts.tasks,
             recorder: ConsensusMetrics::default(),
             request_timeout: parts.limits.request_timeout,

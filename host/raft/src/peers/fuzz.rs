@@ -222,6 +222,11 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             machine: rkv_types::MachineName::main(),
             after: 7,
         },
+        ControlRequest::Keep(crate::base::Endangered {
+            machine: rkv_types::MachineName::main(),
+            index: 7,
+            is_rollback_state: true,
+        }),
     ];
     let answers = [
         ControlResponse::Heartbeat(HeartbeatResponse::Success),
@@ -229,6 +234,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ControlResponse::Failed("no".to_owned()),
         ControlResponse::Digest(Some(StateDigest([8; 32]))),
         ControlResponse::IsLatest(true),
+        ControlResponse::Kept(true),
     ];
     let forwarded = ClientCommand {
         bytes: Bytes::from_static(b"\x01\x01\x01a\x03xyz"),

@@ -418,6 +418,10 @@ async fn answer(
         ControlRequest::Change(change) => Ok(ControlResponse::Changed(
             consensus.members.carry_out(change).await,
         )),
+        ControlRequest::Keep(state) => consensus
+            .safekeeping()
+            .poll(&state)
+            .map(ControlResponse::Kept),
         ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
         ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),
     };

@@ -106,8 +106,20 @@ impl Status {
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
             ),
             store_flags: Some(self.node.store_flags).filter(|it| *it != Default::default()),
+            kept_backups: self.kept_backups(),
             server: self.server.get().map(|server| server.report()),
         }
+    }
+
+    fn kept_backups(&self) -> Vec<crate::base::KeptStatus> {
+        let all = self.node.kept.list().into_iter();
+        all.map(|it| crate::base::KeptStatus {
+            file: it.name,
+            machine: it.machine,
+            bytes: it.bytes,
+            until_ms: it.until_ms,
+        })
+        .collect()
     }
 
     fn data_dir(&self) -> Option<String> {

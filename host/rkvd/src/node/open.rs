@@ -101,6 +101,7 @@ pub(super) async fn open(
         machines,
         log,
         snapshots,
+        kept: rkv_storage::KeptBackups::of(data_dir),
         limits: config.limits.clone(),
         store_flags: config.store_flags,
         quorum_deadline: config.timing.election_timeout_max,

@@ -143,6 +143,11 @@ impl Service {
             .await
     }
 
+    /// Offers a backup that is on the disk already.
+    pub(crate) async fn offer(&self, file: BackupFile) -> Result<Download, Error> {
+        self.download(async { Ok(file) }).await
+    }
+
     /// Writes a snapshot for etcd to a file.
     pub(crate) async fn backup_for_etcd(&self) -> Result<Download, Error> {
         let backups = self.consensus.backups.clone();

@@ -1,9 +1,10 @@
-//! The plan of a return to the rollback state.
+//! Work on a copy of the rollback state. It counts as a dry run, which also keeps a copy of a state.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use rkv_raft::{ModuleCallError, RaftMachine, RollbackPlan};
+use rkv_raft::{ModuleCallError, RaftMachine, RollbackPlan, RollbackReader};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Error, Service, permit};
 
@@ -11,21 +12,38 @@ use super::{Error, Service, permit};
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Service {
-    /// Counts as a dry run, because it also keeps a copy of a part of the state.
+    /// The plan of a return to the rollback state.
     pub(crate) async fn rollback_plan(&self, machine: &RaftMachine) -> Result<RollbackPlan, Error> {
-        let waited = tokio::time::timeout(PATIENCE, Arc::clone(&self.dry_runs).acquire_owned());
-        let permit = match waited.await {
-            Ok(Ok(permit)) => permit,
-            _ => permit(&self.dry_runs, "a dry run is under way on this node")?,
-        };
-        let handle = machine.handle.clone();
+        let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
         let work = async move {
             let _permit = permit;
-            handle.rollback_plan().await.ok_or_else(|| {
-                let reason = "no state was kept from before the last activation";
-                ModuleCallError::Conflict(reason.to_owned())
-            })
+            handle.rollback_plan().await.ok_or_else(none_kept)
         };
         self.finish("rollback-plan", work).await
     }
+
+    /// Opens the rollback state. The permit must be kept for as long as the reader.
+    pub(crate) async fn read_rollback_state(
+        &self,
+        machine: &RaftMachine,
+    ) -> Result<(RollbackReader, OwnedSemaphorePermit), Error> {
+        let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
+        let work = async move {
+            let reader = handle.read_rollback_state().await?.ok_or_else(none_kept)?;
+            Ok::<_, ModuleCallError>((reader, permit))
+        };
+        self.finish("rollback-state", work).await
+    }
+
+    async fn copy_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
+        let waited = tokio::time::timeout(PATIENCE, Arc::clone(&self.dry_runs).acquire_owned());
+        match waited.await {
+            Ok(Ok(permit)) => Ok(permit),
+            _ => permit(&self.dry_runs, "a dry run is under way on this node"),
+        }
+    }
+}
+
+fn none_kept() -> ModuleCallError {
+    ModuleCallError::Conflict("no state was kept from before the last activation".to_owned())
 }

@@ -12,7 +12,7 @@ use super::machines::Target;
 use super::modules::{find_module, try_now};
 use super::parameters::Parameters;
 use crate::request::{Problem, Remedy};
-use rkv_raft::{ActivateRequest, RaftMachine, StartWith, Switched};
+use rkv_raft::{ActivateRequest, RaftMachine, RollbackRequest, StartWith, Switched};
 use rkv_types::{Limits, ModuleId};
 
 /// How long a dry run before an activation waits for another dry run to end.
@@ -51,16 +51,17 @@ pub(super) async fn roll_back(
             .as_ref()
             .is_some_and(|active| active.module == it)
     });
-    if let Some(before) = view.history.last().filter(|_| is_expected) {
+    if let Some(before) = view.way_back().earlier_module().filter(|_| is_expected) {
         expect_confirmed(&api, &machine, (before.module, start), &parameters).await?;
     }
-    let user = api.caller().name().map(str::to_owned);
-    let work = async move {
-        machine
-            .activations
-            .roll_back(start, expect, force, user)
-            .await
+    let request = RollbackRequest {
+        start,
+        expect,
+        may_delete: parameters.flag("confirm")?,
+        force,
+        user: api.caller().name().map(str::to_owned),
     };
+    let work = async move { machine.activations.roll_back(request).await };
     Ok(Json(api.admin.finish("rollback", work).await?))
 }
 

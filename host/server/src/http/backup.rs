@@ -1,7 +1,7 @@
 //! `/backup`: the whole cluster in one file.
 
 use axum::body::Body;
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::Api;
@@ -13,7 +13,10 @@ use rkv_raft::BackupFile;
 
 pub(super) async fn backup(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     let is_stale = parameters.consistency()? == Consistency::Stale;
-    let download = api.admin.backup(is_stale).await?;
+    let download = match parameters.text("kept")? {
+        Some(name) => api.admin.offer(kept(&api, name).await?).await?,
+        None => api.admin.backup(is_stale).await?,
+    };
     let backup = &download.file;
     // The backup caught up with the log, which may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
@@ -27,6 +30,17 @@ pub(super) async fn backup(api: Api, parameters: Parameters) -> Result<Response,
     ];
     let body = Body::from_stream(api.admin.pieces(download));
     Ok((headers, body).into_response())
+}
+
+async fn kept(api: &Api, name: String) -> Result<BackupFile, Problem> {
+    // Messages name the file with its folder.
+    let name = name.trim_start_matches("kept/").to_owned();
+    let found = api.consensus.backups.kept(name).await;
+    let found = found.map_err(crate::admin::Error::from)?;
+    found.ok_or_else(|| {
+        let detail = "this node keeps no backup of that name: GET /stats?scope=cluster lists the `kept_backups` of each node";
+        Problem::new(StatusCode::NOT_FOUND, "no_such_backup", "No such backup", detail)
+    })
 }
 
 /// Names the file after the cluster and the last log index, so that a cluster's backups sort by age.

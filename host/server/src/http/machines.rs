@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Path, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::response::Response;
 use rkv_raft::{MapStatus, RaftMachine, Switched};
 use rkv_types::{LogIndex, MAIN_MACHINE, MachineName, ModuleId};
 use serde::Serialize;
@@ -15,6 +16,7 @@ use super::Api;
 use super::activation::activate_request;
 use super::modules::find_module;
 use super::parameters::Parameters;
+use super::previous::discarded;
 use crate::access::{Caller, Outsider, Refused};
 use crate::request::{Action, Problem, Remedy};
 
@@ -99,7 +101,10 @@ async fn find(api: &Api, name: &str) -> Result<Arc<RaftMachine>, Problem> {
     // The machine may have just been added through another node.
     api.consensus.catch_up().await?;
     api.consensus.machine(&parsed).ok_or_else(|| {
-        let reason = format!("there is no state machine `{name}`");
+        let mut reason = format!("there is no state machine `{name}`");
+        if let Some(file) = api.consensus.backups.newest_kept(parsed.as_str()) {
+            reason += &format!(" (GET /backup?kept={file} has a removed one)");
+        }
         let detail = format!("{reason}: PUT /machines/{name}?module=SHA256 adds it");
         let status = StatusCode::NOT_FOUND;
         Problem::new(status, "no_such_machine", "No such state machine", detail)
@@ -187,10 +192,13 @@ pub(super) async fn add(
     Ok((status, Json(switched)))
 }
 
-pub(super) async fn remove(api: Api, Path(name): Path<String>) -> Result<(), Problem> {
-    let name = machine_name(&name)?;
-    find(&api, name.as_str()).await?;
-    let consensus = Arc::clone(&api.consensus);
-    let work = async move { consensus.remove_machine(&name).await };
-    Ok(api.admin.finish("remove-machine", work).await?)
+pub(super) async fn remove(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let (name, force) = (machine_name(&name)?, parameters.force()?);
+    let machine = find(&api, name.as_str()).await?;
+    let work = async move { machine.activations.remove(force).await };
+    Ok(discarded(api.admin.finish("remove-machine", work).await?))
 }

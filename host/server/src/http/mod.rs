@@ -13,6 +13,7 @@ mod end_users;
 mod errors;
 mod etcd_health;
 mod events;
+mod export;
 mod functions;
 #[doc(hidden)]
 pub(crate) mod fuzz;

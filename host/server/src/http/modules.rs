@@ -19,7 +19,7 @@ use super::parameters::Parameters;
 use crate::access::Needs;
 use crate::request::{Problem, Remedy};
 use rkv_raft::{
-    ActivateRequest, ActiveModule, ClusterStatus, DryRun, Extent, LogError, MapStatus,
+    ActivateRequest, ActiveModule, ClusterStatus, DryRun, Extent, KeptCopy, LogError, MapStatus,
     ModuleCallError, ModuleInfo, Previous, RaftMachine,
 };
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
@@ -60,7 +60,7 @@ struct PreviousView {
     until: LogIndex,
     bytes: u64,
     commands_since: u64,
-    /// Whether the rollback state has writes that the current state lacks. The next activation discards it.
+    /// Whether the rollback state has writes that the current state lacks.
     last_copy: bool,
     /// Whether the rollback state is kept in the map, as the old values of changed keys. It is then discarded after a
     /// day, at 256 MiB, or at a million keys.
@@ -90,6 +90,9 @@ pub(super) struct Overview {
     active: Option<ActiveView>,
     history: Vec<ActiveView>,
     previous: Option<PreviousView>,
+    /// The backups that nodes keep of discarded states of this machine, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    backups: Vec<KeptCopy>,
     engine_fingerprint: ModuleId,
     nodes: Vec<NodeView>,
 }
@@ -166,7 +169,7 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
             .unwrap_or(previous.bytes),
         expires: previous.is_in_map,
         commands_since: view.commands_since_previous,
-        last_copy: view.is_previous_the_last_copy(),
+        last_copy: view.way_back().is_set_aside() && previous.commands > 0,
     };
     // Any user may read the overview, but not the names of other users.
     let is_root = api
@@ -181,6 +184,7 @@ pub(super) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
         active: view.active.as_deref().map(activation),
         history: view.history.iter().map(activation).collect(),
         previous: view.previous.as_ref().map(previous),
+        backups: KeptCopy::all_of(handle.name(), &nodes),
         engine_fingerprint: ModuleId(handle.registry().fingerprint()),
         nodes: nodes
             .iter()
@@ -330,10 +334,6 @@ pub(super) async fn try_now(
     let caller = api.caller().name().map(str::to_owned);
     let extent = Extent { commands, caller };
     Ok(api.admin.dry_run(machine, module, extent, patience).await?)
-}
-
-pub(super) async fn drop_previous(Target(machine): Target) -> Result<(), Problem> {
-    Ok(machine.modules.drop_previous().await?)
 }
 
 /// Like [`find_module`], but catches up with the log if this node does not know the module yet.

@@ -164,13 +164,14 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         DELETE "/fsm/modules/{id}" MODULES, &[] => modules::remove, by_leader: "Removes a module";
         POST "/fsm/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over the state";
         GET "/fsm/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state would discard";
-        DELETE "/fsm/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
+        GET "/fsm/previous/keys" ROOT, &["prefix", "consistency"] => previous::keys: "Returns the keys of the rollback state";
+        DELETE "/fsm/previous" MODULES, &["force"] => previous::discard, by_leader: "Deletes the state that was kept for a rollback";
         POST "/fsm/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module";
         POST "/fsm/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module";
         GET "/machines" USER, &[] => machines::list: "Lists the state machines";
         GET "/machines/{machine}" USER, &[] => modules::overview: "Shows the active module of a state machine and earlier ones";
         PUT "/machines/{machine}" MODULES, ADD => machines::add, by_leader: "Adds a state machine with a module";
-        DELETE "/machines/{machine}" MODULES, &[] => machines::remove, by_leader: "Removes a state machine and its state";
+        DELETE "/machines/{machine}" MODULES, &["force"] => machines::remove, by_leader: "Removes a state machine and its state";
         POST "/machines/{machine}/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to a state machine";
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
@@ -197,7 +198,9 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         GET "/machines/{machine}/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state of a state machine would discard";
-        DELETE "/machines/{machine}/previous" MODULES, &[] => modules::drop_previous, by_leader: "Deletes the state that was kept for a rollback";
+        GET "/machines/{machine}/previous/keys" ROOT, &["prefix", "consistency"] => previous::keys: "Returns the keys of the rollback state of a store";
+        GET "/machines/{machine}/previous/export" ROOT, &["table", "consistency"] => previous::rows: "Returns the rows and counters of the rollback state of a service";
+        DELETE "/machines/{machine}/previous" MODULES, &["force"] => previous::discard, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
         POST "/machines/{machine}/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module of a state machine";
         GET "/health" NOTHING, &["serializable", "exclude"] => status::health: "Tells whether the node works";
@@ -209,7 +212,7 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/livez/{check}" NOTHING, &["verbose"] => health::live_check: "Answers one check of /livez";
         GET "/readyz/{check}" NOTHING, &["verbose"] => health::ready_check: "Answers one check of /readyz";
         GET "/metrics" USER, &[] => metrics::scrape: "Returns metrics for Prometheus";
-        GET "/backup" ROOT, &["consistency"] => backup::backup: "Returns a backup of the cluster";
+        GET "/backup" ROOT, &["consistency", "kept"] => backup::backup: "Returns a new backup of the cluster, or one that the node has kept";
         POST "/login" NOTHING, &[] => users::log_in: "Returns a token for a user and its password";
         GET "/whoami" USER, &[] => whoami::whoami, by_member: "Tells who the caller is, and what it may do";
         GET "/auth" NOTHING, &[] => users::status, by_member: "Tells whether requests need rights";

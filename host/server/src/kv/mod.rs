@@ -14,6 +14,7 @@ mod leases;
 mod live;
 mod parts;
 mod piece;
+mod previous;
 mod range;
 mod rights;
 mod scans;
@@ -44,6 +45,7 @@ use leases::KeepAlives;
 use live::LiveChanges;
 pub(crate) use live::{Progress, Revision, Revisions};
 use parts::Divisible;
+pub(crate) use previous::previous_page;
 pub(crate) use range::{Page, Range};
 use scans::Scans;
 

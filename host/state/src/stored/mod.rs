@@ -24,7 +24,7 @@ use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, Range, Reads, StoredI
 pub use calls::{CallTotals, Calls};
 pub use recording::{Call, Recording, Step};
 pub use rehearsal::Effects;
-pub use takeover::Switch;
+pub use takeover::{Keeps, Switch};
 pub(crate) use transfer::for_memory;
 pub use transfer::read_portable;
 

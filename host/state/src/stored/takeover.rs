@@ -12,8 +12,20 @@ use crate::{Opening, Rules, Saved, Setup, StateError};
 pub struct Switch {
     /// Whether the map first reverts to its rollback state, which the new module wrote.
     pub goes_back: bool,
-    /// Whether the current state is kept as the new rollback state.
-    pub keeps: bool,
+    /// The map's rollback state afterwards.
+    pub keeps: Keeps,
+}
+
+/// The rollback state that a map has after a switch.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum Keeps {
+    /// None.
+    #[default]
+    Nothing,
+    /// The state before the switch.
+    Present,
+    /// The rollback state that the map had before, if any. Not together with [`Switch::goes_back`].
+    Same,
 }
 
 fn empty_map(setup: &Setup) -> Result<Map, StateError> {
@@ -81,8 +93,9 @@ impl Stored {
         let (mark, rollback) = (map.mark(), map.stats().rollback);
         map.watch();
         match how.keeps {
-            true => map.keep_rollback_state(now.index),
-            false => map.drop_rollback_state(),
+            Keeps::Nothing => map.drop_rollback_state(),
+            Keeps::Present => map.keep_rollback_state(now.index),
+            Keeps::Same => {}
         }
         if let Some(rollback) = rollback.filter(|_| how.goes_back) {
             map.go_back(rollback)?;

@@ -260,7 +260,7 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pair
         let switch = |state: &mut Stored, index, goes_back| {
             let how = Switch {
                 goes_back,
-                keeps: true,
+                keeps: crate::Keeps::Present,
             };
             state.switch(modules.stored.clone(), (Rules::Bounded, at(index)), how)
         };

@@ -13,6 +13,7 @@ use super::header::Header;
 use super::source::{Fields, Line};
 use crate::args::data::{Export, Format};
 use crate::daemon::daemon;
+use crate::machine::switch::older_node;
 use crate::output::shown;
 
 /// Prints the lines of an export in the format that the user has chosen.
@@ -86,7 +87,14 @@ pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow
     match &args.from {
         Some(backup) => from_backup(backup, machine, args.table.as_deref(), &mut printer)?,
         None => {
-            let mut export = client.export_rows(args.table.as_deref()).await?;
+            let table = args.table.as_deref();
+            let mut export = match args.previous {
+                true => client
+                    .export_previous_rows(table)
+                    .await
+                    .map_err(older_node)?,
+                false => client.export_rows(table).await?,
+            };
             while let Some(line) = export.next().await? {
                 printer.take(&line)?;
             }

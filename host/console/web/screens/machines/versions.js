@@ -24,7 +24,7 @@ export const shortId = (id) => h("code", { title: id }, id.slice(0, 12));
 
 /**
  * A switch keeps the present state for a rollback, and drops the one that was kept before. After a reset no other state has
- * that data. The node drops it without asking, so the page has to ask.
+ * that data, so the page asks before the node drops it.
  * @param {Overview["previous"]} kept
  */
 export function lastCopy(kept) {
@@ -69,7 +69,8 @@ export async function afterSwitch(name, { dropped_commands: dropped, warnings = 
 async function rollBack(machine, onDone) {
   /** @type {Overview} */
   const { active, history, previous } = await send(calls.overview(machine));
-  const before = history.at(-1);
+  // A change of limits is in the history too. After a reset, the rollback state can be of the active module.
+  const before = [...history].reverse().find((it) => it.module !== active?.module) ?? (previous && history.at(-1));
   if (!active || !before) throw new Error("No module was active before this one.");
   // Two builds can have the same name and version.
   const isAlike = before.name === active.name && before.version === active.version;

@@ -20,7 +20,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlRequestMessage {
-    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     question: Option<Question>,
 }
 
@@ -51,6 +51,25 @@ enum Question {
     /// A `MemberChange` as JSON.
     #[prost(bytes = "vec", tag = "12")]
     Change(Vec<u8>),
+    #[prost(message, tag = "13")]
+    Keep(KeepMessage),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct KeepMessage {
+    #[prost(string, tag = "1")]
+    machine: String,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    #[prost(bool, tag = "3")]
+    is_rollback_state: bool,
+}
+
+fn machine_of(name: &str) -> Result<MachineName, WireError> {
+    match name {
+        MAIN_MACHINE => Ok(MachineName::main()),
+        name => (name.parse()).map_err(|_| WireError::Malformed("the name of a state machine")),
+    }
 }
 
 /// A report. Also used for the answer to a report, without `set_back`.
@@ -186,6 +205,11 @@ impl From<&ControlRequest> for ControlRequestMessage {
             ControlRequest::Change(change) => {
                 Question::Change(serde_json::to_vec(change).unwrap_or_default())
             }
+            ControlRequest::Keep(state) => Question::Keep(KeepMessage {
+                machine: state.machine.to_string(),
+                index: state.index,
+                is_rollback_state: state.is_rollback_state,
+            }),
             ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
             ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
                 machine: machine.to_string(),
@@ -248,14 +272,14 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             Question::Change(json) => {
                 serde_json::from_slice(&json).map_or(Self::Unknown, Self::Change)
             }
+            Question::Keep(asked) => Self::Keep(crate::base::Endangered {
+                machine: machine_of(&asked.machine)?,
+                index: asked.index,
+                is_rollback_state: asked.is_rollback_state,
+            }),
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
-                machine: match &machine[..] {
-                    MAIN_MACHINE => MachineName::main(),
-                    name => name
-                        .parse()
-                        .map_err(|_| WireError::Malformed("the name of a state machine"))?,
-                },
+                machine: machine_of(&machine)?,
                 after,
             },
         })

@@ -17,7 +17,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlResponseMessage {
-    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     answer: Option<Answer>,
 }
 
@@ -50,6 +50,8 @@ enum Answer {
     /// The outcome of a `MemberChange` as JSON.
     #[prost(bytes = "vec", tag = "12")]
     Changed(Vec<u8>),
+    #[prost(bool, tag = "13")]
+    Kept(bool),
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -154,6 +156,7 @@ impl From<&ControlResponse> for ControlResponseMessage {
                 Answer::Changed(serde_json::to_vec(outcome).unwrap_or_default())
             }
             ControlResponse::Donating => Answer::Donating(Nothing {}),
+            ControlResponse::Kept(is_done) => Answer::Kept(*is_done),
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
             ControlResponse::Messages(json) => Answer::Messages(json.clone()),
             ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, None)),
@@ -203,6 +206,7 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
             Answer::Digest(digest) if digest.is_empty() => Self::Digest(None),
             Answer::Digest(digest) => Self::Digest(Some(StateDigest(array(&digest, "a digest")?))),
             Answer::Donating(Nothing {}) => Self::Donating,
+            Answer::Kept(is_done) => Self::Kept(is_done),
             Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),
             Answer::Messages(json) => Self::Messages(json),
             Answer::Seen(seen) => Self::Seen(seen.durable()),

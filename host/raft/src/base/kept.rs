@@ -1,0 +1,28 @@
+//! What nodes tell each other about kept backups.
+
+use rkv_types::{LogIndex, MachineName};
+use serde::{Deserialize, Serialize};
+
+/// A state that is about to be destroyed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Endangered {
+    pub(crate) machine: MachineName,
+    /// Identifies the state, so that a repeated request finds its backup.
+    pub(crate) index: LogIndex,
+    /// Whether the state is the rollback state that the activation at `index` has kept. Otherwise it is the present state.
+    pub(crate) is_rollback_state: bool,
+}
+
+/// A kept backup in the status of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptStatus {
+    /// The name of the file in the folder `kept` of the data directory.
+    pub file: String,
+    /// The machine whose state was destroyed. The backup has all machines.
+    pub machine: String,
+    /// The size of the file.
+    pub bytes: u64,
+    /// When the node deletes the file, in ms since 1970.
+    pub until_ms: u64,
+}
