@@ -41,7 +41,7 @@ async fn stopped(client: &Client, query: &str) -> Value {
     let before = fsm(client).await.active.since;
     let target = format!("/machines/main/activate?check=true&module={query}");
     let answer = client.post(&target, "").await.expect(422);
-    let problem: Value = serde_json::from_str(&answer.text()).expect("JSON");
+    let problem: Value = serde_json::from_str(answer.text()).expect("JSON");
     assert_eq!(problem["code"], "check_failed", "{problem}");
     assert_eq!(problem["outcome"], "not_applied", "{problem}");
     assert_eq!(fsm(client).await.active.since, before);

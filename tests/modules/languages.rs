@@ -8,7 +8,7 @@ use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, Outcome, guest};
 use serde_json::{Value, json};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use crate::foreign::upload_large;
 
@@ -22,7 +22,7 @@ const AWKWARD: [&str; 5] = ["__proto__", "10", "é \"\\\n<\u{1F600}", "\u{FFFF}"
 struct Writers {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
-    tasks: Vec<JoinHandle<Expected>>,
+    tasks: JoinSet<Expected>,
 }
 
 impl Writers {
@@ -31,7 +31,7 @@ impl Writers {
         let tasks = cluster.ids().into_iter().map(|id| {
             let (client, stop, acknowledged) =
                 (cluster.client(id), stop.clone(), acknowledged.clone());
-            tokio::spawn(async move {
+            async move {
                 let mut expected = Expected::new();
                 for n in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
                     let key = format!("{id}/{n}");
@@ -42,7 +42,7 @@ impl Writers {
                     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
                 }
                 expected
-            })
+            }
         });
         let tasks = tasks.collect();
         Self {
@@ -63,11 +63,7 @@ impl Writers {
 
     async fn finish(self) -> Expected {
         self.stop.store(true, Ordering::Relaxed);
-        let mut expected = Expected::new();
-        for task in self.tasks {
-            expected.extend(task.await.expect("a writer"));
-        }
-        expected
+        self.tasks.join_all().await.into_iter().flatten().collect()
     }
 }
 

@@ -65,7 +65,8 @@ fn compare<M: Message + Default + Debug>(descriptor: &MessageDescriptor) {
             let mut message = DynamicMessage::new(descriptor.clone());
             message.set_field(&field, value);
             let bytes = message.encode_to_vec();
-            let read = M::decode(&bytes[..]).expect(field.full_name());
+            let read = M::decode(&bytes[..])
+                .unwrap_or_else(|error| panic!("{}: {error}", field.full_name()));
             assert_eq!(read.encode_to_vec(), bytes, "{}", field.full_name());
             let expected = plain(&format!("{}: {shown}", field.name()));
             assert!(

@@ -1,0 +1,81 @@
+//! Modules that import WASI, on running nodes. `foreign` has the modules of other languages.
+
+use std::collections::BTreeSet;
+
+use rkv_tests::{Client, Cluster, assert_contains, guest};
+
+const MACHINES: [(&str, &str); 2] = [("memory", "rkv-wasi"), ("stored", "rkv-wasi-stored")];
+
+async fn call(client: &Client, (machine, route): (&str, &str), word: &'static str) -> String {
+    let answer = client
+        .post_ok(&format!("/machines/{machine}/{route}"), word)
+        .await;
+    answer.text().to_owned()
+}
+
+#[tokio::test]
+async fn nodes_agree_on_clocks_and_random_bytes_through_a_crash_and_a_join_by_snapshot() {
+    let mut cluster =
+        Cluster::start_with(3, &["--snapshot-entries", "20", "--keep-entries", "2"]).await;
+    let client = cluster.client(1);
+    for (name, package) in MACHINES {
+        client.add_machine(name, guest(package), "").await;
+    }
+    let mut seen = BTreeSet::new();
+    for round in 0..3 {
+        for (name, _) in MACHINES {
+            let commands = (0..20).map(|_| call(&client, (name, "apply"), "inputs"));
+            for inputs in futures::future::join_all(commands).await {
+                assert!(seen.insert(inputs.rsplit(' ').next().map(str::to_owned)));
+            }
+            let last = call(&client, (name, "apply"), "inputs").await;
+            for id in cluster.ids() {
+                assert_eq!(
+                    call(&cluster.client(id), (name, "query"), "last").await,
+                    last
+                );
+            }
+        }
+        match round {
+            0 => {
+                cluster.node_mut(2).kill9();
+                cluster.restart(2).await;
+            }
+            _ => cluster.grow_to(4).await,
+        }
+    }
+    cluster.assert_equal_digests().await;
+    for id in cluster.ids() {
+        let stats: serde_json::Value = cluster.client(id).get("/stats").await.json();
+        assert!(
+            MACHINES
+                .iter()
+                .all(|it| stats["machines"][it.0]["repairs"] == 0),
+            "{stats}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn two_clusters_with_the_same_log_draw_different_bytes() {
+    let mut drawn = Vec::new();
+    for _ in 0..2 {
+        let cluster = Cluster::start(1).await;
+        let client = cluster.client(1);
+        client.add_machine("a", guest("rkv-wasi-stored"), "").await;
+        let inputs = call(&client, ("a", "query"), "adopt").await;
+        drawn.push(inputs.rsplit(' ').next().map(str::to_owned));
+    }
+    assert_ne!(drawn[0], drawn[1]);
+}
+
+#[tokio::test]
+async fn a_denied_call_points_to_outboxes_in_the_log_of_its_machine() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.add_machine("a", guest("rkv-wasi"), "").await;
+    let refused = client.post("/machines/a/apply", "http").await.problem(422);
+    assert_contains!(refused.detail, "WASI", "logs");
+    let log = client.get("/machines/a/log").await.expect(200);
+    assert_contains!(log.text(), "wasi:http/types", "outbox", "rkv_wasi::run");
+}
