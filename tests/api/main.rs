@@ -18,6 +18,7 @@ mod leases;
 mod limits;
 mod live_socket;
 mod membership;
+mod mistakes;
 mod openapi;
 mod parameters;
 mod previous;

@@ -53,7 +53,8 @@ pub enum ModuleError {
     /// Not WebAssembly.
     #[error(
         "not a WebAssembly binary: a component begins with the bytes 00 61 73 6d 0d 00 01 00 (text \
-         and precompiled modules are not accepted)"
+         and precompiled modules are not accepted). With curl, send the file with --data-binary @FILE: -d and -F \
+         change its bytes"
     )]
     NotWasm,
     /// A core module instead of a component.

@@ -92,6 +92,10 @@ impl Decoder for FrameCodec {
             self.make_room(buffer, missing);
             return Ok(None);
         };
+        if head == *b"HTTP" {
+            let reason = "this is an address for HTTP clients: give the node's Raft address, from its --raft-addr";
+            return Err(invalid_data(reason.to_owned()));
+        }
         let length = u32::from_be_bytes(head) as usize;
         if length > self.max_bytes {
             let limit = self.max_bytes;

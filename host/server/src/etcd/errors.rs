@@ -22,7 +22,9 @@ pub(super) fn status(error: kv::Error) -> Status {
     let text = error.to_string();
     match error {
         kv::Error::EmptyKey => refused(Refusal::KeyNotProvided),
-        kv::Error::TooLarge { .. } => Status::invalid_argument(REQUEST_TOO_LARGE),
+        kv::Error::TooLarge { .. } | kv::Error::TooManyKeys { .. } => {
+            Status::invalid_argument(REQUEST_TOO_LARGE)
+        }
         kv::Error::RefusedWrite(refusal) | kv::Error::RefusedRead(refusal) => refused(refusal),
         kv::Error::TooManyListeners(_) | kv::Error::TooManyScans { .. } => {
             Status::resource_exhausted(TOO_MANY_REQUESTS)

@@ -21,6 +21,7 @@ impl From<kv::Error> for Problem {
         match error {
             kv::Error::EmptyKey => Self::bad_request(detail),
             kv::Error::TooLarge { what, limit } => Self::too_large(what, limit),
+            kv::Error::TooManyKeys { limit, .. } => Self::above_limit(detail, limit),
             kv::Error::NoSuchKey(_) => {
                 Self::new(StatusCode::NOT_FOUND, "no_such_key", "No such key", detail)
             }

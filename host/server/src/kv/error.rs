@@ -10,6 +10,10 @@ pub(crate) enum Error {
     EmptyKey,
     #[error("{what} is over the limit of {limit}")]
     TooLarge { what: &'static str, limit: usize },
+    #[error(
+        "the request sets {count} keys, and the limit is {limit}: send them in several requests"
+    )]
+    TooManyKeys { count: usize, limit: usize },
     #[error("there is no key `{0}`")]
     NoSuchKey(String),
     /// The store refused the command, which changed nothing.

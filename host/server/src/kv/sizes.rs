@@ -12,7 +12,10 @@ pub(super) fn check(kind: &Kind, limits: &RequestLimits) -> Result<(), Error> {
         Kind::Put(put) => check_put(put, limits),
         Kind::Add(add) => check_key(&add.key, limits),
         Kind::PutAll(all) => {
-            check_size("the number of keys", all.puts.len(), MAX_BATCH_KEYS)?;
+            let (count, limit) = (all.puts.len(), MAX_BATCH_KEYS);
+            if count > limit {
+                return Err(Error::TooManyKeys { count, limit });
+            }
             all.puts.iter().try_for_each(|put| check_put(put, limits))
         }
         Kind::Txn(txn) => {

@@ -131,6 +131,10 @@ impl Problem {
 
     pub(crate) fn too_large(what: &str, limit: usize) -> Self {
         let detail = format!("{what} is larger than the limit of {limit} bytes");
+        Self::above_limit(detail, limit)
+    }
+
+    pub(crate) fn above_limit(detail: String, limit: usize) -> Self {
         let status = StatusCode::PAYLOAD_TOO_LARGE;
         Self::new(status, "too_large", "Too large", detail)
             .limit(limit as u64)
