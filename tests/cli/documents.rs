@@ -7,6 +7,8 @@ use rkv_tests::SteadyCluster;
 
 use super::*;
 
+const README: &str = include_str!("../../README.md");
+
 /// The ports of `hack/startup.sh`.
 const PORTS: [&str; 3] = ["127.0.0.1:10002", "127.0.0.1:10004", "127.0.0.1:10006"];
 
@@ -43,17 +45,23 @@ fn shows(page: &str, output: &str) -> bool {
 
 #[tokio::test]
 async fn each_line_of_the_readme_works_in_a_new_shell() {
-    follow_readme_and("", 9).await;
+    // The test of the tour builds this module.
+    let readme = README.replace(
+        "$(./hack/rkv module build fsm-guest/examples/quota)",
+        "quota.wasm",
+    );
+    follow(&[&readme], 14).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a minute to compile"]
 async fn the_tour_continues_from_the_readme() {
-    follow_readme_and(include_str!("../../docs/start/tour.md"), 16).await;
+    let readme = README.replace("$(./hack/rkv ", "$(target/debug/rkv ");
+    follow(&[&readme, include_str!("../../docs/start/tour.md")], 20).await;
 }
 
-/// Runs the commands of the README and of `next_page` in one shell. There must be at least `least` of them.
-async fn follow_readme_and(next_page: &str, least: usize) {
+/// Runs the commands of `pages` in one shell. There must be at least `least` of them.
+async fn follow(pages: &[&str], least: usize) {
     // Node 1 leads, as after `hack/startup.sh`.
     let steady = SteadyCluster::start().await;
     let nodes = addresses(steady.cluster());
@@ -65,8 +73,9 @@ async fn follow_readme_and(next_page: &str, least: usize) {
     let guests = concat!(env!("CARGO_MANIFEST_DIR"), "/../fsm-guest");
     symlink(guests, place("fsm-guest")).expect("a link");
 
-    let mut commands = transcript(include_str!("../../README.md"));
-    commands.extend(transcript(next_page));
+    fs::write(place("quota.wasm"), guest("rkv-quota")).expect("writes");
+
+    let mut commands: Vec<_> = pages.iter().flat_map(|page| transcript(page)).collect();
     commands.retain(|(command, _)| !command.starts_with("./hack/"));
     assert!(commands.len() >= least, "{commands:?}");
     let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
@@ -126,7 +135,7 @@ fn the_manual_shows_the_whole_example_of_seats() {
     let script = include_str!("../../fsm-guest/examples/seats/seats.ts");
     let example = include_str!("../../fsm-guest/examples/seats/src/lib.rs");
     assert!(script.lines().count() <= 40 && example.lines().count() <= 40);
-    assert!(include_str!("../../README.md").contains(script));
+    assert!(README.contains(script));
     assert!(
         include_str!("../../docs/services/tables.md")
             .contains(&example.replace("#[rustfmt::skip]\n", ""))
