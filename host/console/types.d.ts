@@ -167,7 +167,12 @@ type DryRun = {
   /** The reasons not to activate the module. */
   stops?: { kind: string; text: string }[];
   probes?: FunctionReport[];
-  store?: { parts: { name: string; result: string; detail?: string }[]; reason?: string; logged?: string };
+  store?: {
+    parts: { name: string; result: string; detail?: string }[];
+    existing: { tried: number; refused: string[] };
+    reason?: string;
+    logged?: string;
+  };
   way_back?: { works: boolean; reason?: string; commands: number };
   replay?: {
     commands: number;

@@ -239,5 +239,7 @@ async fn a_generator_that_is_seeded_once_is_found_and_the_secure_source_passes()
         };
         assert_exit(&check("inputs\n").await, 0, &[]);
         assert_exit(&check("generator\n").await, 1, &["`os.urandom`"]);
+        let thrown = check("throw\n").await;
+        assert!(lines(&thrown, "logged") == 1 && lines(&thrown, "          KeyError") == 1);
     }
 }

@@ -84,15 +84,28 @@ async fn each_mistake_in_a_wrapper_stops_the_activation() {
         );
     }
     // This mistake concerns only the keys below one prefix.
-    for key in ["a/1", "a/2", "ports/web"] {
+    for key in ["a/1", "a/2", "a/b/1", "ports/web"] {
         client.put(key, "1").await;
     }
     let problem = stopped(&client, &format!("{module}&quota_mb=121")).await;
     assert_contains!(
         problem["detail"].to_string(),
         "existing keys",
-        "a delete traps"
+        "for the key ports/web, a delete traps"
     );
+    // A rule may refuse the values of one prefix, but not those of most.
+    client.put("a/b/1", "text").await;
+    let report = passed(&client, &format!("{module}&quota_mb=122")).await;
+    assert_eq!(report["store"]["existing"]["tried"], 3, "{report}");
+    assert_contains!(
+        report["store"]["existing"]["refused"].to_string(),
+        "a/b/1",
+        "forbidden"
+    );
+    client.post_ok("/fsm/rollback", "").await;
+    client.put("a/1", "text").await;
+    let problem = stopped(&client, &format!("{module}&quota_mb=122")).await;
+    assert_contains!(problem["detail"].to_string(), "2 in 3 prefixes");
     assert_store_works(&passed(&client, &format!("{module}&quota_mb=100")).await);
     assert_eq!(client.value("ports/web").await.expect("a value"), "1");
     assert_eq!(client.get("/keys/k").await.status, 404);

@@ -157,6 +157,11 @@ async fn every_node_keeps_a_backup_of_a_last_copy_that_can_expire() {
         })
     })
     .await;
+    let again = switch(&client, &format!("activate?module={next}")).await;
+    assert!(
+        again["backup"].is_object() && again["warnings"].is_null(),
+        "{again}"
+    );
     let copy = restored_from(&cluster, follower, &overview(&client).await["backups"][0]).await;
     assert_eq!(
         previous_pairs(&copy.client(1)).await,

@@ -20,12 +20,25 @@ pub struct Objection {
 pub struct StoreReport {
     /// Each part of the store, in the order of the trial.
     pub parts: Vec<PartReport>,
+    /// The keys of the present state that were tried.
+    pub existing: ExistingKeys,
     /// Why the trial on the present state has ended early.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The first error that the module has logged, if a part has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logged: Option<String>,
+}
+
+/// What the trial of a store has done with the keys that the store had.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ExistingKeys {
+    /// The number of keys that were tried, each from another prefix.
+    pub tried: u64,
+    /// The first keys whose present value or whose deletion the module refuses, each with the refusal.
+    pub refused: Vec<String>,
 }
 
 /// The result for one part of the store.

@@ -58,7 +58,7 @@ pub mod worker;
 
 /// The types of modules, dry runs and activations.
 pub mod machine {
-    pub use crate::findings::{Objection, PartReport, StoreReport, WayBack};
+    pub use crate::findings::{ExistingKeys, Objection, PartReport, StoreReport, WayBack};
     pub use crate::modules::{
         Description, Difference, DryRun, Example, FunctionReport, Message, Module, Replay, Start,
         Switched, Trial,

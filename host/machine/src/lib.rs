@@ -46,8 +46,8 @@ pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
 pub use dispatch::{Cluster, Machines, Pace};
 pub use dry_run::{
-    Candidate, Comparison, Difference, Differing, DryRun, Extent, FunctionReport, Ground,
-    Objection, PartReport, PartResult, StoreReport, StoreTrial, WayBackReport,
+    Candidate, Comparison, Difference, Differing, DryRun, ExistingKeys, Extent, FunctionReport,
+    Ground, Objection, PartReport, PartResult, StoreReport, StoreTrial, WayBackReport,
 };
 pub use error::MachineError;
 pub use events::{

@@ -112,6 +112,13 @@ impl Instance {
         }
     }
 
+    /// While muted, the instance logs only its traps.
+    pub fn set_muted(&mut self, is_muted: bool) {
+        if let Some(live) = &mut self.live {
+            live.store.data_mut().output.is_muted = is_muted;
+        }
+    }
+
     /// Calls `describe`.
     pub fn describe(&mut self) -> Result<Description, Fault> {
         self.call(DESCRIBE_FUEL, |store, guest| guest.call_describe(store))

@@ -61,6 +61,13 @@ impl Messages {
         });
     }
 
+    /// What a module has said about the oldest trap, such as the message of its panic.
+    pub fn cause_of_first_trap(&self) -> Option<String> {
+        let all = self.after(0);
+        let is_cause = |pair: &&[Message]| pair[0].is_own_error() && pair[1].text.starts_with(TRAP);
+        all.windows(2).find(is_cause).map(|it| it[0].text.clone())
+    }
+
     /// The messages after the one with the id `id`, oldest first.
     pub fn after(&self, id: u64) -> Vec<Message> {
         let kept = self.kept();

@@ -111,6 +111,11 @@ impl Module {
         module
     }
 
+    /// The log that the module's instances write to.
+    pub fn messages(&self) -> &crate::Messages {
+        &self.around.messages
+    }
+
     /// The same module, whose random bytes come from this secret of its machine.
     #[must_use]
     pub fn with_secret(mut self, secret: Secret) -> Self {

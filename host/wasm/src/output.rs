@@ -32,6 +32,8 @@ pub(crate) enum Stream {
 pub(crate) struct Output {
     log: Option<(ModuleId, Messages)>,
     logged: u32,
+    /// Whether only traps are logged.
+    pub(crate) is_muted: bool,
     /// The unfinished line of standard output.
     line: Vec<u8>,
     /// The end of standard error. It waits for the end of the call, because it may be the message of a trap.
@@ -48,7 +50,7 @@ impl Output {
 
     /// Whether the present call may log another message.
     pub(crate) fn has_room(&self) -> bool {
-        self.logged < MESSAGES_PER_CALL
+        self.logged < MESSAGES_PER_CALL && !self.is_muted
     }
 
     /// Logs a message of the module, within the limits.

@@ -108,7 +108,17 @@ fn store(report: &StoreReport) -> Vec<String> {
     let lines = (lines.iter()).map(|(finding, names)| format!("  {}: {finding}", names.join(", ")));
     let logged = report.logged.iter().map(|it| format!("  logged: {it}"));
     let reason = report.reason.iter().map(|it| format!("not all: {it}"));
-    let all = [head].into_iter().chain(lines).chain(logged).chain(reason);
+    let prefixes = format!(
+        "  prefixes tried with an existing key: {}. Code for other prefixes has not run, and --guard watches it",
+        report.existing.tried
+    );
+    let refused = report.existing.refused.iter().map(|it| format!("  {it}"));
+    let all = [head]
+        .into_iter()
+        .chain(lines)
+        .chain(logged)
+        .chain([prefixes]);
+    let all = all.chain(refused).chain(reason);
     all.map(|it| escaped(&it)).collect()
 }
 

@@ -134,8 +134,8 @@ impl DryRun {
                 commands,
             });
         }
-        // A wrapper keeps pairs of its own in the map. The trial has shown that the keys are the same.
-        if active.is_some() && !report.parts.iter().any(|it| it.result.stops()) {
+        // A wrapper keeps pairs of its own in the map. The trial tells whether the keys are the same.
+        if active.is_some() {
             self.state_changed = false;
             self.replay
                 .iter_mut()

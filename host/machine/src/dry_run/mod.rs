@@ -40,7 +40,7 @@ use crate::handle::MachineHandle;
 pub use comparison::{Comparison, Difference, Differing, FunctionReport};
 pub use full::Extent;
 pub use objections::{Ground, Objection};
-pub use store::{PartReport, PartResult, StoreReport, StoreTrial};
+pub use store::{ExistingKeys, PartReport, PartResult, StoreReport, StoreTrial};
 pub use way_back::WayBackReport;
 
 /// A module as it would be activated.

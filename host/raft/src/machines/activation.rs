@@ -105,6 +105,9 @@ impl Activations {
         self.node.wait_for_machine(&self.handle).await?;
         let mut activation = self.entry_for(&request, limits, rollback.is_some());
         let endangered = self.endangered_by(&activation, rollback);
+        // Shipping again after a plain rollback is routine, and discards only values that later commands have replaced.
+        let is_routine = endangered.as_ref().is_some_and(|it| it.is_rollback_state)
+            && !self.handle.view().way_back().is_set_aside();
         let mut backup = self.keep(endangered.filter(|_| !request.force)).await?;
         activation.spares_last_copy = backup.is_none() && !request.force;
         let mut activated = self.commit(&request, activation.clone()).await;
@@ -128,7 +131,7 @@ impl Activations {
             .active()
             .filter(|it| it.module == request.module);
         let warnings = [
-            backup.as_ref().map(KeptCopy::note),
+            backup.as_ref().filter(|_| !is_routine).map(KeptCopy::note),
             self.status.memory_warning(),
             self.warning_of_missing(&voters),
         ];

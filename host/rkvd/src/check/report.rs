@@ -141,6 +141,18 @@ pub(super) fn trap(entry: &Entry, kind: TrapKind, out: &mut impl Write) -> io::R
     Ok(())
 }
 
+/// Prints the message that the module has logged at a trap, if there is one.
+pub(super) fn cause_of_trap(module: &Module, out: &mut impl Write) -> io::Result<()> {
+    let Some(cause) = module.messages().cause_of_first_trap() else {
+        return Ok(());
+    };
+    writeln!(out, "logged  at a trap:")?;
+    for line in cause.lines() {
+        writeln!(out, "{INDENT}{}", line.replace(char::is_control, " "))?;
+    }
+    out.flush()
+}
+
 /// Prints how many entries at the end were not applied, if any.
 pub(super) fn left_out(left: usize, why: &str, out: &mut impl Write) -> io::Result<()> {
     if left > 0 {
@@ -159,9 +171,9 @@ pub(super) fn advise_on_generators(module: &Module, out: &mut impl Write) -> io:
     }
     writeln!(
         out,
-        "{INDENT}one cause is a random generator that the runtime seeds once for each instance: Python's `random`, Go's\n\
-         {INDENT}math/rand, Rust's `rand::rng` or JavaScript's `Math.random`. Call the secure source instead: `os.urandom`\n\
-         {INDENT}or `secrets`, crypto/rand, `getrandom` or `crypto.getRandomValues`"
+        "{INDENT}common causes are data that the snapshot lacks, the order of a hash map, and a random generator that the\n\
+         {INDENT}runtime seeds once for each instance: Python's `random`, Go's math/rand or Rust's `rand::rng`. Instead of\n\
+         {INDENT}such a generator, call `os.urandom` or `secrets`, crypto/rand, or `getrandom`"
     )
 }
 

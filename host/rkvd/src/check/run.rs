@@ -146,7 +146,9 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
         let now = entries.first().map(|it| it.context).unwrap_or_default();
         Ok(verdict.max(store::check(&super::stored::setup_of(&module), now, out)?))
     };
-    with_guest_stack(steps).map_err(CheckError::Thread)?
+    let verdict = with_guest_stack(steps).map_err(CheckError::Thread)?;
+    report::cause_of_trap(&module, out)?;
+    verdict
 }
 
 fn compare(

@@ -237,17 +237,15 @@ pub(super) fn check(
     let size = format!("{} pairs of {} bytes", live.pairs, live.used_bytes());
     report::outcomes(entries, &baseline.answers, schema.is_some(), &size, out)?;
     let mut answered = entries.iter().zip(&baseline.answers);
+    let mut why = "the others used too much fuel";
     if let Some((entry, kind)) = answered.find_map(|(entry, answer)| match answer.kind {
         AnswerKind::Trapped(kind) => Some((entry, kind)),
         AnswerKind::Accepted | AnswerKind::Refused => None,
     }) {
         report::trap(entry, kind, out)?;
+        why = "the others trapped too often or used too much fuel";
     }
-    report::left_out(
-        entries.len() - baseline.answers.len(),
-        "the others used too much fuel",
-        out,
-    )?;
+    report::left_out(entries.len() - baseline.answers.len(), why, out)?;
     check.entries = &entries[..baseline.answers.len()];
 
     let mut verdict = Verdict::Good;

@@ -148,6 +148,11 @@ fn printed_lines_reach_the_log() {
         let mut machine = Machine::start(package, 1_000_000);
         machine.apply(&[2], "print");
         assert_eq!(machine.logged(), ["info: one", "info: two", "warn: three"]);
+        // The rebuild after a trap runs that command again.
+        machine.apply(&[3], "exit");
+        machine.apply(&[4], "print");
+        let logged = machine.logged();
+        assert_eq!(logged.iter().filter(|it| *it == "info: one").count(), 2);
     });
 }
 

@@ -106,6 +106,8 @@ impl Past {
         }
         let (restore_fuel, mut commands) = (instance.fuel_burnt(), 0);
         let sealed = self.sealed.iter().skip((moment - self.first) as usize);
+        // These commands have logged their messages already.
+        instance.set_muted(true);
         for journal in sealed.chain([&self.open]) {
             journal.replay(|run| {
                 commands += run.len();
@@ -113,6 +115,7 @@ impl Past {
                 applied.map(drop).map_err(StateError::Node)
             })?;
         }
+        instance.set_muted(false);
         Ok(Built {
             wants_shortcut: commands >= MIN_COMMANDS && instance.fuel_burnt() > 2 * restore_fuel,
             instance,

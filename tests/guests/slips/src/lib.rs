@@ -73,6 +73,7 @@ impl StoredMachine for Slips {
             (111, Some(Kind::Compact(_))) => panic!("no compaction"),
             (112, Some(Kind::KeepAlive(_))) => return Ok(Vec::new()),
             (121, Some(Kind::DeleteRange(it))) => assert!(!it.key.starts_with(b"ports/")),
+            (122, Some(Kind::Put(put))) if put.value == b"text" => return forbidden(),
             // Two rules, and no mistakes.
             (201, Some(Kind::Put(put))) if put.value.len() > 100 => return forbidden(),
             (202, Some(Kind::Put(put))) if !put.key.starts_with(b"app/") => return forbidden(),

@@ -99,13 +99,15 @@ const objections = (tried) => (tried?.stops ?? []).filter((it) => it.kind !== "s
 const objectionNotices = (tried) => objections(tried).map((it) => notice("bad", `Do not activate it: ${it.text}.`));
 
 /** @param {NonNullable<DryRun["store"]>} store */
-function storeView({ parts, logged }) {
+function storeView({ parts, existing, logged }) {
   const others = parts.filter((it) => it.result !== "works");
   const rows = others.map((it) => [it.name, it.result, it.detail ?? ""]);
   return [
     h("p", "", `Tried as a store: ${parts.length - others.length} of ${counted(parts.length, "part")} work.`),
     others.length > 0 && table("Parts of the store", ["Part", "Result", "Finding"], rows),
     logged && h("p", "", "It has logged ", h("code", "", logged)),
+    h("p", "", `Prefixes tried with an existing key: ${existing.tried}. Code for other prefixes has not run.`),
+    ...existing.refused.map((it) => notice("warn", it)),
   ];
 }
 

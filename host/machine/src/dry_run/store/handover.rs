@@ -1,15 +1,12 @@
 //! Hands a store from one module to the next, and checks that keys and leases arrive.
 
-use rkv_kv_api::etcd::{KeyValue, RangeRequest};
-use rkv_kv_api::{answer, prefix_end, query};
+use rkv_kv_api::etcd::KeyValue;
 use rkv_state::{Rules, Saved};
 use rkv_wasm::Context;
 
+use super::existing::sample;
 use super::scenes::leased;
 use super::session::{Miss, Session, Tried, ensure};
-
-/// The number of keys of the state that are compared.
-const SAMPLE_KEYS: usize = 20;
 
 const LEASE_SECONDS: u64 = 10;
 
@@ -74,28 +71,4 @@ impl Handover {
         store.prefix.clone_from(prefix);
         store.expect_expiry("leased", LEASE_SECONDS + 1)
     }
-}
-
-/// One key from each of the first top-level prefixes, because a module may treat each prefix in its own way.
-fn sample(store: &mut Session) -> Vec<KeyValue> {
-    let (mut pairs, mut key) = (Vec::new(), vec![0]);
-    while pairs.len() < SAMPLE_KEYS {
-        let next = query::Kind::Range(RangeRequest {
-            key,
-            range_end: vec![0],
-            limit: 1,
-            no_count: true,
-            ..RangeRequest::default()
-        });
-        let Ok(Some(answer::Kind::Range(mut range))) = store.look(next) else {
-            break;
-        };
-        let Some(pair) = range.kvs.pop() else { break };
-        key = match pair.key.iter().skip(1).position(|byte| *byte == b'/') {
-            Some(at) => prefix_end(&pair.key[..at + 2]),
-            None => [&pair.key[..], &[0]].concat(),
-        };
-        pairs.push(pair);
-    }
-    pairs
 }

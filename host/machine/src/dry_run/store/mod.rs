@@ -8,6 +8,7 @@
 //! and not with the active module, so that a version which repairs the active module passes. If a part does not work, the
 //! active module gets the same run: a miss that both modules share is no reason to keep the active one.
 
+mod existing;
 mod handover;
 mod requests;
 mod scenes;
@@ -20,6 +21,7 @@ use rkv_state::{Rules, Sandbox, Saved, Setup};
 use rkv_wasm::Context;
 use serde::Serialize;
 
+pub use existing::ExistingKeys;
 use handover::Handover;
 use session::{Miss, Session, Tried};
 
@@ -41,6 +43,8 @@ pub(super) const ROLLBACK: &str = "rollback";
 pub struct StoreReport {
     /// Each part of the store, in the order of the trial.
     pub parts: Vec<PartReport>,
+    /// The keys of the present state that were tried.
+    pub existing: ExistingKeys,
     /// Why the trial on the present state has ended early.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -106,14 +110,14 @@ impl StoreTrial<'_> {
     /// Tries the module on an empty state, and on a copy of `present`. Needs a thread with a guest stack.
     pub fn run(self, present: Option<&Saved>) -> StoreReport {
         let mut report = StoreReport {
-            parts: self.judge(None),
+            parts: self.judge(None, &mut ExistingKeys::default()),
             ..StoreReport::default()
         };
         let is_bad = |it: &PartReport| it.result > PartResult::Works;
         if present.is_none() || report.parts.iter().any(is_bad) {
             return report;
         }
-        let on_copy = self.judge(present);
+        let on_copy = self.judge(present, &mut report.existing);
         if on_copy.iter().any(|it| it.result == PartResult::Untried) {
             let seconds = LONGEST.as_secs();
             report.reason = Some(format!(
@@ -130,11 +134,12 @@ impl StoreTrial<'_> {
         report
     }
 
-    fn judge(self, start: Option<&Saved>) -> Vec<PartReport> {
-        let results = self.play(start);
+    fn judge(self, start: Option<&Saved>, existing: &mut ExistingKeys) -> Vec<PartReport> {
+        let results = self.play(start, existing);
         let has_miss = results.iter().any(|it| it.1.is_err());
-        let of_active = (self.active.filter(|_| has_miss))
-            .map_or_else(Vec::new, |new| Self { new, ..self }.play(start));
+        let of_active = (self.active.filter(|_| has_miss)).map_or_else(Vec::new, |new| {
+            Self { new, ..self }.play(start, &mut ExistingKeys::default())
+        });
         let report = |(name, tried): (&'static str, Tried)| {
             // The active module makes the calls after a rollback, so any of its own misses shows there.
             let is_shared = of_active.iter().any(|(other, theirs)| {
@@ -160,7 +165,7 @@ impl StoreTrial<'_> {
     }
 
     /// One run. Only one instance exists at a time.
-    fn play(self, start: Option<&Saved>) -> Results {
+    fn play(self, start: Option<&Saved>, existing: &mut ExistingKeys) -> Results {
         let run = Run {
             trial: self,
             deadline: Instant::now() + LONGEST,
@@ -179,7 +184,7 @@ impl StoreTrial<'_> {
         store.prefix = [&prefix[..], b"none/"].concat();
         results.push((
             "existing keys",
-            scenes::existing_keys(&mut store, &first.pairs),
+            existing::change(&mut store, &first.pairs, existing),
         ));
         // A large state may have work left, and its snapshot would take too long.
         let is_small = start.is_none();

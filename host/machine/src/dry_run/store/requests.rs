@@ -108,7 +108,7 @@ impl Session {
         let events = self.wait(seconds)?;
         if self.pair(key)?.is_some() {
             return Err(Miss::Fails(
-                "a lease never ends: its key still exists after the TTL. A wrapper must pass `wake` on to the store, \
+                "a lease never ends: its key still exists after the TTL. A wrapper must pass `wake` and `adopt` on to the store, \
                  and keep the store's timer"
                     .to_owned(),
             ));

@@ -4,7 +4,7 @@
 
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{
-    CompactionRequest, Compare, CompareTarget, KeyValue, LeaseGrantRequest, LeaseRevokeRequest,
+    CompactionRequest, Compare, CompareTarget, LeaseGrantRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, Operand, Operation, RequestOp, SortOrder, TxnRequest,
 };
 use rkv_kv_api::{
@@ -342,23 +342,6 @@ fn history_limits(store: &mut Session) -> Tried {
     let is_set = status_of(store)?.history_limits == Some(limits);
     ensure(is_set, || {
         "the status has other limits than were set".to_owned()
-    })
-}
-
-/// Rewrites, deletes and expires keys that the store had before. A rule may refuse any of this.
-pub(super) fn existing_keys(store: &mut Session, pairs: &[KeyValue]) -> Tried {
-    let mut change = |pair: &KeyValue| {
-        let (mut put, mut delete) = (store.put_request("", ""), store.delete_request(""));
-        (put.key, put.value, delete.key) = (pair.key.clone(), pair.value.clone(), pair.key.clone());
-        store.send(Kind::Put(put.clone()), "put")?;
-        store.send(Kind::DeleteRange(delete), "deleted 1")?;
-        put.ttl = 10;
-        store.send(Kind::Put(put), "put")?;
-        store.wait_until_gone(&pair.key, 11).map(drop)
-    };
-    pairs.iter().try_for_each(|pair| match change(pair) {
-        Err(Miss::Refuses(_)) => Ok(()),
-        changed => changed,
     })
 }
 
