@@ -93,7 +93,8 @@ async fn each_mistake_in_a_wrapper_stops_the_activation() {
         "existing keys",
         "for the key ports/web, a delete traps"
     );
-    // A rule may refuse the values of one prefix, but not those of most.
+    // A rule may refuse the values of one prefix, but not those of several.
+    client.put("a/1", "text").await;
     client.put("a/b/1", "text").await;
     let report = passed(&client, &format!("{module}&quota_mb=122")).await;
     assert_eq!(report["store"]["existing"]["tried"], 3, "{report}");
@@ -103,11 +104,11 @@ async fn each_mistake_in_a_wrapper_stops_the_activation() {
         "forbidden"
     );
     client.post_ok("/fsm/rollback", "").await;
-    client.put("a/1", "text").await;
+    client.put("ports/web", "text").await;
     let problem = stopped(&client, &format!("{module}&quota_mb=122")).await;
-    assert_contains!(problem["detail"].to_string(), "2 in 3 prefixes");
+    assert_contains!(problem["detail"].to_string(), "below 2 prefixes");
     assert_store_works(&passed(&client, &format!("{module}&quota_mb=100")).await);
-    assert_eq!(client.value("ports/web").await.expect("a value"), "1");
+    assert_eq!(client.value("ports/web").await.expect("a value"), "text");
     assert_eq!(client.get("/keys/k").await.status, 404);
 }
 

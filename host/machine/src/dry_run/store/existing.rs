@@ -1,6 +1,6 @@
 //! Tries keys that the store has already. A rule often concerns one prefix, which the keys of the script do not reach.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{KeyValue, RangeRequest};
@@ -83,19 +83,21 @@ fn first_pair(store: &mut Session, folder: &[u8], from: Vec<u8>) -> Option<KeyVa
     }
 }
 
-/// Rewrites, deletes and expires the keys. A rule may refuse that for some of them, but a module that refuses the values of
-/// most prefixes has probably lost the filter of its rule.
+/// Rewrites, deletes and expires the keys. A rule may refuse that for some of them, but a module that refuses present
+/// values below several top-level prefixes has probably lost the filter of its rule.
 pub(super) fn change(store: &mut Session, pairs: &[KeyValue], report: &mut ExistingKeys) -> Tried {
-    let mut frozen = Vec::new();
+    let mut frozen = BTreeMap::new();
     for pair in pairs {
         let named = |text: String| format!("for the key {}, {text}", excerpt(&pair.key));
         let (mut put, mut delete) = (store.put_request("", ""), store.delete_request(""));
         (put.key, put.value, delete.key) = (pair.key.clone(), pair.value.clone(), pair.key.clone());
         let rewritten = store.send(Kind::Put(put.clone()), "put");
+        let is_of_user = !pair.key.starts_with(PREFIX);
         if let Err(Miss::Refuses(text)) = &rewritten
-            && !pair.key.starts_with(PREFIX)
+            && is_of_user
         {
-            frozen.push(named(text.clone()));
+            let top = pair.key.split(|it| *it == b'/').find(|it| !it.is_empty());
+            frozen.entry(top).or_insert_with(|| named(text.clone()));
         }
         put.ttl = 10;
         let changed = rewritten
@@ -105,7 +107,6 @@ pub(super) fn change(store: &mut Session, pairs: &[KeyValue], report: &mut Exist
                 Err(Miss::Refuses(_)) => Ok(()),
                 put => put.and_then(|_| store.wait_until_gone(&pair.key, 11).map(drop)),
             });
-        let is_of_user = !pair.key.starts_with(PREFIX);
         report.tried += usize::from(is_of_user && changed != Err(Miss::Untried));
         match changed {
             Err(Miss::Refuses(text)) if is_of_user && report.refused.len() < MAX_LISTED => {
@@ -117,11 +118,11 @@ pub(super) fn change(store: &mut Session, pairs: &[KeyValue], report: &mut Exist
             Err(Miss::Untried) => return Err(Miss::Untried),
         }
     }
-    let (count, tried) = (frozen.len(), report.tried);
-    ensure(count < 2 || 2 * count <= tried, || {
-        format!(
-            "the present values of {count} in {tried} prefixes are refused: {}",
-            frozen[0]
-        )
+    ensure(frozen.len() < 2, || {
+        let (count, first) = (
+            frozen.len(),
+            frozen.into_values().next().unwrap_or_default(),
+        );
+        format!("present values below {count} prefixes are refused: {first}")
     })
 }
