@@ -14,6 +14,7 @@ from pathlib import Path
 BUILT = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).parents[2] / "target").resolve() / "debug"
 RKVD = Path(os.environ.get("RKVD") or BUILT / "rkvd")
 PATIENCE = 60
+TAKEN = set()
 
 
 def until(what, condition):
@@ -26,9 +27,15 @@ def until(what, condition):
 
 
 def free_port(host):
-    with socket.socket() as listener:
-        listener.bind((host, 0))
-        return listener.getsockname()[1]
+    """The system may offer a port again until a node listens on it."""
+    for _ in range(100):
+        with socket.socket() as listener:
+            listener.bind((host, 0))
+            address = listener.getsockname()
+        if address not in TAKEN:
+            TAKEN.add(address)
+            return address[1]
+    raise AssertionError(f"no free port on {host}")
 
 
 def module(package):
