@@ -1,5 +1,6 @@
 //! What nodes tell each other about kept backups.
 
+use rkv_machine::View;
 use rkv_types::{LogIndex, MachineName};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,18 @@ pub(crate) struct Endangered {
     pub(crate) index: LogIndex,
     /// Whether the state is the rollback state that the activation at `index` has kept. Otherwise it is the present state.
     pub(crate) is_rollback_state: bool,
+}
+
+impl Endangered {
+    /// The rollback state of a machine, if that state is the last copy of its data.
+    pub(crate) fn last_copy(machine: &MachineName, view: &View) -> Option<Self> {
+        let kept = view.previous.as_ref()?;
+        view.way_back().is_last_copy().then(|| Self {
+            machine: machine.clone(),
+            index: kept.until,
+            is_rollback_state: true,
+        })
+    }
 }
 
 /// A kept backup in the status of a node.

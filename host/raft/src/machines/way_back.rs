@@ -133,16 +133,7 @@ impl Activations {
     }
 
     pub(super) fn last_copy(&self) -> Option<Endangered> {
-        let view = self.handle.view();
-        let kept = view
-            .previous
-            .as_ref()
-            .filter(|_| view.way_back().is_last_copy())?;
-        Some(Endangered {
-            machine: self.handle.name().clone(),
-            index: kept.until,
-            is_rollback_state: true,
-        })
+        Endangered::last_copy(self.handle.name(), &self.handle.view())
     }
 
     fn present_state(&self) -> Endangered {

@@ -23,12 +23,8 @@ enum Progress {
 }
 
 fn expiring(machine: &MachineName, view: &View) -> Option<Endangered> {
-    let kept = view.previous.as_ref()?;
-    (kept.is_in_map && view.way_back().is_last_copy()).then(|| Endangered {
-        machine: machine.clone(),
-        index: kept.until,
-        is_rollback_state: true,
-    })
+    view.previous.as_ref().filter(|it| it.is_in_map)?;
+    Endangered::last_copy(machine, view)
 }
 
 impl Safekeeping {
