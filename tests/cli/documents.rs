@@ -78,9 +78,9 @@ async fn follow(pages: &[&str], least: usize) {
     let mut commands: Vec<_> = pages.iter().flat_map(|page| transcript(page)).collect();
     commands.retain(|(command, _)| !command.starts_with("./hack/"));
     assert!(commands.len() >= least, "{commands:?}");
-    let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
-    let script = lines.join(&format!("\necho '{NEXT}'\n"));
-    let script = places().fold(script, |text, (port, node)| text.replace(port, &node));
+    let script = places().fold(script_of(&commands), |text, (port, node)| {
+        text.replace(port, &node)
+    });
     let mut shell = Command::new("bash");
     shell
         .args(["-e", "-c", &script])
@@ -88,6 +88,17 @@ async fn follow(pages: &[&str], least: usize) {
         .env("RKV_ENDPOINTS", nodes[0].to_string());
     let printed = run_program(shell).await;
     let printed = places().fold(printed, |text, (port, node)| text.replace(&node, port));
+    assert_shown(&commands, &printed);
+}
+
+/// One script that prints [`NEXT`] between the commands of a transcript.
+fn script_of(commands: &[(&str, String)]) -> String {
+    let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
+    lines.join(&format!("\necho '{NEXT}'\n"))
+}
+
+/// Compares the output of [`script_of`] with the transcript.
+fn assert_shown(commands: &[(&str, String)], printed: &str) {
     assert_eq!(printed.split(NEXT).count(), commands.len(), "{printed}");
     for ((command, shown), printed) in commands.iter().zip(printed.split(NEXT)) {
         let (shown, printed) = (shown.trim(), printed.trim());

@@ -9,22 +9,10 @@ async fn follow(heading: &str, nodes: &[SocketAddr], folder: &Path) {
     let (_, rest) = GUIDE.split_once(heading).expect("a section");
     let commands = transcript(rest.split("\n## ").next().unwrap_or(rest));
     assert!(commands.len() >= 3, "{commands:?}");
-    let lines: Vec<&str> = commands.iter().map(|(command, _)| *command).collect();
-    let script = lines.join(&format!("\necho '{NEXT}'\n"));
-    let script = script.replace(PORTS[0], &nodes[0].to_string());
+    let script = script_of(&commands).replace(PORTS[0], &nodes[0].to_string());
     let printed = run_program(shell(nodes, &format!("exec 2>&1\n{script}"), folder)).await;
-    assert_eq!(printed.split(NEXT).count(), commands.len(), "{printed}");
-    for ((command, shown), printed) in commands.iter().zip(printed.split(NEXT)) {
-        let (shown, printed) = (shown.trim(), printed.trim());
-        assert!(
-            shows(shown, printed),
-            "$ {command}\n{printed}\nthe page has\n{shown}"
-        );
-        assert!(
-            !printed.to_lowercase().contains("warning"),
-            "$ {command}\n{printed}"
-        );
-    }
+    assert_shown(&commands, &printed);
+    assert!(!printed.to_lowercase().contains("warning"), "{printed}");
 }
 
 #[tokio::test]
