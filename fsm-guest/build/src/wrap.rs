@@ -107,7 +107,7 @@ impl<'a> Outline<'a> {
         found.filter(|_| !self.has_world).map(|(_, world)| *world)
     }
 
-    /// What to do about a module that cannot be wrapped, as further sentences of the error.
+    /// Advice to append to the error about a module that cannot be wrapped.
     fn advice(&self) -> String {
         // Interfaces of WIT have a colon in their names.
         let is_foreign = |name: &&&str| **name != PREVIEW_1 && !name.contains(':');

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::{script, sdk};
 
-/// What a new folder in Rust implements.
+/// The kind of state machine in a new Rust package.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
     Tables,

@@ -30,7 +30,7 @@ pub struct StoreReport {
     pub logged: Option<String>,
 }
 
-/// What the trial of a store has done with the keys that the store had.
+/// The results of the trial for keys that the store already had.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

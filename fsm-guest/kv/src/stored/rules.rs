@@ -7,7 +7,7 @@ use rkv_fsm::{Context, Description, Events, Failure};
 
 use super::{KeyChange, MapRestore, MapSnapshot, StoredStore};
 
-/// What a module adds to the store. Export it with `export_portable!(StoreWith<MyRules>)`.
+/// The rules that a module adds to the store. Export the module with `export_portable!(StoreWith<MyRules>)`.
 ///
 /// Rules read keys with [`StoredStore::value`] and [`StoredStore::keys`]. They may write only below
 /// [`StoredStore::WRAPPER_PREFIX`].

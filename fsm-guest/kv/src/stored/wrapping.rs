@@ -1,4 +1,4 @@
-//! What a stored machine needs to add its own rules to the store. [`Rules`](super::Rules) builds on it.
+//! Functions for a stored machine that wraps the store. [`Rules`](super::Rules) builds on these functions.
 
 use rkv_fsm::stored::{Map, Span};
 

@@ -11,7 +11,7 @@ use crate::apply::MachineContext;
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 
-/// What a dry run tries besides the takeover.
+/// The options of a dry run for its steps after the takeover.
 #[derive(Debug, Clone)]
 pub struct Extent {
     /// The number of recent commands to replay. With 0, only a store gets calls.

@@ -11,7 +11,7 @@ use crate::apply::RecentQuery;
 
 const MAX_TIMERS: usize = 10;
 
-/// What one module has done.
+/// The results of one module for the queries and timers.
 struct Probed {
     answers: Vec<Record>,
     timers: Vec<Record>,
