@@ -230,13 +230,16 @@ groups:
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} can be reached from other machines and has no users.'
 
       - alert: RkvCertificateEnds
-        expr: rkv_tls_certificate_end_timestamp_seconds - time() < 14 * 86400
+        # Nodes of 0.3 have only the second series.
+        expr: |
+          (rkv_tls_expiry_timestamp_seconds or on (job, instance) rkv_tls_certificate_end_timestamp_seconds)
+            - time() < 14 * 86400
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: A certificate ends soon.
-          description: 'Cluster {{ $labels.job }}: the certificate of {{ $labels.instance }} for clients ends in {{ $value | humanizeDuration }}.'
+          summary: A certificate or CA expires within 14 days, or has expired.
+          description: 'Cluster {{ $labels.job }}: `rkv status` names the certificate of {{ $labels.instance }}. Time left: {{ $value | humanizeDuration }}.'
 
       - alert: RkvAuditLinesLost
         expr: increase(rkv_audit_lines_lost_total[10m]) > 0

@@ -55,7 +55,8 @@ async fn exported() -> BTreeSet<String> {
     until("the node has a certificate", TIMEOUT, async || {
         let page = Page::of(&cluster.client(1)).await;
         let ends = page.value("rkv_tls_certificate_end_timestamp_seconds");
-        check(ends.is_some(), || page.0)
+        let expiry = page.value(r#"rkv_tls_expiry_timestamp_seconds{certificate="server"}"#);
+        check(ends.is_some() && ends == expiry, || page.0)
     })
     .await;
     // A node counts the calls of a service from its start.

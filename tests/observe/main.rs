@@ -1,6 +1,7 @@
 //! Monitoring: `/livez`, `/readyz`, `rkvd health`, `/metrics`, the files in `hack/prometheus` and
 //! `hack/grafana`, logs and request ids.
 
+mod certificates;
 mod changes;
 mod documents;
 mod etcd;

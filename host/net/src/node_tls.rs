@@ -4,6 +4,7 @@
 //! NAT.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
@@ -116,6 +117,14 @@ impl NodeTls {
     /// The TLS configuration for joins, if the node has one.
     pub fn join(&self) -> Option<&JoinTls> {
         self.join.as_deref()
+    }
+
+    /// Periodically reloads the files for joins, if the node has any.
+    pub async fn follow_join_files(&self) -> Infallible {
+        match &self.join {
+            Some(join) => Arc::clone(join).follow().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Issues a new certificate for this node, and closes the connections that `authorities` do not allow.

@@ -2,6 +2,7 @@
 //! issued by the cluster's authority.
 
 mod error;
+mod expiry;
 mod files;
 mod join;
 mod settings;
@@ -23,10 +24,11 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use crate::authority::{Contents, DAY, Purpose, found, issue, now};
+use crate::authority::{Contents, Purpose, found, issue, now};
 use crate::rules::{Guard, Party, Rules};
 use crate::stream::NetStream;
 pub use error::TlsError;
+pub use expiry::{Expiry, Usage};
 use files::Texts;
 pub use files::{read_secret, without_marks};
 pub use join::JoinTls;
@@ -36,9 +38,6 @@ pub use users::{Shown, Trouble};
 
 /// How often the files are polled. File notifications would miss network file systems and swapped symbolic links.
 const INTERVAL: Duration = Duration::from_secs(5);
-
-/// Warn about a certificate that expires within this time, in seconds.
-const SOON: i64 = 14 * DAY;
 
 /// The minimum time between two log lines about failed handshakes.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -95,6 +94,7 @@ struct Present {
     /// Like `config`, but the client certificate is optional.
     lenient: Arc<ServerConfig>,
     contents: Contents,
+    expiries: Vec<Expiry>,
     /// The names of the cluster's own authorities. The signing authority comes first.
     own_issuers: Vec<Vec<u8>>,
     authorities: Option<Authorities>,
@@ -146,16 +146,10 @@ impl Certificate {
         Some(self.present.borrow().as_ref()?.contents.ends)
     }
 
-    /// A warning if the current certificate has expired or expires soon.
-    pub fn warning(&self) -> Option<String> {
-        match self.ends()? - now() {
-            ..0 => Some("certificate: the one for clients has expired: replace it".to_owned()),
-            left @ ..SOON => Some(format!(
-                "certificate: the one for clients expires in {} days: replace it",
-                left / DAY
-            )),
-            _ => None,
-        }
+    /// When the current chain expires, and the client CAs that the node was given.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        let present = self.present.borrow().clone();
+        present.map(|it| it.expiries.clone()).unwrap_or_default()
     }
 
     /// The users whose most recently seen certificate will soon be rejected.
@@ -292,10 +286,15 @@ impl Certificate {
         let unusable = |source| self.unusable(source);
         let (lenient, verifier) = configure(false).map_err(unusable)?;
         let (config, _) = configure(self.clients() == TlsClients::Certified).map_err(unusable)?;
+        let expiries = [
+            Expiry::of_chain(Usage::Server, &chain),
+            texts.ca_expiry(Usage::ClientCa),
+        ];
         self.present.send_replace(Some(Arc::new(Present {
             config,
             lenient,
             contents: chain.first().and_then(Contents::of).unwrap_or_default(),
+            expiries: expiries.into_iter().flatten().collect(),
             own_issuers: Contents::all_of(&own_roots).map(|it| it.subject).collect(),
             authorities,
         })));

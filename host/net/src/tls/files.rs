@@ -11,7 +11,7 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use x509_parser::parse_x509_crl;
 
-use super::TlsError;
+use super::{Expiry, TlsError, Usage};
 
 /// Decodes text and removes all byte-order marks. Files that were joined with `cat` also have them in the middle.
 pub fn without_marks(bytes: &[u8]) -> String {
@@ -98,6 +98,11 @@ impl Texts {
             chain,
             key.map_err(not_pem(&files.key, "private key"))?,
         )))
+    }
+
+    /// When the first of the CAs in the client CA file expires.
+    pub(super) fn ca_expiry(&self, usage: Usage) -> Option<Expiry> {
+        Expiry::of_pem(usage, self.client_ca.as_deref()?)
     }
 
     /// Combines the authorities in the client CA file with the cluster's `own`, which are in PEM format.

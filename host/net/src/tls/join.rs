@@ -3,10 +3,10 @@
 //! Both sides present a certificate. It is either the operator's, or from a CA that each node derives from the shared
 //! secret. The secret itself is never sent. Without authentication, the nodes derive that CA from a public text.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use parking_lot::Mutex;
 use rkv_types::config::{AllowedNames, ClientTls, JoinProof, TlsClients, TlsProtocols};
@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 
 use super::files::{Pair, Texts, Trusted, read_secret};
 use super::settings::verifier;
-use super::{INTERVAL, TlsError};
+use super::{Expiry, INTERVAL, TlsError, Usage};
 use crate::authority::{Purpose, derive, issue};
 use crate::node_tls::mutual_configs;
 use crate::stream::NetStream;
@@ -37,26 +37,31 @@ const MIN_SECRET_BYTES: usize = 32;
 pub struct JoinTls {
     proof: JoinProof,
     protocols: TlsProtocols,
-    /// With the time at which the files were read.
-    configs: Mutex<(Instant, Configs)>,
+    loaded: Mutex<Loaded>,
 }
 
-type Configs = (Arc<ServerConfig>, Arc<ClientConfig>);
+/// The result of reading the files.
+#[derive(Debug)]
+struct Loaded {
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+    expiries: Vec<Expiry>,
+}
 
 impl JoinTls {
     /// The protocol name (ALPN) by which a node tells these connections from those of members.
     pub(crate) const PROTOCOL: &[u8] = b"rkv-join";
 
-    /// Reads the files. They are read again when they are used later, so they can be replaced.
+    /// Reads the files. [`NodeTls::follow_join_files`](crate::node_tls::NodeTls::follow_join_files) reloads them.
     ///
     /// # Errors
     /// If a file cannot be used.
     pub fn open(proof: JoinProof, protocols: TlsProtocols) -> Result<Self, TlsError> {
-        let configs = Mutex::new((Instant::now(), load(&proof, &protocols)?));
+        let loaded = Mutex::new(load(&proof, &protocols)?);
         Ok(Self {
             proof,
             protocols,
-            configs,
+            loaded,
         })
     }
 
@@ -90,20 +95,39 @@ impl JoinTls {
         )))
     }
 
-    fn configs(&self) -> Configs {
-        let (read_at, configs) = &mut *self.configs.lock();
-        if read_at.elapsed() >= INTERVAL {
-            *read_at = Instant::now();
-            match load(&self.proof, &self.protocols) {
-                Ok(newer) => *configs = newer,
-                Err(error) => tracing::warn!(%error, "joins still use the earlier files"),
+    /// When the operator's chain and CAs expire. Empty for derived certificates, which never expire.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.loaded.lock().expiries.clone()
+    }
+
+    /// Periodically reloads the files. An error is logged once.
+    pub(crate) async fn follow(self: Arc<Self>) -> Infallible {
+        let mut logged = None;
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let own = Arc::clone(&self);
+            let reloaded = tokio::task::spawn_blocking(move || own.reload()).await;
+            let error = reloaded.ok().and_then(Result::err).map(|it| it.to_string());
+            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+                tracing::warn!(%error, "joins still use the earlier files");
             }
+            logged = error;
         }
-        configs.clone()
+    }
+
+    /// Reads the files, which blocks. Keeps the earlier configuration on error.
+    pub(super) fn reload(&self) -> Result<(), TlsError> {
+        let loaded = load(&self.proof, &self.protocols)?;
+        *self.loaded.lock() = loaded;
+        Ok(())
     }
 
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
-        self.configs().0
+        Arc::clone(&self.loaded.lock().server)
+    }
+
+    fn client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.loaded.lock().client)
     }
 
     /// Performs the client side of the handshake with the node at `addr`.
@@ -124,7 +148,7 @@ impl JoinTls {
             ),
         };
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let connector = TlsConnector::from(self.configs().1);
+        let connector = TlsConnector::from(self.client());
         match connector
             .connect(name.map_err(io::Error::other)?, stream)
             .await
@@ -151,7 +175,7 @@ fn derived(secret: &str) -> Result<(Option<Pair>, Trusted), TlsError> {
     Ok((Some(issued.into_der()), Trusted { roots, revoked }))
 }
 
-fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Configs, TlsError> {
+fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Loaded, TlsError> {
     let path = match proof {
         JoinProof::Secret(path) | JoinProof::Certificate { ca: path, .. } => path.clone(),
         JoinProof::SelfSigned => PathBuf::new(),
@@ -160,6 +184,7 @@ fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Configs, TlsError
         path: path.clone(),
         reason,
     };
+    let mut expiries = Vec::new();
     let (pair, trusted) = match proof {
         JoinProof::Secret(path) => derived(&read_secret(path, MIN_SECRET_BYTES)?)?,
         // Too short to be the secret of any cluster.
@@ -173,7 +198,12 @@ fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Configs, TlsError
                 protocols: protocols.clone(),
             };
             let texts = Texts::read(&settings)?;
-            (texts.pair(&settings)?, texts.trusted(&settings, "")?)
+            let pair = texts.pair(&settings)?;
+            if let Some((chain, _)) = &pair {
+                expiries.extend(Expiry::of_chain(Usage::Join, chain));
+            }
+            expiries.extend(texts.ca_expiry(Usage::JoinCa));
+            (pair, texts.trusted(&settings, "")?)
         }
     };
     let verifier = verifier(&trusted, true).map_err(|error| unusable(error.to_string()))?;
@@ -191,7 +221,11 @@ fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Configs, TlsError
         })?;
     server.alpn_protocols = vec![JoinTls::PROTOCOL.to_vec()];
     client.alpn_protocols = vec![JoinTls::PROTOCOL.to_vec()];
-    Ok((Arc::new(server), Arc::new(client)))
+    Ok(Loaded {
+        server: Arc::new(server),
+        client: Arc::new(client),
+        expiries,
+    })
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use rkv_auth::{Authorities, NewUser};
 use rkv_metrics::PeerTraffic;
 use rkv_net::node_tls::NodeTls;
+use rkv_net::tls::Expiry;
 use rkv_storage::{Database, Identity, Origin, StorageError, random_bytes};
 use rkv_types::config::InitialCluster;
 use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo, UnknownFields};
@@ -37,10 +38,12 @@ pub struct Local {
     /// The name of this node and the listed addresses of all nodes, if it has a name.
     pub listed: Option<InitialCluster>,
     /// The certificate that this node presents to its peers.
-    pub(crate) tls: NodeTls,
+    pub tls: NodeTls,
     pub(crate) traffic: PeerTraffic,
     /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,
+    /// When the node's certificates and CAs expire. Updated by the daemon's task `expiries`.
+    pub expiries: Mutex<Vec<Expiry>>,
     /// A warning for each file that was deleted while in use. Updated by the daemon's task `files`.
     pub lost_files: Mutex<Vec<String>>,
     /// When this process founded the cluster. Unset if another process did.
@@ -69,6 +72,7 @@ impl Local {
             tls: NodeTls::default(),
             traffic: PeerTraffic::default(),
             security: Mutex::default(),
+            expiries: Mutex::default(),
             lost_files: Mutex::default(),
             founded_at: OnceLock::new(),
             cluster,

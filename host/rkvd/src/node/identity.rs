@@ -67,6 +67,7 @@ pub(super) async fn search(
     };
     tokio::select! {
         entrance = search.run(&addresses.raft_listener) => entrance.map_err(StartError::NameInUse),
+        never = tls.follow_join_files() => match never {},
         never = addresses.sockets.serve_while_waiting(&reason) => match never {},
     }
 }

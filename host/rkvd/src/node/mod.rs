@@ -12,6 +12,7 @@ mod client_files;
 mod decision;
 mod descriptors;
 mod error;
+mod expiries;
 mod found;
 mod identity;
 mod inspect;

@@ -63,6 +63,7 @@ pub(super) async fn serve(
     let shared = || Arc::clone(consensus);
     let mut keeper = Keeper::new(config, consensus, settings.certificate.clone());
     keeper.adopt().await?;
+    super::expiries::spawn(config, consensus, settings.certificate.clone());
     let (relay, relayed) = mpsc::channel(MAX_RELAYED);
     let peers = rkv_raft::serve(addresses.raft_listener, shared(), relay, tasks.clone());
     tasks.spawn("raft-server", peers);

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use rkv_metrics::HttpMetrics;
-use rkv_net::tls::Certificate;
+use rkv_net::authority::now;
 use rkv_raft::{Consensus, ServerReport, Serving};
 
 use crate::access::open_warning;
@@ -21,7 +21,6 @@ pub(crate) struct Report {
     /// Weak, because `Consensus` owns this report.
     pub(crate) consensus: Weak<Consensus>,
     pub(crate) metrics: HttpMetrics,
-    pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) audit: Option<Arc<Audit>>,
 }
 
@@ -29,9 +28,18 @@ impl Report {
     /// Problems of the server that do not stop it from serving requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let open = self.consensus.upgrade().and_then(|it| open_warning(&it));
-        let certificate = self.certificate.as_deref().and_then(Certificate::warning);
         let audit = self.audit.as_deref().and_then(Audit::warning);
-        [open, certificate, audit].into_iter().flatten().collect()
+        let certificates = self.certificate_warnings();
+        open.into_iter().chain(certificates).chain(audit).collect()
+    }
+
+    /// A warning for each chain or file of CAs with a certificate that has expired or expires soon.
+    pub(crate) fn certificate_warnings(&self) -> Vec<String> {
+        let Some(consensus) = self.consensus.upgrade() else {
+            return Vec::new();
+        };
+        let expiries = consensus.node.local.expiries.lock();
+        expiries.iter().filter_map(|it| it.warning(now())).collect()
     }
 }
 

@@ -100,6 +100,10 @@ pub(super) async fn probe(
     }
     if parameters.bytes("verbose").is_none() {
         lines.clear();
+    } else if groups == READY {
+        for warning in api.report.certificate_warnings() {
+            lines.push_str(&format!("[!]{warning}\n"));
+        }
     }
     Ok(format!("{lines}ok\n").into_response())
 }

@@ -71,6 +71,19 @@ fn write(api: &Api) -> Result<String, impl std::error::Error + use<>> {
             ends as f64,
         );
     }
+    let expiries = api.consensus.node.local.expiries.lock().clone();
+    let labels: Vec<_> = expiries
+        .iter()
+        .map(|it| [("certificate", it.usage.label())])
+        .collect();
+    page.gauges(
+        "rkv_tls_expiry_timestamp_seconds",
+        "When the first certificate of a chain or of a file of CAs expires, in seconds since 1970.",
+        labels
+            .iter()
+            .zip(&expiries)
+            .map(|(labels, it)| (&labels[..], it.ends as f64)),
+    );
     write_process(&mut page);
     page.encode()
 }

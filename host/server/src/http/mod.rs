@@ -145,7 +145,6 @@ impl Api {
         let report = admin::Report {
             consensus: Arc::downgrade(&consensus),
             metrics: metrics.clone(),
-            certificate: certificate.clone(),
             audit: audit.clone(),
         };
         consensus.status.include(Box::new(report.clone()));
