@@ -85,14 +85,23 @@ async fn exported() -> BTreeSet<String> {
 #[tokio::test]
 async fn documents_list_exactly_the_existing_metrics() {
     let exported = exported().await;
-    let documented = names(&read("docs/operating/monitoring.md"));
+    let manual = read("docs/operating/monitoring.md");
+    let (before, rest) = manual.split_once("| missing |").expect("a table");
+    let (table, after) = rest.split_once("\n\n").expect("the end of the table");
+    let rows = table.lines().skip(2);
+    let (absent, instead): (String, String) = rows.filter_map(|row| row.split_once(" | ")).unzip();
+    let absent = names(&absent);
+    assert!(absent.is_disjoint(&exported), "some exist: {absent:?}");
+    let manual = [before, instead.as_str(), after].join("\n");
+    let documented = names(&manual);
     let missing: Vec<_> = exported.difference(&documented).collect();
     assert!(
         missing.is_empty(),
         "not in docs/operating/monitoring.md: {missing:?}"
     );
+    let unknown: Vec<_> = documented.difference(&exported).collect();
+    assert!(unknown.is_empty(), "not in /metrics: {unknown:?}");
     for path in [
-        "docs/operating/monitoring.md",
         "hack/prometheus/rkv.rules.yml",
         "hack/prometheus/rkv.rules.test.yml",
         "hack/grafana/rkv.json",

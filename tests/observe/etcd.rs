@@ -44,6 +44,24 @@ async fn calls_are_counted_with_their_codes_and_bytes() {
 }
 
 #[tokio::test]
+async fn a_node_reports_its_id_its_role_and_the_versions() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.client(1);
+    let versions: serde_json::Value = node.get("/version").await.expect(200).json();
+    let server = &versions["etcdserver"];
+    let server = format!("etcd_server_version{{server_version={server}}}");
+    let page = Page::of(&node).await;
+    for (series, value) in [
+        (r#"etcd_server_id{server_id="1"}"#, 1.0),
+        ("etcd_server_is_learner", 0.0),
+        (server.as_str(), 1.0),
+        (r#"etcd_cluster_version{cluster_version="3.5"}"#, 1.0),
+    ] {
+        assert_eq!(page.value(series), Some(value), "{series}\n{}", page.0);
+    }
+}
+
+#[tokio::test]
 async fn a_lost_peer_shows_as_failures_and_a_lost_majority_as_no_leader() {
     let mut cluster = Cluster::start(2).await;
     let (leader, peer) = (cluster.leader().await, cluster.follower().await);

@@ -1,4 +1,4 @@
-//! The series that etcd's dashboard and alert rules use, for the machine `main`.
+//! The series that published dashboards and alert rules for etcd use, for the machine `main`.
 
 use crate::base::NodeStatus;
 use crate::node::RaftNode;
@@ -7,7 +7,7 @@ use rkv_metrics::Page;
 use rkv_types::NodeId;
 
 /// Metrics of rkv, and the names of etcd's metrics with the same meaning.
-const SAME: [(&str, &str); 7] = [
+const SAME: [(&str, &str); 8] = [
     ("rkv_raft_has_leader", "etcd_server_has_leader"),
     ("rkv_raft_is_leader", "etcd_server_is_leader"),
     (
@@ -26,6 +26,10 @@ const SAME: [(&str, &str); 7] = [
         "rkv_log_fsync_seconds",
         "etcd_disk_wal_fsync_duration_seconds",
     ),
+    (
+        "rkv_snapshot_write_seconds",
+        "etcd_debugging_snap_save_total_duration_seconds",
+    ),
     // A commit of etcd's backend delays writes. A flush of a map runs in the background, takes seconds on a healthy node, and
     // delays writes only when it falls behind. That delay is part of the time for applying.
     (
@@ -39,6 +43,19 @@ pub(super) fn write(node: &RaftNode, main: &MachineHandle, status: &NodeStatus, 
     for (name, alias) in SAME {
         page.repeat(name, alias);
     }
+    page.gauges(
+        "etcd_server_id",
+        "The id of this node, in hexadecimal.",
+        [(
+            &[("server_id", format!("{:x}", status.id).as_str())][..],
+            1.0,
+        )],
+    );
+    page.flag(
+        "etcd_server_is_learner",
+        "Whether this node does not vote.",
+        !status.voters.contains(&status.id),
+    );
     for (name, help, index) in [
         (
             "etcd_server_proposals_committed_total",
@@ -58,6 +75,8 @@ pub(super) fn write(node: &RaftNode, main: &MachineHandle, status: &NodeStatus, 
     for name in [
         "etcd_mvcc_db_total_size_in_bytes",
         "etcd_mvcc_db_total_size_in_use_in_bytes",
+        // The name before etcd 3.4, which older dashboards use.
+        "etcd_debugging_mvcc_db_total_size_in_bytes",
     ] {
         page.gauge(
             name,

@@ -15,6 +15,7 @@ mod measure;
 mod paced;
 mod rights;
 mod spliced;
+mod versions;
 mod watch;
 mod watch_feed;
 
@@ -55,6 +56,7 @@ use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
 use rkv_metrics::GrpcMetrics;
 use rkv_raft::ClientCommand;
 use rkv_types::config::RequestLimits;
+pub(crate) use versions::write_versions;
 
 /// The etcd version that rkv reports. Clients enable features based on it. Kubernetes tries `RangeStream` with any version.
 const ETCD_VERSION: &str = "3.5.13";

@@ -45,6 +45,7 @@ fn write(api: &Api) -> Result<String, impl std::error::Error + use<>> {
         [(&[("version", env!("CARGO_PKG_VERSION"))][..], 1.0)],
     );
     api.admin.measure(&mut page);
+    crate::etcd::write_versions(&mut page);
     api.metrics.write(&mut page);
     api.access.limits.measure(&mut page);
     page.gauge(
