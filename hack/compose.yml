@@ -3,10 +3,11 @@
 #
 # Node 1 founds the cluster. `invitations` runs once, and gives each other node what it needs to join.
 # `docker compose exec node-1 rkv status` uses the command line as root.
+# To replace a node, set its RKV_ID_n and RKV_JOIN_n in hack/.env: see docs/start/install.md.
 #
-# Nodes redirect clients to names under .localhost. Outside of the containers, curl and browsers
-# resolve these to this machine; inside, they are aliases of the containers. The ports are the
-# same, so redirects work in both places.
+# Nodes redirect clients to names under .localhost. Outside of the containers, rkv, curl and
+# browsers resolve these to this machine; inside, they are aliases of the containers. The ports are
+# the same, so redirects work in both places.
 
 x-node: &node
   image: ${RKV_IMAGE:-rkv:local}
@@ -25,7 +26,8 @@ services:
     <<: *node
     environment:
       RKV_SECURE: "true"
-      RKV_ID: 1
+      RKV_ID: ${RKV_ID_1:-1}
+      RKV_JOIN: ${RKV_JOIN_1:-}
       RKV_RAFT_ADDR: 0.0.0.0:${RKV_RAFT_PORT_1:-10001}
       RKV_RAFT_ADVERTISE_ADDR: node-1:${RKV_RAFT_PORT_1:-10001}
       RKV_SERVER_ADDR: 0.0.0.0:${RKV_HTTP_PORT_1:-10002}
@@ -65,7 +67,8 @@ services:
     <<: *node
     environment:
       RKV_SECURE: "true"
-      RKV_ID: 2
+      RKV_ID: ${RKV_ID_2:-2}
+      RKV_JOIN: ${RKV_JOIN_2:-}
       RKV_JOIN_TOKEN_FILE: /invitations/2
       RKV_RAFT_ADDR: 0.0.0.0:${RKV_RAFT_PORT_2:-10003}
       RKV_RAFT_ADVERTISE_ADDR: node-2:${RKV_RAFT_PORT_2:-10003}
@@ -86,7 +89,8 @@ services:
     <<: *node
     environment:
       RKV_SECURE: "true"
-      RKV_ID: 3
+      RKV_ID: ${RKV_ID_3:-3}
+      RKV_JOIN: ${RKV_JOIN_3:-}
       RKV_JOIN_TOKEN_FILE: /invitations/3
       RKV_RAFT_ADDR: 0.0.0.0:${RKV_RAFT_PORT_3:-10005}
       RKV_RAFT_ADVERTISE_ADDR: node-3:${RKV_RAFT_PORT_3:-10005}

@@ -52,13 +52,21 @@ print_help_processes() {
 print_help_containers() {
     cat <<EOF
 
-  ${compose[*]} exec node-1 rkv put hello world             write, as the user root
-  docker cp "\$(${compose[*]} ps -q node-1)":/data/client .   get the CA, and the certificate of root
-  curl --cacert client/ca.crt --cert client/root.crt --key client/root.key https://node-2.localhost:10004/keys/hello
-  https://node-1.localhost:10002/console/                   the console. The password of root is in client/root.password
+  ${compose[*]} exec node-1 rkv put hello world    write, as the user root
+
+To use any node from this machine, copy the CA and the credentials of root to a folder that git ignores:
+
+  mkdir -p $DATA && docker cp "\$(${compose[*]} ps -aq node-1)":/data/client $DATA
+  export RKV_ENDPOINTS=https://node-1.localhost:10002,https://node-2.localhost:10004,https://node-3.localhost:10006
+  export RKV_CACERT="\$PWD/$DATA/client/ca.crt" RKV_CERT="\$PWD/$DATA/client/root.crt" RKV_KEY="\$PWD/$DATA/client/root.key"
+  ./hack/rkv status
+  curl --cacert "\$RKV_CACERT" --cert "\$RKV_CERT" --key "\$RKV_KEY" https://node-2.localhost:10004/keys/hello
+
+The console is at https://node-1.localhost:10002/console/. The password of root is in $DATA/client/root.password.
 
 EOF
     echo "Logs: ${compose[*]} logs. Stop and keep the data: ${compose[*]} stop."
+    echo "Replace a node that has lost its volume: see docs/start/install.md."
     echo "Remove everything, including the data: ./hack/startup.sh --down"
 }
 

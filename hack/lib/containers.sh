@@ -86,5 +86,7 @@ give_up_container() {
 # Removes the containers, network, volumes and image, if they exist.
 remove_containers() {
     run_showing "removing the containers" quiet "${compose[@]}" down --volumes --remove-orphans || exit 1
+    # The ids and invitations of replaced nodes belong to the removed cluster.
+    [[ ! -e hack/.env ]] || sed -i -E '/^RKV_(ID|JOIN)_[123]=/d' hack/.env
     [[ -z $(docker image ls --quiet "$IMAGE") ]] || quiet docker image rm "$IMAGE" || exit 1
 }

@@ -45,6 +45,7 @@ mod one_cluster;
 pub mod operator;
 pub mod remedy;
 mod renewal;
+mod resolver;
 mod sse;
 pub mod status;
 pub mod stored;

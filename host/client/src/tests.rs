@@ -79,6 +79,13 @@ async fn a_redirect_leads_to_the_leader() {
 }
 
 #[tokio::test]
+async fn a_name_under_localhost_reaches_this_machine() {
+    let addr = node(|_, _| done()).await;
+    let name = addr.replace("127.0.0.1", "node-1.localhost");
+    assert_eq!(client(&[&name]).put("a", "1").await, Ok(7));
+}
+
+#[tokio::test]
 async fn nodes_that_redirect_to_each_other_are_not_available() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();

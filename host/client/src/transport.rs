@@ -16,6 +16,7 @@ use rustls::{AlertDescription, CertificateError};
 
 use crate::Error;
 use crate::answer::{Answer, Limit, nothing_within};
+use crate::resolver::Resolver;
 use crate::trust::Trust;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
@@ -25,6 +26,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shorter than the node's idle timeout, so that the client closes an idle connection first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Http = HttpClient<HttpsConnector<HttpConnector<Resolver>>, Full<Bytes>>;
 
 /// The address of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -239,7 +242,7 @@ impl Transport {
 /// certificates takes longer than a request.
 #[derive(Debug)]
 struct Pool {
-    http: OnceLock<HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>>>,
+    http: OnceLock<Http>,
     trust: Trust,
 }
 
@@ -249,7 +252,7 @@ impl Pool {
         Arc::new(Self { http, trust })
     }
 
-    fn http(&self) -> &HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>> {
+    fn http(&self) -> &Http {
         self.http.get_or_init(|| connect(&self.trust))
     }
 
@@ -290,8 +293,8 @@ impl Pool {
     }
 }
 
-fn connect(trust: &Trust) -> HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>> {
-    let mut connector = HttpConnector::new();
+fn connect(trust: &Trust) -> Http {
+    let mut connector = HttpConnector::new_with_resolver(Resolver);
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     connector.set_nodelay(true);
     connector.enforce_http(false);
