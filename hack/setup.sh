@@ -6,7 +6,7 @@
 # --metrics installs Prometheus for tests, without starting it.
 # --etcd installs etcd, its command line, and what its published clients need, for tests.
 # --patroni installs PostgreSQL and Patroni for hack/patroni.py, without starting them.
-# --routines installs etcd 3.5, HAProxy and pytest for tests/routines, without starting them.
+# --routines installs etcd 3.5, HAProxy, nftables and pytest for tests/routines, without starting them.
 # --nginx installs nginx for tests, without starting it.
 # --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome. Also the npm packages of tests.
@@ -201,10 +201,20 @@ install_haproxy() {
   has haproxy || [[ -x /usr/sbin/haproxy ]] || install_stopped "HAProxy" haproxy haproxy
 }
 
+# Debian leaves nftables' service disabled, so the machine's firewall does not change.
+install_fault_tools() {
+  local -a packages=()
+  has ip || packages+=(iproute2)
+  has nft || [[ -x /usr/sbin/nft ]] || packages+=(nftables)
+  has mkfs.ext4 || [[ -x /usr/sbin/mkfs.ext4 ]] || packages+=(e2fsprogs)
+  [[ ${#packages[@]} -eq 0 ]] || apt_install "faults of networks and volumes" "${packages[@]}"
+}
+
 install_routines() {
   local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
   install_etcd
   install_haproxy
+  install_fault_tools
   has openssl || apt_install "openssl" openssl
   [[ -x $tools/bench/etcd ]] || unpack_newer_etcd "$tools/bench/etcd"
   if [[ ! -x $tools/routines/bin/pytest ]]; then
@@ -230,6 +240,7 @@ install_for_all_tests() {
   install_metrics
   install_patroni
   install_haproxy
+  install_fault_tools
   install_nginx
   install_go_with_etcd
   has openssl || apt_install "openssl" openssl
