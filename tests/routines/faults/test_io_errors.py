@@ -114,6 +114,9 @@ class Trial:
         if self.link.exists():
             shim.evict(self.link, self.calls())
             self.link.unlink()
+        if outcome == "went on":
+            # A restart would hide a damaged snapshot, because the node replaces it from the log.
+            run(RKVD, "verify", "--data-dir", self.node.data)
         self.log = self.folder / "restarted.log"
         self.start()
         self.node.wait_ready()
