@@ -184,6 +184,42 @@ tests:
       - eval_time: 40m
         alertname: RkvHttpErrors
 
+  # The disk of node 2 freezes, node 3 restarts, and the cluster commits nothing.
+  - interval: 1m
+    input_series:
+      - series: 'rkv_raft_commit_stall_seconds{job="rkv",instance="a"}'
+        values: '10 11'
+      - series: 'rkv_raft_peer_stall_seconds{job="rkv",instance="a",peer="2",cause="disk"}'
+        values: '10 11'
+      - series: 'rkv_raft_peer_stall_seconds{job="rkv",instance="a",peer="3",cause="refused"}'
+        values: '10 60'
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: RkvNoProgress
+      - eval_time: 0m
+        alertname: RkvPeerStalls
+      - eval_time: 1m
+        alertname: RkvNoProgress
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: rkv
+              instance: a
+            exp_annotations:
+              summary: A node commits or applies nothing.
+              description: 'Cluster rkv: a has made no progress for 11 s. `rkv status` names the cause.'
+      - eval_time: 1m
+        alertname: RkvPeerStalls
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: rkv
+              peer: '2'
+              cause: disk
+            exp_annotations:
+              summary: A peer makes no progress.
+              description: 'Cluster rkv: node 2 has made no progress for 11 s (cause: disk). `rkv status` says more.'
+
   # Two of three nodes are down.
   - interval: 1m
     input_series:

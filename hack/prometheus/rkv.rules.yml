@@ -31,6 +31,24 @@ groups:
           summary: A node has no leader.
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} has had no leader for a minute.'
 
+      # The values are durations, so this alert and the next need no `for`.
+      - alert: RkvNoProgress
+        expr: rkv_raft_commit_stall_seconds > 10 or rkv_raft_apply_stall_seconds > 10
+        labels:
+          severity: critical
+        annotations:
+          summary: A node commits or applies nothing.
+          description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} has made no progress for {{ printf "%.0f" $value }} s. `rkv status` names the cause.'
+
+      # A peer that refuses connections is usually restarting, and RkvMemberDown reports it if it stays down.
+      - alert: RkvPeerStalls
+        expr: max by (job, peer, cause) (rkv_raft_peer_stall_seconds{cause!="refused"} > 10 or rkv_raft_peer_stall_seconds > 60)
+        labels:
+          severity: warning
+        annotations:
+          summary: A peer makes no progress.
+          description: 'Cluster {{ $labels.job }}: node {{ $labels.peer }} has made no progress for {{ printf "%.0f" $value }} s (cause: {{ $labels.cause }}). `rkv status` says more.'
+
       - alert: RkvFrequentLeaderChanges
         expr: max by (job) (increase(rkv_raft_leader_changes_total[15m])) >= 4
         for: 5m

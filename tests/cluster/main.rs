@@ -26,6 +26,7 @@ mod secure;
 mod set_back;
 mod shutdown;
 mod snapshots;
+mod stalls;
 mod start;
 mod upgrades;
 mod wiped;

@@ -61,6 +61,21 @@ async fn nodes_can_join_a_restored_cluster() {
 }
 
 #[tokio::test]
+async fn a_restored_node_is_ready_only_with_its_own_addresses_in_the_member_list() {
+    let folder = TempDir::new().expect("a folder");
+    let (file, _) = backup(folder.path(), 1).await;
+    let mut cluster = Cluster::empty(&[]);
+    let id = cluster.prepare();
+    assert_exit(&restore(&file, &cluster.data_dir(id), id).await, 0, &[]);
+    // Slow commits widen the gap between the election and the new member list.
+    cluster.node_mut(id).spec_mut().failpoints = Some("log-before-commit=sleep(300)".to_owned());
+    cluster.node_mut(id).start();
+    cluster.client(id).wait_for("/readyz/voter").await;
+    let listed = cluster.client(id).servers().await.remove(0).addr;
+    assert_eq!(listed, cluster.node(id).spec().raft_addr.to_string());
+}
+
+#[tokio::test]
 async fn a_damaged_backup_is_refused_and_nothing_is_written() {
     let folder = TempDir::new().expect("a folder");
     let (file, _) = backup(folder.path(), 2_000).await;

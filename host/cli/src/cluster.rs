@@ -1,14 +1,19 @@
 //! `rkv status`, `node`, `leader`, `upgrade` and `api`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::bail;
+use futures::future::join_all;
 use rkv_client::Client;
 use rkv_client::machines::MAIN;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::Outcome;
 use crate::args::{LimitFlags, Node};
@@ -16,6 +21,8 @@ use crate::machine::switch::{Target, older_node};
 use crate::output::{Output, ask_on_terminal};
 use crate::secret::{SecretFile, is_stdout};
 use crate::stats::{Cluster, Outage, Usage, warning_line};
+
+const KNOCK_DEADLINE: Duration = Duration::from_secs(1);
 
 const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
                     then `rkv auth on`";
@@ -45,7 +52,7 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
     let is_remote = (members.iter().map(|member| &member.node.http_addr))
         .any(|addr| !addr.is_empty() && !is_loopback(addr));
     let open = is_remote && auth["enabled"] == false;
-    let (stats, mut warnings) = match stats {
+    let (mut stats, mut warnings) = match stats {
         Ok(stats) => {
             let warnings = stats.warnings();
             (stats, warnings)
@@ -55,10 +62,20 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
             (Cluster::default(), [warning].into())
         }
     };
+    if let Some(outage) = &mut stats.no_majority
+        && is_majority_running(&members).await
+    {
+        outage.drop_recovery();
+    }
     let outage = stats.no_majority.as_ref().map(Outage::lines);
-    let fsm = match (fsm, &outage) {
-        (Err(error), Some(lines)) => bail!("{}\n{error}", lines.join("\n")),
-        (fsm, _) => fsm?,
+    let fsm = match fsm {
+        Ok(fsm) => fsm,
+        Err(error) if outage.is_none() && warnings.is_empty() => return Err(error.into()),
+        Err(error) => {
+            let mut lines = outage.unwrap_or_default();
+            lines.extend(warnings.iter().map(|warning| warning_line(warning)));
+            bail!("{}\n{error}", lines.join("\n"))
+        }
     };
     if outage.is_some() {
         // `/servers` still counts a node that has just failed.
@@ -67,6 +84,7 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
             node.reachable = stats.answering().any(|(id, _)| id == node.id);
         }
     }
+    warnings.extend(without_status(&members, &stats));
     warnings.extend(open.then(|| OPEN.to_owned()));
     let usage = stats.usage();
     let status = json!({
@@ -93,6 +111,39 @@ pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Ou
         lines.join("\n")
     })?;
     Ok(Outcome::Done)
+}
+
+/// A warning for each node that answers heartbeats, and so looks well in the table, but does not send its status.
+fn without_status(members: &[Member], stats: &Cluster) -> impl Iterator<Item = String> {
+    let is_reachable = |id: u64| {
+        members
+            .iter()
+            .any(|it| it.node.id == id && it.node.reachable)
+    };
+    let nodes = stats
+        .nodes
+        .iter()
+        .filter(move |it| it.stats.is_none() && is_reachable(it.id));
+    nodes.map(|it| format!("node {} does not report its status: it has just stopped, or its disk or its network hangs", it.id))
+}
+
+/// Whether a majority of the voters answers this program, which may reach nodes that cannot reach each other. Any answer
+/// counts, also a refusal, so the request needs neither TLS nor credentials.
+async fn is_majority_running(members: &[Member]) -> bool {
+    let voters = || members.iter().filter(|it| it.node.role == "voter");
+    let addrs: BTreeSet<&str> = voters().map(|it| &*it.node.http_addr).collect();
+    let knocks = addrs.into_iter().map(async |addr| {
+        let answer = async {
+            let mut stream = TcpStream::connect(addr).await?;
+            stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
+            stream.read_u8().await
+        };
+        matches!(
+            tokio::time::timeout(KNOCK_DEADLINE, answer).await,
+            Ok(Ok(_))
+        )
+    });
+    2 * join_all(knocks).await.into_iter().filter(|it| *it).count() > voters().count()
 }
 
 pub(crate) async fn finish_upgrade(

@@ -37,6 +37,19 @@ struct Step {
 }
 
 impl Outage {
+    /// Replaces the advice to give up the silent nodes, because they are known to run.
+    pub(crate) fn drop_recovery(&mut self) {
+        let recovers = |step: &&mut Step| {
+            step.command
+                .as_ref()
+                .is_some_and(|it| it.starts_with("rkvd recover"))
+        };
+        for step in self.steps.iter_mut().filter(recovers) {
+            step.command = None;
+            step.text = "A majority of the nodes answers this program, so the data is safe: repair the network between them".to_owned();
+        }
+    }
+
     /// The finding, then each step with its command on a line of its own.
     pub(crate) fn lines(&self) -> Vec<String> {
         // `shown` would double the backslashes of a quoted word.

@@ -68,7 +68,7 @@ pub use snapshot::{
     Progress, Provenance, Purpose, SnapshotJob,
 };
 
-pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView};
+pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView, blocking};
 pub use rkv_schema::Backlog;
 pub use rkv_state::CallTotals;
 pub use rkv_wasm::Message;

@@ -365,8 +365,8 @@ impl Budget {
     /// # Errors
     /// If the operation does not fit beside those that are running.
     pub fn reserve(&self, operation: Operation) -> Result<Reservation, Shortage> {
-        let mut reserved = self.reserved.lock();
         let (disk, total) = (self.disk(), operation.bytes());
+        let mut reserved = self.reserved.lock();
         let free = disk.free.saturating_sub(*reserved);
         Space { free, ..disk }.check(operation)?;
         *reserved += total;

@@ -2,8 +2,11 @@
 //!
 //! The record on disk is an empty file beside the map, which a full disk has room for. A map with such a marker is checked
 //! completely before it is used again. So a restart does not forget damage, and a file that was repaired is accepted.
+//!
+//! A failed write or sync is remembered in memory only: the file still has its last commit.
 
-use std::sync::OnceLock;
+use std::io;
+use std::sync::{Arc, OnceLock};
 
 use crate::MapError;
 use crate::home::Home;
@@ -12,6 +15,7 @@ use crate::home::Home;
 #[derive(Debug)]
 pub(crate) struct Damage {
     reason: OnceLock<String>,
+    failed_write: OnceLock<Arc<io::Error>>,
     /// Where to create the marker file. `None` if damage is recorded in memory only.
     home: Option<Home>,
 }
@@ -20,6 +24,7 @@ impl Damage {
     pub(crate) fn new(home: Option<&Home>) -> Self {
         Self {
             reason: OnceLock::new(),
+            failed_write: OnceLock::new(),
             home: home.cloned(),
         }
     }
@@ -37,15 +42,31 @@ impl Damage {
         });
     }
 
-    /// Fails once damage was recorded.
-    pub(crate) fn check(&self) -> Result<(), MapError> {
-        let reason = self.reason.get();
-        reason.map_or(Ok(()), |reason| Err(MapError::damaged(reason)))
+    /// Changes or syncs the file, unless an earlier call has failed. redb discards the errors of some writes. And after a
+    /// failed sync the OS may have dropped the data, so that the next sync would report success.
+    pub(crate) fn unless_failed(&self, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let first = match self.failed_write.get() {
+            Some(first) => first,
+            None => match change() {
+                Ok(()) => return Ok(()),
+                Err(error) => self.failed_write.get_or_init(|| Arc::new(error)),
+            },
+        };
+        Err(io::Error::new(first.kind(), Arc::clone(first)))
     }
 
-    /// Records `error` if it reports damage. Returns the first damage, since redb reports only "previous I/O error" later.
+    /// Fails once damage or a failed write was recorded.
+    pub(crate) fn check(&self) -> Result<(), MapError> {
+        match (self.reason.get(), self.failed_write.get()) {
+            (Some(reason), _) => Err(MapError::damaged(reason)),
+            (None, Some(error)) => Err(MapError::Unwritable(Arc::clone(error))),
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// Records `error` if it reports damage. Returns the first failure, since redb reports only "previous I/O error" later.
     pub(crate) fn explain(&self, error: MapError) -> MapError {
-        if let MapError::Damaged(reason) = &error {
+        if let (MapError::Damaged(reason), None) = (&error, self.failed_write.get()) {
             self.record(reason);
         }
         self.check().err().unwrap_or(error)

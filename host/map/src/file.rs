@@ -23,7 +23,7 @@ use crate::home::Home;
 use crate::tree::{Reader, Tree};
 use crate::view::{Layer, merged};
 use crate::walk::Walk;
-use crate::{MapError, MapId, MapSizes, Stats, View};
+use crate::{MapError, MapId, MapSizes, Stats, View, blocking};
 
 /// The writer blocks while unflushed writes use more memory than this, in bytes.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
@@ -53,8 +53,6 @@ pub struct FileUsage {
     pub waiting_bytes: u64,
     /// Whether a flush waits for room on the disk.
     pub waits_for_room: bool,
-    /// How long the map's writer has been waiting for a flush. Zero if it is not waiting.
-    pub blocked_for: Duration,
     /// The number of flushes since the file was opened.
     pub flushes: u64,
     /// The number of scrubs completed since the file was opened.
@@ -139,21 +137,33 @@ impl MapFile {
         self.home.as_ref().map(|home| home.id)
     }
 
-    /// Fails if a flush has failed, or any reader has found damage.
+    /// Fails if a write or a sync has failed, or any reader has found damage.
     pub fn check(&self) -> Result<(), MapError> {
         self.failure.get().cloned().map_or(Ok(()), Err)?;
         let reader = self.queue.lock().view.tree.clone();
         reader.map_or(Ok(()), |reader| reader.damage().check())
     }
 
-    /// A one-line message for the operator if the writer has been waiting for a flush for too long, although the disk has
-    /// room.
+    /// How long the writer has been waiting for a flush, if that is too long although the disk has room.
+    pub fn stalled_for(&self) -> Option<Duration> {
+        Some(self.blocked_for()).filter(|it| *it > STALLED_AFTER && !self.waits_for_room())
+    }
+
+    pub(crate) fn blocked_for(&self) -> Duration {
+        let since = self.queue.lock().blocked_since;
+        since.map_or(Duration::ZERO, |it| it.elapsed())
+    }
+
+    fn waits_for_room(&self) -> bool {
+        let is_waiting = |home: &Home| home.wait_for_space.is_waiting.load(Ordering::Relaxed);
+        self.home.as_ref().is_some_and(is_waiting)
+    }
+
+    /// A one-line message for the operator during [`Self::stalled_for`].
     pub fn stall(&self) -> Option<String> {
-        let usage = self.usage();
-        (usage.blocked_for > STALLED_AFTER && !usage.waits_for_room).then(|| {
+        self.stalled_for().map(|_| {
             format!(
-                "commands and queries have been waiting for a flush for over {} s: check the disk, and if this node leads, \
-                 choose another leader with `rkv leader ID`",
+                "commands and queries have been waiting for a flush for over {} s: check the disk",
                 STALLED_AFTER.as_secs()
             )
         })
@@ -169,15 +179,10 @@ impl MapFile {
 
     /// The current disk and memory usage, and the counters.
     pub fn usage(&self) -> FileUsage {
-        let (usage, blocked_since) = {
-            let queue = self.queue.lock();
-            (queue.usage, queue.blocked_since)
-        };
-        let is_waiting = |home: &Home| home.wait_for_space.is_waiting.load(Ordering::Relaxed);
+        let usage = self.queue.lock().usage;
         FileUsage {
             file_bytes: self.home.as_ref().map_or(0, Home::allocated),
-            waits_for_room: self.home.as_ref().is_some_and(is_waiting),
-            blocked_for: blocked_since.map_or(Duration::ZERO, |it| it.elapsed()),
+            waits_for_room: self.waits_for_room(),
             ..usage
         }
     }
@@ -298,10 +303,11 @@ impl MapFile {
         if self.is_flushed(number) {
             return self.check();
         }
-        self.write(|writing| {
+        let flush = |writing: &mut Writing| {
             while !self.is_flushed(number) && self.flush(writing)? {}
             Ok(())
-        })
+        };
+        blocking(|| self.write(flush))
     }
 
     /// Runs `work` under the write lock. After the first error, all further writes fail.

@@ -2,14 +2,16 @@
 
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use redb::StorageBackend;
+use rustix::io::{ReadWriteFlags, preadv2};
 
+use crate::blocking;
 use crate::home::Home;
 use crate::room_wait::{FULL_PAUSE, is_out_of_space};
 
@@ -112,17 +114,14 @@ impl OsFolder {
     }
 
     fn sync(&self) -> io::Result<()> {
-        File::open(&self.0)?.sync_all()
+        blocking(|| File::open(&self.0)?.sync_all())
     }
 }
 
 impl Folder for OsFolder {
     fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
         let mut options = Self::options();
-        let file = options
-            .create(true)
-            .truncate(true)
-            .open(self.0.join(name))?;
+        let file = blocking(|| options.create(true).truncate(true).open(self.0.join(name)))?;
         self.sync()?;
         Ok(Box::new(OsFile(file)))
     }
@@ -142,7 +141,7 @@ impl Folder for OsFolder {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.0.join(name))
+        blocking(|| fs::remove_file(self.0.join(name)))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -157,15 +156,15 @@ impl Folder for OsFolder {
     }
 
     fn inode(&self, name: &str) -> io::Result<u64> {
-        Ok(fs::metadata(self.0.join(name))?.ino())
+        Ok(blocking(|| fs::metadata(self.0.join(name)))?.ino())
     }
 
     fn allocated(&self, name: &str) -> io::Result<u64> {
-        Ok(fs::metadata(self.0.join(name))?.blocks() * 512)
+        Ok(blocking(|| fs::metadata(self.0.join(name)))?.blocks() * 512)
     }
 
     fn space(&self) -> io::Result<Space> {
-        let disk = rustix::fs::statvfs(&self.0)?;
+        let disk = blocking(|| rustix::fs::statvfs(&self.0))?;
         Ok(Space {
             total: disk.f_blocks.saturating_mul(disk.f_frsize),
             free: disk.f_bavail.saturating_mul(disk.f_frsize),
@@ -184,19 +183,24 @@ impl StorageBackend for OsFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, offset)
+        // Most pages are in the system's cache, and handing a worker over would take longer than reading them.
+        let buffers = &mut [IoSliceMut::new(out)];
+        match preadv2(&self.0, buffers, offset, ReadWriteFlags::NOWAIT) {
+            Ok(read) if read == out.len() => Ok(()),
+            _ => blocking(|| self.0.read_exact_at(out, offset)),
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        blocking(|| self.0.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        blocking(|| self.0.sync_data())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(data, offset)
+        blocking(|| self.0.write_all_at(data, offset))
     }
 }
 

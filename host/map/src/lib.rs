@@ -11,10 +11,11 @@
 //! tree      redb
 //! budget    how the disk is divided, and what each operation needs of it
 //! pages     verifies each page that redb reads
-//! damage    remembers that a file is damaged
+//! damage    remembers that a file is damaged, or that a write has failed
 //! folder    files, on a disk that may be full
 //! own_files the disk space of a node's files
 //! room_wait lets the writes of a node wait on a full disk
+//! blocking  keeps waits for the disk off the workers of the async runtime
 //! key       a key in memory
 //! stats     size and hash, and the layout of the key space
 //! ```
@@ -23,12 +24,15 @@
 //! transaction, together with *metadata* that records the map's position in the log. So a file
 //! always contains the state at some flush point, and the Raft log is its write-ahead log.
 
+mod blocking;
 mod budget;
 mod changes;
 mod damage;
 #[cfg(test)]
 mod damage_tests;
 mod error;
+#[cfg(test)]
+mod fault_tests;
 mod file;
 mod folder;
 mod home;
@@ -47,6 +51,7 @@ mod undo;
 mod view;
 mod walk;
 
+pub use blocking::blocking;
 pub use budget::{Budget, MapSizes, Operation, Reservation, SNAPSHOTS_ON_DISK, Shortage};
 pub use changes::{Change, Changes};
 pub use error::MapError;

@@ -14,7 +14,9 @@ use crate::home::Home;
 use crate::room_wait::{RoomWait, is_out_of_space};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
-use crate::{Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, Turn, View};
+use crate::{
+    Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, Turn, View, blocking,
+};
 
 /// How the flush points of maps are flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,7 +164,8 @@ impl Maps {
     }
 
     fn all(&self) -> Vec<Arc<MapFile>> {
-        self.open.lock().values().cloned().collect()
+        // The lock is held while a file is opened.
+        blocking(|| self.open.lock().values().cloned().collect())
     }
 
     /// Whether a map is open that nobody uses.

@@ -29,7 +29,7 @@ impl OwnFiles {
         if let Some((_, bytes)) = last.filter(|(at, _)| at.elapsed() < MAX_AGE) {
             return bytes;
         }
-        let bytes = self.paths.iter().map(|path| allocated(path)).sum();
+        let bytes = crate::blocking(|| self.paths.iter().map(|path| allocated(path)).sum());
         *self.last.lock() = Some((Instant::now(), bytes));
         bytes
     }

@@ -178,12 +178,12 @@ impl<F: StorageBackend> StorageBackend for Verified<F> {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.written.lock().truncate(len);
-        self.file.set_len(len)
+        self.damage.unless_failed(|| self.file.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.written.lock().sync();
-        self.file.sync_data()
+        self.damage.unless_failed(|| self.file.sync_data())
     }
 
     /// redb writes and reads whole pages.
@@ -192,7 +192,7 @@ impl<F: StorageBackend> StorageBackend for Verified<F> {
         if self.written.lock().has(offset, end, hash) {
             return Ok(());
         }
-        let result = self.file.write(offset, data);
+        let result = self.damage.unless_failed(|| self.file.write(offset, data));
         (self.written.lock()).note(offset, end, result.is_ok().then_some(hash));
         result?;
         let (checksum, kind) = (hash as u32, Kind::Written);

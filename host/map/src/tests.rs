@@ -2,13 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use fastrand::Rng;
-use redb::StorageBackend;
 use tempfile::TempDir;
 
 use super::*;
@@ -19,7 +16,7 @@ pub(super) fn maps_in(folder: &TempDir, flushing: Flushing) -> Maps {
     Maps::new(Arc::new(OsFolder(folder.path().into())), flushing)
 }
 
-fn meta(byte: u8) -> Option<EncodeMeta> {
+pub(super) fn meta(byte: u8) -> Option<EncodeMeta> {
     Some(Box::new(move || Ok(vec![byte])))
 }
 
@@ -334,80 +331,6 @@ fn entries_that_may_not_be_committed_do_not_reach_a_file() {
     drop((map, maps));
     let (view, meta) = inspect(&path, true).unwrap();
     assert_eq!((view.stats().live.pairs, meta), (1_000, vec![0]));
-}
-
-/// A folder whose writes fail with `StorageFull` while a flag is set.
-#[derive(Debug)]
-struct Fillable<T>(T, Arc<AtomicBool>);
-
-impl Folder for Fillable<OsFolder> {
-    fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
-        Ok(Box::new(Fillable(self.0.create(name)?, self.1.clone())))
-    }
-    fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
-        self.0.open(name)
-    }
-    fn replace(&self, name: &str, by: &str) -> io::Result<()> {
-        self.0.replace(name, by)
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.0.remove(name)
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.0.list()
-    }
-    fn allocated(&self, name: &str) -> io::Result<u64> {
-        self.0.allocated(name)
-    }
-    fn space(&self) -> io::Result<Space> {
-        self.0.space()
-    }
-}
-
-impl StorageBackend for Fillable<Box<dyn StorageBackend>> {
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        match self.1.load(Ordering::Relaxed) {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => self.0.write(offset, data),
-        }
-    }
-}
-
-#[test]
-fn a_flush_waits_for_room_while_the_map_is_read_and_written() {
-    let (folder, is_full) = (TempDir::new().unwrap(), Arc::<AtomicBool>::default());
-    let fillable = Fillable(OsFolder(folder.path().into()), is_full.clone());
-    let maps = Maps::new(Arc::new(fillable), Flushing::Threads);
-    let mut map = maps.create().unwrap();
-    map.set(b"flushed", Some(b"1")).unwrap();
-    flush(&mut map);
-    for stops in [false, true] {
-        is_full.store(true, Ordering::Relaxed);
-        map.set(b"waits", Some(&[stops.into()])).unwrap();
-        map.add_flush_point(meta(1)).unwrap();
-        while !map.file().unwrap().usage().waits_for_room {
-            std::thread::yield_now();
-        }
-        map.set(b"later", Some(b"3")).unwrap();
-        assert_eq!(pairs_of(&map).len(), 3);
-        match stops {
-            true => maps.stop_waiting(),
-            false => is_full.store(false, Ordering::Relaxed),
-        }
-        assert_eq!(map.last_flush_point().unwrap().flushed().is_err(), stops);
-    }
 }
 
 #[test]

@@ -15,11 +15,12 @@ use std::cell::Cell;
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use redb::{
-    AccessGuard, Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, StorageBackend,
-    Table, TableDefinition, TableError,
+    AccessGuard, Builder, Database, ReadOnlyTable, ReadTransaction, ReadableDatabase,
+    ReadableTable, StorageBackend, Table, TableDefinition, TableError,
 };
 
 use crate::damage::Damage;
@@ -91,6 +92,8 @@ pub(crate) struct Tree {
     database: Arc<Database>,
     damage: Arc<Damage>,
     id: Option<MapId>,
+    /// The read transactions that may still be open.
+    readings: Arc<Mutex<Vec<Weak<ReadTransaction>>>>,
 }
 
 impl Tree {
@@ -130,6 +133,7 @@ impl Tree {
             database,
             damage,
             id: home.map(|home| home.id),
+            readings: Arc::default(),
         })
     }
 
@@ -156,13 +160,30 @@ impl Tree {
     /// commits free.
     pub(crate) fn read(&self) -> Result<Reader, MapError> {
         guarded(&self.damage, || {
-            let transaction = self.database.begin_read().map_err(MapError::damaged)?;
+            let transaction = self.begin_read()?;
             Ok(Reader {
                 pairs: transaction.open_table(PAIRS).map_err(MapError::damaged)?,
                 meta: transaction.open_table(META).map_err(MapError::damaged)?,
+                _transaction: transaction,
                 tree: self.clone(),
             })
         })
+    }
+
+    fn begin_read(&self) -> Result<Arc<ReadTransaction>, MapError> {
+        let transaction = Arc::new(self.database.begin_read().map_err(MapError::damaged)?);
+        let mut readings = self.readings.lock();
+        readings.retain(|reading| reading.strong_count() > 0);
+        readings.push(Arc::downgrade(&transaction));
+        Ok(transaction)
+    }
+
+    /// Keeps every commit that is being read in use, and the last one. If a commit falls out of use during the next commit,
+    /// redb frees its pages in a further transaction that stays in memory. Readers then write those pages, and share locks
+    /// with the next flush. So they would wait on a full disk.
+    fn pin_commits(&self) -> Result<Vec<Arc<ReadTransaction>>, MapError> {
+        let _last = self.begin_read()?;
+        Ok((self.readings.lock().iter().filter_map(Weak::upgrade)).collect())
     }
 
     /// Writes all or nothing, durably.
@@ -172,6 +193,7 @@ impl Tree {
     ) -> Result<(), MapError> {
         guarded(&self.damage, || {
             let mut transaction = self.database.begin_write().map_err(MapError::writing)?;
+            let _pinned = self.pin_commits()?;
             // Otherwise a start after a crash would read the whole file.
             transaction.set_quick_repair(true);
             if let Some(id) = self.id {
@@ -194,6 +216,8 @@ impl Tree {
 pub(crate) struct Reader {
     pairs: ReadOnlyTable<Bytes, Bytes>,
     meta: ReadOnlyTable<u32, Bytes>,
+    /// For [`Tree::pin_commits`].
+    _transaction: Arc<ReadTransaction>,
     /// Keeps the database open. Reads would fail once it is closed.
     tree: Tree,
 }

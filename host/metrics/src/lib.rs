@@ -12,6 +12,7 @@ mod network;
 mod page;
 mod peers;
 mod process;
+pub mod stderr;
 
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge};
 

@@ -36,6 +36,7 @@ impl Resources {
 
 /// Adds the metrics of this process to `page`. Those that the system does not provide are left out.
 pub fn write_process(page: &mut Page) {
+    super::stderr::write_metrics(page);
     if let Some(stat) = read("/proc/self/stat").as_deref().and_then(Stat::parse) {
         page.counter(
             "process_cpu_seconds_total",

@@ -49,6 +49,8 @@ impl Consensus {
         node.tasks.spawn("start", Arc::clone(&node).follow_start());
         node.tasks.spawn("disks", Arc::clone(&node).watch_disks());
         node.tasks
+            .spawn("progress", Arc::clone(&node).watch_progress());
+        node.tasks
             .spawn("absences", follow_absences(Arc::clone(&node)));
         let catch_up = CatchUp::start(&node);
         let leadership = LeadershipTransfer { node: node.clone() };

@@ -9,10 +9,12 @@
 //! status/     status, health and metrics
 //! joining/    how a node with a name founds or joins its cluster
 //! members/    adding and removing members, elections, leadership, certificates
-//! node/       openraft's handle, proposals, checkpoints, read indexes, checks of the disk and the data directory
+//! node/       openraft's handle, proposals, checkpoints, read indexes, progress, checks of the disk and the data directory
 //! peers/      calls to other nodes
 //! base/       requests, errors and other plain types
 //! ```
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 mod backup;
 mod base;

@@ -108,7 +108,7 @@ fn hide_panics_of_redb() {
 
 /// Prints an error, which contains its causes.
 fn failed(error: &dyn std::error::Error, code: u8) -> ExitCode {
-    eprintln!("rkvd: error: {error}");
+    telemetry::last_words(&format!("rkvd: error: {error}\n"));
     ExitCode::from(code)
 }
 
@@ -168,16 +168,20 @@ fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
 fn run(config: Config, settings: &Settings) -> anyhow::Result<ExitCode> {
     let (log, format) = settings.logging();
     telemetry::start(log, format)?;
+    let no_thread = |error| anyhow!("cannot start a thread: {error}");
+    telemetry::write_in_background().map_err(no_thread)?;
     telemetry::warn(&settings.warnings);
     if !settings.ignored.is_empty() {
         let flags = settings.ignored.join(", ");
         tracing::warn!(flags, "these flags of etcd have no effect in rkv");
     }
-    rkvd::allocator::return_freed_memory()
-        .map_err(|error| anyhow!("cannot start a thread: {error}"))?;
+    rkvd::allocator::return_freed_memory().map_err(no_thread)?;
     let runtime = node::runtime().map_err(no_runtime)?;
     // On a thread of the runtime, because only those have enough stack for calls into the module.
-    runtime.block_on(runtime.spawn(serve(config)))?
+    let ended = runtime.block_on(runtime.spawn(serve(config)));
+    drop(runtime);
+    telemetry::last_words("");
+    ended?
 }
 
 /// Runs a node until SIGTERM or SIGINT, until the cluster refuses it, or until it cannot go on.

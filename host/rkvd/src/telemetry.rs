@@ -1,8 +1,11 @@
 //! Logging to standard error.
 
-use std::io::IsTerminal;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
 
 use clap::ValueEnum;
+use rkv_metrics::stderr::{self, Stderr};
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -10,6 +13,9 @@ use tracing_subscriber::{Layer, fmt};
 
 /// The levels for a filter that is not understood and has no level of its own.
 const FALLBACK: &str = "info,openraft=error";
+
+/// How long the end of the process, or a panic, waits for a blocked standard error.
+const LAST_WORDS_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The target of warnings about settings, which no filter hides.
 const SETTINGS: &str = "rkvd::settings";
@@ -85,10 +91,10 @@ fn targets(filter: &str) -> Result<Targets, ParseError> {
 /// If the filter is invalid.
 pub fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
     let targets = targets(filter)?;
-    let is_terminal = std::io::stderr().is_terminal();
+    let is_terminal = io::stderr().is_terminal();
     let lines = fmt::layer()
         .with_ansi(is_terminal)
-        .with_writer(std::io::stderr);
+        .with_writer(Stderr::default);
     let is_human = match format {
         LogFormat::Auto => is_terminal,
         LogFormat::Human => true,
@@ -103,6 +109,36 @@ pub fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
         .with(lines.with_filter(targets))
         .init();
     Ok(())
+}
+
+/// From now on, a thread writes the log and the messages of panics, so that a blocked standard error blocks nothing else.
+///
+/// # Errors
+/// If the thread cannot be started.
+pub fn write_in_background() -> io::Result<()> {
+    stderr::start(|lines| {
+        tracing::warn!(lines, "standard error has not taken some lines of this log")
+    })?;
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
+        let mut text = format!(
+            "thread '{}' {panic}\n",
+            thread.name().unwrap_or("<unnamed>")
+        );
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            text.push_str(&backtrace.to_string());
+        }
+        last_words(&text);
+    }));
+    Ok(())
+}
+
+/// Writes `text` after the log so far, and waits for that unless standard error is blocked. The process may end afterwards.
+pub fn last_words(text: &str) {
+    // There is no other place to report a failure.
+    let _ = Stderr.write_all(text.as_bytes());
+    rkv_map::blocking(|| stderr::flush(LAST_WORDS_DEADLINE));
 }
 
 #[cfg(test)]

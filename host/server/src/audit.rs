@@ -237,6 +237,10 @@ impl Troubles {
 }
 
 /// Appends to a file that only its owner can read. The file is reopened each time, to support log rotation.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "runs at the start, and on the thread of the audit log"
+)]
 fn append(path: &Path, text: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     let mut file = options.append(true).create(true).mode(0o600).open(path)?;

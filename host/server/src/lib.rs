@@ -12,6 +12,8 @@
 //! | `audit` | the audit log |
 //! | `request` | bodies, errors and TLS, for both protocols |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
+
 mod access;
 mod admin;
 mod audit;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rkv_map::blocking;
 
 /// The number of bytes that stay in memory. Later blocks go to an anonymous file, which is never
 /// synced.
@@ -61,10 +62,12 @@ impl Spool {
         };
         let file = match &self.file {
             Some(file) => file,
-            None => self.file.insert(Arc::new(tempfile::tempfile_in(folder)?)),
+            None => self
+                .file
+                .insert(Arc::new(blocking(|| tempfile::tempfile_in(folder))?)),
         };
         let offset = self.written;
-        file.write_all_at(block, offset)?;
+        blocking(|| file.write_all_at(block, offset))?;
         self.written += block.len() as u64;
         Ok(Some(Block::File {
             offset,
@@ -82,7 +85,7 @@ impl Spool {
             Block::File { offset, size, crc } => {
                 let mut bytes = vec![0; size];
                 let file = file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-                file.read_exact_at(&mut bytes, offset)?;
+                blocking(|| file.read_exact_at(&mut bytes, offset))?;
                 match crc32fast::hash(&bytes) == crc {
                     true => Ok(bytes.into()),
                     false => Err(io::Error::other("a temporary file is damaged")),

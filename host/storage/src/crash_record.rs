@@ -17,6 +17,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 
 use super::{DataDir, StorageError};
+use rkv_map::blocking;
 use rkv_types::{Crash, LogIndex};
 
 const RECORD_BYTES: usize = 4 + 16 + 7 * 8;
@@ -151,13 +152,13 @@ impl CrashRecord {
 
     fn write(&mut self) {
         let Some(file) = &self.file else { return };
-        if let Err(error) = file.write_all_at(&self.record.encode(), 0) {
+        if let Err(error) = blocking(|| file.write_all_at(&self.record.encode(), 0)) {
             let path = self.path.display();
             tracing::error!(%path, %error, "cannot record which entries were applied");
             // An outdated record could cause an acknowledged command to be skipped. Without a
             // record, all entries in the log count as applied.
             self.file = None;
-            if let Err(error) = std::fs::remove_file(&self.path) {
+            if let Err(error) = blocking(|| std::fs::remove_file(&self.path)) {
                 tracing::error!(%path, %error, "cannot delete the outdated crash record");
             }
         }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs::OpenOptions;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use redb::backends::InMemoryBackend;
 use redb::{Builder, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction};
@@ -13,12 +13,13 @@ use super::files::{Files, OsFiles, sync_parent};
 use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
-    AUTHORITIES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_7, SCHEMA_VERSION,
-    TERM_CHANGES, decode_value, encode_value,
+    AUTHORITIES, HOST_ADDRESSES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_7,
+    SCHEMA_VERSION, TERM_CHANGES, decode_value, encode_value,
 };
 use super::waiting_file::DatabaseFile;
-use super::{DataDir, Identity, Origin, StorageError, TermChanges, compat};
+use super::{DataDir, HostAddresses, Identity, Origin, StorageError, TermChanges, compat};
 use rkv_auth::{Authorities, NewUser};
+use rkv_map::blocking;
 use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wal::FileId;
 use rkv_wire::Wire;
@@ -32,6 +33,7 @@ const CACHE_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub struct Database {
     redb: Arc<redb::Database>,
+    failure: Arc<OnceLock<String>>,
 }
 
 impl Database {
@@ -100,6 +102,7 @@ impl Database {
     pub(super) fn prepare(redb: redb::Database) -> Result<Self, StorageError> {
         let database = Self {
             redb: Arc::new(redb),
+            failure: Arc::default(),
         };
         database.change_meta("commit the schema", |meta| {
             let stored = meta
@@ -285,6 +288,21 @@ impl Database {
         })
     }
 
+    /// The addresses that host names last had.
+    pub fn host_addresses(&self) -> Result<HostAddresses, StorageError> {
+        Ok(self.read_meta(HOST_ADDRESSES)?.unwrap_or_default())
+    }
+
+    /// Stores the addresses of host names. Durable on return.
+    pub fn set_host_addresses(&self, addresses: &HostAddresses) -> Result<(), StorageError> {
+        self.write_meta(HOST_ADDRESSES, addresses)
+    }
+
+    /// The first failed write. redb accepts no further write until the database is opened again, so the node must stop.
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
+    }
+
     pub(super) fn begin_write(&self) -> Result<WriteTransaction, StorageError> {
         self.redb
             .begin_write()
@@ -300,18 +318,20 @@ impl Database {
         key: &'static str,
         decode: impl FnOnce(&[u8]) -> Result<T, StorageError>,
     ) -> Result<Option<T>, StorageError> {
-        let transaction = self.redb.begin_read();
-        let transaction = transaction.map_err(StorageError::database("begin to read"))?;
-        let meta = transaction
-            .open_table(META)
-            .map_err(StorageError::database("open the meta table"))?;
-        let value = ReadableTable::get(&meta, key)
-            .map_err(StorageError::database("read the meta table"))?;
-        value.map(|value| decode(value.value())).transpose()
+        blocking(|| {
+            let transaction = self.redb.begin_read();
+            let transaction = transaction.map_err(StorageError::database("begin to read"))?;
+            let meta = transaction
+                .open_table(META)
+                .map_err(StorageError::database("open the meta table"))?;
+            let value = ReadableTable::get(&meta, key)
+                .map_err(StorageError::database("read the meta table"))?;
+            value.map(|value| decode(value.value())).transpose()
+        })
     }
 
     fn write_meta(&self, key: &'static str, value: &impl Wire) -> Result<(), StorageError> {
-        self.change_meta("commit the identity", |meta| put_meta(meta, key, value))
+        self.change_meta("commit to node.redb", |meta| put_meta(meta, key, value))
     }
 
     /// Makes `change` in one durable transaction. `verb` names its commit in an error.
@@ -320,9 +340,12 @@ impl Database {
         verb: &'static str,
         change: impl FnOnce(&mut MetaTable<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let transaction = self.begin_write()?;
-        change(&mut open_meta(&transaction)?)?;
-        transaction.commit().map_err(StorageError::database(verb))
+        let changed = blocking(|| {
+            let transaction = self.begin_write()?;
+            change(&mut open_meta(&transaction)?)?;
+            transaction.commit().map_err(StorageError::database(verb))
+        });
+        changed.inspect_err(|error| _ = self.failure.set(error.to_string()))
     }
 }
 

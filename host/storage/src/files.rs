@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
+use rkv_map::blocking;
+
 use super::StorageError;
 use super::error::SYNC_DIRECTORY;
 
@@ -36,23 +38,20 @@ pub(super) struct OsFiles;
 
 impl Files for OsFiles {
     fn append(&self, path: &Path) -> io::Result<File> {
-        OpenOptions::new()
-            .read(true)
-            .append(true)
-            .create(true)
-            .open(path)
+        let mut options = OpenOptions::new();
+        blocking(|| options.read(true).append(true).create(true).open(path))
     }
 
     fn write(&self, mut file: &File, bytes: &[u8]) -> io::Result<()> {
-        file.write_all(bytes)
+        blocking(|| file.write_all(bytes))
     }
 
     fn truncate(&self, file: &File, length: u64) -> io::Result<()> {
-        file.set_len(length)
+        blocking(|| file.set_len(length))
     }
 
     fn sync(&self, file: &File) -> io::Result<()> {
-        file.sync_all()
+        blocking(|| file.sync_all())
     }
 
     #[allow(
@@ -60,19 +59,19 @@ impl Files for OsFiles {
         reason = "publish calls it between its fsyncs"
     )]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        blocking(|| fs::rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        blocking(|| fs::remove_file(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(path)
+        blocking(|| DirBuilder::new().recursive(true).mode(0o700).create(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        blocking(|| File::open(dir)?.sync_all())
     }
 }
 

@@ -86,7 +86,7 @@ impl ModuleStore {
     /// The module's bytes, after comparing their sha256. `None` if it is not stored.
     pub fn get(&self, id: ModuleId) -> Result<Option<Vec<u8>>, StorageError> {
         let path = self.path(id);
-        let bytes = match fs::read(&path) {
+        let bytes = match rkv_map::blocking(|| fs::read(&path)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(StorageError::io("read", &path)(error)),

@@ -89,7 +89,7 @@ impl Place {
 
     /// The entries of `folder` that rkv has created, sorted. A missing folder has none.
     pub(crate) fn list(self, folder: &Path) -> Result<Vec<PathBuf>, StorageError> {
-        let mut paths = list_all(folder)?;
+        let mut paths = rkv_map::blocking(|| list_all(folder))?;
         paths.retain(|path| self.owns(path));
         Ok(paths)
     }

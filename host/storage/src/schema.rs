@@ -8,6 +8,7 @@
 //!        "authorities"         Authorities, so that a node that starts knows the others before it knows their log
 //!        "new_password"        NewUser, whose password the node sets in its cluster: see rkvd reset-root
 //!        "term_changes"        TermChanges, which a leader sends with a snapshot
+//!        "host_addresses"      HostAddresses, for a start without a name server
 //! traps  activation and entry  TrapKind (trap_ledger.rs)
 //!
 //! A value has one byte for its format, then a protobuf message.
@@ -26,6 +27,7 @@ pub(super) const LOG: &str = "log";
 pub(super) const AUTHORITIES: &str = "authorities";
 pub(super) const NEW_PASSWORD: &str = "new_password";
 pub(super) const TERM_CHANGES: &str = "term_changes";
+pub(super) const HOST_ADDRESSES: &str = "host_addresses";
 
 /// The version of the tables and keys. New fields of a value do not change it: see
 /// [`rkv_wire`]. No release used an earlier one.

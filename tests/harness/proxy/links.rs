@@ -24,6 +24,9 @@ const TLS: u8 = 22;
 /// Pause before the next attempt if the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// Stands for all senders. [`Traffic::Reset`] from it closes the receiver's port.
+const ANYBODY: u64 = u64::MAX;
+
 /// The network between the nodes of a cluster. Clones share it, and dropping the last one closes
 /// the proxies.
 #[derive(Debug, Clone, Default)]
@@ -93,6 +96,11 @@ impl Links {
         self.set_each(right, left, traffic);
     }
 
+    /// Resets and refuses the connections that other nodes open to this node. The connections that it opens keep working.
+    pub fn close_port(&self, id: u64) {
+        self.set(ANYBODY, id, Traffic::Reset);
+    }
+
     /// Ends all faults.
     pub fn heal(&self) {
         for flow in self.table.lock().values() {
@@ -141,7 +149,8 @@ async fn forward(
     dialler.set_nodelay(true)?;
     let (from, first) = timeout(HELLO_DEADLINE, identify(&mut dialler)).await??;
     let (there, back) = (table.traffic(from, id), table.traffic(id, from));
-    let refused = [&there, &back]
+    let mut port = table.traffic(ANYBODY, id);
+    let refused = [&there, &back, &port]
         .map(|flow| *flow.borrow())
         .contains(&Traffic::Reset);
     let acceptor = if refused {
@@ -162,6 +171,7 @@ async fn forward(
     let ended = tokio::select! {
         ended = carry(dialler_reads, acceptor_writes, first, there) => ended,
         ended = carry(acceptor_reads, dialler_writes, Vec::new(), back) => ended,
+        _ = port.wait_for(|it| *it == Traffic::Reset) => Err(io::ErrorKind::ConnectionReset.into()),
     };
     if ended.is_err() {
         // Reset both sides. An ordinary close would still deliver the last data.

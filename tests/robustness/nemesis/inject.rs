@@ -30,6 +30,9 @@ pub(super) const PAUSE: Duration = Duration::from_millis(20);
 /// Duration of a fault in milliseconds: from less than an election timeout to several.
 const LONG_PAUSE_MS: std::ops::Range<u64> = 300..2_500;
 
+/// Duration of a stall in milliseconds.
+const STALL_MS: std::ops::Range<u64> = 1_800..4_500;
+
 /// Time without faults between two of them, in milliseconds.
 const RECOVERY_PAUSE_MS: std::ops::Range<u64> = 50..600;
 
@@ -164,6 +167,8 @@ impl Nemesis {
             Fault::IsolateFollower => self.isolate_follower().await,
             Fault::TwoGroups => self.two_groups().await,
             Fault::OneWay => self.one_way().await,
+            Fault::ClosedPort => self.closed_port().await,
+            Fault::StalledDisk => self.stalled_disk().await,
             Fault::Bridge => self.bridge().await,
             Fault::Delay => self.delay().await,
             Fault::Throttle => self.throttle().await,
@@ -285,6 +290,11 @@ impl Nemesis {
     /// beside it. Only that scenario has modules to switch to.
     pub(super) fn has_store(&self) -> bool {
         !self.modules.is_empty()
+    }
+
+    /// Waits until shortly before or after a stalled leader hands over.
+    pub(super) async fn stall_pause(&mut self) {
+        sleep(Duration::from_millis(self.random.u64(STALL_MS))).await;
     }
 
     /// Waits for the duration of a fault.

@@ -38,6 +38,10 @@ pub(crate) enum Fault {
     Throttle,
     /// All connections are reset, and new ones refused for a short time.
     Reset,
+    /// The leader reaches the other nodes, and they do not reach the leader.
+    ClosedPort,
+    /// Some writes to the leader's log take seconds.
+    StalledDisk,
     KillLeader,
     KillFollower,
     KillMajority,
@@ -77,7 +81,7 @@ pub(crate) enum Fault {
 }
 
 /// How often each fault occurs in a round. The order is random.
-const FAULTS_PER_ROUND: [(Fault, usize); 30] = [
+const FAULTS_PER_ROUND: [(Fault, usize); 32] = [
     (Fault::IsolateLeader, 2),
     (Fault::IsolateFollower, 1),
     (Fault::TwoGroups, 1),
@@ -86,6 +90,8 @@ const FAULTS_PER_ROUND: [(Fault, usize); 30] = [
     (Fault::Delay, 1),
     (Fault::Throttle, 1),
     (Fault::Reset, 1),
+    (Fault::ClosedPort, 1),
+    (Fault::StalledDisk, 1),
     (Fault::KillLeader, 2),
     (Fault::KillFollower, 1),
     (Fault::KillMajority, 1),
@@ -132,6 +138,8 @@ impl Fault {
             Self::Delay => "delay",
             Self::Throttle => "throttle",
             Self::Reset => "connections reset",
+            Self::ClosedPort => "leader's port closed",
+            Self::StalledDisk => "leader's disk stalls",
             Self::KillLeader => "kill -9: leader",
             Self::KillFollower => "kill -9: follower",
             Self::KillMajority => "kill -9: majority",

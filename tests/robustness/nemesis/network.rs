@@ -65,6 +65,14 @@ impl Nemesis {
         true
     }
 
+    pub(super) async fn closed_port(&mut self) -> bool {
+        let leader = self.leader().await;
+        self.tally.partitions += 1;
+        self.links.close_port(leader);
+        self.stall_pause().await;
+        true
+    }
+
     pub(super) async fn bridge(&mut self) -> bool {
         let bridge = BTreeSet::from([self.random_of(&self.ids())]);
         let (mut left, mut right) = (BTreeSet::new(), BTreeSet::new());

@@ -59,12 +59,15 @@ impl Machine {
         self.crashes.give_up();
     }
 
-    /// Halts the machine if damage has been found in its map's file.
-    pub(crate) fn halt_if_damaged(&mut self) {
+    /// Halts the machine if damage has been found in its map's file. Fails if the file cannot be written any more.
+    pub(crate) fn check_file(&mut self) -> Result<(), MachineError> {
         let failure = self.map().and_then(|map| map.file()?.check().err());
-        if let Some(error @ MachineError::Damaged(_)) = failure.map(MachineError::from) {
-            self.halt(error);
+        match failure.map(MachineError::from) {
+            Some(error) if error.is_fatal() => return Err(error),
+            Some(error) => self.halt(error),
+            None => {}
         }
+        Ok(())
     }
 
     /// Applies an entry to a halted machine.

@@ -389,7 +389,7 @@ impl Machine {
         kind: TrapKind,
     ) -> Result<(), StorageError> {
         let covered = self.context.catalog.never_again();
-        self.traps.add(since, index, kind, covered)
+        rkv_map::blocking(|| self.traps.add(since, index, kind, covered))
     }
 
     /// Whether the cluster or its operator has decided to skip an entry, whichever module is active.

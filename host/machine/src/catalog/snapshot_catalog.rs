@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rkv_map::{MapId, Maps};
 use rkv_storage::{
     Database, LogStore, MachineFolders, PurgeFloor, SnapshotFile, SnapshotStore, StorageError,
@@ -71,7 +71,9 @@ impl SnapshotCatalog {
         if let Some(known) = known.iter().find(|known| known.file.id() == file.id()) {
             return Ok(known.clone());
         }
-        let contents = Contents::of(file)?;
+        // Not locked while the file is read, because the status needs the cache.
+        let contents = MutexGuard::unlocked(&mut known, || Contents::of(file))?;
+        known.retain(|known| known.file.id() != contents.file.id());
         known.push(contents.clone());
         Ok(contents)
     }

@@ -172,6 +172,19 @@ impl Machines {
         }
     }
 
+    /// Acts on the failures that background work has met, which an idle node would not notice otherwise. A damaged map halts
+    /// its machine. A failed write to a map or to the database stops the node.
+    pub async fn check_files(&self) {
+        if let Some(reason) = self.0.catalog.stores.database.failure() {
+            self.0.neighbourhood.failure.send_modify(|first| {
+                first.get_or_insert_with(|| reason.to_owned());
+            });
+        }
+        for machine in self.all() {
+            machine.check_file().await;
+        }
+    }
+
     /// Waits until a state machine cannot go on, so that the node must stop. Returns why.
     pub async fn failed(&self) -> String {
         let mut failure = self.0.neighbourhood.failure.subscribe();

@@ -240,16 +240,15 @@ impl MachineHandle {
         }
     }
 
-    /// Halts the machine now if its map is known to be damaged, instead of at its next command or query.
-    pub async fn halt_if_damaged(&self) {
+    /// Acts on a known failure of the map's file now, instead of at the next command: halts the machine after damage, and
+    /// stops the node after a failed write.
+    pub(crate) async fn check_file(&self) {
         let file = self.view().file.clone();
         if file.is_some_and(|file| file.check().is_err()) {
-            let halt = |machine: &mut Machine| {
-                machine.halt_if_damaged();
-                Ok(())
-            };
-            // Fails only for a machine that has ended.
-            let _ = self.call(halt).await;
+            // The call itself fails only for a machine that has ended.
+            if let Ok(Err(error)) = self.call(|machine| Ok(machine.check_file())).await {
+                self.fail(&error);
+            }
         }
     }
 

@@ -110,7 +110,7 @@ impl MachineHandle {
     }
 
     /// Stops the node, because this machine cannot go on.
-    fn fail(&self, error: &MachineError) {
+    pub(super) fn fail(&self, error: &MachineError) {
         tracing::error!(machine = self.0.context.label(), %error, "a state machine stops this node");
         self.0.queue.abandon();
         self.0.neighbourhood.failure.send_modify(|first| {

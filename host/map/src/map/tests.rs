@@ -241,13 +241,13 @@ fn a_writer_that_waits_for_a_stuck_flush_is_reported() {
     map.add_apply_time(Duration::from_secs(3));
     map.add_flush_point(Some(stuck)).unwrap();
     begun.recv().unwrap();
-    assert_eq!(file.usage().blocked_for, Duration::ZERO);
+    assert_eq!(file.blocked_for(), Duration::ZERO);
     let writer = std::thread::spawn(move || map.add_flush_point(None).map(drop));
-    while file.usage().blocked_for.is_zero() {
+    while file.blocked_for().is_zero() {
         assert!(!writer.is_finished());
         std::thread::yield_now();
     }
     release.send(Vec::new()).unwrap();
     writer.join().unwrap().unwrap();
-    assert_eq!(file.usage().blocked_for, Duration::ZERO);
+    assert_eq!(file.blocked_for(), Duration::ZERO);
 }

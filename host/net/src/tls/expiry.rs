@@ -50,6 +50,7 @@ pub struct Expiry {
 
 impl Expiry {
     /// Reads a file of certificates, which blocks. `None` if the file cannot be read or has no certificate.
+    #[allow(clippy::disallowed_methods, reason = "called in blocking tasks")]
     pub fn of_file(usage: Usage, path: &Path) -> Option<Self> {
         Self::of_pem(usage, &without_marks(&fs::read(path).ok()?))
     }

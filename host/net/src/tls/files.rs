@@ -22,6 +22,7 @@ pub fn without_marks(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// If the file cannot be read, is not one line of UTF-8, or the line has fewer than `least` bytes.
+#[allow(clippy::disallowed_methods, reason = "runs before the node serves")]
 pub fn read_secret(path: &Path, least: usize) -> Result<String, TlsError> {
     const MAX_BYTES: usize = 4_096;
     let mut bytes = Vec::new();
@@ -58,6 +59,10 @@ pub(super) struct Trusted {
 }
 
 impl Texts {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "runs at the start, and in blocking tasks"
+    )]
     pub(super) fn read(settings: &ClientTls) -> Result<Self, TlsError> {
         let read = |path: &Path| match fs::read(path) {
             Ok(bytes) => Ok(without_marks(&bytes)),

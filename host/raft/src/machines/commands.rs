@@ -64,7 +64,9 @@ impl Commands {
     pub(super) fn steady_ms(&self, applied_ms: u64) -> u64 {
         let (term, has_quorum) = self.node.leading_term();
         let start = || self.continued_time();
-        self.clock.read(term, applied_ms, has_quorum, start)
+        // Clients may be unable to renew their leases until an outclassed leader has handed over.
+        let is_running = has_quorum && !self.node.is_outclassed();
+        self.clock.read(term, applied_ms, is_running, start)
     }
 
     /// The steady time from which this node continues as a new leader.
@@ -112,19 +114,34 @@ impl Commands {
     async fn propose_or_forward(&self, command: &ClientCommand) -> Result<Bytes, ProposeError> {
         match self.propose_here(command).await {
             Err(ProposeError::NotLeader { id, node }) => {
-                let target = Target::of(id, &node);
-                let replaced = || self.node.wait_replaced(id);
                 // Boxed, so that this large future does not enlarge the future of every write.
-                let forwarded = Box::pin(self.forwarder.forward(&target, command, replaced));
-                match forwarded.await {
-                    Ok(outcome) => outcome,
-                    Err(reason) => {
-                        tracing::debug!(leader = id, %reason, "a command was not forwarded");
-                        Err(ProposeError::NotLeader { id, node })
-                    }
-                }
+                let forwarded = Box::pin(self.forward(Target::of(id, &node), command)).await;
+                forwarded.unwrap_or(Err(ProposeError::NotLeader { id, node }))
             }
             outcome => outcome,
+        }
+    }
+
+    /// Sends a command to the leader, and returns the outcome. `None` if the command was not sent.
+    async fn forward(
+        &self,
+        leader: Target,
+        command: &ClientCommand,
+    ) -> Option<Result<Bytes, ProposeError>> {
+        let id = leader.id;
+        let replaced = || self.node.wait_replaced(id);
+        tokio::select! {
+            biased;
+            forwarded = self.forwarder.forward(&leader, command, replaced) => {
+                let not_sent = |reason: &_| {
+                    tracing::debug!(leader = id, %reason, "a command was not forwarded");
+                    self.node.suspect(id);
+                };
+                forwarded.inspect_err(not_sent).ok()
+            }
+            () = self.node.wait_abandoned(id) => Some(Err(ProposeError::Unknown(format!(
+                "the command was sent to node {id}, which has stalled and no longer leads"
+            )))),
         }
     }
 

@@ -23,6 +23,10 @@ const FAILURES_BEFORE_WARNING: u32 = 4;
 /// the first deadline, but a brief disk stall should not cause an election.
 const STEP_DOWN_FACTOR: u32 = 3;
 
+/// An outclassed node waits this many times longer before it stands for election. It must stand in the end, because it may
+/// have the only log that can win.
+const OUTCLASSED_FACTOR: u32 = 4;
+
 /// Starts elections on this node.
 #[derive(Debug, Clone)]
 pub struct Elections {
@@ -42,10 +46,12 @@ impl Elections {
     }
 
     /// Stands for election whenever this node has heard of no leader and no other candidate for a time that is
-    /// drawn from `timeouts` each time. As a leader, steps down when it has lost its quorum.
+    /// drawn from `timeouts` each time. As a leader, steps down when it has lost its quorum, or is outclassed.
     pub async fn run(self, timeouts: Range<Duration>) {
         let mut server = self.node.raft.server_metrics();
         let mut failures = Failures::default();
+        // A leader that no peer can reach stays a leader in openraft after its handover.
+        let mut handed_over_in = None;
         // A node that has just started was without a leader for a while already. If its peers have a leader,
         // they refuse the pre-vote.
         let mut timeout = draw(&(Duration::ZERO..timeouts.end - timeouts.start));
@@ -54,9 +60,14 @@ impl Elections {
                 let server = server.borrow_watched();
                 (server.state, !server.vote.committed)
             };
-            let since = Instant::now();
+            let (since, term) = (Instant::now(), Some(self.node.term()));
             let leader_lost = wait_for_age(timeout, || {
-                self.node.leader_contact_age().min(since.elapsed())
+                let age = self.node.leader_contact_age().min(since.elapsed());
+                age / if self.node.is_outclassed() {
+                    OUTCLASSED_FACTOR
+                } else {
+                    1
+                }
             });
             let quorum_lost = wait_for_age(self.node.quorum_deadline * STEP_DOWN_FACTOR, || {
                 let age = self.node.view().quorum_contact_age();
@@ -71,6 +82,10 @@ impl Elections {
                 }
                 () = quorum_lost, if state == ServerState::Leader => {
                     self.leadership.step_down_without_quorum().await;
+                }
+                to = self.node.wait_outclassed(), if state == ServerState::Leader && handed_over_in != term => {
+                    handed_over_in = term;
+                    self.leadership.step_down_for(to).await;
                 }
                 () = leader_lost, if state != ServerState::Leader => {
                     // A removed node would get no vote.
@@ -133,8 +148,8 @@ impl Failures {
             "a quorum agreed to an election, but its votes come too late: look for slow disks, or raise \
              --election-timeout-min-ms"
         } else {
-            "no quorum answers that would vote for this node: start the other voters, or run `rkvd recover` if a \
-             majority of them is lost for good"
+            "no quorum answers that would vote for this node: start the other voters, or repair the network. \
+             `rkv status` names the silent nodes, and the way out if they are lost for good"
         };
         let without_leader_ms = contact_age.as_millis() as u64;
         let elections = self.count;

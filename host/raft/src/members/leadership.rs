@@ -1,5 +1,5 @@
 //! Transferring leadership to another voter: on request, before the leader is removed, when its state is
-//! wrong, and at shutdown.
+//! wrong, when it makes no progress, and at shutdown.
 //!
 //! openraft cannot cancel a transfer. From its start the leader accepts no writes and sends no heartbeats,
 //! and an election follows whatever the target does. So unless it is urgent, a transfer starts only once the
@@ -83,6 +83,20 @@ impl LeadershipTransfer {
         if !view.has_quorum() && target.is_some_and(|target| view.is_reachable(target)) {
             tracing::warn!("this leader has lost its quorum and steps down");
             self.transfer_now(self.node.quorum_deadline).await;
+        }
+    }
+
+    /// Hands over to a voter that would make more progress. If `to` lacks entries that cannot be sent, the voters elect a
+    /// leader after their timeout, because the heartbeats end.
+    pub(super) async fn step_down_for(&self, to: NodeId) {
+        let disk_wait_ms = self.node.progress().disk.as_millis() as u64;
+        tracing::warn!(
+            to,
+            disk_wait_ms,
+            "this leader hands over, because writes wait for its disk or for its connections to a majority"
+        );
+        if let Err(error) = self.transfer(to, self.node.quorum_deadline).await {
+            tracing::info!(to, %error, "the handover is not confirmed");
         }
     }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use rkv_machine::{Operation, Space};
+use rkv_machine::{Operation, Space, blocking};
 use rkv_types::{LogIndex, NodeId};
 use tokio::sync::watch;
 
@@ -149,12 +149,13 @@ impl RaftNode {
     }
 
     pub(super) fn measure_disk(&self) -> Disk {
-        let space = self.machines.budget().disk();
+        let (space, maps) =
+            blocking(|| (self.machines.budget().disk(), self.machines.maps().sizes()));
         let room = self.beside_snapshots(space);
         Disk {
             id: self.local.id,
             space,
-            room: room.room_to_grow(self.machines.maps().sizes()),
+            room: room.room_to_grow(maps),
             rollback_bytes: self.rollback_bytes().unwrap_or_default(),
         }
     }

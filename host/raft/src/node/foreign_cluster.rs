@@ -51,7 +51,8 @@ impl RaftNode {
     /// creation time, which not every file system records.
     fn is_young(&self) -> bool {
         let of_folder = || {
-            let folder = fs::metadata(self.snapshots.path()).ok()?;
+            #[allow(clippy::disallowed_methods, reason = "within `blocking`")]
+            let folder = rkv_machine::blocking(|| fs::metadata(self.snapshots.path())).ok()?;
             folder.created().ok()?.elapsed().ok()
         };
         let age = self.local.founded_at.get().map(Instant::elapsed);

@@ -11,8 +11,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::RaftNode;
-use crate::base::ProposeError;
-use rkv_types::config::InitialCluster;
+use crate::base::{ClusterView, ProposeError};
+use rkv_types::config::{InitialCluster, RAFT_ADDR, SERVER_ADDR};
 use rkv_types::{NodeId, NodeInfo};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -44,6 +44,18 @@ impl RaftNode {
             let metrics = metrics.borrow_watched();
             is_forming(metrics.membership_config.membership())
         }
+    }
+
+    /// Whether the membership still has the default name and addresses that `rkvd restore` has written for this node.
+    pub fn has_default_entry(&self, view: &ClusterView) -> bool {
+        let local = &self.local;
+        view.membership().get_node(&local.id).is_some_and(|own| {
+            let listed = (&*own.name, &own.raft_addr, &own.http_addr);
+            let defaults = (&*own.raft_addr, &*own.http_addr) == (RAFT_ADDR, SERVER_ADDR);
+            own.is_forming
+                && defaults
+                && listed != (local.name(), &local.raft_addr, &local.http_addr)
+        })
     }
 
     /// While [`Self::is_forming`], a message with the missing nodes and the way out.

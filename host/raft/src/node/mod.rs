@@ -13,6 +13,7 @@ pub(crate) mod formation;
 mod limiting_disk;
 mod log_version;
 mod pace;
+mod progress;
 mod proposals;
 mod proposer;
 mod read_index;
@@ -53,6 +54,8 @@ use disk_space::Disks;
 pub(crate) use disk_space::Shortage;
 pub(crate) use flush_room::{InFlight, Queueing};
 use foreign_cluster::ForeignCalls;
+use progress::Progress;
+pub(crate) use progress::Sample;
 use proposer::Proposer;
 pub use read_index::ReadError;
 pub(crate) use read_index::ReadIndex;
@@ -125,6 +128,7 @@ pub struct RaftNode {
     directory: watch::Sender<Directory>,
     pub(crate) absences: Absences,
     pub(crate) disks: Disks,
+    progress: Progress,
     pub(crate) receiving: Mutex<Option<Receiving>>,
     has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
@@ -161,6 +165,7 @@ impl RaftNode {
             directory: watch::Sender::default(),
             absences: Absences::default(),
             disks: Disks::default(),
+            progress: Progress::default(),
             receiving: Mutex::default(),
             has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),

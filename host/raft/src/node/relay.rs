@@ -26,6 +26,7 @@ impl RaftNode {
             Ok((connection, _)) => Some((leader, connection.into_inner())),
             Err(error) => {
                 tracing::debug!(leader, %error, "a request cannot be passed on");
+                self.suspect(leader);
                 None
             }
         }
@@ -51,6 +52,7 @@ impl RaftNode {
     /// no connection, so the request would otherwise wait for its whole timeout.
     pub(crate) async fn wait_replaced(&self, leader: NodeId) {
         tokio::time::sleep(PATIENCE).await;
+        self.suspect(leader);
         self.wait_for_successor(leader).await;
     }
 }

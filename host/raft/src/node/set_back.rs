@@ -200,6 +200,7 @@ impl RaftNode {
         let Some(member) = view.membership().get_node(&from) else {
             return Durable::default();
         };
+        self.progress.reports.note(from);
         let witness = &self.network.control(from, member).witness;
         note_replicated(&view, witness);
         witness.note_set_back(set_back);

@@ -3,48 +3,53 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use rkv_net::names::NAMES;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The number of addresses that are tried. A resolver may return any number, but a dial has no time for more.
-const MAX_ADDRESSES: usize = 8;
+/// How long a dial waits for a lookup before it uses the last known addresses. Less than the time between two heartbeats.
+const LOOKUP_PATIENCE: Duration = Duration::from_millis(50);
 
 /// Why there is no TCP connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    #[error("the name in {addr} does not resolve: {source}")]
+    #[error("the name in {addr} does not resolve in DNS: {source}")]
     Resolve { addr: String, source: io::Error },
-    #[error("the name in {addr} does not resolve: nothing within {deadline:?}")]
-    ResolveTimeout { addr: String, deadline: Duration },
-    #[error("the name in {addr} has no address")]
-    NoAddress { addr: String },
     #[error("cannot reach {addr}: {failures}")]
-    Unreachable { addr: String, failures: String },
+    Unreachable {
+        addr: String,
+        failures: String,
+        /// Whether a host has answered that nothing listens.
+        is_refused: bool,
+    },
 }
 
 /// Connects to `addr`, `host:port`, within `deadline`, name resolution included.
-pub(super) async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream, ConnectError> {
+pub(crate) async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream, ConnectError> {
     let until = Instant::now() + deadline;
-    let found = timeout_at(until, lookup_host(addr)).await;
-    let found = found
-        .map_err(|_| ConnectError::ResolveTimeout {
-            addr: addr.to_owned(),
-            deadline,
-        })?
-        .map_err(|source| ConnectError::Resolve {
-            addr: addr.to_owned(),
-            source,
-        })?;
-    let mut addresses: Vec<_> = found.take(MAX_ADDRESSES).collect();
+    let found = timeout_at(until, NAMES.resolve(addr, LOOKUP_PATIENCE)).await;
+    let late = |_| {
+        Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("no answer within {deadline:?}"),
+        ))
+    };
+    let mut addresses = found.unwrap_or_else(late).map_err(|source| {
+        let addr = addr.to_owned();
+        ConnectError::Resolve { addr, source }
+    })?;
     // Shuffle: a call may time out before the second address is tried, so the next dial should be
     // able to begin with another address.
     fastrand::shuffle(&mut addresses);
     let each = until.saturating_duration_since(Instant::now()) / addresses.len().max(1) as u32;
-    let mut failures = Vec::new();
+    let (mut failures, mut is_refused) = (Vec::new(), false);
     for address in addresses {
         let reason = match timeout(each, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => {
+                is_refused |= error.kind() == io::ErrorKind::ConnectionRefused;
+                error.to_string()
+            }
             Err(_) => format!("no answer within {} ms", each.as_millis()),
         };
         failures.push(match address.to_string() {
@@ -52,10 +57,13 @@ pub(super) async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream,
             at => format!("{at}: {reason}"),
         });
     }
-    let addr = addr.to_owned();
-    Err(match failures.join("; ") {
-        none if none.is_empty() => ConnectError::NoAddress { addr },
-        failures => ConnectError::Unreachable { addr, failures },
+    if NAMES.has_trouble(addr) {
+        failures.push("the address may be outdated, because DNS is slow or fails".to_owned());
+    }
+    Err(ConnectError::Unreachable {
+        addr: addr.to_owned(),
+        failures: failures.join("; "),
+        is_refused,
     })
 }
 

@@ -17,6 +17,7 @@ use super::dial::{DialError, Target, dial};
 use super::frame::{Connection, decode_message, invalid_data, send};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Envelope, HeartbeatResponse};
+use super::probe::Probes;
 use super::round_trips::RoundTrips;
 use super::witness::Witness;
 use crate::base::{Local, NodeStatus, SetBack};
@@ -45,13 +46,14 @@ pub(crate) struct ControlLane {
     pub(crate) witness: Arc<Witness>,
     /// Measured with reports, which all members exchange regularly and answer without their disks.
     pub(crate) round_trips: RoundTrips,
+    /// Whether requests reach the peer.
+    pub(crate) probes: Probes,
     local: Arc<Local>,
     target: Mutex<Target>,
     idle: Mutex<Vec<ControlConnection>>,
     /// Connections that still expect late answers. The peer answers in order, so only a request of the same kind may use
     /// such a connection: a vote check must not wait behind a heartbeat, which waits for the peer's disk.
-    /// The connection of heartbeats stays here even without late answers, so that reads cannot leave a heartbeat to wait for
-    /// a handshake.
+    /// Also has the connections of the requests that [keep theirs](ControlRequest::keeps_connection).
     reserved: Mutex<HashMap<Discriminant<ControlRequest>, ControlConnection>>,
     /// Each call in progress holds a clone.
     calls: Arc<()>,
@@ -104,7 +106,9 @@ impl Drop for Awaited<'_> {
         };
         let unanswered = control.next_id - control.next_answer;
         let is_heartbeat = matches!(self.request, ControlRequest::Heartbeat(_));
-        if unanswered == 0 && !is_heartbeat {
+        if matches!(self.request, ControlRequest::Probe { padding } if !padding.is_empty()) {
+            // Each full probe opens a connection, so keeping them would only fill the pool.
+        } else if unanswered == 0 && !self.request.keeps_connection() {
             let mut idle = self.lane.idle.lock();
             if idle.len() < MAX_IDLE {
                 idle.push(control);
@@ -137,6 +141,7 @@ impl ControlLane {
         Self {
             witness: Arc::new(Witness::new(target.id)),
             round_trips: RoundTrips::default(),
+            probes: Probes::default(),
             local,
             target: Mutex::new(target),
             idle: Mutex::new(Vec::new()),
@@ -199,7 +204,12 @@ impl ControlLane {
         if request.relies_on_votes() && self.witness.set_back().is_some() {
             return Err(set_back());
         }
-        match self.ask(&target, &request, until).await {
+        let answer = self.ask(&target, &request, until).await;
+        // A busy peer often misses the short deadlines of the requests that accept late answers.
+        if matches!(answer, Ok(Err(_))) || answer.is_err() && request.max_late_answers() == 0 {
+            self.probes.suspect();
+        }
+        match answer {
             Err(Elapsed { .. }) => Err(CallError::Deadline {
                 addr: addr(),
                 deadline,

@@ -76,7 +76,7 @@ pub(crate) enum DialError {
 impl DialError {
     /// Whether a handshake took too long. A node that starts or is busy causes that, so it is no reason for less
     /// protection.
-    fn is_timeout(&self) -> bool {
+    pub(super) fn is_timeout(&self) -> bool {
         match self {
             Self::Tls { source, .. } => source.kind() == io::ErrorKind::TimedOut,
             Self::Handshake(HandshakeError::Deadline { .. }) => true,

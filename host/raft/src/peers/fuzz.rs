@@ -227,6 +227,9 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             index: 7,
             is_rollback_state: true,
         }),
+        ControlRequest::Probe {
+            padding: vec![0; 3].into(),
+        },
     ];
     let answers = [
         ControlResponse::Heartbeat(HeartbeatResponse::Success),
@@ -235,6 +238,13 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ControlResponse::Digest(Some(StateDigest([8; 32]))),
         ControlResponse::IsLatest(true),
         ControlResponse::Kept(true),
+        ControlResponse::Vitals {
+            vitals: super::Vitals {
+                disk: std::time::Duration::from_millis(7),
+                ..super::Vitals::default()
+            },
+            padding: vec![0; 3].into(),
+        },
     ];
     let forwarded = ClientCommand {
         bytes: Bytes::from_static(b"\x01\x01\x01a\x03xyz"),

@@ -8,6 +8,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use super::probe::Vitals;
 use super::witness::Durable;
 use crate::base::{ChangeError, Endangered, MemberChange, NodeStatus, SetBack};
 use rkv_machine::Subject;
@@ -72,6 +73,10 @@ pub(crate) enum ControlRequest {
     Change(MemberChange),
     /// Asks the peer to keep a backup of a state, and whether it has finished that.
     Keep(Endangered),
+    /// Asks for the peer's [`Vitals`]. The answer has the same padding.
+    Probe {
+        padding: Bytes,
+    },
     /// A request of a newer build.
     Unknown,
 }
@@ -88,6 +93,15 @@ impl ControlRequest {
             Self::Heartbeat(_) => 2,
             Self::IsLatest(_) => 8,
             _ => 0,
+        }
+    }
+
+    /// Whether requests of this kind keep a connection to themselves, so that they never have to wait for a handshake.
+    pub(crate) fn keeps_connection(&self) -> bool {
+        match self {
+            Self::Heartbeat(_) => true,
+            Self::Probe { padding } => padding.is_empty(),
+            _ => false,
         }
     }
 
@@ -122,6 +136,10 @@ pub(crate) enum ControlResponse {
     Changed(Result<NodeId, ChangeError>),
     /// Whether the backup is on the disk. If not, the peer is still writing it.
     Kept(bool),
+    Vitals {
+        vitals: Vitals,
+        padding: Bytes,
+    },
 }
 
 /// The answer to a heartbeat. It refers to the `prev_log_id` of the request.

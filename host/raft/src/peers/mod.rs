@@ -4,7 +4,7 @@
 //! appends, snapshots, forwarded commands, or whole requests. So none of them delays another.
 
 mod append;
-mod connect;
+pub(crate) mod connect;
 mod control;
 pub(crate) mod dial;
 mod encoding;
@@ -17,6 +17,7 @@ mod history;
 pub(crate) mod inquiry;
 pub(crate) mod message;
 mod peer;
+mod probe;
 mod round_trips;
 mod snapshot_copies;
 pub(crate) mod transfer;
@@ -30,4 +31,5 @@ pub use history::History;
 pub(crate) use history::term_changes;
 pub(crate) use message::{ControlRequest, ControlResponse};
 pub use peer::Network;
+pub(crate) use probe::{Cause, Reach, Vitals};
 pub(crate) use witness::{Durable, Witness};

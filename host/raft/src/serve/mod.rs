@@ -2,6 +2,7 @@
 
 mod admission;
 mod appends;
+mod control;
 mod forwards;
 mod inquiries;
 mod log_throttle;
@@ -12,23 +13,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use openraft::raft::AppendError;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::base::SetBack;
 use crate::consensus::Consensus;
 use crate::peers::dial::tune;
 use crate::peers::forward::Format;
-use crate::peers::frame::{self, Connection, decode_message};
+use crate::peers::frame;
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, answer_hello, first_frame};
 use crate::peers::inquiry;
-use crate::peers::message::{ControlRequest, ControlResponse, Envelope, HeartbeatResponse};
 use admission::{PeerSlot, Peers};
 use appends::serve_appends;
+use control::serve_control;
 use forwards::serve_forwards;
 use log_throttle::LogThrottle;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
@@ -36,7 +33,6 @@ use rkv_net::node_tls::Proof;
 use rkv_net::stream::NetStream;
 use rkv_net::tasks::Tasks;
 use rkv_storage::Origin;
-use rkv_types::NodeId;
 
 /// The pause after a failed accept, which is mostly due to a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -295,135 +291,4 @@ async fn admit(hello: &Hello, consensus: &Consensus) -> Result<Welcome, Refusal>
         id: local.id,
         node: local.info(),
     })
-}
-
-async fn serve_control<S>(
-    mut connection: Connection<S>,
-    from: NodeId,
-    consensus: &Arc<Consensus>,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    while let Some(frame) = connection.next().await {
-        let request: Envelope<ControlRequest> = decode_message(frame?)?;
-        let message = answer(request.message, from, consensus).await;
-        frame::send(
-            &mut connection,
-            &Envelope {
-                id: request.id,
-                message,
-            },
-        )
-        .await?;
-    }
-    Ok(())
-}
-
-async fn answer(
-    request: ControlRequest,
-    from: NodeId,
-    consensus: &Arc<Consensus>,
-) -> ControlResponse {
-    let node = &consensus.node;
-    let takes_part = request.relies_on_votes() || matches!(request, ControlRequest::Heartbeat(_));
-    if takes_part && !node.may_take_part().await {
-        return ControlResponse::Failed(node.wait_set_back().await.reason(node.local.id));
-    }
-    let raft = &node.raft;
-    let answered = match request {
-        ControlRequest::Vote {
-            mut request,
-            is_transfer,
-        } => {
-            // A term has one leader, so the term identifies the leader that has asked for the election.
-            let asked_in = request
-                .vote
-                .leader_id
-                .term
-                .checked_sub(1)
-                .filter(|_| is_transfer);
-            request.leadership_transfer_from = node
-                .log
-                .vote()
-                .filter(|own| Some(own.leader_id.term) == asked_in);
-            let answer = raft.vote(request).await;
-            answer
-                .map(ControlResponse::Vote)
-                .map_err(|error| error.to_string())
-        }
-        ControlRequest::PreVote(vote) => raft
-            .pre_vote(vote)
-            .await
-            .map(ControlResponse::Vote)
-            .map_err(|error| error.to_string()),
-        ControlRequest::Heartbeat(append) => {
-            node.note_leader_contact();
-            let answer = raft
-                .append_entries(append)
-                .await
-                .map(|result| match result {
-                    Ok(_) => HeartbeatResponse::Success,
-                    Err(AppendError::HigherVote(vote)) => HeartbeatResponse::HigherVote(vote),
-                    // A heartbeat names an entry that this node has acknowledged, so the entry was lost.
-                    Err(AppendError::Conflict { .. }) => {
-                        node.declare_set_back(SetBack::Node);
-                        HeartbeatResponse::Conflict
-                    }
-                });
-            answer
-                .map(ControlResponse::Heartbeat)
-                .map_err(|error| error.to_string())
-        }
-        ControlRequest::TransferLeader(transfer) => raft
-            .handle_transfer_leader(transfer)
-            .await
-            .map(ControlResponse::TransferLeader)
-            .map_err(|error| error.to_string()),
-        ControlRequest::ReadIndex(vote) => consensus
-            .main
-            .reads
-            .read_index
-            .get_as_leader(from, vote)
-            .await
-            .map(ControlResponse::ReadIndex)
-            .map_err(|error| error.to_string()),
-        ControlRequest::Digest {
-            subject,
-            index,
-            machine,
-        } => {
-            let machine = consensus.machine(&machine.unwrap_or_else(rkv_types::MachineName::main));
-            let digest = machine.and_then(|machine| machine.digest_checker.digest(subject, index));
-            Ok(ControlResponse::Digest(digest))
-        }
-        ControlRequest::Donate { to, least } => consensus
-            .main
-            .repairs
-            .donate(to, least)
-            .await
-            .map(|()| ControlResponse::Donating)
-            .map_err(|error| error.to_string()),
-        ControlRequest::IsLatest(vote) => {
-            let own = consensus.node.log.vote();
-            let is_latest = own.is_some_and(|own| own.leader_id == vote.leader_id);
-            Ok(ControlResponse::IsLatest(is_latest))
-        }
-        ControlRequest::Messages { machine, after } => Ok(ControlResponse::Messages(
-            consensus.messages_for_peer(&machine, after),
-        )),
-        ControlRequest::Report { durable, set_back } => Ok(ControlResponse::Seen(
-            node.answer_report(from, durable, set_back),
-        )),
-        ControlRequest::Change(change) => Ok(ControlResponse::Changed(
-            consensus.members.carry_out(change).await,
-        )),
-        ControlRequest::Keep(state) => consensus
-            .safekeeping()
-            .poll(&state)
-            .map(ControlResponse::Kept),
-        ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
-        ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),
-    };
-    answered.unwrap_or_else(ControlResponse::Failed)
 }

@@ -13,9 +13,9 @@ pub enum Check {
     /// The node knows a leader, or leads.
     Leader,
     /// A leader has recently heard from a quorum; any other node has recently heard from its
-    /// leader.
+    /// leader, and reaches it. The commit index moves.
     Quorum,
-    /// The state machine is not far behind the committed log.
+    /// The state machine is not far behind the committed log, and makes progress.
     Applied,
     /// The log can be written, and the disk is not stalled.
     Disk,

@@ -1,12 +1,19 @@
 //! Whether a cluster has lost its majority, and the way out. `rkv status` and the console show both.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use futures::future::join_all;
 use serde::Serialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Check;
 use crate::base::{ClusterStatus, NodeStatus, Role};
+use crate::peers::connect::{ConnectError, connect};
 use rkv_types::NodeId;
+
+/// How long a silent node may take for the connection to its address for clients, and then for an answer.
+const KNOCK_DEADLINE: Duration = Duration::from_millis(500);
 
 /// Fewer than a majority of the voters answer.
 #[derive(Debug, Serialize)]
@@ -25,21 +32,33 @@ struct Step {
 
 impl Outage {
     /// Judges the answers that the node `own` got. `addrs` are the members' addresses for clients.
-    pub(super) fn of(
+    pub(super) async fn find(
         own: NodeId,
         nodes: &[ClusterStatus],
         addrs: &BTreeMap<NodeId, String>,
     ) -> Option<Self> {
+        // With the same address on every host, this node would hear itself.
+        let is_other = |addr: &&String| Some(*addr) != addrs.get(&own);
+        let knocks = silent_voters(own, nodes)?.into_iter().map(async |id| {
+            may_be_running(addrs.get(&id).filter(is_other)?)
+                .await
+                .then_some(id)
+        });
+        let running: Vec<NodeId> = join_all(knocks).await.into_iter().flatten().collect();
+        Self::of(own, nodes, addrs, &running)
+    }
+
+    /// `running` are the silent voters that may be running all the same.
+    fn of(
+        own: NodeId,
+        nodes: &[ClusterStatus],
+        addrs: &BTreeMap<NodeId, String>,
+        running: &[NodeId],
+    ) -> Option<Self> {
         let answering = || nodes.iter().filter_map(|node| node.stats.as_ref());
         let voters = &answering().find(|it| it.id == own)?.voters;
-        let is_silent = |id: &NodeId| answering().all(|it| it.id != *id);
-        let silent: Vec<NodeId> = voters.iter().copied().filter(is_silent).collect();
+        let silent = silent_voters(own, nodes)?;
         let (present, needed) = (voters.len() - silent.len(), voters.len() / 2 + 1);
-        // Another leader may reach voters that this node does not.
-        let is_led = answering().any(|it| it.id != own && leads_a_majority(it));
-        if silent.is_empty() || present >= needed || is_led {
-            return None;
-        }
         let ids: Vec<String> = silent.iter().map(ToString::to_string).collect();
         let addrs = silent.iter().filter_map(|id| addrs.get(id));
         let addrs: Vec<&str> = addrs
@@ -66,14 +85,57 @@ impl Outage {
             ),
             command: Some(format!("rkvd recover --data-dir {dir} --yes")),
         };
+        let repair = Step {
+            text: format!(
+                "A majority of the processes seems to run, so the data is safe. Node {own} does not reach their Raft addresses: \
+                 check the firewalls, DNS and the warnings"
+            ),
+            command: None,
+        };
+        let is_lost = present + running.len() < needed;
         Some(Self {
             summary: format!(
                 "{present} of {} nodes answering, {needed} needed",
                 voters.len()
             ),
-            steps: vec![start, recover],
+            steps: if is_lost {
+                vec![start, recover]
+            } else {
+                vec![repair, start]
+            },
         })
     }
+}
+
+/// The voters that do not answer the node `own`, if the others are no majority.
+fn silent_voters(own: NodeId, nodes: &[ClusterStatus]) -> Option<Vec<NodeId>> {
+    let answering = || nodes.iter().filter_map(|node| node.stats.as_ref());
+    let voters = &answering().find(|it| it.id == own)?.voters;
+    let is_silent = |id: &NodeId| answering().all(|it| it.id != *id);
+    let silent: Vec<NodeId> = voters.iter().copied().filter(is_silent).collect();
+    // Another leader may reach voters that this node does not.
+    let is_led = answering().any(|it| it.id != own && leads_a_majority(it));
+    (!silent.is_empty() && 2 * silent.len() >= voters.len() && !is_led).then_some(silent)
+}
+
+/// Whether anything answers at a node's address for clients, or DNS is too slow to tell. A server that requires TLS answers
+/// too, with a refusal.
+async fn may_be_running(addr: &str) -> bool {
+    let mut stream = match connect(addr, KNOCK_DEADLINE).await {
+        Ok(stream) => stream,
+        Err(ConnectError::Resolve { source, .. }) => {
+            return source.kind() == std::io::ErrorKind::TimedOut;
+        }
+        Err(ConnectError::Unreachable { .. }) => return false,
+    };
+    let answer = async {
+        stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
+        stream.read_u8().await
+    };
+    matches!(
+        tokio::time::timeout(KNOCK_DEADLINE, answer).await,
+        Ok(Ok(_))
+    )
 }
 
 fn leads_a_majority(node: &NodeStatus) -> bool {
@@ -96,6 +158,10 @@ mod tests {
 
     /// The view of node 1 in a cluster of five voters and the learner 6. Higher ids have longer logs.
     fn outage(answering: &[NodeId], leader: NodeId) -> Option<Outage> {
+        outage_with(answering, leader, &[])
+    }
+
+    fn outage_with(answering: &[NodeId], leader: NodeId, running: &[NodeId]) -> Option<Outage> {
         let node = |id: NodeId| ClusterStatus {
             id,
             reachable: answering.contains(&id),
@@ -114,7 +180,23 @@ mod tests {
         };
         let nodes: Vec<ClusterStatus> = (1..=6).map(node).collect();
         let addrs = (1..=6).map(|id| (id, format!("h{id}:1"))).collect();
-        Outage::of(1, &nodes, &addrs)
+        Outage::of(1, &nodes, &addrs, running)
+    }
+
+    #[test]
+    fn recovery_is_advised_only_without_a_majority_of_running_processes() {
+        for (running, is_advised) in [(&[3][..], true), (&[3, 5], false)] {
+            let steps = outage_with(&[1], 0, running).unwrap().steps;
+            assert_eq!(format!("{steps:?}").contains("recover"), is_advised);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_proxy_that_only_accepts_connections_is_no_running_node() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap().to_string();
+        let close = async { drop(listener.accept().await) };
+        assert!(!tokio::join!(may_be_running(&addr), close).0);
     }
 
     #[test]

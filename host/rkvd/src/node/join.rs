@@ -108,7 +108,7 @@ impl Credentials {
 }
 
 fn read(flag: &'static str, path: &Path) -> Result<String, JoinError> {
-    let text = fs::read(path).map(|bytes| without_marks(&bytes));
+    let text = rkv_map::blocking(|| fs::read(path)).map(|bytes| without_marks(&bytes));
     text.map_err(|source| JoinError::File {
         flag,
         path: path.to_owned(),
@@ -149,7 +149,12 @@ pub(super) async fn join(
             // This node itself can be the leader, or the only member.
             let members = others.iter().chain([&node.local.http_addr]);
             targets.extend(members.map(|addr| format!("{scheme}{addr}")));
+            let is_restored = node.has_default_entry(&node.view()) && config.join.is_empty();
             node.tasks.spawn("rejoin", async move {
+                // A restored node is not ready before this, so it must not depend on reaching its own address.
+                if is_restored && announce_alone(&asking).await {
+                    return;
+                }
                 match ask(&asking, &targets, &credentials).await {
                     Ok(()) => {}
                     Err(JoinError::NoToken) if is_alone && announce_alone(&asking).await => {}

@@ -16,8 +16,8 @@ fn inode(path: &Path) -> Option<u64> {
     path.metadata().ok().map(|file| file.ino())
 }
 
-/// Returns a task that watches the files at `paths` and the newest snapshot. It also halts machines whose maps a
-/// background task has found damaged, so that their repair need not wait for a request. Maps notice their own deletion.
+/// Returns a task that watches the files at `paths` and the newest snapshot. It also acts on the failures that
+/// background work has met, so that a repair or a stop need not wait for a request. Maps notice their own deletion.
 pub(super) fn watch(consensus: Arc<Consensus>, paths: [PathBuf; 2]) -> impl Future<Output = ()> {
     let opened = paths.map(|path| (inode(&path), path));
     async move {
@@ -41,9 +41,7 @@ pub(super) fn watch(consensus: Arc<Consensus>, paths: [PathBuf; 2]) -> impl Futu
                 tracing::warn!("{warning}");
             }
             suspects = missing;
-            for machine in node.machines.all() {
-                machine.halt_if_damaged().await;
-            }
+            node.machines.check_files().await;
         }
     }
 }

@@ -18,6 +18,7 @@ mod identity;
 mod inspect;
 mod join;
 mod lost_files;
+mod names;
 mod open;
 mod running;
 mod runtime;

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use super::error::StartError;
 use super::identity::{self, Addresses};
-use super::{Secrets, lost_files};
+use super::{Secrets, lost_files, names};
 use crate::memory;
 use rkv_machine::{Machines, Pace, Registry, StateMachine, Stores};
 use rkv_map::{Flushing, Maps, OsFolder};
@@ -39,16 +39,21 @@ pub(super) async fn open(
             tracing::warn!(file = %file.display(), %error, "cannot keep other users from reading a file");
         }
     }
+    let existing = data_dir.database().exists();
+    let existing = existing
+        .then(|| Database::open_for_node(data_dir))
+        .transpose()?;
+    existing.iter().try_for_each(names::load)?;
     let addresses = listen(config).await?;
 
     let tls = NodeTls::new(secrets.join.clone(), config.tls.protocols.clone());
     let search = |listed| identity::search(listed, &addresses, &tls);
     // A node that waits creates no database, so `rkvd restore` can still use its directory.
     let entrance = match &config.initial_cluster {
-        Some(listed) if !data_dir.database().exists() => Some(search(listed).await?),
+        Some(listed) if existing.is_none() => Some(search(listed).await?),
         _ => None,
     };
-    let database = Database::open_for_node(data_dir)?;
+    let database = existing.map_or_else(|| Database::open_for_node(data_dir), Ok)?;
     let log_file = LogFile::open(data_dir, &database)?;
     let identity = match (&config.initial_cluster, entrance) {
         (None, _) => identity::by_id(config, config.id.unwrap_or_default(), &database)?,
@@ -71,7 +76,7 @@ pub(super) async fn open(
     let stores = stores(data_dir, engine, &database, &log, Flushing::Threads)?;
     let snapshots = stores.snapshots.clone();
     log.set_purge_floor(snapshots.purge_floor())?;
-    let history = rkv_raft::History::open(database)?;
+    let history = rkv_raft::History::open(database.clone())?;
     check_files(config, stores.clone()).await?;
     let machines = Machines::open(stores, Pace::Tasks)?;
 
@@ -113,6 +118,11 @@ pub(super) async fn open(
         "files",
         lost_files::watch(Arc::clone(&consensus), open_files),
     );
+    tasks.spawn("names", async {
+        if let Err(error) = names::keep(database).await {
+            tracing::error!(%error, "cannot store the addresses of host names");
+        }
+    });
     Ok((consensus, addresses))
 }
 
@@ -179,7 +189,7 @@ async fn bind(flag: &'static str, addr: &str) -> Result<(TcpListener, String), S
         addr: addr.to_owned(),
         source,
     };
-    let listener = TcpListener::bind(addr).await.map_err(failed)?;
+    let listener = names::listen(addr).await.map_err(failed)?;
     let port = listener.local_addr().map_err(failed)?.port();
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
     Ok((listener, format!("{host}:{port}")))

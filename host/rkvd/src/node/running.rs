@@ -23,6 +23,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node waits for an active module before it reports that it is ready.
 const MODULE_TIMEOUT: Duration = Duration::from_secs(5);
 
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// A node that takes part in its cluster and serves clients.
 #[derive(Debug)]
 pub struct Node {
@@ -162,6 +164,14 @@ impl Node {
 async fn report_ready(config: &Config, consensus: &Consensus, has_tls: bool) {
     // A new node should be able to answer requests when it reports that it is ready. After a
     // restart that can depend on other nodes, so the wait is limited.
+    let node = &consensus.node;
+    let recorded = async {
+        while node.has_default_entry(&node.view()) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    // The check `voter` keeps failing after the timeout.
+    let _ = tokio::time::timeout(MODULE_TIMEOUT, recorded).await;
     let active = consensus.main.handle.wait_for(|view| view.active.is_some());
     if tokio::time::timeout(MODULE_TIMEOUT, active).await.is_err() {
         tracing::warn!("no module is active yet: waiting for the cluster");

@@ -88,7 +88,7 @@ impl Founder {
                 .await
                 .map(|(new, hash)| (Some(new), hash))?,
         };
-        self.files.create(&authorities, 0, random.as_deref())?;
+        block_in_place(|| self.files.create(&authorities, 0, random.as_deref()))?;
         Ok(Founding {
             authorities,
             root_password: Some(hash),
@@ -114,15 +114,15 @@ impl Founder {
             ),
             None => ("", "\"$(rkv node invite)\""),
         };
-        // The terminal may be gone.
-        let _ = writeln!(
-            io::stdout(),
+        let text = format!(
             "The cluster uses TLS, and has the user root. To use it on this machine:\n\n  \
              . {}\n  rkv status\n\n\
              To add a node{when}:\n\n  \
              rkvd --id 2 --join {invitation}\n",
             self.files.environment().display()
         );
+        // The terminal may be gone.
+        let _ = block_in_place(|| writeln!(io::stdout(), "{text}"));
     }
 }
 

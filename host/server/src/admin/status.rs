@@ -69,10 +69,13 @@ impl Service {
             is_voter: voters.contains(id),
         });
         let (mut members, local) = (Vec::from_iter(members), &self.consensus.node.local);
-        // A restored node has the default addresses until it has recorded its own, and clients would switch to them.
-        if let [Member { id, node, .. }] = &mut members[..]
-            && *id == local.id
+        // Clients would switch to outdated addresses, such as the defaults of a restored node.
+        let is_outdated = members.len() == 1 || self.consensus.node.has_default_entry(&view);
+        if let Some(Member { node, .. }) = members
+            .iter_mut()
+            .find(|it| is_outdated && it.id == local.id)
         {
+            node.name = local.name().into();
             node.raft_addr.clone_from(&local.raft_addr);
             node.http_addr.clone_from(&local.http_addr);
         }
@@ -96,8 +99,8 @@ impl Service {
     }
 
     /// The loss of the majority, if the result of [`Self::cluster`] shows one.
-    pub(crate) fn outage(&self, nodes: &[ClusterStatus]) -> Option<Outage> {
-        self.consensus.status.outage(nodes)
+    pub(crate) async fn outage(&self, nodes: &[ClusterStatus]) -> Option<Outage> {
+        self.consensus.status.outage(nodes).await
     }
 
     /// The members, as this node sees them.

@@ -28,6 +28,7 @@ pub(super) async fn ready(api: Api, parameters: Parameters) -> Result<Response, 
     let mut probe = Probe::parse(Check::READY, &parameters)?;
     probe.warnings = api.admin.warnings();
     if probe.verbose {
+        probe.warnings.extend(api.consensus.status.stalls());
         probe.warnings.extend(api.report.warnings());
     }
     Ok(probe.answer("readyz", |check| api.admin.check(check)))

@@ -64,7 +64,7 @@ pub(super) async fn stats(api: Api, parameters: Parameters) -> Result<Response, 
         None | Some("node") => Ok(Json(status.node()).into_response()),
         Some("cluster") => {
             let nodes = status.cluster().await?;
-            let no_majority = status.outage(&nodes);
+            let no_majority = status.outage(&nodes).await;
             Ok(Json(Cluster { nodes, no_majority }).into_response())
         }
         Some(scope) => Err(Problem::bad_request(format!(

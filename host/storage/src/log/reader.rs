@@ -78,7 +78,7 @@ impl LogStore {
     ) -> Result<Vec<Entry>, StorageError> {
         match self.recent_page(start, end) {
             Ok(entries) => Ok(entries),
-            Err(slice) => read_page(&self.inner, slice, start, end),
+            Err(slice) => rkv_map::blocking(|| read_page(&self.inner, slice, start, end)),
         }
     }
 
@@ -253,7 +253,8 @@ pub(super) fn bytes_after(inner: &Inner, index: Option<LogIndex>) -> Result<u64,
                 BytesAfter::OnDisk(first) => (tail.epoch(), first),
             }
         };
-        let Some((found, stored)) = inner.wal.lock().entries(first).next().transpose()? else {
+        let read = || inner.wal.lock().entries(first).next().transpose();
+        let Some((found, stored)) = rkv_map::blocking(read)? else {
             return Ok(0);
         };
         let (_, position) = decode_entry(found, &stored)?;

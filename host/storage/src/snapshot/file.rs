@@ -15,6 +15,7 @@ use super::format::{
 };
 use super::store::SNAPSHOT_EXTENSION;
 use crate::StorageError;
+use rkv_map::blocking;
 use rkv_types::StateDigest;
 use rkv_wire::{LogId, SnapshotMeta};
 
@@ -83,7 +84,7 @@ impl SnapshotFile {
             let end = file.metadata()?.len().min(part.end);
             Ok((file, end))
         };
-        let (file, end) = open().map_err(StorageError::io("open", path))?;
+        let (file, end) = blocking(open).map_err(StorageError::io("open", path))?;
         let (start, size) = (part.start, end.saturating_sub(part.start));
         if size < (PREFIX_BYTES + TRAILER_BYTES) as u64 {
             return Err(StorageError::damaged(
@@ -182,7 +183,7 @@ impl SnapshotFile {
         let mut filled = 0;
         while filled < wanted {
             let at = self.inner.start + offset + filled as u64;
-            match self.inner.file.read_at(&mut buffer[filled..wanted], at) {
+            match blocking(|| self.inner.file.read_at(&mut buffer[filled..wanted], at)) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -316,11 +317,8 @@ fn read_exact_at(
     buffer: &mut [u8],
     offset: u64,
 ) -> Result<(), StorageError> {
-    file.read_exact_at(buffer, offset)
-        .map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => {
-                StorageError::damaged(path.display(), "it is cut short")
-            }
-            _ => StorageError::io("read", path)(error),
-        })
+    blocking(|| file.read_exact_at(buffer, offset)).map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => StorageError::damaged(path.display(), "it is cut short"),
+        _ => StorageError::io("read", path)(error),
+    })
 }

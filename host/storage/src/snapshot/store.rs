@@ -129,7 +129,9 @@ impl SnapshotStore {
                     let before = kept.len();
                     kept.retain(|kept| kept.id() != newest.id());
                     // If it is not in the list, it was replaced while it was read.
-                    if kept.len() < before {
+                    let is_listed = kept.len() < before;
+                    drop(kept);
+                    if is_listed {
                         self.folder.rename_damaged(newest.path(), &error)?;
                     }
                 }
@@ -231,7 +233,7 @@ impl SnapshotStore {
     pub fn partial_bytes(&self) -> u64 {
         let partial = self.folder.with_extension(PARTIAL_EXTENSION);
         let files = partial.into_iter().flatten().flat_map(std::fs::metadata);
-        files.map(|file| file.len()).sum()
+        rkv_map::blocking(|| files.map(|file| file.len()).sum())
     }
 
     /// The snapshot whose last entry is `index`, after checking it.
@@ -336,9 +338,13 @@ impl Folder {
 
     /// Deletes the oldest snapshots if there are too many.
     fn delete_surplus(&self) {
-        let mut kept = self.kept.lock();
-        let surplus = kept.len().saturating_sub(KEPT);
-        for snapshot in kept.drain(..surplus) {
+        // Not locked while the files are deleted, because the status reads the list.
+        let surplus: Vec<_> = {
+            let mut kept = self.kept.lock();
+            let surplus = kept.len().saturating_sub(KEPT);
+            kept.drain(..surplus).collect()
+        };
+        for snapshot in surplus {
             if let Err(error) = remove(&*self.files, snapshot.path()) {
                 tracing::warn!(%error, "cannot delete an old snapshot");
             }

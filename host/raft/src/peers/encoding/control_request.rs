@@ -1,5 +1,6 @@
 //! The requests of the control lane.
 
+use bytes::Bytes;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use prost::{Message, Oneof};
 
@@ -20,7 +21,10 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlRequestMessage {
-    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(
+        oneof = "Question",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
     question: Option<Question>,
 }
 
@@ -53,6 +57,14 @@ enum Question {
     Change(Vec<u8>),
     #[prost(message, tag = "13")]
     Keep(KeepMessage),
+    #[prost(message, tag = "14")]
+    Probe(ProbeMessage),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ProbeMessage {
+    #[prost(bytes = "bytes", tag = "1")]
+    padding: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -210,6 +222,9 @@ impl From<&ControlRequest> for ControlRequestMessage {
                 index: state.index,
                 is_rollback_state: state.is_rollback_state,
             }),
+            ControlRequest::Probe { padding } => Question::Probe(ProbeMessage {
+                padding: padding.clone(),
+            }),
             ControlRequest::IsLatest(vote) => Question::IsLatest(vote.into()),
             ControlRequest::Messages { machine, after } => Question::Messages(MessagesMessage {
                 machine: machine.to_string(),
@@ -277,6 +292,7 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
                 index: asked.index,
                 is_rollback_state: asked.is_rollback_state,
             }),
+            Question::Probe(ProbeMessage { padding }) => Self::Probe { padding },
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
                 machine: machine_of(&machine)?,

@@ -1,11 +1,14 @@
 //! The responses of the control lane.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use openraft::raft::{TransferLeaderError, VoteResponse};
 use prost::{Message, Oneof};
 
 use super::control_request::ReportMessage;
 use super::{id_of, message_of, vote_of};
+use crate::peers::Vitals;
 use crate::peers::message::{ControlResponse, HeartbeatResponse};
 use rkv_types::StateDigest;
 use rkv_wire::schema::{self, Nothing};
@@ -17,7 +20,10 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlResponseMessage {
-    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(
+        oneof = "Answer",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
     answer: Option<Answer>,
 }
 
@@ -52,6 +58,24 @@ enum Answer {
     Changed(Vec<u8>),
     #[prost(bool, tag = "13")]
     Kept(bool),
+    #[prost(message, tag = "14")]
+    Vitals(VitalsMessage),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct VitalsMessage {
+    #[prost(uint32, tag = "1")]
+    disk_ms: u32,
+    #[prost(uint32, tag = "2")]
+    unanswered_ms: u32,
+    #[prost(uint32, tag = "3")]
+    delay_ms: u32,
+    #[prost(bytes = "bytes", tag = "4")]
+    padding: Bytes,
+}
+
+fn ms_of(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -155,6 +179,12 @@ impl From<&ControlResponse> for ControlResponseMessage {
             ControlResponse::Changed(outcome) => {
                 Answer::Changed(serde_json::to_vec(outcome).unwrap_or_default())
             }
+            ControlResponse::Vitals { vitals, padding } => Answer::Vitals(VitalsMessage {
+                disk_ms: ms_of(vitals.disk),
+                unanswered_ms: ms_of(vitals.unanswered),
+                delay_ms: ms_of(vitals.delay),
+                padding: padding.clone(),
+            }),
             ControlResponse::Donating => Answer::Donating(Nothing {}),
             ControlResponse::Kept(is_done) => Answer::Kept(*is_done),
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
@@ -205,6 +235,14 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
             Answer::Failed(reason) => Self::Failed(reason),
             Answer::Digest(digest) if digest.is_empty() => Self::Digest(None),
             Answer::Digest(digest) => Self::Digest(Some(StateDigest(array(&digest, "a digest")?))),
+            Answer::Vitals(message) => Self::Vitals {
+                vitals: Vitals {
+                    disk: Duration::from_millis(message.disk_ms.into()),
+                    unanswered: Duration::from_millis(message.unanswered_ms.into()),
+                    delay: Duration::from_millis(message.delay_ms.into()),
+                },
+                padding: message.padding,
+            },
             Answer::Donating(Nothing {}) => Self::Donating,
             Answer::Kept(is_done) => Self::Kept(is_done),
             Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),

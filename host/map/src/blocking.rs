@@ -1,0 +1,42 @@
+//! Keeps waits for the disk off the workers of the async runtime.
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// Runs `work`, which may wait for a disk. On a worker of the runtime, first hands the worker's other tasks to another thread,
+/// so that a node whose disk hangs still answers its peers and its probes. Nested calls cost next to nothing.
+///
+/// The types that own files call this themselves, because the module's short calls and the status reach them on a worker.
+pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    #[test]
+    fn the_only_worker_runs_other_tasks_during_the_wait() {
+        let runtime = Builder::new_multi_thread().worker_threads(1).build();
+        let runtime = runtime.unwrap();
+        let waiting = runtime.spawn(async {
+            let (sender, receiver) = channel();
+            Handle::current().spawn(async move { sender.send(()) });
+            blocking(|| receiver.recv_timeout(Duration::from_secs(60)))
+        });
+        assert_eq!(runtime.block_on(waiting).unwrap(), Ok(()));
+    }
+
+    #[test]
+    fn work_also_runs_on_a_runtime_with_one_thread_and_without_a_runtime() {
+        let runtime = Builder::new_current_thread().build().unwrap();
+        assert_eq!(runtime.block_on(async { blocking(|| 1) }), blocking(|| 1));
+    }
+}

@@ -1,0 +1,221 @@
+//! Measures whether requests reach a peer, and learns how the peer is doing.
+//!
+//! Heartbeats prove little: they are small, go in one direction, and use a connection that is already open. So every member
+//! probes every other member in two ways:
+//!
+//! - A small probe, on a connection that stays open, fetches the peer's [`Vitals`].
+//! - A full probe opens a new connection, and sends more than one packet each way. It runs rarely, unless a real request has
+//!   failed or is slow.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rkv_net::names::NAMES;
+use tokio::time::{Instant, sleep};
+
+use super::connect::ConnectError;
+use super::control::{CallError, ControlLane};
+use super::dial::DialError;
+use super::handshake::HandshakeError;
+use super::message::{ControlRequest, ControlResponse};
+
+/// The pause between two small probes.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The pause between two full probes without a suspicion.
+const FULL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// After this time and its round trips, a probe is repeated on a new connection.
+const DEADLINE: Duration = Duration::from_secs(1);
+
+/// The round trips of a probe on a new connection: TCP, TLS, the handshake, and two for the padding.
+const ROUND_TRIPS: u32 = 5;
+
+/// More than a jumbo frame.
+static PADDING: [u8; 10 << 10] = [0; 10 << 10];
+
+/// How a node is doing. Zero stands for no delay.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Vitals {
+    /// The node's longest recent wait for its disk.
+    pub(crate) disk: Duration,
+    /// How long the node's probes of the asking node have had no answer.
+    pub(crate) unanswered: Duration,
+    /// The longest that a write would recently have waited with this node as the leader.
+    pub(crate) delay: Duration,
+}
+
+/// Why a peer makes no progress.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Dns,
+    Refused,
+    Unreachable,
+    Tls,
+    Rejected,
+    /// Small probes succeed, but full probes get no answer.
+    LargeOrNew,
+    #[default]
+    Silent,
+    Disk,
+    Log,
+}
+
+impl Cause {
+    fn of(error: &CallError, is_full: bool) -> Self {
+        match error {
+            CallError::Dial(DialError::Connect(ConnectError::Unreachable {
+                is_refused, ..
+            })) => {
+                if *is_refused {
+                    Self::Refused
+                } else {
+                    Self::Unreachable
+                }
+            }
+            CallError::Dial(DialError::Handshake(HandshakeError::Refused { .. })) => Self::Rejected,
+            CallError::Dial(error @ DialError::Tls { .. }) if !error.is_timeout() => Self::Tls,
+            _ if is_full => Self::LargeOrNew,
+            _ => Self::Silent,
+        }
+    }
+}
+
+/// The results of the probes of one peer, at one moment.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reach {
+    /// How long small probes have had no answer, beyond the round trips. The vitals are that much out of date.
+    pub(crate) silence: Duration,
+    /// The same for probes of either kind.
+    pub(crate) unanswered: Duration,
+    pub(crate) cause: Cause,
+    /// The last error, with addresses.
+    pub(crate) error: Option<String>,
+    /// `None` until the first answer, and for an older build.
+    pub(crate) vitals: Option<Vitals>,
+}
+
+/// The state of the probes of one peer.
+#[derive(Debug, Default)]
+pub(crate) struct Probes(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    small: Attempts,
+    full: Attempts,
+    is_suspected: bool,
+    vitals: Option<Vitals>,
+}
+
+/// The probes of one kind since the last answer.
+#[derive(Debug, Default)]
+struct Attempts {
+    since: Option<Instant>,
+    failure: Option<(Cause, String)>,
+}
+
+impl Probes {
+    /// Asks for a full probe, because a real request has failed or is slow.
+    pub(crate) fn suspect(&self) {
+        self.0.lock().is_suspected = true;
+    }
+}
+
+impl ControlLane {
+    /// The results of the probes so far.
+    pub(crate) fn reach(&self) -> Reach {
+        let allowed = self.round_trips.distance() * ROUND_TRIPS;
+        let waited = |it: &Attempts| {
+            it.since.map_or(Duration::ZERO, |since| {
+                since.elapsed().saturating_sub(allowed)
+            })
+        };
+        // A probe gives up before a dial that waits for a name server, and so never learns the reason.
+        let is_unresolved = NAMES.is_unresolved(&self.target().addr);
+        let state = self.probes.0.lock();
+        let (silence, of_full) = (waited(&state.small), waited(&state.full));
+        let (failure, otherwise) = match silence >= of_full {
+            true => (&state.small.failure, Cause::Silent),
+            false => (&state.full.failure, Cause::LargeOrNew),
+        };
+        Reach {
+            silence,
+            unanswered: silence.max(of_full),
+            cause: match failure {
+                _ if is_unresolved => Cause::Dns,
+                Some((cause, _)) => *cause,
+                None => otherwise,
+            },
+            error: failure.as_ref().map(|it| it.1.clone()),
+            vitals: state.vitals,
+        }
+    }
+
+    /// Probes the peer. Never returns.
+    pub(crate) async fn keep_probing(&self) {
+        let small = async {
+            loop {
+                self.probe(false).await;
+                sleep(INTERVAL).await;
+            }
+        };
+        let full = async {
+            let mut last = Instant::now();
+            loop {
+                sleep(INTERVAL).await;
+                if self.is_full_probe_due(last.elapsed()) {
+                    self.probe(true).await;
+                    last = Instant::now();
+                }
+            }
+        };
+        tokio::join!(small, full);
+    }
+
+    fn is_full_probe_due(&self, pause: Duration) -> bool {
+        let state = &mut *self.probes.0.lock();
+        if state.small.failure.is_some() {
+            // A full probe would add nothing, and its failure would outlast the peer's return.
+            state.full = Attempts::default();
+            return false;
+        }
+        std::mem::take(&mut state.is_suspected)
+            || state.full.failure.is_some()
+            || pause >= FULL_INTERVAL
+    }
+
+    async fn probe(&self, is_full: bool) {
+        fn attempts(state: &mut State, is_full: bool) -> &mut Attempts {
+            if is_full {
+                &mut state.full
+            } else {
+                &mut state.small
+            }
+        }
+        attempts(&mut self.probes.0.lock(), is_full)
+            .since
+            .get_or_insert_with(Instant::now);
+        let deadline = self.round_trips.deadline(ROUND_TRIPS, DEADLINE);
+        let padding = Bytes::from_static(if is_full { &PADDING } else { &[] });
+        let answer = match is_full {
+            true => {
+                self.call_once(ControlRequest::Probe { padding }, deadline)
+                    .await
+            }
+            false => self.call(ControlRequest::Probe { padding }, deadline).await,
+        };
+        let state = &mut *self.probes.0.lock();
+        state.vitals = match answer {
+            Ok(ControlResponse::Vitals { vitals, .. }) => Some(vitals),
+            // An older build answers that it does not know the request.
+            Ok(_) | Err(CallError::Failed { .. }) => None,
+            Err(error) => {
+                attempts(state, is_full).failure =
+                    Some((Cause::of(&error, is_full), error.to_string()));
+                return;
+            }
+        };
+        *attempts(state, is_full) = Attempts::default();
+    }
+}

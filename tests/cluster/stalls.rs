@@ -1,0 +1,119 @@
+//! Nodes that run, and make no progress. `tests/routines` has the same faults with real volumes and firewalls.
+
+use reqwest::Method;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster, Links};
+
+async fn cluster_with_links(links: &Links) -> Cluster {
+    let mut cluster = Cluster::with_links(links.clone(), &[]);
+    cluster.grow_to(3).await;
+    cluster
+}
+
+/// Waits until the answer to `path` has this status and contains `text`, and returns the answer.
+async fn wait_for_text(client: &Client, path: &str, status: u16, text: &str) -> String {
+    until(&format!("{path} says '{text}'"), TIMEOUT, async || {
+        let answer = client.get(path).await;
+        answer.has_status(status)?;
+        check(answer.text().contains(text), || answer.text().to_owned())?;
+        Ok(answer.text().to_owned())
+    })
+    .await
+}
+
+async fn wait_for_successor(client: &Client, old: u64) {
+    until("another node leads", TIMEOUT, async || {
+        let _ = client.try_send(Method::POST, "/keys/busy", "x").await;
+        let leader = client.stats().await.leader;
+        check(leader.is_some_and(|id| id != old), || format!("{leader:?}"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_port_is_closed_hands_over_and_is_named() {
+    let links = Links::default();
+    let mut cluster = cluster_with_links(&links).await;
+    let old = cluster.leader().await;
+    let through = cluster.others(old)[0];
+    let client = cluster.client(through);
+    links.close_port(old);
+    wait_for_successor(&client, old).await;
+    client.put("during", "x").await;
+    let warning = format!("node {through} makes no progress with node {old}");
+    wait_for_text(&client, "/readyz?verbose", 200, &warning).await;
+    let series = format!("rkv_raft_peer_stall_seconds{{peer=\"{old}\",cause=\"silent\"}}");
+    wait_for_text(&client, "/metrics", 200, &series).await;
+    wait_for_text(&cluster.client(old), "/readyz", 503, "[-]quorum").await;
+    links.heal();
+    cluster.ready().await;
+    assert_eq!(
+        cluster
+            .client(old)
+            .value("during")
+            .await
+            .expect("caught up"),
+        "x"
+    );
+}
+
+#[tokio::test]
+async fn without_a_successor_the_leader_stays_and_its_follower_is_not_ready() {
+    let links = Links::default();
+    let mut cluster = cluster_with_links(&links).await;
+    let leader = cluster.leader().await;
+    let [follower, dead] = cluster.others(leader)[..] else {
+        unreachable!()
+    };
+    cluster.node_mut(dead).kill9();
+    links.close_port(leader);
+    let client = cluster.client(follower);
+    wait_for_text(&client, "/readyz", 503, "requests do not reach the leader").await;
+    client.get("/health").await.expect(200);
+    // The follower hears from nobody, but the leader's process still answers at its address for clients.
+    let status = wait_for_text(&client, "/stats?scope=cluster", 200, "no_majority").await;
+    assert!(!status.contains("rkvd recover"), "{status}");
+    cluster.client(leader).put("during", "x").await;
+    assert!(!cluster.node(leader).log().contains("hands over"));
+
+    cluster.node_mut(leader).kill9();
+    wait_for_text(&client, "/stats?scope=cluster", 200, "rkvd recover").await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_stalls_hands_over_and_is_named() {
+    let mut cluster = Cluster::start_electing(3, &[]).await;
+    let slow = cluster.follower().await;
+    let stall = "log-before-commit=100*off->sleep(20000)";
+    cluster.restart_with(slow, Some(stall)).await;
+    let client = cluster.client(cluster.others(slow)[0]);
+    client.post_ok(&format!("/leader?id={slow}"), "").await;
+    // Each write takes a commit, so that the stall begins.
+    for number in 0..100 {
+        client.put("key", number.to_string()).await;
+    }
+    wait_for_successor(&client, slow).await;
+    let warning = format!("disk: node {slow} has waited");
+    wait_for_text(&client, "/stats?scope=cluster", 200, &warning).await;
+    assert_eq!(client.value("key").await.expect("written"), "99");
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn a_cluster_whose_disks_are_all_slow_keeps_its_leader() {
+    let mut cluster = Cluster::start_electing(3, &[]).await;
+    for id in cluster.ids() {
+        let stall = "log-before-commit=100*off->sleep(3000)";
+        cluster.restart_with(id, Some(stall)).await;
+    }
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    let (term, mut slow_writes) = (client.stats().await.term, 0);
+    while slow_writes < 5 {
+        let _ = client.try_send(Method::POST, "/keys/key", "x").await;
+        let status = client.get("/stats").await;
+        slow_writes += usize::from(status.text().contains("has waited"));
+    }
+    let stats = client.stats().await;
+    assert_eq!((stats.leader, stats.term), (Some(leader), term));
+}
