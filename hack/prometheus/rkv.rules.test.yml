@@ -220,6 +220,17 @@ tests:
               summary: A peer makes no progress.
               description: 'Cluster rkv: node 2 has made no progress for 11 s (cause: disk). `rkv status` says more.'
 
+  # The host of node 2 reboots.
+  - interval: 1m
+    input_series:
+      - series: 'up{job="rkv",instance="b"}'
+        values: '0 0'
+      - series: 'rkv_raft_peer_stall_seconds{job="rkv",instance="a",peer="2",cause="unreachable"}'
+        values: '11 60'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RkvPeerStalls
+
   # Two of three nodes are down.
   - interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 //! Nodes that run, and make no progress. `tests/routines` has the same faults with real volumes and firewalls.
 
 use reqwest::Method;
+use rkv_tests::command_line::said;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, Links};
 
@@ -45,6 +46,12 @@ async fn a_leader_whose_port_is_closed_hands_over_and_is_named() {
     let series = format!("rkv_raft_peer_stall_seconds{{peer=\"{old}\",cause=\"silent\"}}");
     wait_for_text(&client, "/metrics", 200, &series).await;
     wait_for_text(&cluster.client(old), "/readyz", 503, "[-]quorum").await;
+    let endpoints = [old, through].map(|id| cluster.node(id).spec().http_addr);
+    let status = said(&endpoints, &["status"], 0).await;
+    assert!(
+        status.contains("\tleader") && status.contains(&warning),
+        "{status}"
+    );
     links.heal();
     cluster.ready().await;
     assert_eq!(
@@ -88,6 +95,7 @@ async fn a_leader_whose_disk_stalls_hands_over_and_is_named() {
     cluster.restart_with(slow, Some(stall)).await;
     let client = cluster.client(cluster.others(slow)[0]);
     client.post_ok(&format!("/leader?id={slow}"), "").await;
+    let events = cluster.client(slow).listen("/fsm/events", None).await;
     // Each write takes a commit, so that the stall begins.
     for number in 0..100 {
         client.put("key", number.to_string()).await;
@@ -96,6 +104,7 @@ async fn a_leader_whose_disk_stalls_hands_over_and_is_named() {
     let warning = format!("disk: node {slow} has waited");
     wait_for_text(&client, "/stats?scope=cluster", 200, &warning).await;
     assert_eq!(client.value("key").await.expect("written"), "99");
+    events.expect("a stream").end().await;
 }
 
 #[tokio::test]

@@ -1,149 +1,32 @@
-//! `rkv status`, `node`, `leader`, `upgrade` and `api`.
+//! `rkv node`, `leader`, `upgrade` and `api`.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::bail;
-use futures::future::join_all;
 use rkv_client::Client;
 use rkv_client::machines::MAIN;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use serde_json::json;
 
 use crate::Outcome;
 use crate::args::{LimitFlags, Node};
 use crate::machine::switch::{Target, older_node};
 use crate::output::{Output, ask_on_terminal};
 use crate::secret::{SecretFile, is_stdout};
-use crate::stats::{Cluster, Outage, Usage, warning_line};
-
-const KNOCK_DEADLINE: Duration = Duration::from_secs(1);
-
-const OPEN: &str = "whoever reaches a node can read and change everything. To close it: `rkv user add root --role root`, \
-                    then `rkv auth on`";
-
-const UNFINISHED: &str = "upgrade: not finished, so nodes can still return to the older version. `rkv upgrade finish` \
-                          closes that way, and turns on what is new";
+use crate::stats::Cluster;
 
 /// The library's member with its name. A new field there would break programs that build or match that struct.
 #[derive(Debug, Serialize, Deserialize)]
-struct Member {
+pub(crate) struct Member {
     #[serde(flatten)]
-    node: rkv_client::cluster::Member,
+    pub(crate) node: rkv_client::cluster::Member,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     name: String,
 }
 
-async fn list(client: &Client) -> anyhow::Result<Vec<Member>> {
+pub(crate) async fn list(client: &Client) -> anyhow::Result<Vec<Member>> {
     Ok(client.get_json("/servers").await?)
-}
-
-pub(crate) async fn status(client: &Client, output: Output) -> anyhow::Result<Outcome> {
-    let mut members = list(client).await?;
-    // Send both concurrently, because each request waits for unreachable nodes.
-    let (fsm, stats) = tokio::join!(client.get_json::<Value>("/fsm"), Cluster::ask(client));
-    // Older nodes do not have this route.
-    let auth: Value = client.get_json("/auth").await.unwrap_or_default();
-    let is_remote = (members.iter().map(|member| &member.node.http_addr))
-        .any(|addr| !addr.is_empty() && !is_loopback(addr));
-    let open = is_remote && auth["enabled"] == false;
-    let (mut stats, mut warnings) = match stats {
-        Ok(stats) => {
-            let warnings = stats.warnings();
-            (stats, warnings)
-        }
-        Err(error) => {
-            let warning = format!("the troubles of the nodes are unknown: {error}");
-            (Cluster::default(), [warning].into())
-        }
-    };
-    if let Some(outage) = &mut stats.no_majority
-        && is_majority_running(&members).await
-    {
-        outage.drop_recovery();
-    }
-    let outage = stats.no_majority.as_ref().map(Outage::lines);
-    let fsm = match fsm {
-        Ok(fsm) => fsm,
-        Err(error) if outage.is_none() && warnings.is_empty() => return Err(error.into()),
-        Err(error) => {
-            let mut lines = outage.unwrap_or_default();
-            lines.extend(warnings.iter().map(|warning| warning_line(warning)));
-            bail!("{}\n{error}", lines.join("\n"))
-        }
-    };
-    if outage.is_some() {
-        // `/servers` still counts a node that has just failed.
-        for Member { node, .. } in &mut members {
-            node.leader = false;
-            node.reachable = stats.answering().any(|(id, _)| id == node.id);
-        }
-    }
-    warnings.extend(without_status(&members, &stats));
-    warnings.extend(open.then(|| OPEN.to_owned()));
-    let usage = stats.usage();
-    let status = json!({
-        "nodes": members, "state_machine": fsm["active"], "open": open,
-        "machines": usage, "warnings": warnings, "upgrade_unfinished": stats.awaits_finish(),
-        "no_majority": stats.no_majority,
-    });
-    output.print(&status, |_| {
-        let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
-        let active = &fsm["active"];
-        let mut lines = outage.clone().unwrap_or_default();
-        lines.extend(table(&members));
-        lines.push(format!(
-            "state machine: {} {}",
-            text(&active["name"]),
-            text(&active["version"])
-        ));
-        // For a healthy cluster with one machine, scripts rely on the line above being the last.
-        if usage.len() > 1 || !warnings.is_empty() {
-            lines.extend(usage.iter().map(Usage::line));
-        }
-        lines.extend(stats.awaits_finish().then(|| UNFINISHED.to_owned()));
-        lines.extend(warnings.iter().map(|warning| warning_line(warning)));
-        lines.join("\n")
-    })?;
-    Ok(Outcome::Done)
-}
-
-/// A warning for each node that answers heartbeats, and so looks well in the table, but does not send its status.
-fn without_status(members: &[Member], stats: &Cluster) -> impl Iterator<Item = String> {
-    let is_reachable = |id: u64| {
-        members
-            .iter()
-            .any(|it| it.node.id == id && it.node.reachable)
-    };
-    let nodes = stats
-        .nodes
-        .iter()
-        .filter(move |it| it.stats.is_none() && is_reachable(it.id));
-    nodes.map(|it| format!("node {} does not report its status: it has just stopped, or its disk or its network hangs", it.id))
-}
-
-/// Whether a majority of the voters answers this program, which may reach nodes that cannot reach each other. Any answer
-/// counts, also a refusal, so the request needs neither TLS nor credentials.
-async fn is_majority_running(members: &[Member]) -> bool {
-    let voters = || members.iter().filter(|it| it.node.role == "voter");
-    let addrs: BTreeSet<&str> = voters().map(|it| &*it.node.http_addr).collect();
-    let knocks = addrs.into_iter().map(async |addr| {
-        let answer = async {
-            let mut stream = TcpStream::connect(addr).await?;
-            stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
-            stream.read_u8().await
-        };
-        matches!(
-            tokio::time::timeout(KNOCK_DEADLINE, answer).await,
-            Ok(Ok(_))
-        )
-    });
-    2 * join_all(knocks).await.into_iter().filter(|it| *it).count() > voters().count()
 }
 
 pub(crate) async fn finish_upgrade(
@@ -171,15 +54,8 @@ pub(crate) async fn upgrade_store(
     Ok(Outcome::Done)
 }
 
-/// Whether a node is reachable only from its own host.
-fn is_loopback(addr: &str) -> bool {
-    let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    address.map_or(host.ends_with("localhost"), |address| address.is_loopback())
-}
-
 /// One tab-separated line per node.
-fn table(members: &[Member]) -> Vec<String> {
+pub(crate) fn table(members: &[Member]) -> Vec<String> {
     let has_leader = members.iter().any(|member| member.node.leader);
     let line = |Member { node, name }: &Member| {
         let state = match (node.leader, node.reachable) {

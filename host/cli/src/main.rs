@@ -39,6 +39,7 @@ mod sdk;
 mod secret;
 mod shell;
 mod stats;
+mod status;
 mod syntax;
 mod top;
 mod transfer;
@@ -173,7 +174,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Import {
             from: Some(node), ..
         } => transfer::copy(&client, output, &connection, &node).await,
-        Command::Status { checks: false } => cluster::status(&client, output).await,
+        Command::Status { checks: false } => status::run(&client, output).await,
         Command::Status { checks: true } => checks::run(&client, output).await,
         Command::Whoami => users::whoami(&client, output).await,
         Command::Top { every, times } => while_read(top::run(&client, output, every, times)).await,

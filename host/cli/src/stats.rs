@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use rkv_client::machines::MAIN;
+use rkv_client::status::Server;
 use rkv_client::stored::MapSize;
 use rkv_client::{Client, Error};
 use serde::{Deserialize, Serialize};
@@ -87,6 +88,8 @@ pub(crate) struct Stats {
     time_ms: Option<i64>,
     #[serde(skip_serializing)]
     receiving: Option<Receiving>,
+    #[serde(skip_serializing)]
+    server: Option<Server>,
     log_version: u32,
     newest_log_version: u32,
 }
@@ -263,7 +266,10 @@ impl Cluster {
                     .failures()
                     .map(|it| format!("node {id} is not ready: {it}")),
             );
-            for warning in &stats.warnings {
+            // `rkv status` has its own warning for an open cluster.
+            let of_server = stats.server.iter().flat_map(|it| &it.warnings);
+            let of_server = of_server.filter(|it| !it.starts_with("open: "));
+            for warning in stats.warnings.iter().chain(of_server) {
                 // The text names the member, and several nodes may report it, so omit the reporting node.
                 if warning.starts_with("members: ") {
                     all.insert(warning.clone());
@@ -327,6 +333,13 @@ mod tests {
             "timers: late",
         ];
         assert_eq!(Vec::from_iter(cluster.warnings()), expected);
+    }
+
+    #[test]
+    fn the_warnings_of_the_server_are_included() {
+        let server = json!({ "warnings": ["open: to all", "audit: lines are lost"] });
+        let warnings = cluster(&[json!({ "server": server })]).warnings();
+        assert_eq!(Vec::from_iter(warnings), ["node 1: audit: lines are lost"]);
     }
 
     #[test]

@@ -253,6 +253,17 @@ impl Client {
             ..self.clone()
         }
     }
+
+    /// One client without retries for each given address, for comparing the views of nodes. These clients do not look
+    /// for other members.
+    pub fn each_node(&self) -> Vec<Self> {
+        let only = |node| Self {
+            shared: Shared::new(vec![node], self.shared.transport.trust()),
+            finds_members: false,
+            ..self.single_round()
+        };
+        self.shared.nodes.given().into_iter().map(only).collect()
+    }
 }
 
 #[cfg(test)]

@@ -294,7 +294,7 @@ impl Pool {
 }
 
 fn connect(trust: &Trust) -> Http {
-    let mut connector = HttpConnector::new_with_resolver(Resolver);
+    let mut connector = HttpConnector::new_with_resolver(Resolver::default());
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     connector.set_nodelay(true);
     connector.enforce_http(false);

@@ -58,6 +58,8 @@ impl Consensus {
             node: node.clone(),
             contacts: Arc::default(),
             server: Arc::default(),
+            files: Arc::default(),
+            warnings: Arc::default(),
         };
         let backups = Backups {
             node: node.clone(),

@@ -41,6 +41,15 @@ struct Health {
     unfit: Option<String>,
     /// The number of consecutive checks that found no leader.
     leaderless: u32,
+    /// Whether the other voters go on without this node, so that waiting for a leader does not help.
+    is_left_behind: bool,
+}
+
+impl Health {
+    fn lacks_leader(&self, timeout: Duration) -> bool {
+        // An etcd client that does not require a leader has no timeout, and would give up its watch after this error.
+        (self.is_left_behind && timeout <= LONG) || CHECK_INTERVAL * self.leaderless >= timeout
+    }
 }
 
 /// The rest of the latest check. Streams of other machines than `main` wait for a change of this, instead of polling.
@@ -78,10 +87,12 @@ impl Streams {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 let unfit = admin.health().err().map(|error| error.to_string());
                 let has_leader = admin.has_leader();
+                let is_left_behind = own.status.is_left_behind(BRIEF);
                 sender.send_if_modified(|last| {
                     let next = Health {
                         unfit,
                         leaderless: if has_leader { 0 } else { last.leaderless + 1 },
+                        is_left_behind,
                     };
                     let has_changed = *last != next;
                     *last = next;
@@ -95,7 +106,7 @@ impl Streams {
                     .filter(|(_, it)| !it.name.is_empty() && it.is_valid(now_ms));
                 let next = Others {
                     unfit: unfit.iter().map(|it| it.handle.since()).collect(),
-                    is_long_leaderless: CHECK_INTERVAL * sender.borrow().leaderless >= LONG,
+                    is_long_leaderless: sender.borrow().lacks_leader(LONG),
                     rights: (auth.revision(), named.map(|it| it.0.clone()).collect()),
                     keys: auth.issuers.values().map(|it| it.keys.clone()).collect(),
                 };
@@ -179,9 +190,8 @@ impl Streams {
 
     /// Waits until this node can no longer follow the machine `main`.
     pub(crate) async fn unavailable(mut self, leader_timeout: Duration) -> End {
-        let is_over = |health: &Health| {
-            health.unfit.is_some() || CHECK_INTERVAL * health.leaderless >= leader_timeout
-        };
+        let is_over =
+            |health: &Health| health.unfit.is_some() || health.lacks_leader(leader_timeout);
         tokio::select! {
             () = self.stop.cancelled() => End::Stopping,
             health = self.checks.wait_for(is_over) => match health.as_deref() {
@@ -233,13 +243,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_survives_a_short_time_without_a_leader() {
+    async fn a_stream_survives_a_short_time_without_a_leader_unless_its_node_is_left_behind() {
         let (sender, streams) = streams();
         let mut brief = ends(&streams, BRIEF);
         let mut long = ends(&streams, LONG);
         let health = |leaderless| Health {
-            unfit: None,
             leaderless,
+            ..Health::default()
         };
         sender.send_replace(health(9));
         assert!(futures::poll!(brief.next()).is_pending());
@@ -247,6 +257,9 @@ mod tests {
         assert_eq!(brief.next().await, Some(End::NoLeader));
         assert_eq!(brief.next().await, None);
         assert!(futures::poll!(long.next()).is_pending());
+        sender.send_modify(|health| health.is_left_behind = true);
+        assert_eq!(long.next().await, Some(End::NoLeader));
+        assert!(futures::poll!(ends(&streams, Duration::MAX).next()).is_pending());
     }
 
     #[tokio::test]

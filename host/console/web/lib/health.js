@@ -16,7 +16,7 @@ const REMEDIES = {
   fsm_thread: "Restart the node. Its log has the cause.",
   log_writer: "The disk hangs. Check it, then restart the node.",
   leader: MAJORITY,
-  quorum: MAJORITY,
+  quorum: "Start the missing nodes, or repair their network or their disks. The warnings name the cause.",
   applied: "Wait: it is catching up. If that lasts, its disk or its network hangs, or it is too slow for this load.",
   disk: "Its disk is slow, frozen or full. Repair that, and restart the node if it has stopped.",
   module: "Wait until it has loaded its state.",
@@ -126,6 +126,8 @@ export function verdict() {
   if (!monitor.time) return { tone: "plain", word: "Checking", sentence: "Asking the nodes" };
   const [{ present, majority }, missing] = [attendance(), missingMajority()];
   if (missing) return { tone: "bad", word: "No majority", sentence: `${missing}. Writes are refused` };
+  if (!leader() && answering().some((it) => it.state === "Leader" && it.leader === it.id))
+    return { tone: "bad", word: "No progress", sentence: "No progress: the leader commits no writes" };
   if (!leader()) return { tone: "warn", word: "No leader", sentence: "No leader: the nodes are holding an election" };
   const spare = present.filter((it) => !failedChecks(it).length).length - majority;
   const margin = spare > 0 ? `survives the loss of ${counted(spare, "node")}` : "cannot lose a node";

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::RaftNode;
 use crate::base::{ClusterView, ProposeError};
-use rkv_types::config::{InitialCluster, RAFT_ADDR, SERVER_ADDR};
+use rkv_types::config::InitialCluster;
 use rkv_types::{NodeId, NodeInfo};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,16 +46,16 @@ impl RaftNode {
         }
     }
 
-    /// Whether the membership still has the default name and addresses that `rkvd restore` has written for this node.
-    pub fn has_default_entry(&self, view: &ClusterView) -> bool {
-        let local = &self.local;
-        view.membership().get_node(&local.id).is_some_and(|own| {
-            let listed = (&*own.name, &own.raft_addr, &own.http_addr);
-            let defaults = (&*own.raft_addr, &*own.http_addr) == (RAFT_ADDR, SERVER_ADDR);
-            own.is_forming
-                && defaults
-                && listed != (local.name(), &local.raft_addr, &local.http_addr)
-        })
+    /// Whether this node is the only voter, and the membership does not have its name and addresses yet, as after
+    /// `rkvd restore`. New members would be told the wrong ones.
+    pub fn has_outdated_entry(&self, view: &ClusterView) -> bool {
+        let (local, members) = (&self.local, view.membership());
+        members.voter_ids().eq([local.id])
+            && members.get_node(&local.id).is_some_and(|own| {
+                let listed = (&*own.name, &own.raft_addr, &own.http_addr);
+                listed != (local.name(), &local.raft_addr, &local.http_addr)
+                    && !own.describes(&local.info())
+            })
     }
 
     /// While [`Self::is_forming`], a message with the missing nodes and the way out.

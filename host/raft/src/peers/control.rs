@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -172,6 +173,14 @@ impl ControlLane {
     /// peer limits the connections of a node, however many machines that node has.
     pub(crate) fn is_crowded(&self) -> bool {
         Arc::strong_count(&self.calls) > MAX_IDLE
+    }
+
+    /// Counts a failed request for the metrics. A late answer is not a failure: the round-trip times show a slow peer.
+    pub(super) fn count_failure(&self, error: &CallError) {
+        if matches!(error, CallError::Dial(_) | CallError::Io { .. }) {
+            let counters = self.local.traffic.of(self.witness.peer);
+            counters.failures.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     /// Asks the peer for its status.

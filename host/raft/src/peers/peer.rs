@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -187,14 +186,6 @@ impl Peer {
         Ok(sent.map_err(failed)?)
     }
 
-    /// A late answer is not a failure: the round-trip times show a slow peer.
-    fn count(&self, error: &CallError) {
-        if matches!(error, CallError::Dial(_) | CallError::Io { .. }) {
-            let counters = self.local.traffic.of(self.control.witness.peer);
-            counters.failures.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
     async fn ask_for_vote(
         &self,
         request: ControlRequest,
@@ -216,7 +207,7 @@ impl Peer {
         self.control
             .call(request, deadline)
             .await
-            .inspect_err(|error| self.count(error))
+            .inspect_err(|error| self.control.count_failure(error))
             .map_err(|error| match error {
                 CallError::Dial(error) => unreachable_peer(&error),
                 CallError::Deadline { .. } => Timeout {

@@ -40,7 +40,7 @@ static PADDING: [u8; 10 << 10] = [0; 10 << 10];
 pub(crate) struct Vitals {
     /// The node's longest recent wait for its disk.
     pub(crate) disk: Duration,
-    /// How long the node's probes of the asking node have had no answer.
+    /// [`Reach::blocked`] of the node's probes of the asking node.
     pub(crate) unanswered: Duration,
     /// The longest that a write would recently have waited with this node as the leader.
     pub(crate) delay: Duration,
@@ -89,6 +89,9 @@ pub(crate) struct Reach {
     pub(crate) silence: Duration,
     /// The same for probes of either kind.
     pub(crate) unanswered: Duration,
+    /// The same, but full probes count only after a real request has failed or been slow. A firewall that drops only new
+    /// connections does no harm while the open connections suffice.
+    pub(crate) blocked: Duration,
     pub(crate) cause: Cause,
     /// The last error, with addresses.
     pub(crate) error: Option<String>,
@@ -104,7 +107,10 @@ pub(crate) struct Probes(Mutex<State>);
 struct State {
     small: Attempts,
     full: Attempts,
+    /// Whether a full probe is due.
     is_suspected: bool,
+    /// Whether a real request has failed or been slow since the last successful full probe.
+    has_suffered: bool,
     vitals: Option<Vitals>,
 }
 
@@ -118,7 +124,8 @@ struct Attempts {
 impl Probes {
     /// Asks for a full probe, because a real request has failed or is slow.
     pub(crate) fn suspect(&self) {
-        self.0.lock().is_suspected = true;
+        let state = &mut *self.0.lock();
+        (state.is_suspected, state.has_suffered) = (true, true);
     }
 }
 
@@ -142,6 +149,10 @@ impl ControlLane {
         Reach {
             silence,
             unanswered: silence.max(of_full),
+            blocked: match state.has_suffered {
+                true => silence.max(of_full),
+                false => silence,
+            },
             cause: match failure {
                 _ if is_unresolved => Cause::Dns,
                 Some((cause, _)) => *cause,
@@ -211,11 +222,14 @@ impl ControlLane {
             // An older build answers that it does not know the request.
             Ok(_) | Err(CallError::Failed { .. }) => None,
             Err(error) => {
+                self.count_failure(&error);
                 attempts(state, is_full).failure =
                     Some((Cause::of(&error, is_full), error.to_string()));
                 return;
             }
         };
         *attempts(state, is_full) = Attempts::default();
+        // A suspicion that arose during this probe gets another probe.
+        state.has_suffered &= !is_full || state.is_suspected;
     }
 }

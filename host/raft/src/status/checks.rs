@@ -128,7 +128,9 @@ impl Status {
         if view.is_leader() {
             return match view.has_quorum() {
                 true => Ok(()),
-                false => Err("this node leads and no quorum answers it".to_owned()),
+                false => {
+                    Err("no quorum answers this leader, so another node may lead now".to_owned())
+                }
             };
         }
         let age = self.node.leader_contact_age();
@@ -166,8 +168,10 @@ impl Status {
         }
         if view.voters().contains(&self.node.local.id) {
             self.node.expect_no_rival()?;
-            if self.node.has_default_entry(view) {
-                return Err("this node was restored, and is recording its name and addresses in the member list".to_owned());
+            if self.node.has_outdated_entry(view) {
+                return Err(
+                    "this node is recording its name and addresses in the member list".to_owned(),
+                );
             }
             return self.node.why_forming().map_or(Ok(()), Err);
         }

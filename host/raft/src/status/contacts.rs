@@ -39,7 +39,7 @@ pub(super) struct Contact {
 }
 
 impl Contacts {
-    /// Returns whether each member answers. A leader knows that from its heartbeats, other nodes ask.
+    /// Returns whether each member answers. A leader with a quorum knows that from its heartbeats, and other nodes ask.
     pub(super) async fn get(
         &self,
         node: &RaftNode,
@@ -47,7 +47,7 @@ impl Contacts {
     ) -> BTreeMap<NodeId, Contact> {
         let own = node.local.id;
         let others = view.membership().nodes().filter(|(id, _)| **id != own);
-        let mut contacts: BTreeMap<_, _> = if view.is_leader() {
+        let mut contacts: BTreeMap<_, _> = if view.is_leader() && view.has_quorum() {
             let contact = |id: NodeId| Contact {
                 is_reachable: view.is_reachable(id),
                 age: view.acked(id).map(|sent| sent.elapsed()),

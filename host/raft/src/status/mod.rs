@@ -4,6 +4,7 @@ mod checks;
 mod condition;
 mod contacts;
 mod etcd_metrics;
+mod gate;
 mod health;
 mod metrics;
 mod outage;
@@ -19,7 +20,7 @@ use futures::future::join_all;
 use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving};
 use crate::members::promotion;
 use crate::node::{Disk, RaftNode};
-use rkv_machine::{MachineHandle, MachineStatus, blocking};
+use rkv_machine::{MachineHandle, MachineStatus};
 use rkv_metrics::{Page, Resources};
 use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
@@ -27,6 +28,7 @@ use rkv_wire::versions;
 
 pub use condition::Condition;
 use contacts::Contacts;
+use gate::Gate;
 pub use health::Check;
 pub use outage::Outage;
 
@@ -39,6 +41,8 @@ pub struct Status {
     pub(crate) node: Arc<RaftNode>,
     pub(crate) contacts: Arc<Contacts>,
     pub(crate) server: Arc<OnceLock<Box<dyn ServerReport>>>,
+    pub(crate) files: Arc<Gate<NodeStatus>>,
+    pub(crate) warnings: Arc<Gate<Vec<String>>>,
 }
 
 /// Lets the HTTP server, which is in a higher layer, contribute to the node's status.
@@ -53,18 +57,18 @@ impl Status {
         self.server.get_or_init(|| server);
     }
 
-    /// The status of this node.
+    /// The status of this node. While its volume hangs, the sizes and the machines' status are the last known ones.
     pub fn node(&self) -> NodeStatus {
-        blocking(|| self.measure_node())
-    }
-
-    fn measure_node(&self) -> NodeStatus {
+        let of_files = self.files.run(|| self.measure_files());
+        let mut warnings = match of_files {
+            Ok(_) => self.warnings(),
+            Err(_) => vec![self.hanging_volume()],
+        };
+        warnings.extend(self.stalls());
         let view = self.node.view();
         let metrics = &view.metrics;
         let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
-        let cluster = self.node.cluster();
         let ca_steps = self.node.local.security.lock().steps;
-        let others = cluster.machines.iter().filter(|(name, _)| !name.is_main());
         NodeStatus {
             id: metrics.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -82,27 +86,44 @@ impl Status {
             voters: view.voters(),
             learners: view.membership().non_write_voter_ids().collect(),
             stopped: self.node.stopped(),
+            ca_steps,
+            warnings,
+            checks: self.condition().by_name(),
+            receiving: *self.node.receiving.lock(),
+            store_flags: Some(self.node.store_flags).filter(|it| *it != Default::default()),
+            server: self.server.get().map(|server| server.report()),
+            ..of_files.unwrap_or_else(|last| last)
+        }
+    }
+
+    /// The fields of the status that may wait for the file system.
+    fn measure_files(&self) -> NodeStatus {
+        let cluster = self.node.cluster();
+        let others = cluster.machines.iter().filter(|(name, _)| !name.is_main());
+        NodeStatus {
             fsm: MachineStatus::of(self.main()),
             machines: others
                 .map(|(name, handle)| (name.clone(), MachineStatus::of(handle)))
                 .collect(),
-            ca_steps,
-            warnings: [self.warnings(), self.stalls()].concat(),
             log: self.node.log.stats().into(),
-            checks: self.condition().by_name(),
             data_dir: self.data_dir(),
             snapshot_bytes: self.node.snapshots.sizes().pop(),
-            receiving: *self.node.receiving.lock(),
             resources: Some(Resources::of(self.node.snapshots.path())),
             disk_room_bytes: self.node.disk().map(|disk| disk.room),
             disk_foreign_bytes: Some(self.node.own_disk().foreign),
             replaceable_bytes: Some(
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
             ),
-            store_flags: Some(self.node.store_flags).filter(|it| *it != Default::default()),
             kept_backups: self.kept_backups(),
-            server: self.server.get().map(|server| server.report()),
+            ..NodeStatus::default()
         }
+    }
+
+    fn hanging_volume(&self) -> String {
+        let id = self.node.local.id;
+        format!(
+            "disk: the volume of node {id} does not report its free space: check whether it hangs"
+        )
     }
 
     fn kept_backups(&self) -> Vec<crate::base::KeptStatus> {
@@ -127,6 +148,11 @@ impl Status {
 
     /// Problems of this node as a whole that do not keep it from serving requests.
     pub fn warnings(&self) -> Vec<String> {
+        let warnings = self.warnings.run(|| self.measure_warnings());
+        warnings.unwrap_or_else(|last| [last, vec![self.hanging_volume()]].concat())
+    }
+
+    fn measure_warnings(&self) -> Vec<String> {
         let mut warnings = self.node.local.security.lock().warnings.clone();
         warnings.extend_from_slice(&self.node.local.lost_files.lock());
         warnings.extend(

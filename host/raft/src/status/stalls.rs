@@ -50,7 +50,7 @@ impl Status {
         let (sample, limit) = (self.node.progress(), self.node.stall_reported_after());
         if let Some((id, _)) = view.leader()
             && let Some(leader) = sample.peers.get(&id)
-            && leader.reach.unanswered > limit
+            && leader.reach.blocked > limit
         {
             let (_, cause) = describe(leader.reach.cause);
             return Err(format!(
@@ -82,6 +82,16 @@ impl Status {
             )),
             false => Ok(()),
         }
+    }
+
+    /// Whether this node has waited longer than `limit` for its disk or its cluster, while other voters can make progress.
+    pub fn is_left_behind(&self, limit: Duration) -> bool {
+        let view = self.node.view();
+        let silence = match view.is_leader() {
+            true => view.quorum_contact_age().unwrap_or_default(),
+            false => self.node.leader_contact_age(),
+        };
+        self.node.is_outclassed() && silence.max(self.node.progress().disk) > limit
     }
 
     /// A warning for each peer, and each position in the log, that makes no progress.

@@ -149,10 +149,13 @@ pub(super) async fn join(
             // This node itself can be the leader, or the only member.
             let members = others.iter().chain([&node.local.http_addr]);
             targets.extend(members.map(|addr| format!("{scheme}{addr}")));
-            let is_restored = node.has_default_entry(&node.view()) && config.join.is_empty();
+            let (is_outdated, joins) = (
+                node.has_outdated_entry(&node.view()),
+                !config.join.is_empty(),
+            );
             node.tasks.spawn("rejoin", async move {
-                // A restored node is not ready before this, so it must not depend on reaching its own address.
-                if is_restored && announce_alone(&asking).await {
+                // The node is not ready before this, so it must not depend on reaching any address.
+                if is_outdated && announce_alone(&asking).await && !joins {
                     return;
                 }
                 match ask(&asking, &targets, &credentials).await {

@@ -166,7 +166,7 @@ async fn report_ready(config: &Config, consensus: &Consensus, has_tls: bool) {
     // restart that can depend on other nodes, so the wait is limited.
     let node = &consensus.node;
     let recorded = async {
-        while node.has_default_entry(&node.view()) {
+        while node.has_outdated_entry(&node.view()) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };

@@ -70,7 +70,7 @@ impl Service {
         });
         let (mut members, local) = (Vec::from_iter(members), &self.consensus.node.local);
         // Clients would switch to outdated addresses, such as the defaults of a restored node.
-        let is_outdated = members.len() == 1 || self.consensus.node.has_default_entry(&view);
+        let is_outdated = members.len() == 1 || self.consensus.node.has_outdated_entry(&view);
         if let Some(Member { node, .. }) = members
             .iter_mut()
             .find(|it| is_outdated && it.id == local.id)

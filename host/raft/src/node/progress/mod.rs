@@ -83,12 +83,10 @@ impl PeerSample {
         (unanswered.max(disk).max(self.replication), cause)
     }
 
-    /// How long a write through this peer waits.
-    fn wait(&self, vitals: Vitals) -> Duration {
+    /// How long a write through this peer waits, apart from the peer's disk.
+    fn link_wait(&self, vitals: Vitals) -> Duration {
         let replication = self.replication.saturating_sub(ENTRY_TIME);
-        (self.reach.unanswered.max(vitals.unanswered))
-            .max(vitals.disk)
-            .max(replication)
+        self.reach.blocked.max(vitals.unanswered).max(replication)
     }
 }
 
@@ -96,7 +94,6 @@ impl PeerSample {
 #[derive(Default)]
 struct Sampler {
     disk: Peak,
-    delay: Peak,
     commit: Stall,
     apply: Stall,
     peers: BTreeMap<NodeId, Probed>,
@@ -106,6 +103,7 @@ struct Probed {
     lane: Arc<ControlLane>,
     replication: Stall,
     replication_peak: Peak,
+    link_peak: Peak,
     is_logged: bool,
     /// Ends the probes when the peer is no longer a member.
     _probing: DropGuard,
@@ -122,6 +120,7 @@ impl Probed {
             lane,
             replication: Stall::default(),
             replication_peak: Peak::default(),
+            link_peak: Peak::default(),
             is_logged: false,
             _probing,
         }
@@ -178,12 +177,17 @@ impl Sampler {
             stored.extend(voters.contains(id).then_some((*id, wait)));
             peers.insert(*id, sample);
         }
-        let (mut waits, mut delays) = (Vec::new(), Vec::new());
+        let (mut waits, mut recent_waits, mut delays) = (Vec::new(), Vec::new(), Vec::new());
         for id in view.transfer_targets() {
-            let Some(peer) = peers.get(&id) else { continue };
+            let (Some(peer), Some(probed)) = (peers.get(&id), self.peers.get_mut(&id)) else {
+                continue;
+            };
             let vitals =
                 (peer.reach.vitals).unwrap_or_else(|| node.progress.reports.estimate(id, &stored));
-            waits.push(peer.wait(vitals));
+            let link = peer.link_wait(vitals);
+            waits.push(link.max(vitals.disk));
+            // The wait for the disk is a peak already.
+            recent_waits.push(probed.link_peak.note(link).max(vitals.disk));
             delays.push((id, vitals.delay.max(peer.reach.silence)));
         }
         let delay = rule::delay(own_disk, waits);
@@ -201,7 +205,7 @@ impl Sampler {
                 .apply
                 .note(node.machines.main().applied(), committed, now),
             peers,
-            delay: self.delay.note(delay),
+            delay: rule::delay(disk, recent_waits),
             outclassed: successor.map(|id| (id, since)),
         }
     }
@@ -252,7 +256,7 @@ impl RaftNode {
         let peer = sample.peers.get(&from);
         Vitals {
             disk: sample.disk,
-            unanswered: peer.map_or(Duration::ZERO, |it| it.reach.unanswered),
+            unanswered: peer.map_or(Duration::ZERO, |it| it.reach.blocked),
             delay: sample.delay,
         }
     }

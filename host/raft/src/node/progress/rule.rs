@@ -10,7 +10,7 @@ use tokio::time::Instant;
 const ADVANTAGE: u32 = 4;
 
 /// The number of samples of which a [`Peak`] is the largest.
-const PEAK_SAMPLES: usize = 40;
+const PEAK_SAMPLES: usize = 20;
 
 /// How long a write would wait with a certain node as the leader. The write needs the node's `own` disk, and a majority of
 /// the voters. `others` has the wait for each other voter: for its disk, and for requests in both directions.
