@@ -40,11 +40,12 @@ groups:
           summary: A node commits or applies nothing.
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} has made no progress for {{ printf "%.0f" $value }} s. `rkv status` names the cause.'
 
-      # A peer gets a minute if it refuses connections or a member is down, because it is then usually restarting.
+      # A peer gets a minute if it refuses connections, or is silent while a member is down: it is usually restarting.
       - alert: RkvPeerStalls
         expr: |
           max by (job, peer, cause) (
-            (rkv_raft_peer_stall_seconds{cause!="refused"} > 10 unless on (job) up == 0)
+            rkv_raft_peer_stall_seconds{cause!~"refused|silent|unreachable"} > 10
+            or (rkv_raft_peer_stall_seconds{cause=~"silent|unreachable"} > 10 unless on (job) up == 0)
             or rkv_raft_peer_stall_seconds > 60
           )
         labels:

@@ -1,7 +1,6 @@
 //! The disk of one member, and the warnings about it.
 
 use rkv_machine::{Operation, Space};
-use rkv_metrics::Page;
 use rkv_types::NodeId;
 
 use super::RaftNode;
@@ -86,14 +85,6 @@ impl RaftNode {
         let voters = self.view().voters();
         let disks = others.iter().filter(|disk| voters.contains(&disk.id));
         disks.max_by_key(|disk| disk.room).map(|disk| disk.id)
-    }
-
-    pub(crate) fn write_disk_metrics(&self, page: &mut Page) {
-        let disk = self.measure_disk();
-        let help = "Bytes of commands that the disk has room for. Below 0 on a majority, writes are refused.";
-        page.gauge("rkv_disk_room_bytes", help, disk.room as f64);
-        let help = "Size of the disk of the data directory.";
-        page.gauge("rkv_disk_size_bytes", help, disk.space.total as f64);
     }
 
     /// The warnings about the disk of this node, one line each.

@@ -29,7 +29,7 @@ pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus
     );
     write_raft(node, status, page);
     write_log(&node.log, page);
-    node.write_disk_metrics(page);
+    write_disk(status, page);
     write_machines(handle, status, page);
     super::service_metrics::write(node, page);
     write_snapshots(node, handle, page);
@@ -154,6 +154,18 @@ fn write_log(log: &LogStore, page: &mut Page) {
         "Whether a write to the log has failed. No further write is tried.",
         log.failure().is_some(),
     );
+}
+
+/// Takes the sizes from the status, which does not wait for a volume that hangs.
+fn write_disk(status: &NodeStatus, page: &mut Page) {
+    if let Some(room) = status.disk_room_bytes {
+        let help = "Bytes of commands that the disk has room for. Below 0 on a majority, writes are refused.";
+        page.gauge("rkv_disk_room_bytes", help, room as f64);
+    }
+    if let Some(space) = status.disk() {
+        let help = "Size of the disk of the data directory.";
+        page.gauge("rkv_disk_size_bytes", help, space.total as f64);
+    }
 }
 
 /// Writes the metrics of all state machines. Machines other than `main` have a label with

@@ -287,8 +287,7 @@ impl Status {
         view.membership().nodes().map(server).collect()
     }
 
-    /// Writes the metrics of this node, except those of its HTTP server. Reads the sizes of the
-    /// snapshots from disk.
+    /// Writes the metrics of this node, except those of its HTTP server.
     pub fn write_metrics(&self, page: &mut Page) {
         let status = self.node();
         metrics::write(&self.node, self.main(), &status, page);
