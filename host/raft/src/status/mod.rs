@@ -287,12 +287,11 @@ impl Status {
         view.membership().nodes().map(server).collect()
     }
 
-    /// Writes the metrics of this node, except those of its HTTP server.
-    pub fn write_metrics(&self, page: &mut Page) {
-        let status = self.node();
-        metrics::write(&self.node, self.main(), &status, page);
+    /// Writes the metrics of this node, except those of its HTTP server. `status` is from [`Self::node`].
+    pub fn write_metrics(&self, status: &NodeStatus, page: &mut Page) {
+        metrics::write(&self.node, self.main(), status, page);
         self.write_stalls(page);
-        etcd_metrics::write(&self.node, self.main(), &status, page);
+        etcd_metrics::write(&self.node, self.main(), status, page);
     }
 }
 

@@ -202,7 +202,7 @@ impl Service {
     }
 
     /// Adds the metrics of consensus and all layers below it.
-    pub(crate) fn measure(&self, page: &mut Page) {
-        self.consensus.status.write_metrics(page);
+    pub(crate) fn measure(&self, status: &NodeStatus, page: &mut Page) {
+        self.consensus.status.write_metrics(status, page);
     }
 }

@@ -10,6 +10,7 @@ use super::Api;
 use crate::access::open_warning;
 use crate::request::Problem;
 use rkv_metrics::{Page, write_process};
+use rkv_raft::NodeStatus;
 
 /// The maximum number of concurrent scrapes.
 pub(super) const MAX_SCRAPES: usize = 1;
@@ -18,6 +19,8 @@ pub(super) const MAX_SCRAPES: usize = 1;
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn scrape(api: Api) -> Result<Response, Problem> {
+    // Before the permit, so that a scrape that hangs on the volume does not keep later scrapes out.
+    let status = api.admin.node().status;
     let permit = Arc::clone(&api.scrapes).acquire_owned();
     let permit = tokio::time::timeout(SCRAPE_TIMEOUT, permit).await;
     let permit = permit.ok().and_then(Result::ok).ok_or_else(|| {
@@ -26,7 +29,7 @@ pub(super) async fn scrape(api: Api) -> Result<Response, Problem> {
     // Collecting the metrics reads directories, which blocks.
     let written = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        write(&api)
+        write(&api, &status)
     });
     let failed = |reason: String| {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -37,14 +40,14 @@ pub(super) async fn scrape(api: Api) -> Result<Response, Problem> {
     Ok(([(header::CONTENT_TYPE, Page::CONTENT_TYPE)], text).into_response())
 }
 
-fn write(api: &Api) -> Result<String, impl std::error::Error + use<>> {
+fn write(api: &Api, status: &NodeStatus) -> Result<String, impl std::error::Error + use<>> {
     let mut page = Page::default();
     page.gauges(
         "rkv_build_info",
         "The version of this daemon.",
         [(&[("version", env!("CARGO_PKG_VERSION"))][..], 1.0)],
     );
-    api.admin.measure(&mut page);
+    api.admin.measure(status, &mut page);
     crate::etcd::write_versions(&mut page);
     api.metrics.write(&mut page);
     api.access.limits.measure(&mut page);
