@@ -28,6 +28,19 @@ def test_the_loss_of_the_leader_is_shown_and_no_change_is_missed(cluster, consol
     expect(console.names()).to_have_text(list("0123456789"))
 
 
+def test_a_leader_that_commits_nothing_is_not_called_an_election(cluster, console):
+    def stall(route):
+        answer = route.fetch().json()
+        for node in answer["nodes"]:
+            node["stats"]["checks"]["quorum"] = "no entry has been committed for 9 s"
+        route.fulfill(json=answer)
+
+    page = console.open(cluster)
+    page.route("**/stats?scope=cluster", stall)
+    expect(page.get_by_text("No progress: the leader commits no writes")).to_be_visible()
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_the_page_marks_its_data_as_old_while_its_node_is_down(cluster, console):
     own = cluster.follower()
     page = console.open(cluster, "keys")

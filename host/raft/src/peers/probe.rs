@@ -121,6 +121,32 @@ struct Attempts {
     failure: Option<(Cause, String)>,
 }
 
+impl State {
+    fn attempts(&mut self, is_full: bool) -> &mut Attempts {
+        match is_full {
+            true => &mut self.full,
+            false => &mut self.small,
+        }
+    }
+
+    fn note_answer(&mut self, is_full: bool) {
+        *self.attempts(is_full) = Attempts::default();
+        // A suspicion that arose during this probe gets another probe.
+        self.has_suffered &= !is_full || self.is_suspected;
+    }
+
+    fn is_full_probe_due(&mut self, pause: Duration) -> bool {
+        if self.small.failure.is_some() {
+            // A full probe would add nothing, and its failure would outlast the peer's return.
+            self.full = Attempts::default();
+            return false;
+        }
+        std::mem::take(&mut self.is_suspected)
+            || self.full.failure.is_some()
+            || pause >= FULL_INTERVAL
+    }
+}
+
 impl Probes {
     /// Asks for a full probe, because a real request has failed or is slow.
     pub(crate) fn suspect(&self) {
@@ -175,7 +201,8 @@ impl ControlLane {
             let mut last = Instant::now();
             loop {
                 sleep(INTERVAL).await;
-                if self.is_full_probe_due(last.elapsed()) {
+                let is_due = self.probes.0.lock().is_full_probe_due(last.elapsed());
+                if is_due {
                     self.probe(true).await;
                     last = Instant::now();
                 }
@@ -184,29 +211,8 @@ impl ControlLane {
         tokio::join!(small, full);
     }
 
-    fn is_full_probe_due(&self, pause: Duration) -> bool {
-        let state = &mut *self.probes.0.lock();
-        if state.small.failure.is_some() {
-            // A full probe would add nothing, and its failure would outlast the peer's return.
-            state.full = Attempts::default();
-            return false;
-        }
-        std::mem::take(&mut state.is_suspected)
-            || state.full.failure.is_some()
-            || pause >= FULL_INTERVAL
-    }
-
     async fn probe(&self, is_full: bool) {
-        fn attempts(state: &mut State, is_full: bool) -> &mut Attempts {
-            if is_full {
-                &mut state.full
-            } else {
-                &mut state.small
-            }
-        }
-        attempts(&mut self.probes.0.lock(), is_full)
-            .since
-            .get_or_insert_with(Instant::now);
+        (self.probes.0.lock().attempts(is_full).since).get_or_insert_with(Instant::now);
         let deadline = self.round_trips.deadline(ROUND_TRIPS, DEADLINE);
         let padding = Bytes::from_static(if is_full { &PADDING } else { &[] });
         let answer = match is_full {
@@ -223,13 +229,31 @@ impl ControlLane {
             Ok(_) | Err(CallError::Failed { .. }) => None,
             Err(error) => {
                 self.count_failure(&error);
-                attempts(state, is_full).failure =
+                state.attempts(is_full).failure =
                     Some((Cause::of(&error, is_full), error.to_string()));
                 return;
             }
         };
-        *attempts(state, is_full) = Attempts::default();
-        // A suspicion that arose during this probe gets another probe.
-        state.has_suffered &= !is_full || state.is_suspected;
+        state.note_answer(is_full);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_request_counts_until_a_later_full_probe_succeeds() {
+        let probes = Probes::default();
+        probes.suspect();
+        let state = &mut *probes.0.lock();
+        // This full probe began before the request failed.
+        state.note_answer(true);
+        assert!(state.is_full_probe_due(Duration::ZERO));
+        state.note_answer(false);
+        assert!(state.has_suffered);
+        state.note_answer(true);
+        assert!(!state.has_suffered && !state.is_full_probe_due(Duration::ZERO));
+        assert!(state.is_full_probe_due(FULL_INTERVAL));
     }
 }
