@@ -76,8 +76,9 @@ async fn after_a_lost_majority_nothing_happens_until_the_operator_recovers() {
     has_value(&nodes, 3).await;
     [1, 2].into_iter().for_each(|it| nodes.wipe(it));
     [1, 2].into_iter().for_each(|it| nodes.start_node(it));
-    for position in 1..=3 {
-        nodes.logs(position, "rkvd recover").await;
+    // Only the empty nodes know that their data is lost.
+    for (position, advice) in [(1, "rkvd recover"), (2, "rkvd recover"), (3, "rkv status")] {
+        nodes.logs(position, advice).await;
     }
     nodes.node(3).kill9();
     let mut recover = NodeSpec::bare_command();

@@ -47,7 +47,7 @@ impl Outage {
         };
         for step in self.steps.iter_mut().filter(recovers) {
             step.command = None;
-            step.text = "A majority of the nodes answers this program, so the data is safe: repair the network between them".to_owned();
+            step.text = "A majority of the nodes answers this program: repair the network between them. If nodes have lost their data, their logs name the way out".to_owned();
         }
     }
 

@@ -87,8 +87,8 @@ impl Outage {
         };
         let repair = Step {
             text: format!(
-                "A majority of the processes seems to run, so the data is safe. Node {own} gets no status from their Raft addresses: \
-                 check the warnings, the firewalls, DNS and the disks"
+                "A majority of the processes seems to run, but node {own} gets no status from their Raft addresses: check the \
+                 warnings, the firewalls, DNS and the disks. If nodes have lost their data, their logs name the way out"
             ),
             command: None,
         };
