@@ -58,6 +58,8 @@ impl User {
             Err(Error::Unavailable { .. }) => Outcome::Refused,
             // A fault has lasted longer than the lease of a new lock.
             Err(error) if error.code() == Some("no_such_lease") => Outcome::Refused,
+            // One node has a small disk, which limits the writes while the majority needs that node.
+            Err(error) if error.code() == Some("full") => Outcome::Refused,
             Err(error) => {
                 run.violation(format!("{kind} by the library: {error}"));
                 Outcome::Refused
