@@ -6,6 +6,8 @@
 //! | --- | --- |
 //! | [`Server`] | accepts connections |
 //! | `http`, `etcd` | translate a protocol to calls of the services. `http/routes.rs` lists the REST routes |
+//! | `functions` | commands, queries and live queries of services, for HTTP and the WebSocket |
+//! | `problems` | gives each error of the layers below its status |
 //! | `kv`, `admin`, `streams` | the key-value store, cluster administration, the end of long-lived responses |
 //! | `machines` | commands, queries and events of any machine |
 //! | `access` | identifies callers. `access/authorize.rs` checks their rights |
@@ -19,10 +21,12 @@ mod admin;
 mod audit;
 mod authority_header;
 mod etcd;
+mod functions;
 mod gathered_writes;
 mod http;
 mod kv;
 mod machines;
+mod problems;
 mod request;
 mod server;
 mod services;

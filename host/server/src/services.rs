@@ -10,7 +10,7 @@ use crate::request::body::MAX_BODIES_BYTES;
 use crate::request::{BodyReader, Listeners};
 use crate::settings::Settings;
 use crate::streams::Streams;
-use crate::{admin, kv, machines};
+use crate::{admin, functions, kv, machines};
 
 /// The services of one node. Clones share all state and limits.
 #[derive(Debug, Clone)]
@@ -18,6 +18,7 @@ pub(crate) struct Services {
     /// Has no caller yet: see [`kv::Service::of`].
     pub(crate) kv: kv::Service,
     pub(crate) machines: Arc<machines::Service>,
+    pub(crate) functions: Arc<functions::Service>,
     pub(crate) access: Arc<Access>,
     pub(crate) admin: Arc<admin::Service>,
     pub(crate) bodies: Arc<BodyReader>,
@@ -40,6 +41,20 @@ impl Services {
             settings.has_etcd_health,
         ));
         let machines = machines::Service::new(Arc::clone(consensus), limits, listeners.clone());
+        let machines = Arc::new(machines);
+        let streams = Streams::start(consensus, Arc::clone(&admin), stop_streams);
+        let access = Arc::new(Access::new(
+            Arc::clone(consensus),
+            limits,
+            settings.is_member_list_public,
+        ));
+        let functions = functions::Service::new(
+            Arc::clone(consensus),
+            Arc::clone(&machines),
+            Arc::clone(&access),
+            Arc::clone(&admin),
+            streams.clone(),
+        );
         Self {
             kv: kv::Service::new(
                 Arc::clone(consensus),
@@ -47,13 +62,10 @@ impl Services {
                 listeners.clone(),
                 audit,
             ),
-            machines: Arc::new(machines),
-            streams: Streams::start(consensus, Arc::clone(&admin), stop_streams),
-            access: Arc::new(Access::new(
-                Arc::clone(consensus),
-                limits,
-                settings.is_member_list_public,
-            )),
+            machines,
+            functions: Arc::new(functions),
+            streams,
+            access,
             admin,
             bodies: Arc::new(BodyReader::new(limits.body_timeout, MAX_BODIES_BYTES)),
             listeners,

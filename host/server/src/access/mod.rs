@@ -20,6 +20,7 @@ mod logins;
 mod member_list;
 mod outsider;
 mod passwords;
+mod problems;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

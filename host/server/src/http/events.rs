@@ -19,7 +19,7 @@ use super::parameters::Parameters;
 use crate::request::Problem;
 use crate::request::content::UNBUFFERED;
 use crate::streams::{End, until};
-use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, RaftMachine, ReadError};
+use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange, RaftMachine};
 
 /// The maximum idle time of a stream. Proxies close connections that are idle for a minute.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -52,12 +52,7 @@ pub(super) async fn listen(
 
 /// Fails if a new stream would end at once.
 pub(super) fn expect_fit(api: &Api, machine: &RaftMachine) -> Result<(), Problem> {
-    if api.streams.is_stopping() {
-        let reason = api.consensus.node.stopped();
-        let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
-        return Err(ReadError::Stopped(reason).into());
-    }
-    Ok(api.admin.health_of(&machine.handle)?)
+    api.functions.expect_fit(machine)
 }
 
 /// Streams events until this node stops, becomes unhealthy, or has had no leader for too long.

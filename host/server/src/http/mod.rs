@@ -10,7 +10,6 @@ mod commands;
 mod console;
 mod cors;
 mod end_users;
-mod errors;
 mod etcd_health;
 mod events;
 mod export;
@@ -44,7 +43,6 @@ mod socket;
 mod state;
 mod status;
 mod tables;
-mod turns;
 mod txn;
 mod users;
 mod watch;
@@ -106,6 +104,7 @@ impl FromRequestParts<Self> for Api {
 #[derive(Debug)]
 pub(crate) struct Shared {
     machines: Arc<crate::machines::Service>,
+    functions: Arc<crate::functions::Service>,
     access: Arc<Access>,
     admin: Arc<admin::Service>,
     limits: RequestLimits,
@@ -124,7 +123,6 @@ pub(crate) struct Shared {
     console: Option<Files>,
     /// The OpenAPI document, built on first use.
     description: OnceLock<Bytes>,
-    schemas: tables::Schemas,
     readers: rows::Readers,
 }
 
@@ -150,6 +148,7 @@ impl Api {
         consensus.status.include(Box::new(report.clone()));
         let shared = Shared {
             machines: services.machines,
+            functions: services.functions,
             access: services.access,
             admin: services.admin,
             bodies: services.bodies,
@@ -164,7 +163,6 @@ impl Api {
             report,
             console,
             description: OnceLock::new(),
-            schemas: tables::Schemas::default(),
             readers: rows::Readers::default(),
         };
         Self {

@@ -19,8 +19,9 @@ use super::machines::{Name, Target};
 use super::options::Forwarded;
 use super::parameters::Parameters;
 use super::rows::with_service;
-use super::tables::{JSON, expect_tables};
+use super::tables::JSON;
 use crate::access::{Part, hex};
+use crate::functions::expect_tables;
 use crate::machines::Grant;
 use crate::request::Problem;
 

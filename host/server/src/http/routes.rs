@@ -55,7 +55,7 @@ impl Routes {
 const NOTHING: Needs = Needs::Nothing;
 /// Any user. `kv` or `machines` then checks the rights that depend on the content of the request.
 const KEYS: Needs = Needs::Keys;
-/// Also end users, visitors, and pages of allowed origins. The handler must use `functions::prepare`.
+/// Also end users, visitors, and pages of allowed origins. The handler must go through [`crate::functions`].
 const FUNCTION: Needs = Needs::Function;
 const USER: Needs = Needs::User;
 const MEMBERS: Needs = Needs::Right(Right::Members);

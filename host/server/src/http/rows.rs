@@ -12,9 +12,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::machines::{Name, Target};
 use super::parameters::Parameters;
 use super::state::{catch_up, page_size};
-use super::tables::expect_tables;
 use super::{Api, export};
 use crate::access::Needs;
+use crate::functions::expect_tables;
 use crate::request::Problem;
 
 /// The maximum number of listings and exports that a node works on at the same time.

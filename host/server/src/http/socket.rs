@@ -15,7 +15,6 @@ use axum::response::Response;
 use futures::future::{BoxFuture, select_all};
 use rkv_net::limiter::Slot;
 use rkv_raft::{LiveResult, MAX_LIVE_BYTES, ReadError};
-use rkv_schema::Kind;
 use rkv_types::clock;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -23,12 +22,11 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Api;
-use super::functions::{max_live_arguments, prepare};
+use super::functions::max_live_arguments;
 use super::identity::{Foreign, expect_outsider, machine_in};
-use super::live::{Mask, Subscription, subscribe};
 use super::machines::find_for;
-use super::turns::in_turn;
 use crate::access::{Caller, Held, Outsider, confirmed};
+use crate::functions::{Call, Mask, Subscription};
 use crate::machines::{Error, MAX_LIVE_ARGUMENTS_BYTES, expiry};
 use crate::request::{Problem, RequestId};
 use crate::streams::End;
@@ -298,13 +296,13 @@ impl Session {
             return Err(Problem::too_large("the live query", limit));
         }
         let machine = find_for(&self.api, &caller, &self.machine).await?;
-        let (api, own, handle) = (self.api.clone(), caller.clone(), machine.handle.clone());
-        let work = async move {
-            let function = (Kind::Query, query.as_str());
-            let call = prepare(&api, &own, &machine, function, arguments.as_bytes()).await?;
-            subscribe(&api, &own, &machine, Some(call.watched())).await
+        let handle = machine.handle.clone();
+        let call = Call {
+            machine,
+            name: query,
+            arguments: arguments.into(),
         };
-        let started = in_turn(&self.api, &caller, work).await?;
+        let started = self.api.functions.watch(&caller, call).await?;
         let (streams, admin) = (self.api.streams.clone(), Arc::clone(&self.api.admin));
         self.end = Box::pin(streams.machine_unavailable(handle, admin));
         Ok(started)

@@ -1,18 +1,16 @@
 //! `/machines/{machine}/state`: the raw pairs of a stored machine.
 
 use axum::Json;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rkv_raft::{RaftMachine, ReadError};
+use rkv_raft::RaftMachine;
 use serde::Serialize;
 
 use super::json::{Key, Value, Values, preview};
 use super::machines::Target;
 use super::parameters::Parameters;
+use crate::functions::pairs;
 use crate::machines::Consistency;
 use crate::request::Problem;
-
-pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The default and the maximum number of pairs in a page.
 const DEFAULT_PAIRS: u32 = 100;
@@ -50,24 +48,6 @@ pub(super) async fn catch_up(
         machine.reads.catch_up().await?;
     }
     Ok(())
-}
-
-/// Up to `most` pairs with a prefix, and whether more follow.
-pub(super) async fn pairs(
-    machine: &RaftMachine,
-    prefix: &[u8],
-    after: Option<&[u8]>,
-    most: usize,
-) -> Result<(Pairs, bool), Problem> {
-    let page = machine.handle.pairs(prefix, after, most).await;
-    let page = page.map_err(|error| ReadError::Quarantined(error.to_string()))?;
-    page.ok_or_else(|| {
-        let detail = format!(
-            "the state machine {} has no map: only its module can read a state that is in its memory",
-            machine.handle.name()
-        );
-        Problem::new(StatusCode::CONFLICT, "not_stored", "Not a stored machine", detail)
-    })
 }
 
 pub(super) async fn browse(

@@ -1,97 +1,26 @@
-//! The schema of a service, and its routes.
+//! The routes that describe a service.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use parking_lot::RwLock;
 use rkv_raft::RaftMachine;
-use rkv_schema::{Backlog, CATALOG_KEY, Catalog, SCHEMA_KEY, Schedule, Schema, TIMERS_KEY, Timers};
-use rkv_types::LogIndex;
+use rkv_schema::{Backlog, CATALOG_KEY, Catalog, Schedule, Schema, TIMERS_KEY, Timers};
 use serde::Serialize;
 
 use super::Api;
 use super::machines::Target;
 use super::openapi::problem;
 use super::parameters::Parameters;
-use super::state::{catch_up, pairs};
-use crate::access::{Caller, Needs, Part};
-use crate::machines::Grant;
+use super::state::catch_up;
+use crate::access::Needs;
+use crate::functions::{pairs, value};
 use crate::request::Problem;
 
 pub(super) const JSON: [(header::HeaderName, &str); 1] =
     [(header::CONTENT_TYPE, "application/json")];
-
-/// The schemas of the active modules, by the log index of their activation.
-#[derive(Debug, Default)]
-pub(super) struct Schemas(RwLock<HashMap<LogIndex, Arc<Schema>>>);
-
-fn active_since(machine: &RaftMachine) -> Option<LogIndex> {
-    machine.handle.view().active.as_ref().map(|it| it.since)
-}
-
-/// Fails unless the module that is active on this node is a service.
-pub(super) fn expect_tables(machine: &RaftMachine) -> Result<(), Problem> {
-    if !machine.handle.view().has_tables() {
-        let name = machine.handle.name();
-        let detail = match machine.handle.active() {
-            None => format!("{name} has no module on this node, so it has no schema"),
-            Some(_) => format!(
-                "the module of {name} has no tables, so it has no schema: it takes its own encoding at \
-                 /machines/{name}/apply and /query"
-            ),
-        };
-        let problem = Problem::new(StatusCode::CONFLICT, "no_schema", "No schema", detail);
-        return Err(problem.not_applied());
-    }
-    Ok(())
-}
-
-/// The schema of the module that is active on this node.
-pub(super) async fn schema_of(api: &Api, machine: &RaftMachine) -> Result<Arc<Schema>, Problem> {
-    machine.wait_loaded().await?;
-    let since = active_since(machine).unwrap_or_default();
-    if let Some(known) = api.schemas.0.read().get(&since) {
-        return Ok(Arc::clone(known));
-    }
-    expect_tables(machine)?;
-    let schema = Arc::new(Schema::parse(value(machine, SCHEMA_KEY).await?.as_deref())?);
-    let machines = api.consensus.machines();
-    let active: Vec<LogIndex> = machines.iter().filter_map(|it| active_since(it)).collect();
-    let mut schemas = api.schemas.0.write();
-    schemas.insert(since, Arc::clone(&schema));
-    schemas.retain(|since, _| active.contains(since));
-    Ok(schema)
-}
-
-async fn value(machine: &RaftMachine, key: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
-    let (mut first, _) = pairs(machine, key, None, 1).await?;
-    Ok(first.pop().filter(|it| it.0 == key).map(|it| it.1))
-}
-
-/// Checks the right to call the function `name`, or any function if `name` is `None`. Call this before looking at the
-/// schema, because error messages reveal parts of it.
-pub(super) async fn authorize<'a>(
-    api: &Api,
-    caller: &Caller,
-    machine: &Arc<RaftMachine>,
-    name: Option<&'a str>,
-) -> Result<Grant<'a>, Problem> {
-    let part = name.map_or(Part::Schema, Part::Function);
-    let grant = api.machines.authorize(caller, machine, part).await;
-    grant.map_err(|refused| {
-        let only = name.map(|name| format!(" --only {name:.200}"));
-        let needs = machine.handle.name().beside_main().map(|machine| {
-            format!(
-                "the right `call --machine {machine}{}`",
-                only.unwrap_or_default()
-            )
-        });
-        Problem::refused(refused, needs)
-    })
-}
 
 /// The schema, if the caller may use at least one of the service's functions.
 async fn described(
@@ -99,9 +28,9 @@ async fn described(
     machine: &Arc<RaftMachine>,
     parameters: &Parameters,
 ) -> Result<Arc<Schema>, Problem> {
-    authorize(api, api.caller(), machine, None).await?;
+    api.functions.authorize(api.caller(), machine, None).await?;
     catch_up(machine, parameters).await?;
-    schema_of(api, machine).await
+    api.functions.schema_of(machine).await
 }
 
 pub(super) async fn schema(

@@ -40,6 +40,16 @@ pub(crate) struct Received {
     _memory: Option<OwnedSemaphorePermit>,
 }
 
+/// For bytes that did not come in a body, and that another limit covers.
+impl From<String> for Received {
+    fn from(text: String) -> Self {
+        Self {
+            bytes: text.into(),
+            _memory: None,
+        }
+    }
+}
+
 impl BodyReader {
     pub(crate) fn new(timeout: Duration, max_bytes: usize) -> Self {
         Self {

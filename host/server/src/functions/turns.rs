@@ -2,16 +2,16 @@
 
 use futures::future::BoxFuture;
 
-use super::Api;
+use super::Service;
 use crate::access::Caller;
 use crate::request::Problem;
 
 pub(super) async fn in_turn<T: Send + 'static>(
-    api: &Api,
+    service: &Service,
     caller: &Caller,
     call: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> Result<T, Problem> {
-    let Some(turn) = api.access.limits.turn(caller).await? else {
+    let Some(turn) = service.access.limits.turn(caller).await? else {
         return call.await;
     };
     let charged: BoxFuture<'static, Result<T, Problem>> = Box::pin(async move {
@@ -21,7 +21,10 @@ pub(super) async fn in_turn<T: Send + 'static>(
         }
         outcome
     });
-    let mut running = Running { api, call: None };
+    let mut running = Running {
+        service,
+        call: None,
+    };
     let outcome = running.call.insert(charged).await;
     running.call.take();
     outcome
@@ -29,7 +32,7 @@ pub(super) async fn in_turn<T: Send + 'static>(
 
 /// Finishes a call whose client has hung up. The machine runs it anyway, so it must keep its turn and be charged.
 struct Running<'a, T: Send + 'static> {
-    api: &'a Api,
+    service: &'a Service,
     call: Option<BoxFuture<'static, T>>,
 }
 
@@ -38,7 +41,7 @@ impl<T: Send + 'static> Drop for Running<'_, T> {
         if let Some(call) = self.call.take()
             && !std::thread::panicking()
         {
-            let tasks = &self.api.consensus.node.tasks;
+            let tasks = &self.service.consensus.node.tasks;
             tasks.spawn("abandoned-call", async move {
                 call.await;
             });
