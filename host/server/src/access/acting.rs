@@ -12,7 +12,7 @@ use crate::request::Problem;
 
 impl Access {
     /// The end user `subject` of a machine, if `backend` has the right `act` there.
-    pub(crate) async fn act_as(
+    pub(super) async fn act_as(
         &self,
         backend: &Caller,
         machine: &str,

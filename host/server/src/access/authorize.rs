@@ -10,6 +10,13 @@ use rkv_types::MachineName;
 
 use super::{Caller, Refused};
 
+/// The names of the rights in the API.
+pub(crate) const RIGHTS: [(&str, Right); 3] = [
+    ("call", Right::Call),
+    ("members", Right::Members),
+    ("modules", Right::Modules),
+];
+
 /// The right that a route or a gRPC method requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Needs {
@@ -33,6 +40,13 @@ impl Needs {
     /// Whether this requires an administrative right, which key permissions do not give.
     pub(crate) fn is_privileged(self) -> bool {
         matches!(self, Self::Right(_) | Self::Root)
+    }
+
+    /// The administrative right in words, for a refusal.
+    pub(crate) fn privilege(self) -> Option<String> {
+        let right = RIGHTS.iter().find(|(_, right)| self == Self::Right(*right));
+        let right = right.map(|(name, _)| format!("the right `{name}`"));
+        right.or_else(|| (self == Self::Root).then(|| "the role root".to_owned()))
     }
 }
 

@@ -16,14 +16,14 @@ pub(crate) fn remove_from(headers: &mut HeaderMap) {
 
 /// The credentials in a request's headers.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Credentials {
+pub(crate) enum Credentials {
     Token(String),
     Password { user: String, password: String },
 }
 
 impl Credentials {
     /// Parses the credentials, if there are any. Malformed credentials become an empty token, which matches no user.
-    pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let value = TOKENS.iter().find_map(|name| headers.get(*name))?;
         let value = value.to_str().unwrap_or_default().trim();
         let (scheme, rest) = value.split_once(' ').unwrap_or(("", value));

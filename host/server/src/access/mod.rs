@@ -12,6 +12,7 @@ mod credentials;
 mod discovery;
 mod freshness;
 pub(crate) mod fuzz;
+mod identify;
 mod invitations;
 mod issuers;
 mod jwt;
@@ -22,26 +23,20 @@ mod outsider;
 mod passwords;
 mod problems;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::http::HeaderMap;
 use rkv_auth::Auth;
-use rkv_net::tls::Shown;
 use rkv_raft::{Consensus, ProposeError};
-use rkv_types::clock;
 use rkv_types::config::{Network, RequestLimits, is_loopback};
 use sha2::{Digest, Sha256};
 
-use crate::audit;
-use crate::request::client_address;
 pub(crate) use accounts::AccessError;
-pub(crate) use authorize::{Needs, Part};
+pub(crate) use authorize::{Needs, Part, RIGHTS};
 pub(crate) use caller::{Caller, Proof, Refused};
-use credentials::Credentials;
-pub(crate) use credentials::remove_from;
+pub(crate) use credentials::{Credentials, remove_from};
 pub(crate) use discovery::discover;
 pub(crate) use freshness::{confirmed, propose_checked};
+pub(crate) use identify::Presented;
 pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};
 use issuers::Issuers;
@@ -130,113 +125,6 @@ impl Access {
             self.member_list.advise();
         }
         allowed
-    }
-
-    /// Identifies the caller from the headers or the client certificate. Returns `Nobody` while authentication is off.
-    /// `machine` is the one whose function is called, or empty.
-    pub(crate) async fn identify(
-        &self,
-        headers: &HeaderMap,
-        certified: Option<&Shown>,
-        machine: &str,
-    ) -> Caller {
-        let credentials = Credentials::of(headers);
-        let mut auth = self.auth();
-        if !auth.enabled && credentials.is_some() {
-            // Authentication may have been turned on by an entry that this node has not applied yet.
-            auth = self.current().await;
-        }
-        if !auth.enabled {
-            return Caller::Nobody;
-        }
-        let by = match &credentials {
-            None => certified.map_or("", |_| "certificate"),
-            Some(Credentials::Token(_)) => "token",
-            Some(Credentials::Password { .. }) => "password",
-        };
-        let caller = self
-            .identify_by(&auth, credentials, certified, machine)
-            .await;
-        audit::note(|notes| match caller.outsider() {
-            Some(end_user) => notes.caller(end_user.name(), "jwt"),
-            None => notes.caller(caller.name(), by),
-        });
-        caller
-    }
-
-    /// The visitor who has sent a request.
-    pub(crate) fn visitor(&self, peer: SocketAddr, headers: &HeaderMap) -> Caller {
-        Caller::visitor(client_address(peer.ip(), headers, &self.proxies))
-    }
-
-    /// Like [`Self::identify`], for a token that is not in a header.
-    pub(crate) async fn of_bearer(&self, token: Option<&str>, machine: &str) -> Caller {
-        let Some(token) = token else {
-            return Caller::Nobody;
-        };
-        let is_enabled = self.auth().enabled || self.current().await.enabled;
-        match is_enabled {
-            true => self.authenticate(token, machine).await,
-            false => Caller::Nobody,
-        }
-    }
-
-    /// Identifies the holder of a JWT or of a token of rkv, while authentication is on. This checks no right, and a bad
-    /// token gives a caller that fails every check. `machine` chooses among the issuers that match a JWT.
-    async fn authenticate(&self, token: &str, machine: &str) -> Caller {
-        if token.len() > jwt::MAX_TOKEN_BYTES {
-            return Caller::BadToken("it is larger than 16 KiB");
-        }
-        if jwt::is_jwt(token) {
-            return match self.issuers.identify(token, machine).await {
-                Ok(end_user) => Caller::Outsider(end_user),
-                Err(reason) => Caller::BadToken(reason),
-            };
-        }
-        let digest = digest(token);
-        let now_ms = clock::now_ms();
-        let find = |auth: Arc<Auth>| {
-            let caller = Caller::of_token(&auth, &digest, now_ms).ok_or(Refused::Unknown)?;
-            self.logins.note_use(&auth, &digest, now_ms);
-            Ok(caller)
-        };
-        confirmed(&self.consensus, find)
-            .await
-            .unwrap_or(Caller::Unknown)
-    }
-
-    async fn identify_by(
-        &self,
-        auth: &Auth,
-        credentials: Option<Credentials>,
-        certified: Option<&Shown>,
-        machine: &str,
-    ) -> Caller {
-        match credentials {
-            None => certified.map_or(Caller::Nobody, Caller::of_certificate),
-            Some(Credentials::Token(token)) => self.authenticate(&token, machine).await,
-            Some(Credentials::Password { user, password }) => {
-                let mut proof = self.check_password(auth, &user, &password).await;
-                if proof.is_none() {
-                    // The password may have just been changed through another node.
-                    let current = self.current().await;
-                    if current.password_of(&user) != auth.password_of(&user) {
-                        proof = self.check_password(&current, &user, &password).await;
-                    }
-                }
-                proof.map_or(Caller::Unknown, |proof| Caller::User(user.into(), proof))
-            }
-        }
-    }
-
-    async fn check_password(&self, auth: &Auth, user: &str, password: &str) -> Option<Proof> {
-        let hash = auth.password_of(user);
-        let checked = self
-            .passwords
-            .is_correct(password.to_owned(), hash.map(str::to_owned));
-        let is_correct = checked.await;
-        hash.filter(|_| is_correct)
-            .map(|hash| Proof::Password(hash.into()))
     }
 }
 

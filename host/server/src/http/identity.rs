@@ -9,8 +9,7 @@ use percent_encoding::percent_decode;
 
 use super::leader;
 use super::route::Route;
-use super::users::RIGHTS;
-use crate::access::{Access, Caller, Needs, Refused};
+use crate::access::{Access, Caller, Credentials, Needs, Presented, Refused};
 use crate::request::Problem;
 
 /// The subject of the end user for whom a backend acts, percent-encoded.
@@ -53,39 +52,28 @@ pub(super) async fn identify(
     let is_function = route.is_some_and(|route| route.needs == Needs::Function);
     let vouched = leader::voucher(request);
     let (headers, extensions) = (request.headers(), request.extensions());
-    let machine = match is_function {
-        true => machine_in(request.uri().path()),
-        false => "",
-    };
-    let is_direct = vouched.is_none();
-    let mut caller = match vouched {
+    let subject = headers.get(ACT_AS).map(|it| percent_decode(it.as_bytes()));
+    let subject = subject.map(|it| it.decode_utf8().unwrap_or_default());
+    let caller = match vouched {
+        Some(_) if subject.is_some() => return Err(Refused::Closed.into()),
         Some(caller) => caller,
         None => {
-            // A browser shows its certificate for any page.
-            let certified = extensions.get().filter(|_| !is_foreign);
-            access.identify(headers, certified, machine).await
+            let peer = extensions.get::<SocketAddr>().filter(|_| is_function);
+            let presented = Presented {
+                credentials: Credentials::of(headers),
+                // A browser shows its certificate for any page.
+                certificate: extensions.get().filter(|_| !is_foreign),
+                subject: subject.as_deref(),
+                machine: is_function.then(|| machine_in(request.uri().path())),
+                address: peer.map(|peer| access.address_of(*peer, headers)),
+            };
+            access.identify(presented).await?
         }
     };
-    if let Some(subject) = headers.get(ACT_AS) {
-        if !is_function || !is_direct {
-            return Err(Refused::Closed.into());
-        }
-        let subject = percent_decode(subject.as_bytes()).decode_utf8();
-        caller = access
-            .act_as(&caller, machine, &subject.unwrap_or_default())
-            .await?;
-    } else if is_function
-        && is_direct
-        && caller == Caller::Nobody
-        && access.auth().enabled
-        && let Some(peer) = extensions.get::<SocketAddr>()
-    {
-        caller = access.visitor(*peer, headers);
-    }
     // etcd's methods are not in the route table. `etcd` checks their rights and formats the errors itself.
     let mut allowed = match route {
         Some(route) => (access.admit(&caller, route.needs).await)
-            .map_err(|refused| Problem::refused(refused, privilege(route.needs))),
+            .map_err(|refused| Problem::refused(refused, route.needs.privilege())),
         None => Ok(()),
     };
     if is_foreign {
@@ -110,12 +98,4 @@ pub(super) fn expect_outsider(caller: &Caller) -> Result<(), Problem> {
 fn foreign_page(detail: &'static str) -> Problem {
     let (status, title) = (StatusCode::FORBIDDEN, "Sent for a foreign page");
     Problem::new(status, "foreign_page", title, detail).not_applied()
-}
-
-fn privilege(needs: Needs) -> Option<String> {
-    let right = RIGHTS
-        .iter()
-        .find(|(_, right)| needs == Needs::Right(*right));
-    let right = right.map(|(name, _)| format!("the right `{name}`"));
-    right.or_else(|| (needs == Needs::Root).then(|| "the role root".to_owned()))
 }

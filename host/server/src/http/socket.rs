@@ -3,7 +3,7 @@
 //! One task serves a socket, and queues nothing. While it waits for a slow reader, each query keeps only its newest result.
 
 use std::future::pending;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use super::Api;
 use super::functions::max_live_arguments;
 use super::identity::{Foreign, expect_outsider, machine_in};
 use super::machines::find_for;
-use crate::access::{Caller, Held, Outsider, confirmed};
+use crate::access::{Caller, Credentials, Held, Outsider, Presented, confirmed};
 use crate::functions::{Call, Mask, Subscription};
 use crate::machines::{Error, MAX_LIVE_ARGUMENTS_BYTES, expiry};
 use crate::request::{Problem, RequestId};
@@ -73,7 +73,7 @@ pub(super) async fn open(
         .max_frame_size(MAX_MESSAGE_BYTES)
         .max_message_size(MAX_MESSAGE_BYTES);
     let machine = machine_in(parts.uri.path()).to_owned();
-    let visitor = api.access.visitor(peer, &parts.headers);
+    let address = api.access.address_of(peer, &parts.headers);
     let foreign = parts.extensions.remove::<Foreign>();
     let slot = parts.extensions.remove::<Arc<Slot>>();
     Ok(upgrade.on_upgrade(move |socket| {
@@ -83,7 +83,7 @@ pub(super) async fn open(
             socket,
             machine,
             request_id: id.text,
-            visitor,
+            address,
             foreign,
             caller: None,
             subscriptions: Vec::new(),
@@ -121,8 +121,7 @@ struct Session {
     socket: WebSocket,
     machine: String,
     request_id: String,
-    /// The caller if there is no token.
-    visitor: Caller,
+    address: IpAddr,
     foreign: Option<Foreign>,
     /// `None` before the first `auth`.
     caller: Option<Caller>,
@@ -232,13 +231,15 @@ impl Session {
         token: Option<String>,
         subject: Option<String>,
     ) -> Result<(), Over> {
-        let (api, machine) = (self.api.clone(), self.machine.as_str());
-        let mut caller = api.access.of_bearer(token.as_deref(), machine).await;
-        if let Some(subject) = subject {
-            caller = api.access.act_as(&caller, machine, &subject).await?;
-        } else if caller == Caller::Nobody && api.access.auth().enabled {
-            caller = self.visitor.clone();
-        }
+        let api = self.api.clone();
+        let presented = Presented {
+            credentials: token.map(Credentials::Token),
+            certificate: None,
+            subject: subject.as_deref(),
+            machine: Some(&self.machine),
+            address: Some(self.address),
+        };
+        let caller = api.access.identify(presented).await?;
         let valid = confirmed(&api.consensus, |auth| caller.expect_valid(&auth)).await;
         valid.map_err(Problem::from)?;
         if self.foreign.is_some() {
@@ -376,8 +377,9 @@ impl Session {
 
     /// Only a refusal of the query has an `index`, and leaves its subscription open.
     fn error(&self, id: Option<u64>, problem: Problem, index: Option<u64>) -> String {
-        let caller = self.caller.as_ref().unwrap_or(&self.visitor);
-        let problem = Mask::new(caller, &self.request_id).shown(problem);
+        let caller = self.caller.clone();
+        let caller = caller.unwrap_or_else(|| Caller::visitor(self.address));
+        let problem = Mask::new(&caller, &self.request_id).shown(problem);
         let mut error: Value = json!({
             "type": "error", "id": id, "status": problem.status(), "ends": index.is_none(),
         });

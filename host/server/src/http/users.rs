@@ -6,8 +6,8 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use rkv_auth::{
-    Acting, Auth, DEFAULT_PREFIX, Kind, NewUser, Permission, Right, RoleOfUser, RolePermission,
-    RoleRight, Token, TokenOf,
+    Acting, Auth, DEFAULT_PREFIX, Kind, NewUser, Permission, RoleOfUser, RolePermission, RoleRight,
+    Token, TokenOf,
 };
 use rkv_kv_api::prefix_end;
 use rkv_types::clock;
@@ -18,20 +18,13 @@ use super::end_users::prefix;
 use super::machines::machine_name;
 use super::options::Forwarded;
 use super::parameters::Parameters;
-use crate::access::LOGIN_MS;
+use crate::access::{LOGIN_MS, RIGHTS};
 use crate::request::Problem;
 
 /// The longest password in bytes.
 const MAX_PASSWORD_BYTES: usize = 1 << 10;
 
-/// The names of the rights in the API.
-pub(super) const RIGHTS: [(&str, Right); 3] = [
-    ("call", Right::Call),
-    ("members", Right::Members),
-    ("modules", Right::Modules),
-];
-
-/// The right to act for end users. It is always for one machine, so it is no [`Right`].
+/// The right to act for end users. It is always for one machine, so it is no [`rkv_auth::Right`].
 const ACT: &str = "act";
 
 pub(super) fn right_names() -> Vec<&'static str> {

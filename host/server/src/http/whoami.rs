@@ -10,7 +10,8 @@ use serde::Serialize;
 
 use super::Api;
 use super::json::Key;
-use super::users::{RIGHTS, access_of};
+use super::users::access_of;
+use crate::access::RIGHTS;
 use crate::request::Problem;
 
 #[derive(Serialize)]
