@@ -1,8 +1,32 @@
 //! Authentication and authorization.
 //!
-//! [`Access`] identifies the [`Caller`] once for each request. [`authorize`] decides whether the caller has a right, and
-//! [`freshness`] decides when this node must first catch up with the log. The required rights are declared in
-//! `http/routes.rs` and `etcd/rights.rs`; `kv/rights.rs` derives the key ranges that a request needs.
+//! # The path of a request
+//!
+//! The gate (`http::gate`) takes every request, also those of etcd's API. The first of these refusals wins:
+//!
+//! 1. **The listener.** The port for monitoring, and a connection that lacks required TLS or a required certificate, serve
+//!    only a few paths.
+//! 2. **The caller.** [`Access::identify`] turns the credentials into a [`Caller`]. Only acting for an end user without
+//!    that right fails here: bad credentials give a caller that fails the next step.
+//! 3. **The route's right** ([`Access::admit`]), which is declared in `http::routes`.
+//! 4. **The page.** A page of an allowed origin calls only as an end user or a visitor.
+//! 5. **The caller's rate** ([`limits`]), for functions.
+//! 6. **The site.** A browser may not send the request for another site, unless the machine allows that origin.
+//! 7. **The form:** the headers that describe the body, then preconditions and parameters that the route does not take.
+//! 8. **The node.** A removed node refuses the routes that answer from its own view.
+//!
+//! A follower then forwards a route that needs the leader, and vouches for the caller. The handler finds the machine, reads
+//! the body, and checks the rights that depend on the content:
+//!
+//! - A function waits for its caller's turn, and needs `allow` or the right `call` (`functions`).
+//! - Keys need permissions for their ranges (`kv::rights`), and other machines need a `Grant` (`machines`).
+//! - etcd's methods skip step 3, and check their rights in `etcd::rights`, because their errors have another format.
+//!
+//! A WebSocket skips steps 2 to 5 when it opens, and goes through them for its first `auth` message. A later `auth` must name
+//! the same caller. Each `subscribe` counts for the rate, and is then a call of a function.
+//!
+//! [`authorize`] has the decisions, and [`freshness`] decides when this node must first catch up with the log. A command
+//! records the revision of the rights that were checked, so that a change of rights cannot overtake it.
 
 mod accounts;
 mod acting;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::browser::{self, BrowserGuard};
 use super::identity::{ACT_AS, Foreign, identify, machine_in};
-use super::route::RouteTable;
+use super::route::{Route, RouteTable};
 use super::{cors, leader, routes};
 use crate::access::{Access, Caller, Needs};
 use crate::admin;
@@ -59,8 +59,7 @@ pub(super) struct Gate {
     pub(super) access: Option<Arc<Access>>,
 }
 
-/// Checks TLS, the caller's right, the browser's origin and the parameters, then runs the handler here or on the
-/// leader. Also assigns the request id, records metrics, and writes the body of problem documents.
+/// Admits a request, runs its handler, and completes the response. [`crate::access`] describes the whole path.
 pub(super) async fn pass(
     State(gate): State<Arc<Gate>>,
     mut request: Request,
@@ -70,147 +69,206 @@ pub(super) async fn pass(
     let path = path
         .as_ref()
         .map_or(UNMATCHED, |path| routes::documented(path.as_str()));
-    let route = gate.table.find(path, request.method());
     let method = method_label(request.method());
     let timer = gate.metrics.begin(path, method);
-    let id = request_id(request.headers());
-    request.extensions_mut().insert(id.clone());
-    let uri = request.uri().clone();
-    let is_browser = browser::is_browser(request.headers());
-    let is_preflight = request.method() == Method::OPTIONS;
-    let asked = match is_preflight {
-        true => gate.table.find(path, &Method::POST),
-        false => route,
-    };
-    let is_function = asked.is_some_and(|route| route.needs == Needs::Function);
-    let is_script = request.headers().contains_key(REQUESTED_WITH) || is_function && is_browser;
-
-    let tls = request.extensions().get::<Tls>().copied();
-    let is_relayed = request.extensions().get::<Relayed>().is_some();
-    if route.is_some_and(|route| route.needs.is_privileged()) {
-        audit::note(Notes::log);
-    }
-    let checked = match is_relayed {
-        // The forwarding node has checked this against its own host names.
-        true => Ok(()),
-        false => gate.browsers.check(&request),
-    };
-    let origin = match gate
-        .access
-        .as_ref()
-        .filter(|_| is_function && checked.is_err())
-    {
-        Some(access) => {
-            let machine = machine_in(uri.path());
-            // Boxed to keep the future of the common path small.
-            Box::pin(cors::allowed_origin(access, request.headers(), machine)).await
-        }
-        None => None,
-    };
-    let is_foreign = origin.is_some();
-    if let (Some(access), Some(origin)) = (&gate.access, &origin) {
-        request.extensions_mut().insert(Foreign {
-            access: Arc::clone(access),
-            machine: machine_in(uri.path()).to_owned(),
-            origin: origin.to_str().unwrap_or_default().to_owned(),
-        });
-    }
-    let checked = if is_foreign { Ok(()) } else { checked };
-    let checked = checked.and_then(|()| content::check(request.method(), request.headers()));
-    let checked = checked.and_then(|()| route.map_or(Ok(()), |route| route.check(&request)));
-    let is_monitoring = request.extensions().get::<Monitoring>().is_some();
-    let is_private = match is_monitoring {
-        true => Monitoring::check(path),
-        false => tls.map_or(Ok(()), |tls| tls.check(path)),
-    };
-    let is_socket = route.is_some_and(|route| route.is_socket);
-    let acts = request.headers().contains_key(ACT_AS);
-    let checked = match gate
-        .access
-        .as_ref()
-        .filter(|access| !is_socket && (acts || access.has_users()))
-    {
-        // Boxed to keep the future of the common path small.
-        Some(access) if is_private.is_ok() && !is_monitoring => Box::pin(identify(
-            access,
-            &mut request,
-            route,
-            is_foreign && !is_preflight,
-        ))
-        .await
-        .and(checked),
-        _ => checked,
-    };
-    let checked = is_private.and(checked);
-    let member = gate
-        .node
-        .as_ref()
-        .filter(|_| route.is_some_and(|route| route.is_by_member));
-    let removal = member.and_then(|node| node.removal());
-    let checked = checked
-        .and_then(|()| removal.map_or(Ok(()), |reason| Err(admin::Error::Removed(reason).into())));
-    let is_by_leader = route.is_some_and(|route| route.is_by_leader);
-    let caller = request.extensions().get::<Caller>();
-    let is_outsider = caller.is_some_and(|it| it.outsider().is_some());
-    let mut response = match checked {
-        Ok(()) if is_foreign && is_preflight => cors::preflight(),
-        Ok(()) => match gate.node.as_ref().filter(|_| is_by_leader) {
-            // Boxed to keep the future of the common path small.
-            Some(node) => Box::pin(leader::carry_out(node, &id.text, request, next)).await,
-            None => next.run(request).await,
-        },
-        Err(problem) => {
-            // Boxed to keep the future of the common path small.
-            Box::pin(body::discard(request)).await;
-            problem.into_response()
-        }
-    };
-    if let Some(problem) = response.extensions_mut().remove::<Problem>() {
-        let problem = match is_outsider && is_function {
-            true => problem.masked(&id.text),
-            false => problem,
-        };
-        problem.write(&mut response, &uri, &id.text);
-    }
-    if let Some(tls) = tls {
-        tls.redirect(response.headers_mut());
-    }
-    let response_status = response.status();
-    let headers = response.headers_mut();
-    if response_status == StatusCode::UNAUTHORIZED {
-        let schemes = if is_script {
-            SCHEME_OF_SCRIPTS
-        } else {
-            SCHEMES
-        };
-        headers.insert(header::WWW_AUTHENTICATE, schemes);
-    }
-    if let Some(origin) = origin {
-        cors::share(headers, origin);
-    }
-    if is_browser {
-        browser::disarm(headers);
-    }
-    if !is_grpc(headers) {
-        // Caches must revalidate every response, because any value can change.
-        headers.entry(header::CACHE_CONTROL).or_insert(NO_CACHE);
-    }
-    let status = response.status().as_u16();
+    let mut passage = Passage::begin(&gate, path, &mut request);
+    let admitted = passage.admit(&mut request).await;
+    let mut response = passage.run(admitted, request, next).await;
+    passage.finish(&mut response);
+    let (request_id, status) = (passage.id.text, response.status().as_u16());
     let elapsed = timer.answer(status);
     tracing::debug!(
-        request_id = id.text,
+        request_id,
         route = path,
         method,
         status,
         ?elapsed,
         "answered"
     );
-    if let Ok(mut id) = HeaderValue::try_from(id.text) {
+    if let Ok(mut id) = HeaderValue::try_from(request_id) {
         // Keeps the id out of HTTP/2's dynamic header table, where each lookup would compare it with all earlier ids.
         id.set_sensitive(true);
         response.headers_mut().insert(REQUEST_ID, id);
     }
     response
+}
+
+/// One request on its way through the gate. Its rare steps are boxed, to keep the future of the common path small.
+struct Passage<'a> {
+    gate: &'a Gate,
+    /// The documented path of the route.
+    path: &'a str,
+    /// `None` for etcd's methods, and for requests that match no route.
+    route: Option<&'a Route>,
+    id: RequestId,
+    uri: Uri,
+    tls: Option<Tls>,
+    sender: Sender,
+    /// Whether the request calls a function, or is the preflight of such a call.
+    is_function: bool,
+    /// The origin of the sending page, if that is another site that the machine allows.
+    origin: Option<HeaderValue>,
+    /// Whether problems hide their details, because an end user or a visitor calls a function.
+    is_masked: bool,
+}
+
+/// What the request tells about the program that sends it.
+struct Sender {
+    is_browser: bool,
+    is_script: bool,
+    is_preflight: bool,
+}
+
+impl<'a> Passage<'a> {
+    fn begin(gate: &'a Gate, path: &'a str, request: &mut Request) -> Self {
+        let route = gate.table.find(path, request.method());
+        if route.is_some_and(|route| route.needs.is_privileged()) {
+            audit::note(Notes::log);
+        }
+        let id = request_id(request.headers());
+        request.extensions_mut().insert(id.clone());
+        let is_browser = browser::is_browser(request.headers());
+        let is_preflight = request.method() == Method::OPTIONS;
+        let asked = match is_preflight {
+            true => gate.table.find(path, &Method::POST),
+            false => route,
+        };
+        let is_function = asked.is_some_and(|route| route.needs == Needs::Function);
+        let is_script = request.headers().contains_key(REQUESTED_WITH) || is_function && is_browser;
+        Self {
+            gate,
+            path,
+            route,
+            id,
+            uri: request.uri().clone(),
+            tls: request.extensions().get().copied(),
+            sender: Sender {
+                is_browser,
+                is_script,
+                is_preflight,
+            },
+            is_function,
+            origin: None,
+            is_masked: false,
+        }
+    }
+
+    /// Fails with the first refusal.
+    async fn admit(&mut self, request: &mut Request) -> Result<(), Problem> {
+        // This comes first, because the origin limits who the caller can be, and lets a page read each refusal.
+        let of_site = self.screen_site(request).await;
+        if request.extensions().get::<Monitoring>().is_some() {
+            Monitoring::check(self.path)?;
+        } else {
+            self.tls.map_or(Ok(()), |tls| tls.check(self.path))?;
+            self.identify(request).await?;
+        }
+        of_site?;
+        content::check(request.method(), request.headers())?;
+        self.route.map_or(Ok(()), |route| route.check(request))?;
+        self.expect_member()
+    }
+
+    /// Refuses a request that a browser sends for another site, unless the machine allows that origin.
+    async fn screen_site(&mut self, request: &mut Request) -> Result<(), Problem> {
+        // The forwarding node has checked this against its own host names.
+        if request.extensions().get::<Relayed>().is_some() {
+            return Ok(());
+        }
+        let Err(refusal) = self.gate.browsers.check(request) else {
+            return Ok(());
+        };
+        let Some(access) = self.gate.access.as_ref().filter(|_| self.is_function) else {
+            return Err(refusal);
+        };
+        let machine = machine_in(self.uri.path());
+        let origin = Box::pin(cors::allowed_origin(access, request.headers(), machine));
+        let origin = origin.await.ok_or(refusal)?;
+        request.extensions_mut().insert(Foreign {
+            access: Arc::clone(access),
+            machine: machine.to_owned(),
+            origin: origin.to_str().unwrap_or_default().to_owned(),
+        });
+        self.origin = Some(origin);
+        Ok(())
+    }
+
+    async fn identify(&mut self, request: &mut Request) -> Result<(), Problem> {
+        let is_socket = self.route.is_some_and(|route| route.is_socket);
+        let acts = request.headers().contains_key(ACT_AS);
+        let is_needed = |access: &&Arc<Access>| !is_socket && (acts || access.has_users());
+        let Some(access) = self.gate.access.as_ref().filter(is_needed) else {
+            return Ok(());
+        };
+        let is_foreign = self.origin.is_some() && !self.sender.is_preflight;
+        let allowed = Box::pin(identify(access, request, self.route, is_foreign)).await;
+        let outsider = request.extensions().get().and_then(Caller::outsider);
+        self.is_masked = self.is_function && outsider.is_some();
+        allowed
+    }
+
+    /// Fails on a removed node, if the route answers from the node's own view of the cluster.
+    fn expect_member(&self) -> Result<(), Problem> {
+        let removal = self
+            .node_if(|route| route.is_by_member)
+            .and_then(RaftNode::removal);
+        removal.map_or(Ok(()), |reason| Err(admin::Error::Removed(reason).into()))
+    }
+
+    fn node_if(&self, holds: impl FnOnce(&Route) -> bool) -> Option<&'a RaftNode> {
+        self.gate
+            .node
+            .as_deref()
+            .filter(|_| self.route.is_some_and(holds))
+    }
+
+    /// Runs the handler here or on the leader, or responds with the refusal.
+    async fn run(&self, admitted: Result<(), Problem>, request: Request, next: Next) -> Response {
+        if let Err(problem) = admitted {
+            Box::pin(body::discard(request)).await;
+            return problem.into_response();
+        }
+        if self.origin.is_some() && self.sender.is_preflight {
+            return cors::preflight();
+        }
+        match self.node_if(|route| route.is_by_leader) {
+            Some(node) => Box::pin(leader::carry_out(node, &self.id.text, request, next)).await,
+            None => next.run(request).await,
+        }
+    }
+
+    /// Writes the body of a problem document, and adds the headers that all responses share.
+    fn finish(&mut self, response: &mut Response) {
+        if let Some(problem) = response.extensions_mut().remove::<Problem>() {
+            let problem = match self.is_masked {
+                true => problem.masked(&self.id.text),
+                false => problem,
+            };
+            problem.write(response, &self.uri, &self.id.text);
+        }
+        let is_unauthorized = response.status() == StatusCode::UNAUTHORIZED;
+        let headers = response.headers_mut();
+        if let Some(tls) = self.tls {
+            tls.redirect(headers);
+        }
+        if is_unauthorized {
+            let schemes = match self.sender.is_script {
+                true => SCHEME_OF_SCRIPTS,
+                false => SCHEMES,
+            };
+            headers.insert(header::WWW_AUTHENTICATE, schemes);
+        }
+        if let Some(origin) = self.origin.take() {
+            cors::share(headers, origin);
+        }
+        if self.sender.is_browser {
+            browser::disarm(headers);
+        }
+        if !is_grpc(headers) {
+            // Caches must revalidate every response, because any value can change.
+            headers.entry(header::CACHE_CONTROL).or_insert(NO_CACHE);
+        }
+    }
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {
