@@ -22,7 +22,7 @@ use crate::access::Access;
 use crate::authority_header;
 use crate::etcd::Etcd;
 use crate::gathered_writes::Gathered;
-use crate::http::{self, Api};
+use crate::http;
 use crate::request::{Monitoring, Relayed, tls};
 use crate::services::Services;
 use crate::settings::Settings;
@@ -71,7 +71,7 @@ impl Server {
         let metrics = HttpMetrics::default();
         let limits = &settings.limits;
         let (head_timeout, body_timeout) = (limits.head_timeout, limits.body_timeout);
-        let (hosts, max_connections) = (settings.hosts.clone(), settings.max_connections);
+        let max_connections = settings.max_connections;
         let certificate = settings.certificate.clone();
         let services = Services::start(&consensus, &settings, stop_streams.clone());
         let access = Arc::clone(&services.access);
@@ -80,10 +80,15 @@ impl Server {
             settings.limits.clone(),
             Arc::clone(&metrics.grpc),
         );
-        let api = Api::new(consensus, services, settings, metrics.clone());
         Self {
             access,
-            router: http::router(api, etcd.router(), hosts),
+            router: http::router(
+                consensus,
+                services,
+                settings,
+                metrics.clone(),
+                etcd.router(),
+            ),
             certificate,
             metrics,
             max_connections,

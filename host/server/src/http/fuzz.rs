@@ -14,15 +14,15 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
-use super::activation::{activate_request, rollback_start};
-use super::events::{key_range, starting_point};
-use super::health::Probe;
-use super::keys::Key;
-use super::layers::{Gate, pass};
-use super::lists;
-use super::members::{node_id, raft_addr, transfer_target};
-use super::modules::module_id;
-use super::parameters::Parameters;
+use super::cluster::health::Probe;
+use super::cluster::members::{node_id, raft_addr, transfer_target};
+use super::common::parameters::Parameters;
+use super::gate::{Gate, pass};
+use super::services::activation::{activate_request, rollback_start};
+use super::services::events::{key_range, starting_point};
+use super::services::modules::module_id;
+use super::store::keys::Key;
+use super::store::lists;
 use crate::request::Problem;
 use rkv_raft::Check;
 use rkv_types::NodeInfo;
@@ -53,8 +53,10 @@ fn parse_query(parameters: &Parameters) {
     let headers = HeaderMap::new();
     let problems = [
         lists::range(parameters).err(),
-        super::browse::Form::of(parameters).err(),
-        parameters.values_or(super::json::Values::None).err(),
+        super::store::browse::Form::of(parameters).err(),
+        parameters
+            .values_or(super::common::json::Values::None)
+            .err(),
         key_range(parameters).err(),
         parameters.ttl().err(),
         parameters.number("lease").err(),

@@ -8,22 +8,20 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::Api;
-use super::browse::WITHIN;
-use super::modules::MAX_REPLAYED_COMMANDS;
-use super::route::Route;
-use super::routes::routes;
-use super::users::right_names;
-use crate::request::Action;
+use super::cluster::users::right_names;
+use super::common::Api;
+use super::common::problem_schema::{problem, remedy};
+use super::common::route::{Route, RouteTable};
+use super::services::modules::MAX_REPLAYED_COMMANDS;
+use super::store::browse::WITHIN;
 
 pub(super) async fn describe(api: Api) -> impl IntoResponse {
-    let document = || Bytes::from(document().to_string());
+    let document = || Bytes::from(document(&api.routes).to_string());
     let document = api.description.get_or_init(document).clone();
     ([(header::CONTENT_TYPE, "application/json")], document)
 }
 
-fn document() -> Value {
-    let (_, table) = routes();
+fn document(table: &RouteTable) -> Value {
     let mut paths: BTreeMap<&str, BTreeMap<String, Value>> = BTreeMap::new();
     for route in table.iter() {
         let method = route.method.as_str().to_ascii_lowercase();
@@ -219,61 +217,19 @@ fn answers(route: &Route) -> Value {
     }
 }
 
-pub(super) fn problem() -> Value {
-    let text = json!({ "type": "string" });
-    json!({
-        "type": "object",
-        "required": ["type", "title", "status", "detail", "code", "retryable"],
-        "properties": {
-            "type": text,
-            "title": text,
-            "status": { "type": "integer" },
-            "detail": text,
-            "code": text,
-            "retryable": { "type": "boolean" },
-            "outcome": { "type": "string", "enum": ["not_applied", "unknown", "applied"] },
-            "leader": text,
-            "limit": { "type": "integer" },
-            "retry_after": { "type": "integer" },
-            "revision": { "type": "integer" },
-            "failure": {
-                "type": "object",
-                "properties": { "code": { "type": "integer" }, "message": text },
-            },
-            "data": {},
-            "dry_run": { "type": "object" },
-            "remedy": remedy(),
-            "request_id": text,
-        },
-    })
-}
-
-fn remedy() -> Value {
-    // Not an `enum`: generated clients must accept the actions of later versions.
-    let action = json!({ "type": "string", "x-extensible-enum": Action::ALL });
-    json!({
-        "type": "object",
-        "required": ["reason", "actions"],
-        "properties": {
-            "reason": { "type": "string" },
-            "actions": { "type": "array", "minItems": 1, "items": action },
-        },
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn every_route_is_described() {
-        let document = document();
+        let (_, table) = crate::http::routes::routes();
+        let document = document(&table);
         let put = &document["paths"]["/keys/{key}"]["put"];
         assert_eq!(put["summary"], "Sets a key if a condition holds");
         let names: Vec<_> = put["parameters"].as_array().unwrap().iter().collect();
         let names: Vec<_> = names.iter().map(|parameter| &parameter["name"]).collect();
         assert_eq!(names, ["ttl", "lease", "key", "If-Match", "If-None-Match"]);
-        let (_, table) = routes();
         for route in table.iter() {
             let method = route.method.as_str().to_ascii_lowercase();
             let summary = &document["paths"][route.path][method]["summary"];

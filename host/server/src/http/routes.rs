@@ -1,36 +1,27 @@
-//! Every REST route. To add one, add a line to [`routes()`] and to `tests/api/routes.txt`.
+//! Every REST route. To add one, add a line here and to `tests/api/routes.txt`.
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodFilter};
 
-use super::route::{Names, Route, RouteTable};
-use super::{
-    Api, activation, backup, certificates, commands, console, end_users, events, functions, health,
-    history, join, keys, leases, lists, live, machines, members, metrics, modules, openapi,
-    operator, previous, rows, socket, state, status, tables, txn, users, whoami,
+use super::cluster::{
+    backup, certificates, console, end_users, health, join, members, metrics, status, users, whoami,
 };
+use super::common::Api;
+use super::common::route::{Names, Route, RouteTable, nothing_at, routed};
+use super::openapi;
+use super::services::{
+    activation, commands, events, functions, live, machines, modules, operator, previous, rows,
+    socket, state, tables,
+};
+use super::store::{history, keys, leases, lists, txn};
 use crate::access::Needs;
-use crate::request::{Problem, body, wrong_method};
+use crate::request::{body, wrong_method};
 use rkv_auth::Right;
-
-/// Routes whose last parameter may contain slashes: the documented path, and the router's wildcard path. Clients cannot
-/// rely on `%2F`, because proxies decode or reject it.
-const SLASHED: [(&str, &str); 3] = [
-    ("/console/{file}", "/console/{*file}"),
-    ("/keys/{key}", "/keys/{*key}"),
-    ("/key/{key}", "/key/{*key}"),
-];
-
-/// Converts a router path to the documented path, which the route table and the metrics use.
-pub(super) fn documented(path: &str) -> &str {
-    let route = SLASHED.iter().find(|(_, slashed)| *slashed == path);
-    route.map_or(path, |(documented, _)| documented)
-}
 
 /// Builds the router and the route table together.
 #[derive(Default)]
@@ -42,10 +33,7 @@ struct Routes {
 impl Routes {
     fn on<H: Handler<T, Api>, T: 'static>(mut self, route: Route, handler: H) -> Self {
         let filter = MethodFilter::try_from(route.method.clone()).expect("a standard method");
-        let path = SLASHED
-            .iter()
-            .find(|(documented, _)| *documented == route.path);
-        let path = path.map_or(route.path, |(_, path)| path);
+        let path = routed(route.path);
         self.router = self.router.route(path, routing::on(filter, handler));
         self.table.add(route);
         self
@@ -62,11 +50,62 @@ const MEMBERS: Needs = Needs::Right(Right::Members);
 const MODULES: Needs = Needs::Right(Right::Modules);
 const ROOT: Needs = Needs::Root;
 
+const LIST: Names = &[
+    "prefix",
+    "after",
+    "limit",
+    "values",
+    "revision",
+    "watch",
+    "consistency",
+    "key",
+    "delimiter",
+    "search",
+    "in",
+    "count",
+    "preview",
+];
+const CHANGES: Names = &["key", "before", "limit", "preview", "consistency"];
+const READ: Names = &["after", "wait", "watch", "consistency"];
+const ACTIVATE: Names = &[
+    "module",
+    "expect",
+    "state",
+    "from",
+    "memory_mb",
+    "quota_mb",
+    "fuel",
+    "force",
+    "confirm",
+    "check",
+];
+const ROLLBACK: Names = &["state", "expect", "force", "confirm"];
+const ROWS: Names = &[
+    "tags",
+    "prefix",
+    "after",
+    "limit",
+    "index",
+    "where",
+    "count",
+    "consistency",
+];
+const ADD: Names = &["module", "memory_mb", "quota_mb", "fuel", "force"];
+const PAIRS: Names = &[
+    "prefix",
+    "after",
+    "limit",
+    "values",
+    "preview",
+    "consistency",
+];
+const RANGE: Names = &["key", "prefix", "access"];
+
 /// Each line is `METHOD "path" RIGHT, query parameters => handler, options: "summary";`. The options are methods of
 /// [`Route`], such as `by_leader`. `GET` also serves `HEAD`.
 macro_rules! routes {
-    ($($method:ident $path:literal $needs:ident, $parameters:expr => $handler:path $(, $special:ident)*: $summary:literal;)+) => {
-        Routes::default()$(.on(
+    ($routes:ident: $($method:ident $path:literal $needs:ident, $parameters:expr => $handler:path $(, $special:ident)*: $summary:literal;)+) => {
+        $routes$(.on(
             Route::new(Method::$method, $path, $needs, $summary, $parameters)$(.$special())*,
             $handler,
         ))+
@@ -74,57 +113,19 @@ macro_rules! routes {
 }
 
 pub(super) fn routes() -> (Router<Api>, RouteTable) {
-    const LIST: Names = &[
-        "prefix",
-        "after",
-        "limit",
-        "values",
-        "revision",
-        "watch",
-        "consistency",
-        "key",
-        "delimiter",
-        "search",
-        "in",
-        "count",
-        "preview",
-    ];
-    const CHANGES: Names = &["key", "before", "limit", "preview", "consistency"];
-    const READ: Names = &["after", "wait", "watch", "consistency"];
-    const ACTIVATE: Names = &[
-        "module",
-        "expect",
-        "state",
-        "from",
-        "memory_mb",
-        "quota_mb",
-        "fuel",
-        "force",
-        "confirm",
-        "check",
-    ];
-    const ROLLBACK: Names = &["state", "expect", "force", "confirm"];
-    const ROWS: Names = &[
-        "tags",
-        "prefix",
-        "after",
-        "limit",
-        "index",
-        "where",
-        "count",
-        "consistency",
-    ];
-    const ADD: Names = &["module", "memory_mb", "quota_mb", "fuel", "force"];
-    const PAIRS: Names = &[
-        "prefix",
-        "after",
-        "limit",
-        "values",
-        "preview",
-        "consistency",
-    ];
-    const RANGE: Names = &["key", "prefix", "access"];
-    let routes = routes! {
+    let groups = [of_keys, of_services, of_machines, of_access, of_cluster];
+    let routes = groups
+        .iter()
+        .fold(Routes::default(), |routes, add| add(routes));
+    let router = routes
+        .router
+        .fallback(no_such_route)
+        .method_not_allowed_fallback(wrong_method);
+    (router, routes.table)
+}
+
+fn of_keys(routes: Routes) -> Routes {
+    routes! { routes:
         GET "/keys" KEYS, LIST => lists::list: "Lists keys or folders, with values on request; or searches, counts or watches them";
         POST "/keys" KEYS, &[] => keys::write_all: "Sets several keys, all or none";
         GET "/keys/{key}" KEYS, READ => keys::read: "Reads a key, waits until it changes, or watches it";
@@ -145,13 +146,35 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         GET "/history/changes" KEYS, CHANGES => history::changes: "Lists the versions and deletions of a key, newest first";
         PUT "/history" ROOT, &["max_changes", "max_bytes"] => history::limit: "Sets how much history is kept";
         POST "/history/compact" ROOT, &["revision"] => history::compact: "Forgets the history before a revision";
-        POST "/nodes/{id}" MEMBERS, &["addr"] => members::add, by_leader: "Adds a node, or makes it a voter";
-        DELETE "/nodes/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
-        POST "/node/{id}" MEMBERS, &["addr"] => members::add, by_leader: "Adds a node, or makes it a voter";
-        DELETE "/node/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
-        DELETE "/join/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
-        POST "/leader" MEMBERS, &["id"] => members::transfer_leadership, by_leader: "Transfers leadership";
-        POST "/upgrade" ROOT, &[] => members::finish_upgrade, by_leader: "Finishes an upgrade: older versions cannot be members any more";
+    }
+}
+
+fn of_services(routes: Routes) -> Routes {
+    routes! { routes:
+        POST "/machines/{machine}/commands/{name}" FUNCTION, &[] => functions::command: "Runs a command of a state machine with tables";
+        POST "/machines/{machine}/queries/{name}" FUNCTION, &["consistency", "watch"] => functions::query: "Runs a query of a state machine with tables, once or after each change";
+        GET "/machines/{machine}/live" FUNCTION, &[] => socket::open, socket: "Carries live queries of a service on a WebSocket";
+        GET "/machines/{machine}/changes" ROOT, &[] => live::changes: "Streams the log index of a service whenever its state changes";
+        GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
+        GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
+        GET "/machines/{machine}/tables/{name}" ROOT, ROWS => rows::list: "Lists the rows of a table";
+        PUT "/machines/{machine}/tables/{name}" ROOT, &["version", "import"] => operator::put: "Adds or replaces rows of a table";
+        DELETE "/machines/{machine}/tables/{name}" ROOT, &["key", "tag"] => operator::delete: "Deletes a row of a table";
+        POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check: "Checks rows without writing them";
+        GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
+        POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
+        GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
+        POST "/machines/{machine}/import" ROOT, &["table", "replace", "source"] => operator::begin_import: "Pauses the timers of a service for an import, and can empty its tables";
+        GET "/machines/{machine}/import/check" ROOT, &["table"] => operator::check_replacement: "Checks whether an import may replace these tables of a service together";
+        DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import: "Ends one import";
+        POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends any import, and runs failed timers and jobs again";
+        PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force", "import"] => operator::set_counter: "Sets a counter of a service";
+        GET "/machines/{machine}/stats" ROOT, &[] => operator::stats: "Returns the calls, refusals, time and fuel of each function of a service";
+    }
+}
+
+fn of_machines(routes: Routes) -> Routes {
+    routes! { routes:
         GET "/fsm" USER, &[] => modules::overview: "Shows the active module and earlier ones";
         POST "/fsm/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to the module";
         POST "/fsm/query" KEYS, &["consistency"] => commands::query: "Sends a query to the module";
@@ -176,25 +199,6 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
-        POST "/machines/{machine}/commands/{name}" FUNCTION, &[] => functions::command: "Runs a command of a state machine with tables";
-        POST "/machines/{machine}/queries/{name}" FUNCTION, &["consistency", "watch"] => functions::query: "Runs a query of a state machine with tables, once or after each change";
-        GET "/machines/{machine}/live" FUNCTION, &[] => socket::open, socket: "Carries live queries of a service on a WebSocket";
-        GET "/machines/{machine}/changes" ROOT, &[] => live::changes: "Streams the log index of a service whenever its state changes";
-        GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
-        GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
-        GET "/machines/{machine}/tables/{name}" ROOT, ROWS => rows::list: "Lists the rows of a table";
-        PUT "/machines/{machine}/tables/{name}" ROOT, &["version", "import"] => operator::put: "Adds or replaces rows of a table";
-        DELETE "/machines/{machine}/tables/{name}" ROOT, &["key", "tag"] => operator::delete: "Deletes a row of a table";
-        POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check: "Checks rows without writing them";
-        GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
-        POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
-        GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
-        POST "/machines/{machine}/import" ROOT, &["table", "replace", "source"] => operator::begin_import: "Pauses the timers of a service for an import, and can empty its tables";
-        GET "/machines/{machine}/import/check" ROOT, &["table"] => operator::check_replacement: "Checks whether an import may replace these tables of a service together";
-        DELETE "/machines/{machine}/import" ROOT, &["import"] => operator::end_import: "Ends one import";
-        POST "/machines/{machine}/retry" ROOT, &[] => operator::retry: "Ends any import, and runs failed timers and jobs again";
-        PUT "/machines/{machine}/counter" ROOT, &["table", "last", "force", "import"] => operator::set_counter: "Sets a counter of a service";
-        GET "/machines/{machine}/stats" ROOT, &[] => operator::stats: "Returns the calls, refusals, time and fuel of each function of a service";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
         POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
         GET "/machines/{machine}/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state of a state machine would discard";
@@ -203,16 +207,11 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         DELETE "/machines/{machine}/previous" MODULES, &["force"] => previous::discard, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
         POST "/machines/{machine}/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module of a state machine";
-        GET "/health" NOTHING, &["serializable", "exclude"] => status::health: "Tells whether the node works";
-        GET "/servers" USER, &[] => status::servers, by_member: "Lists the members";
-        GET "/stats" USER, &["scope"] => status::stats: "Returns figures of the node or of all members";
-        GET "/state" NOTHING, &[] => status::state: "Returns the role of the node";
-        GET "/livez" NOTHING, &["verbose", "exclude"] => health::live: "Tells whether a restart would help";
-        GET "/readyz" NOTHING, &["verbose", "exclude"] => health::ready: "Tells whether the node can serve requests";
-        GET "/livez/{check}" NOTHING, &["verbose"] => health::live_check: "Answers one check of /livez";
-        GET "/readyz/{check}" NOTHING, &["verbose"] => health::ready_check: "Answers one check of /readyz";
-        GET "/metrics" USER, &[] => metrics::scrape: "Returns metrics for Prometheus";
-        GET "/backup" ROOT, &["consistency", "kept"] => backup::backup: "Returns a new backup of the cluster, or one that the node has kept";
+    }
+}
+
+fn of_access(routes: Routes) -> Routes {
+    routes! { routes:
         POST "/login" NOTHING, &[] => users::log_in: "Returns a token for a user and its password";
         GET "/whoami" USER, &[] => whoami::whoami, by_member: "Tells who the caller is, and what it may do";
         GET "/auth" NOTHING, &[] => users::status, by_member: "Tells whether requests need rights";
@@ -247,17 +246,34 @@ pub(super) fn routes() -> (Router<Api>, RouteTable) {
         POST "/ca/finish" ROOT, &[] => certificates::finish, by_leader: "Ends the trust in the old authorities";
         POST "/invitations" MEMBERS, &[] => join::invite: "Invites a node into a cluster with certificates";
         POST "/join" NOTHING, &[] => join::accept: "Gives a node that was invited what it needs to join";
+    }
+}
+
+fn of_cluster(routes: Routes) -> Routes {
+    routes! { routes:
+        POST "/nodes/{id}" MEMBERS, &["addr"] => members::add, by_leader: "Adds a node, or makes it a voter";
+        DELETE "/nodes/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
+        POST "/node/{id}" MEMBERS, &["addr"] => members::add, by_leader: "Adds a node, or makes it a voter";
+        DELETE "/node/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
+        DELETE "/join/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader: "Removes a node";
+        POST "/leader" MEMBERS, &["id"] => members::transfer_leadership, by_leader: "Transfers leadership";
+        POST "/upgrade" ROOT, &[] => members::finish_upgrade, by_leader: "Finishes an upgrade: older versions cannot be members any more";
+        GET "/health" NOTHING, &["serializable", "exclude"] => status::health: "Tells whether the node works";
+        GET "/servers" USER, &[] => status::servers, by_member: "Lists the members";
+        GET "/stats" USER, &["scope"] => status::stats: "Returns figures of the node or of all members";
+        GET "/state" NOTHING, &[] => status::state: "Returns the role of the node";
+        GET "/livez" NOTHING, &["verbose", "exclude"] => health::live: "Tells whether a restart would help";
+        GET "/readyz" NOTHING, &["verbose", "exclude"] => health::ready: "Tells whether the node can serve requests";
+        GET "/livez/{check}" NOTHING, &["verbose"] => health::live_check: "Answers one check of /livez";
+        GET "/readyz/{check}" NOTHING, &["verbose"] => health::ready_check: "Answers one check of /readyz";
+        GET "/metrics" USER, &[] => metrics::scrape: "Returns metrics for Prometheus";
+        GET "/backup" ROOT, &["consistency", "kept"] => backup::backup: "Returns a new backup of the cluster, or one that the node has kept";
         GET "/" NOTHING, &[] => console::welcome: "Tells what this is, and leads a browser to the console";
         GET "/console" NOTHING, &[] => console::add_slash: "Leads to the console";
         GET "/console/" NOTHING, &[] => console::page: "Returns the page of the console";
         GET "/console/{file}" NOTHING, &[] => console::file: "Returns a file of the console";
         GET "/openapi.json" NOTHING, &[] => openapi::describe: "Returns this description of the API";
-    };
-    let router = routes
-        .router
-        .fallback(no_such_route)
-        .method_not_allowed_fallback(wrong_method);
-    (router, routes.table)
+    }
 }
 
 async fn no_such_route(request: Request) -> Response {
@@ -270,11 +286,6 @@ async fn no_such_route(request: Request) -> Response {
         return tonic::Status::unimplemented(problem.detail()).into_http::<Body>();
     }
     problem.into_response()
-}
-
-pub(super) fn nothing_at(path: &str) -> Problem {
-    let detail = format!("there is nothing at {path}");
-    Problem::new(StatusCode::NOT_FOUND, "no_such_route", "Not found", detail)
 }
 
 #[cfg(test)]

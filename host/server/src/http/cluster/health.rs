@@ -1,0 +1,212 @@
+//! `/livez` and `/readyz`: whether to restart a node, and whether to send it requests.
+//!
+//! Responses are plain text, as in etcd and Kubernetes, instead of problem documents.
+
+use std::fmt::Write as _;
+
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+
+use super::etcd_health;
+use crate::http::common::Api;
+use crate::http::common::parameters::Parameters;
+use crate::request::Problem;
+use rkv_raft::Check;
+
+pub(crate) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+    if api.admin.has_etcd_health() {
+        return etcd_health::probe(&api, etcd_health::LIVE, &parameters).await;
+    }
+    let probe = Probe::parse(Check::LIVE, &parameters)?;
+    Ok(probe.answer("livez", |check| api.admin.check(check)))
+}
+
+pub(crate) async fn ready(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+    if api.admin.has_etcd_health() {
+        return etcd_health::probe(&api, etcd_health::READY, &parameters).await;
+    }
+    let mut probe = Probe::parse(Check::READY, &parameters)?;
+    probe.warnings = api.admin.warnings();
+    if probe.verbose {
+        probe.warnings.extend(api.consensus.status.stalls());
+        probe.warnings.extend(api.report.warnings());
+    }
+    Ok(probe.answer("readyz", |check| api.admin.check(check)))
+}
+
+pub(crate) async fn live_check(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    if let Some(group) = etcd_health::named(&api, etcd_health::LIVE, &name) {
+        return etcd_health::probe(&api, &[group], &parameters).await;
+    }
+    let probe = Probe::one(Check::LIVE, &name)?;
+    Ok(probe.answer("livez", |check| api.admin.check(check)))
+}
+
+pub(crate) async fn ready_check(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    if let Some(group) = etcd_health::named(&api, etcd_health::READY, &name) {
+        return etcd_health::probe(&api, &[group], &parameters).await;
+    }
+    let probe = Probe::one(Check::READY, &name)?;
+    Ok(probe.answer("readyz", |check| api.admin.check(check)))
+}
+
+/// The checks that a client asks for.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    checks: &'static [Check],
+    excluded: Vec<Check>,
+    verbose: bool,
+    /// Problems that do not stop the node from serving.
+    warnings: Vec<String>,
+}
+
+impl Probe {
+    pub(crate) fn parse(
+        checks: &'static [Check],
+        parameters: &Parameters,
+    ) -> Result<Self, Problem> {
+        // Unknown names are ignored, as etcd and Kubernetes do: the checks differ between versions.
+        let excluded = parameters.texts("exclude")?;
+        let is_excluded = |check: &Check| excluded.iter().any(|name| name == check.name());
+        Ok(Self {
+            checks,
+            excluded: checks.iter().copied().filter(is_excluded).collect(),
+            verbose: parameters.bytes("verbose").is_some(),
+            warnings: Vec::new(),
+        })
+    }
+
+    /// The check that the path names.
+    fn one(checks: &'static [Check], name: &str) -> Result<Self, Problem> {
+        let found = checks.iter().position(|check| check.name() == name);
+        let Some(position) = found else {
+            let names: Vec<&str> = checks.iter().map(|check| check.name()).collect();
+            let detail = format!("there is no check `{name}` here, only {}", names.join(", "));
+            let status = StatusCode::NOT_FOUND;
+            return Err(Problem::new(
+                status,
+                "no_such_check",
+                "No such check",
+                detail,
+            ));
+        };
+        Ok(Self {
+            checks: &checks[position..=position],
+            excluded: Vec::new(),
+            verbose: true,
+            warnings: Vec::new(),
+        })
+    }
+
+    /// Lists the failed checks, and with `verbose` the passed ones too.
+    fn answer(&self, probe: &str, check: impl Fn(Check) -> Result<(), String>) -> Response {
+        let mut lines = String::new();
+        let mut failed = false;
+        for &one in self.checks {
+            let name = one.name();
+            let line = if self.excluded.contains(&one) {
+                Ok(format!("[+]{name} excluded: ok"))
+            } else {
+                match check(one) {
+                    Ok(()) => Ok(format!("[+]{name} ok")),
+                    Err(reason) => Err(format!("[-]{name} failed: {reason}")),
+                }
+            };
+            failed |= line.is_err();
+            if let Some(line) = line.map_or_else(Some, |passed| self.verbose.then_some(passed)) {
+                // Writing to a string does not fail.
+                let _ = writeln!(lines, "{line}");
+            }
+        }
+        for warning in &self.warnings {
+            let _ = writeln!(lines, "[!]{warning}");
+        }
+        let (status, summary) = if failed {
+            let summary = format!("{probe} check failed");
+            (StatusCode::SERVICE_UNAVAILABLE, summary)
+        } else {
+            (StatusCode::OK, "ok".to_owned())
+        };
+        (status, format!("{lines}{summary}\n")).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use futures::FutureExt;
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    fn ask(query: &str, failing: Check) -> (StatusCode, String) {
+        let probe = Probe::parse(Check::READY, &Parameters::new(Some(query))).unwrap();
+        let check = |check| match check {
+            check if check == failing => Err("why".to_owned()),
+            _ => Ok(()),
+        };
+        let response: Response<Body> = probe.answer("readyz", check);
+        let status = response.status();
+        let body = response.into_body().collect().now_or_never();
+        let body = body.unwrap().unwrap().to_bytes();
+        (status, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    #[test]
+    fn a_check_that_fails_is_named() {
+        let (status, text) = ask("", Check::Quorum);
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(text, "[-]quorum failed: why\nreadyz check failed\n");
+        let (_, text) = ask("verbose", Check::Quorum);
+        assert!(text.starts_with("[+]running ok\n"), "{text}");
+        assert!(text.contains("\n[-]quorum failed: why\n"), "{text}");
+        assert_eq!(text.lines().count(), Check::READY.len() + 1);
+    }
+
+    #[test]
+    fn a_warning_is_shown_by_a_node_that_is_ready() {
+        let mut probe = Probe::parse(Check::READY, &Parameters::new(None)).unwrap();
+        probe.warnings.push("timers: why".to_owned());
+        let response = probe.answer("readyz", |_| Ok(()));
+        assert_eq!(response.status(), StatusCode::OK);
+        let body = response.into_body().collect().now_or_never();
+        assert_eq!(body.unwrap().unwrap().to_bytes(), "[!]timers: why\nok\n");
+    }
+
+    #[test]
+    fn an_excluded_check_does_not_count() {
+        let excluded = "exclude=leader&exclude=quorum";
+        let answer = (StatusCode::OK, "ok\n".to_owned());
+        assert_eq!(ask(excluded, Check::Quorum), answer);
+        let (status, _) = ask(excluded, Check::Disk);
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        let (_, text) = ask("exclude=quorum&verbose", Check::Quorum);
+        assert!(text.contains("[+]quorum excluded: ok\n"), "{text}");
+    }
+
+    #[test]
+    fn unknown_names_exclude_nothing() {
+        let (status, _) = ask("exclude=auth&exclude=", Check::Disk);
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(
+            ask("exclude=auth&exclude=disk", Check::Disk).0,
+            StatusCode::OK
+        );
+    }
+
+    #[test]
+    fn a_path_names_one_check() {
+        let probe = Probe::one(Check::READY, "disk").unwrap();
+        assert_eq!(probe.checks, [Check::Disk]);
+        assert!(Probe::one(Check::LIVE, "disk").is_err());
+    }
+}

@@ -1,0 +1,14 @@
+//! The handlers for operating a cluster: members, health, access and the console.
+
+pub(super) mod backup;
+pub(super) mod certificates;
+pub(super) mod console;
+pub(super) mod end_users;
+mod etcd_health;
+pub(super) mod health;
+pub(super) mod join;
+pub(super) mod members;
+pub(super) mod metrics;
+pub(super) mod status;
+pub(super) mod users;
+pub(super) mod whoami;

@@ -1,0 +1,449 @@
+//! `/login`, `/auth`, `/users`, `/roles` and `/tokens`. Passwords are sent in the body, because URLs end up in logs.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Path;
+use rkv_auth::{
+    Acting, Auth, DEFAULT_PREFIX, Kind, NewUser, Permission, RoleOfUser, RolePermission, RoleRight,
+    Token, TokenOf,
+};
+use rkv_kv_api::prefix_end;
+use rkv_types::clock;
+use serde::{Deserialize, Serialize};
+
+use super::end_users::prefix;
+use crate::access::{LOGIN_MS, RIGHTS};
+use crate::http::common::Api;
+use crate::http::common::options::Forwarded;
+use crate::http::common::parameters::Parameters;
+use crate::http::common::target::machine_name;
+use crate::request::Problem;
+
+/// The longest password in bytes.
+const MAX_PASSWORD_BYTES: usize = 1 << 10;
+
+/// The right to act for end users. It is always for one machine, so it is no [`rkv_auth::Right`].
+const ACT: &str = "act";
+
+pub(crate) fn right_names() -> Vec<&'static str> {
+    RIGHTS.iter().map(|it| it.0).chain([ACT]).collect()
+}
+
+/// The names of the kinds of key access in the API, indexed by `Permission::kind`.
+const ACCESS: [&str; 3] = ["read", "write", "readwrite"];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Login {
+    user: String,
+    password: String,
+}
+
+#[derive(Serialize)]
+pub(crate) struct NewToken {
+    token: String,
+    /// In seconds. `None` for a token that never expires.
+    expires_in: Option<u64>,
+}
+
+pub(crate) async fn log_in(
+    api: Api,
+    Forwarded(command): Forwarded,
+    body: Body,
+) -> Result<Json<NewToken>, Problem> {
+    let body = api
+        .bodies
+        .read(body, "the login", MAX_PASSWORD_BYTES)
+        .await?;
+    let login: Login = serde_json::from_slice(&body.bytes).map_err(|error| {
+        Problem::bad_request(format!(
+            "a login is {{\"user\": \"...\", \"password\": \"...\"}}: {error}"
+        ))
+    })?;
+    let token = api.access.log_in(login.user, login.password, command);
+    Ok(Json(NewToken {
+        token: token.await?,
+        expires_in: Some(LOGIN_MS / 1_000),
+    }))
+}
+
+#[derive(Serialize)]
+pub(crate) struct Status {
+    enabled: bool,
+    revision: u64,
+    /// Whether authentication can never be turned off.
+    permanent: bool,
+}
+
+pub(crate) async fn status(api: Api) -> Json<Status> {
+    let auth = api.access.auth();
+    Json(Status {
+        enabled: auth.enabled,
+        revision: auth.revision(),
+        permanent: auth.is_permanent,
+    })
+}
+
+pub(crate) async fn enable(
+    api: Api,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let kind = match parameters.text("enabled")?.as_deref() {
+        Some("true") => Kind::Enable(false),
+        Some("false") => Kind::Disable(true),
+        _ => return Err(Problem::bad_request("either enabled=true or enabled=false")),
+    };
+    Ok(api.access.change(kind, command).await?)
+}
+
+#[derive(Serialize)]
+pub(crate) struct User {
+    name: String,
+    roles: Vec<String>,
+    has_password: bool,
+}
+
+pub(crate) async fn list(api: Api) -> Json<Vec<User>> {
+    let auth = api.access.current().await;
+    let user = |(name, user): (&String, &rkv_auth::User)| User {
+        name: name.clone(),
+        roles: user.roles.clone(),
+        has_password: user.password.is_some(),
+    };
+    Json(auth.users.iter().map(user).collect())
+}
+
+/// Hashes the password in the body. An empty body means that the user has no password.
+async fn password(api: &Api, body: Body) -> Result<Option<String>, Problem> {
+    let body = api.bodies.read(body, "the password", MAX_PASSWORD_BYTES);
+    let body = body.await?;
+    let text = String::from_utf8(body.bytes.to_vec());
+    let text = text.map_err(|_| Problem::bad_request("a password is UTF-8"))?;
+    // Strip the newline that `echo` and editors append.
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Ok(None),
+        text => Ok(Some(api.access.hash(text.to_owned()).await?)),
+    }
+}
+
+pub(crate) async fn add(
+    api: Api,
+    Path(name): Path<String>,
+    Forwarded(command): Forwarded,
+    body: Body,
+) -> Result<(), Problem> {
+    let password = password(&api, body).await?;
+    Ok(api.access.add_user(name, password, command).await?)
+}
+
+pub(crate) async fn set_password(
+    api: Api,
+    Path(name): Path<String>,
+    Forwarded(command): Forwarded,
+    body: Body,
+) -> Result<(), Problem> {
+    let password = password(&api, body).await?;
+    let set = Kind::SetPassword(NewUser::new(name, password));
+    Ok(api.access.change(set, command).await?)
+}
+
+pub(crate) async fn delete(
+    api: Api,
+    Path(name): Path<String>,
+    Forwarded(command): Forwarded,
+) -> Result<(), Problem> {
+    Ok(api.access.change(Kind::DeleteUser(name), command).await?)
+}
+
+pub(crate) async fn grant_role(
+    api: Api,
+    Path((user, role)): Path<(String, String)>,
+    Forwarded(command): Forwarded,
+) -> Result<(), Problem> {
+    let grant = Kind::GrantRole(RoleOfUser { user, role });
+    Ok(api.access.change(grant, command).await?)
+}
+
+pub(crate) async fn revoke_role(
+    api: Api,
+    Path((user, role)): Path<(String, String)>,
+    Forwarded(command): Forwarded,
+) -> Result<(), Problem> {
+    let revoke = Kind::RevokeRole(RoleOfUser { user, role });
+    Ok(api.access.change(revoke, command).await?)
+}
+
+#[derive(Serialize)]
+pub(crate) struct Role {
+    name: String,
+    keys: Vec<Range>,
+    rights: Vec<&'static str>,
+    /// The machines that the role may call without the right `call`.
+    machines: Vec<String>,
+    /// Single commands and queries, as `machine/name`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    commands: Vec<String>,
+    /// The machines in which the role may act for end users, each with its prefix.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    acts: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+struct Range {
+    access: &'static str,
+    key: String,
+    /// In etcd's notation: empty for a single key.
+    range_end: String,
+}
+
+pub(crate) fn access_of(permission: &Permission) -> &'static str {
+    let kind = usize::try_from(permission.kind).ok();
+    kind.and_then(|kind| ACCESS.get(kind).copied())
+        .unwrap_or_default()
+}
+
+impl From<&Permission> for Range {
+    fn from(permission: &Permission) -> Self {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Self {
+            access: access_of(permission),
+            key: text(&permission.key),
+            range_end: text(&permission.range_end),
+        }
+    }
+}
+
+pub(crate) async fn roles(api: Api) -> Json<Vec<Role>> {
+    let auth = api.access.current().await;
+    let role = |(name, role): (&String, &rkv_auth::Role)| Role {
+        name: name.clone(),
+        keys: role.permissions.iter().map(Into::into).collect(),
+        rights: RIGHTS
+            .into_iter()
+            .filter(|(_, right)| role.rights.contains(&i32::from(*right)))
+            .map(|(name, _)| name)
+            .collect(),
+        machines: role.machines.clone(),
+        commands: role.commands.clone(),
+        acts: role.acts.clone(),
+    };
+    Json(auth.roles.iter().map(role).collect())
+}
+
+pub(crate) async fn add_role(
+    api: Api,
+    Path(name): Path<String>,
+    Forwarded(command): Forwarded,
+) -> Result<(), Problem> {
+    Ok(api.access.change(Kind::AddRole(name), command).await?)
+}
+
+pub(crate) async fn delete_role(
+    api: Api,
+    Path(name): Path<String>,
+    Forwarded(command): Forwarded,
+) -> Result<(), Problem> {
+    Ok(api.access.change(Kind::DeleteRole(name), command).await?)
+}
+
+fn permission(parameters: &Parameters) -> Result<Permission, Problem> {
+    let access = parameters.text("access")?;
+    let access = access.as_deref().unwrap_or("readwrite");
+    let kind = ACCESS.iter().position(|known| *known == access);
+    let kind = kind.ok_or_else(|| {
+        let known = ACCESS.join(", ");
+        Problem::bad_request(format!("`{access}` is not an access: {known}"))
+    })?;
+    let (key, range_end) = match (parameters.bytes("key"), parameters.bytes("prefix")) {
+        (Some(key), None) => (key, Vec::new()),
+        // All keys.
+        (None, Some(prefix)) if prefix.is_empty() => (vec![0], vec![0]),
+        (None, Some(prefix)) => (prefix.clone(), prefix_end(&prefix)),
+        _ => return Err(Problem::bad_request("either key= or prefix=")),
+    };
+    Ok(Permission {
+        kind: i32::try_from(kind).unwrap_or_default(),
+        key,
+        range_end,
+    })
+}
+
+pub(crate) async fn grant(
+    api: Api,
+    Path(role): Path<String>,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let permission = Some(permission(&parameters)?);
+    let grant = Kind::Grant(RolePermission { role, permission });
+    Ok(api.access.change(grant, command).await?)
+}
+
+pub(crate) async fn revoke(
+    api: Api,
+    Path(role): Path<String>,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let permission = Some(permission(&parameters)?);
+    let revoke = Kind::Revoke(RolePermission { role, permission });
+    Ok(api.access.change(revoke, command).await?)
+}
+
+fn acting(role: String, parameters: &Parameters) -> Result<Acting, Problem> {
+    let (Some(machine), None) = (parameters.text("machine")?, parameters.bytes("only")) else {
+        return Err(Problem::bad_request(
+            "the right `act` needs a machine, and takes no `only`",
+        ));
+    };
+    let given = parameters.text("prefix")?;
+    Ok(Acting {
+        role,
+        machine: machine_name(&machine)?.to_string(),
+        prefix: prefix(given.unwrap_or_else(|| DEFAULT_PREFIX.to_owned()))?,
+    })
+}
+
+fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight, Problem> {
+    if parameters.bytes("prefix").is_some() {
+        return Err(Problem::bad_request("only the right `act` has a prefix"));
+    }
+    let machine = match parameters.text("machine")? {
+        Some(_) if name != "call" => {
+            return Err(Problem::bad_request(
+                "only the rights `call` and `act` are for one state machine",
+            ));
+        }
+        Some(machine) => Some(machine_name(&machine)?.to_string()),
+        None => None,
+    };
+    let lists = parameters.texts("only")?;
+    let only: Vec<String> = lists
+        .iter()
+        .flat_map(|it| it.split(','))
+        .map(Into::into)
+        .collect();
+    if let Some(wrong) = only.iter().find(|it| !rkv_schema::is_name(it)) {
+        return Err(Problem::bad_request(format!(
+            "`{wrong:.200}` is not the name of a command or query: only=hold,mine names two"
+        )));
+    }
+    if machine.is_none() && !only.is_empty() {
+        return Err(Problem::bad_request(
+            "`only` needs the right `call` and a machine",
+        ));
+    }
+    match RIGHTS.iter().find(|(known, _)| *known == name) {
+        Some((_, right)) => Ok(RoleRight {
+            role,
+            right: (*right).into(),
+            machine,
+            only,
+        }),
+        None => {
+            let known = right_names().join(", ");
+            Err(Problem::bad_request(format!(
+                "`{name}` is not a right: {known}"
+            )))
+        }
+    }
+}
+
+pub(crate) async fn allow(
+    api: Api,
+    Path((role, name)): Path<(String, String)>,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let allow = match name.as_str() {
+        ACT => Kind::AllowActing(acting(role, &parameters)?),
+        _ => Kind::Allow(right(role, &name, &parameters)?),
+    };
+    Ok(api.access.change(allow, command).await?)
+}
+
+pub(crate) async fn forbid(
+    api: Api,
+    Path((role, name)): Path<(String, String)>,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let forbid = match name.as_str() {
+        ACT => Kind::ForbidActing(acting(role, &parameters)?),
+        _ => Kind::Forbid(right(role, &name, &parameters)?),
+    };
+    Ok(api.access.change(forbid, command).await?)
+}
+
+#[derive(Serialize)]
+pub(crate) struct TokenView {
+    user: String,
+    /// Empty for a login token.
+    name: String,
+    /// In seconds. `None` for a token that never expires.
+    expires_in: Option<u64>,
+}
+
+pub(crate) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
+    let auth = api.access.current().await;
+    let now_ms = clock::now_ms();
+    let tokens = auth.tokens.values();
+    let caller = api.caller();
+    let shown = tokens
+        .filter(|token| token.is_valid(now_ms) && caller.expect_self(&auth, &token.user).is_ok());
+    let view = |token: &Token| TokenView {
+        user: token.user.clone(),
+        name: token.name.clone(),
+        expires_in: (token.expires_ms > 0).then(|| (token.expires_ms - now_ms) / 1_000),
+    };
+    Json(shown.map(view).collect())
+}
+
+/// The user and name of a token, from the parameters. Fails unless the caller may manage that user's tokens.
+fn named(api: &Api, auth: &Auth, parameters: &Parameters) -> Result<(String, String), Problem> {
+    match (parameters.text("user")?, parameters.text("name")?) {
+        (Some(user), Some(name)) if !name.is_empty() => {
+            api.caller().expect_self(auth, &user)?;
+            Ok((user, name))
+        }
+        _ => Err(Problem::bad_request(
+            "a token has ?user= and a name of its own: ?name=",
+        )),
+    }
+}
+
+pub(crate) async fn add_token(
+    api: Api,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<Json<NewToken>, Problem> {
+    let auth = api.access.current().await;
+    let (user, name) = named(&api, &auth, &parameters)?;
+    let expires_in = parameters.ttl()?;
+    let expires_in = expires_in.and_then(|seconds| u64::try_from(seconds).ok());
+    let token = Token {
+        user,
+        name,
+        expires_ms: expires_in.map_or(0, |seconds| {
+            clock::now_ms().saturating_add(seconds.saturating_mul(1_000))
+        }),
+    };
+    Ok(Json(NewToken {
+        token: api.access.add_token(&auth, token, command).await?,
+        expires_in,
+    }))
+}
+
+pub(crate) async fn end_token(
+    api: Api,
+    Forwarded(command): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let auth = api.access.current().await;
+    let (user, name) = named(&api, &auth, &parameters)?;
+    let end = Kind::EndToken(TokenOf { user, name });
+    Ok(api.access.change(end, command).await?)
+}

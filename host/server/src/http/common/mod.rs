@@ -1,0 +1,13 @@
+//! What all handlers share.
+
+pub(super) mod api;
+pub(super) mod export;
+pub(super) mod json;
+pub(super) mod options;
+pub(super) mod parameters;
+pub(super) mod problem_schema;
+pub(super) mod route;
+pub(super) mod sse;
+pub(super) mod target;
+
+pub(super) use api::Api;

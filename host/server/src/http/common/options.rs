@@ -1,0 +1,125 @@
+//! Extracts the options of a write from the request headers.
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, header};
+
+use super::Api;
+use crate::request::{Problem, client_command};
+use rkv_raft::{ClientCommand, ProposeError};
+
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const PREFER: HeaderName = HeaderName::from_static("prefer");
+
+/// The longest idempotency key in bytes.
+const MAX_KEY_BYTES: usize = 255;
+
+/// The options of a command, without its payload yet. A follower forwards the command to the leader.
+pub(crate) struct Forwarded(pub(crate) ClientCommand);
+
+/// Like [`Forwarded`], but a follower redirects the client unless it asks for forwarding.
+pub(crate) struct Redirected {
+    command: ClientCommand,
+    must_lead: bool,
+}
+
+impl Redirected {
+    /// Fails on a follower that should redirect the client. Call this after reading the body, because some clients
+    /// cannot handle an earlier response.
+    pub(crate) fn command(self, api: &Api) -> Result<ClientCommand, ProposeError> {
+        if self.must_lead {
+            api.consensus.node.expect_leader()?;
+        }
+        Ok(self.command)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Redirected {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let Forwarded(command) = Forwarded::from_request_parts(parts, state).await?;
+        Ok(Self {
+            command,
+            must_lead: !wants_forwarding(&parts.headers),
+        })
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Forwarded {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        Ok(Self(ClientCommand {
+            idempotency_key: idempotency_key(&parts.headers)?,
+            ..client_command(&parts.extensions)
+        }))
+    }
+}
+
+/// The `Idempotency-Key` header, which may be quoted as a structured field.
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    let Some(value) = headers.get(IDEMPOTENCY_KEY) else {
+        return Ok(None);
+    };
+    let text = value.to_str().unwrap_or_default().trim_matches('"');
+    match text.len() {
+        1..=MAX_KEY_BYTES => Ok(Some(text.to_owned())),
+        _ => Err(Problem::bad_request(format!(
+            "an Idempotency-Key has 1 to {MAX_KEY_BYTES} characters of ASCII"
+        ))),
+    }
+}
+
+/// Whether a follower should forward a write instead of redirecting the client. Clients drop credentials
+/// when they follow a redirect to another host.
+fn wants_forwarding(headers: &HeaderMap) -> bool {
+    headers.contains_key(header::AUTHORIZATION) || preference(headers, "forward").is_some()
+}
+
+/// The value of the first preference with this name; empty if it has none. The value may be quoted, and parameters
+/// may follow it (RFC 7240).
+pub(crate) fn preference<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let values = headers.get_all(PREFER).into_iter();
+    let values = values.filter_map(|value| value.to_str().ok());
+    let mut preferences = values.flat_map(|value| value.split(','));
+    preferences.find_map(|preference| {
+        let preference = preference.split(';').next().unwrap_or_default();
+        let (found, value) = preference.split_once('=').unwrap_or((preference, ""));
+        let is_named = found.trim().eq_ignore_ascii_case(name);
+        is_named.then(|| value.trim().trim_matches('"'))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+
+    use super::*;
+
+    fn key(value: &str) -> Result<Option<String>, ()> {
+        let value = HeaderValue::from_bytes(value.as_bytes()).unwrap();
+        let headers = HeaderMap::from_iter([(IDEMPOTENCY_KEY, value)]);
+        idempotency_key(&headers).map_err(drop)
+    }
+
+    #[test]
+    fn an_idempotency_key_may_have_quotes() {
+        assert_eq!(key("\"a-1\""), Ok(Some("a-1".to_owned())));
+        assert_eq!(key("a-1"), Ok(Some("a-1".to_owned())));
+        assert_eq!(key(""), Err(()));
+        assert_eq!(key("é"), Err(()));
+        assert_eq!(key(&"x".repeat(MAX_KEY_BYTES + 1)), Err(()));
+        assert!(idempotency_key(&HeaderMap::new()).unwrap().is_none());
+    }
+
+    #[test]
+    fn forwarding_is_a_preference() {
+        let of = |value| HeaderMap::from_iter([(PREFER, HeaderValue::from_static(value))]);
+        assert!(wants_forwarding(&of("wait=10, Forward")));
+        assert!(wants_forwarding(&of("forward; x=1")));
+        assert_eq!(preference(&of("a, Wait = \"10\" ;x=1"), "wait"), Some("10"));
+        assert_eq!(preference(&of("waiting=10"), "wait"), None);
+        assert!(!wants_forwarding(&of("wait=10")));
+    }
+}

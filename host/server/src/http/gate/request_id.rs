@@ -1,0 +1,23 @@
+//! The id of a request.
+
+use axum::http::{HeaderMap, HeaderName};
+
+use crate::request::RequestId;
+
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+
+/// The longest id that a client may choose, in bytes.
+pub(crate) const MAX_ID_BYTES: usize = 64;
+
+/// The client's own id if it is safe to put into a header and a log line, otherwise a random one.
+pub(crate) fn request_id(headers: &HeaderMap) -> RequestId {
+    let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
+    let is_fit = |id: &&str| {
+        (1..=MAX_ID_BYTES).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    let given = given.filter(is_fit).map(str::to_owned);
+    RequestId {
+        is_from_client: given.is_some(),
+        text: given.unwrap_or_else(|| format!("{:016x}", fastrand::u64(..))),
+    }
+}

@@ -1,0 +1,110 @@
+//! `/machines`: lists, adds and removes machines. The routes under `/fsm` refer to the machine `main`.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::Response;
+use rkv_raft::{MapStatus, RaftMachine, Switched};
+use rkv_types::{LogIndex, ModuleId};
+use serde::Serialize;
+
+use super::activation::activate_request;
+use super::modules::find_module;
+use super::previous::discarded;
+use crate::http::common::Api;
+use crate::http::common::parameters::Parameters;
+use crate::http::common::target::{CATCH_UP_TIMEOUT, find, machine_name};
+use crate::request::Problem;
+
+/// One element of `GET /machines`.
+#[derive(Serialize)]
+pub(crate) struct Listed {
+    machine: String,
+    /// The log index at which the machine was added. 0 for `main`.
+    since: LogIndex,
+    /// The active module. `None` until one is activated.
+    module: Option<ModuleId>,
+    name: Option<String>,
+    version: Option<String>,
+    memory_bytes: u64,
+    memory_limit_bytes: u64,
+    /// Only for a stored machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    map: Option<MapStatus>,
+    /// Whether the machine is still restoring its state on this node. If so, the other fields may be out of date.
+    loading: bool,
+    /// Problems that do not stop the machine from serving requests.
+    warnings: Vec<String>,
+    /// The reason, if the machine's state is quarantined on this node.
+    quarantine: Option<String>,
+}
+
+impl From<&RaftMachine> for Listed {
+    fn from(machine: &RaftMachine) -> Self {
+        let (handle, view) = (&machine.handle, machine.handle.view());
+        let active = view.active.as_deref();
+        Self {
+            machine: handle.name().to_string(),
+            since: handle.since(),
+            module: active.map(|active| active.module),
+            name: active.map(|active| active.description.name.clone()),
+            version: active.map(|active| active.description.version.clone()),
+            memory_bytes: view.usage.memory_bytes,
+            memory_limit_bytes: active.map_or(0, |active| active.limits.memory_bytes),
+            map: MapStatus::of(&view),
+            loading: handle.is_loading(),
+            warnings: view.warnings(),
+            quarantine: view
+                .quarantine()
+                .map(|quarantine| quarantine.reason.clone()),
+        }
+    }
+}
+
+pub(crate) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
+    api.consensus.catch_up().await?;
+    let all = api.consensus.machines();
+    // Wait so that the list includes a just-acknowledged activation, but not so long that one slow machine blocks it.
+    let index = api.consensus.node.machines.dispatched().unwrap_or_default();
+    let _ = tokio::time::timeout(
+        CATCH_UP_TIMEOUT,
+        api.consensus.node.machines.wait_applied(index),
+    )
+    .await;
+    Ok(Json(
+        all.iter().map(|machine| (&**machine).into()).collect(),
+    ))
+}
+
+/// Adds a machine and activates its module. Idempotent.
+pub(crate) async fn add(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<(StatusCode, Json<Switched>), Problem> {
+    let name = machine_name(&name)?;
+    let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
+    request.user = api.caller().name().map(str::to_owned);
+    api.consensus.main.modules.find(request.module)?;
+    let consensus = Arc::clone(&api.consensus);
+    let work = async move { consensus.add_machine(&name, request).await };
+    let (switched, is_new) = api.admin.finish("add-machine", work).await?;
+    let status = match is_new {
+        true => StatusCode::CREATED,
+        false => StatusCode::OK,
+    };
+    Ok((status, Json(switched)))
+}
+
+pub(crate) async fn remove(
+    api: Api,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let (name, force) = (machine_name(&name)?, parameters.force()?);
+    let machine = find(&api, name.as_str()).await?;
+    let work = async move { machine.activations.remove(force).await };
+    Ok(discarded(api.admin.finish("remove-machine", work).await?))
+}

@@ -1,0 +1,16 @@
+//! The handlers of services, and of state machines in general.
+
+pub(super) mod activation;
+mod check;
+pub(super) mod commands;
+pub(super) mod events;
+pub(super) mod functions;
+pub(super) mod live;
+pub(super) mod machines;
+pub(super) mod modules;
+pub(super) mod operator;
+pub(super) mod previous;
+pub(super) mod rows;
+pub(super) mod socket;
+pub(super) mod state;
+pub(super) mod tables;

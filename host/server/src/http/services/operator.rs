@@ -1,0 +1,267 @@
+//! The routes with which root changes and checks the rows of a service. The module carries them out, because only the
+//! module knows its types. `rkv-tables` defines the messages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use rkv_raft::{CallTotals, ClientCommand, RaftMachine};
+use rkv_schema::OPERATOR_PROTOCOL;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+
+use super::rows::with_service;
+use super::tables::JSON;
+use crate::access::{Part, hex};
+use crate::functions::expect_tables;
+use crate::http::common::Api;
+use crate::http::common::options::Forwarded;
+use crate::http::common::parameters::Parameters;
+use crate::http::common::target::{Name, Target};
+use crate::machines::Grant;
+use crate::request::Problem;
+
+async fn authorize(api: &Api, machine: &Arc<RaftMachine>) -> Result<Grant<'static>, Problem> {
+    let grant = api
+        .machines
+        .authorize(api.caller(), machine, Part::Operator)
+        .await?;
+    machine.wait_loaded().await?;
+    let takes_them = || machine.handle.view().speaks(OPERATOR_PROTOCOL) == Some(true);
+    if !takes_them() {
+        // A new module may have just been activated through another node.
+        machine
+            .reads
+            .catch_up()
+            .await
+            .map_err(|error| Problem::from(error).not_applied())?;
+        expect_tables(machine)?;
+    }
+    takes_them().then_some(grant).ok_or_else(|| {
+        let detail = "the module was built with an earlier rkv-tables, and takes no commands of an operator: build it with \
+                      the present SDK, and ship it";
+        Problem::new(StatusCode::CONFLICT, "old_module", "The module is too old", detail).not_applied()
+    })
+}
+
+/// Sends a command that does not add rows, so that a full machine accepts it too. Returns the module's answer.
+async fn ask_small(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    command: Value,
+    client: ClientCommand,
+) -> Result<Bytes, Problem> {
+    let client = ClientCommand {
+        is_small: true,
+        ..client
+    };
+    let grant = authorize(api, machine).await?;
+    Ok(grant
+        .apply_as_operator(command.to_string().into(), client)
+        .await?)
+}
+
+async fn send_small(
+    api: &Api,
+    machine: &Arc<RaftMachine>,
+    command: Value,
+    client: ClientCommand,
+) -> Result<(), Problem> {
+    ask_small(api, machine, command, client).await.map(drop)
+}
+
+/// The message `verb` with the rows of a request's body: one object, or an array of them.
+fn batch(verb: &str, table: &str, parameters: &Parameters, body: &[u8]) -> Result<Bytes, Problem> {
+    let is_json = |text: &&str| serde_json::from_str::<IgnoredAny>(text).is_ok();
+    let rows = match str::from_utf8(body.trim_ascii()).ok().filter(is_json) {
+        Some(row) if row.starts_with('{') => format!("[{row}]"),
+        Some(rows) if rows.starts_with('[') => rows.to_owned(),
+        _ => {
+            return Err(Problem::bad_request(
+                "the body is one row as a JSON object, or an array of rows",
+            ));
+        }
+    };
+    let (table, version, replaces) = (
+        json!(table),
+        json!(parameters.number("version")?),
+        parameters.flag("replace")?,
+    );
+    let import = json!(parameters.number("import")?);
+    Ok(format!(r#"{{"{verb}":{{"table":{table},"version":{version},"import":{import},"replaces":{replaces},"rows":{rows}}}}}"#).into())
+}
+
+pub(crate) async fn put(
+    api: Api,
+    Target(machine): Target,
+    Name(table): Name,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+    body: Body,
+) -> Result<(), Problem> {
+    let body = api
+        .bodies
+        .read(body, "the batch of rows", api.limits.max_body_bytes)
+        .await?;
+    let (grant, command) = (
+        authorize(&api, &machine).await?,
+        batch("put", &table, &parameters, &body.bytes)?,
+    );
+    grant.apply_as_operator(command, client).await?;
+    Ok(())
+}
+
+pub(crate) async fn check(
+    api: Api,
+    Target(machine): Target,
+    Name(table): Name,
+    parameters: Parameters,
+    body: Body,
+) -> Result<Response, Problem> {
+    let body = api
+        .bodies
+        .read(body, "the batch of rows", api.limits.max_body_bytes)
+        .await?;
+    let (grant, query) = (
+        authorize(&api, &machine).await?,
+        batch("check", &table, &parameters, &body.bytes)?,
+    );
+    Ok((JSON, grant.query_as_operator(query).await?).into_response())
+}
+
+fn required(parameters: &Parameters, name: &str) -> Result<String, Problem> {
+    parameters
+        .text(name)?
+        .ok_or_else(|| Problem::bad_request(format!("the parameter {name} is missing")))
+}
+
+pub(crate) async fn delete(
+    api: Api,
+    Target(machine): Target,
+    Name(table): Name,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let (name, text) = (table.clone(), required(&parameters, "key")?);
+    let key = with_service(&api, &machine, &parameters, move |service, _| {
+        service.key(&name, &text)
+    });
+    let key = hex(&key.await.map_err(Problem::not_applied)?);
+    send_small(
+        &api,
+        &machine,
+        json!({ "delete": { "table": table, "key": key, "tag": parameters.text("tag")? } }),
+        client,
+    )
+    .await
+}
+
+pub(crate) async fn verify(
+    api: Api,
+    Target(machine): Target,
+    Name(table): Name,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let (index, after) = (parameters.text("index")?, parameters.text("after")?);
+    let query = json!({ "verify": { "table": table, "index": index, "after": after } });
+    let grant = authorize(&api, &machine).await?;
+    Ok((
+        JSON,
+        grant.query_as_operator(query.to_string().into()).await?,
+    )
+        .into_response())
+}
+
+pub(crate) async fn rebuild(
+    api: Api,
+    Target(machine): Target,
+    Name(table): Name,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let command =
+        json!({ "rebuild": { "table": table, "index": required(&parameters, "index")? } });
+    send_small(&api, &machine, command, client).await
+}
+
+pub(crate) async fn set_counter(
+    api: Api,
+    Target(machine): Target,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let last = required(&parameters, "last")?.parse::<u64>();
+    let last = last.map_err(|_| Problem::bad_request("last is a whole number from 0 on"))?;
+    let (table, lowers) = (parameters.text("table")?, parameters.force()?);
+    let import = parameters.number("import")?;
+    send_small(
+        &api,
+        &machine,
+        json!({ "counter": { "table": table, "last": last, "lowers": lowers, "import": import } }),
+        client,
+    )
+    .await
+}
+
+pub(crate) async fn begin_import(
+    api: Api,
+    Target(machine): Target,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let (tables, replace) = (parameters.texts("table")?, parameters.flag("replace")?);
+    let source = parameters.text("source")?;
+    let command =
+        json!({ "begin_import": { "tables": tables, "replace": replace, "source": source } });
+    Ok((JSON, ask_small(&api, &machine, command, client).await?).into_response())
+}
+
+pub(crate) async fn check_replacement(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    let query = json!({ "check_replacement": { "tables": parameters.texts("table")? } });
+    let grant = authorize(&api, &machine).await?;
+    grant.query_as_operator(query.to_string().into()).await?;
+    Ok(())
+}
+
+pub(crate) async fn end_import(
+    api: Api,
+    Target(machine): Target,
+    Forwarded(client): Forwarded,
+    parameters: Parameters,
+) -> Result<(), Problem> {
+    required(&parameters, "import")?;
+    let command = json!({ "end_import": { "import": parameters.number("import")? } });
+    send_small(&api, &machine, command, client).await
+}
+
+pub(crate) async fn retry(
+    api: Api,
+    Target(machine): Target,
+    Forwarded(client): Forwarded,
+) -> Result<(), Problem> {
+    send_small(&api, &machine, json!({ "resume": {} }), client).await
+}
+
+pub(crate) async fn stats(
+    Target(machine): Target,
+) -> Result<Json<BTreeMap<String, CallTotals>>, Problem> {
+    machine.wait_loaded().await?;
+    expect_tables(&machine)?;
+    Ok(Json(
+        machine
+            .handle
+            .view()
+            .calls
+            .as_ref()
+            .map(|it| it.totals())
+            .unwrap_or_default(),
+    ))
+}

@@ -1,0 +1,147 @@
+//! `/machines/{machine}/previous`: the rollback state. The plan of a return to it, its data, and its deletion.
+
+use std::io::{self, Write};
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use rkv_raft::{KeptCopy, RaftMachine, RollbackPlan, RollbackReader};
+use rkv_schema::Service;
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::state;
+use crate::access::Needs;
+use crate::http::common::json::{Item, line};
+use crate::http::common::parameters::Parameters;
+use crate::http::common::target::{CATCH_UP_TIMEOUT, Target};
+use crate::http::common::{Api, export};
+use crate::kv::{Range, previous_page};
+use crate::request::Problem;
+
+pub(crate) async fn plan(api: Api, Target(machine): Target) -> Result<Json<RollbackPlan>, Problem> {
+    machine.wait_loaded().await?;
+    // Without a leader, the plan describes the local state.
+    let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, machine.reads.catch_up()).await;
+    Ok(Json(api.admin.rollback_plan(&machine).await?))
+}
+
+pub(crate) async fn discard(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let force = parameters.force()?;
+    let work = async move { machine.activations.drop_previous(force).await };
+    Ok(discarded(api.admin.finish("drop-previous", work).await?))
+}
+
+/// The response to a request that has deleted a state. It has a body only if the nodes have kept a backup.
+pub(crate) fn discarded(backup: Option<KeptCopy>) -> Response {
+    let body = backup.map(|it| Json(json!({ "warnings": [it.note()], "backup": it })));
+    body.map_or_else(|| ().into_response(), IntoResponse::into_response)
+}
+
+/// Opens the rollback state, whose module must have `protocol`. `content` names what such a module has.
+async fn open(
+    api: &Api,
+    (machine, parameters): (&RaftMachine, &Parameters),
+    (protocol, content): (&str, &str),
+) -> Result<(RollbackReader, OwnedSemaphorePermit), Problem> {
+    state::catch_up(machine, parameters).await?;
+    // Catching up may have revealed a revocation from before the request.
+    api.caller().expect(&api.access.auth(), Needs::Root)?;
+    let (reader, permit) = api.admin.read_rollback_state(machine).await?;
+    if reader.description().speaks(protocol) {
+        return Ok((reader, permit));
+    }
+    let (name, module) = (machine.handle.name(), reader.description());
+    let way_out = if module.speaks(rkv_kv_api::PROTOCOL) {
+        format!(
+            "GET /machines/{name}/previous/keys returns its keys, as does `rkv export --previous` for main"
+        )
+    } else if module.speaks(rkv_schema::PROTOCOL) {
+        format!(
+            "GET /machines/{name}/previous/export and `rkv machine export {name} --previous` return its rows"
+        )
+    } else {
+        "only that module can read it, after a rollback with state=previous here or in a restored backup".to_owned()
+    };
+    let detail = format!(
+        "the rollback state of {name} belongs to the module `{}`, which has no {content}: {way_out}",
+        module.name
+    );
+    Err(Problem::new(
+        StatusCode::CONFLICT,
+        "conflict",
+        "Conflict",
+        detail,
+    ))
+}
+
+/// As the export of the present rows.
+pub(crate) async fn rows(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let table = parameters.text("table")?;
+    let opened = open(
+        &api,
+        (&machine, &parameters),
+        (rkv_schema::PROTOCOL, "tables"),
+    )
+    .await?;
+    let check = move || {
+        let service = Service::open(opened.0.map().unwrap_or_default())?;
+        table.iter().try_for_each(|it| service.expect_table(it))?;
+        Ok::<_, Problem>((service, table, opened))
+    };
+    let (service, table, opened) = export::blocking(check).await?;
+    Ok(export::stream(api, move |out| {
+        let _opened = opened;
+        (service.export(table.as_deref(), out)).map_err(io::Error::other)
+    }))
+}
+
+/// The keys as `GET /keys` streams them, each with the seconds that its lease has left.
+pub(crate) async fn keys(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        #[serde(flatten)]
+        item: Item<'a>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ttl: Option<i64>,
+    }
+    let range = Range {
+        prefix: parameters.bytes("prefix").unwrap_or_default(),
+        ..Range::default()
+    };
+    let mut opened = open(
+        &api,
+        (&machine, &parameters),
+        (rkv_kv_api::PROTOCOL, "keys"),
+    )
+    .await?;
+    // Read the first page before responding, so that a failure can still set the HTTP status.
+    let first = move || Ok((previous_page(&mut opened.0, &range)?, opened));
+    let ((mut page, mut leases), (mut reader, permit)) = export::blocking(first).await?;
+    Ok(export::stream(api, move |out| {
+        let _permit = permit;
+        loop {
+            for kv in &page.kvs {
+                let (item, ttl) = (kv.into(), leases.get(&kv.lease).copied());
+                out.write_all(line(&Line { item, ttl }).as_bytes())?;
+            }
+            let Some(rest) = &page.next else {
+                return writeln!(out, r#"{{"complete":true,"revision":{}}}"#, page.revision);
+            };
+            (page, leases) = previous_page(&mut reader, rest).map_err(io::Error::other)?;
+        }
+    }))
+}

@@ -1,0 +1,115 @@
+//! `GET /keys` with `delimiter=`, `search=` or `count=true`.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::http::common::Api;
+use crate::http::common::json::{Item, Key, Values};
+use crate::http::common::parameters::Parameters;
+use crate::kv::{Needle, Range, Within};
+use crate::machines::Consistency;
+use crate::request::Problem;
+
+/// The values of the parameter `in`, which says where a search looks.
+pub(crate) const WITHIN: [(&str, Within); 3] = [
+    ("keys", Within::Keys),
+    ("values", Within::Values),
+    ("both", Within::Both),
+];
+
+/// The kinds of request for a range, other than a plain list of keys.
+#[derive(Debug)]
+pub(crate) enum Form {
+    /// List one folder, using this delimiter.
+    Folder(Vec<u8>),
+    Search(Needle),
+    Count,
+}
+
+impl Form {
+    pub(crate) fn of(parameters: &Parameters) -> Result<Option<Self>, Problem> {
+        let filled = |name: &str| match parameters.bytes(name) {
+            Some(bytes) if bytes.is_empty() => Err(Problem::bad_request(format!(
+                "{name} has at least one byte"
+            ))),
+            bytes => Ok(bytes),
+        };
+        if parameters.flag("count")? {
+            parameters.exclude(
+                &["delimiter", "search", "in", "limit", "values", "preview"],
+                "count=true",
+            )?;
+            return Ok(Some(Self::Count));
+        }
+        if let Some(bytes) = filled("search")? {
+            parameters.exclude(&["delimiter", "revision"], "search")?;
+            let name = parameters.text("in")?.unwrap_or_else(|| "keys".to_owned());
+            let Some((_, within)) = WITHIN.into_iter().find(|(known, _)| *known == name) else {
+                let detail = format!(
+                    "a search looks in keys (the default), values or both, not in `{name}`"
+                );
+                return Err(Problem::bad_request(detail));
+            };
+            return Ok(Some(Self::Search(Needle { bytes, within })));
+        }
+        if parameters.bytes("in").is_some() {
+            return Err(Problem::bad_request(
+                "in says where a search looks, and search is missing",
+            ));
+        }
+        let Some(delimiter) = filled("delimiter")? else {
+            return Ok(None);
+        };
+        parameters.exclude(&["revision"], "delimiter")?;
+        Ok(Some(Self::Folder(delimiter)))
+    }
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    revision: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folders: Option<Vec<Key<'a>>>,
+    items: Vec<Item<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scanned: Option<u64>,
+    more: bool,
+    /// The `after` of the next request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<Key<'a>>,
+}
+
+pub(crate) async fn answer(
+    api: &Api,
+    form: Form,
+    range: &Range,
+    values: Values,
+    consistency: Consistency,
+) -> Result<Response, Problem> {
+    let found = match &form {
+        Form::Folder(delimiter) => api.kv.folder(range, delimiter, consistency).await?,
+        Form::Search(needle) => api.kv.search(range, needle, consistency).await?,
+        Form::Count => {
+            let (revision, count) = api.kv.count(range, consistency).await?;
+            return Ok(Json(json!({ "revision": revision, "count": count })).into_response());
+        }
+    };
+    let is_search = matches!(form, Form::Search(_));
+    let page = Page {
+        revision: found.revision,
+        folders: (!is_search).then(|| {
+            found
+                .folders
+                .iter()
+                .map(|it| it.as_slice().into())
+                .collect()
+        }),
+        items: found.kvs.iter().map(|kv| Item::of(kv, values)).collect(),
+        scanned: is_search.then_some(found.scanned),
+        more: found.cursor.is_some(),
+        cursor: found.cursor.as_deref().map(Into::into),
+    };
+    Ok(Json(page).into_response())
+}

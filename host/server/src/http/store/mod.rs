@@ -1,0 +1,9 @@
+//! The handlers of the key-value store.
+
+pub(super) mod browse;
+pub(super) mod history;
+pub(super) mod keys;
+pub(super) mod leases;
+pub(super) mod lists;
+pub(super) mod txn;
+mod watch;

@@ -1,0 +1,191 @@
+//! Watching keys, as server-sent events: the present state, and then each change.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use axum::response::Response;
+use axum::response::sse::Event;
+use futures::stream;
+use serde::Serialize;
+
+use crate::http::common::Api;
+use crate::http::common::json::{Change, Item, Values};
+use crate::http::common::parameters::Parameters;
+use crate::http::common::route::Names;
+use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, expect_fit, failed, serve};
+use crate::kv::{self, Range, Revision, Watch};
+use crate::machines::Consistency;
+use crate::request::Problem;
+
+/// Parameters of the same routes that have no meaning for a watch.
+const OF_SINGLE_READS: Names = &[
+    "consistency",
+    "limit",
+    "revision",
+    "wait",
+    "delimiter",
+    "search",
+    "in",
+    "count",
+];
+
+/// The revision up to which the client has seen all changes, from `Last-Event-ID` (sent by a reconnecting browser) or
+/// `?after=`. `None` if the client wants the current state first.
+pub(crate) fn starting_point(
+    parameters: &Parameters,
+    headers: &HeaderMap,
+) -> Result<Option<i64>, Problem> {
+    parameters.exclude(OF_SINGLE_READS, "watch=true")?;
+    let header = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty());
+    match header {
+        None => parameters.number("after"),
+        Some(id) => match id.to_str().ok().and_then(|id| id.parse().ok()) {
+            Some(revision) => Ok(Some(revision)),
+            None => Err(Problem::bad_request("Last-Event-ID is not a revision")),
+        },
+    }
+}
+
+/// Streams a key, or all keys with a prefix.
+pub(crate) async fn stream(
+    api: Api,
+    key: &[u8],
+    is_prefix: bool,
+    after: Option<i64>,
+    values: Values,
+) -> Result<Response, Problem> {
+    expect_fit(&api, &api.consensus.main)?;
+    let watch = match is_prefix {
+        true => api.kv.watch_prefix(key).await?,
+        false => api.kv.watch(key.to_vec(), Vec::new(), false).await?,
+    };
+    let mut feed = Feed {
+        watch,
+        values,
+        state: None,
+        ready: VecDeque::new(),
+        is_broken: false,
+        api,
+    };
+    // Do the first read before responding, so that a failure can still set the HTTP status.
+    match after {
+        Some(revision) => {
+            feed.watch.seek(revision.saturating_add(1));
+            feed.read_changes(Duration::ZERO).await?;
+        }
+        None => feed.begin_with_state(key, is_prefix).await?,
+    }
+    let api = feed.api.clone();
+    let events = stream::unfold(feed, async |mut feed| Some((feed.next().await?, feed)));
+    Ok(serve(&api, &api.consensus.main, events))
+}
+
+/// One client's stream.
+struct Feed {
+    api: Api,
+    watch: Watch,
+    values: Values,
+    /// The part of the initial state that has not been read yet.
+    state: Option<Range>,
+    ready: VecDeque<Event>,
+    /// Whether the stream ends after the events in `ready`.
+    is_broken: bool,
+}
+
+impl Feed {
+    /// Reads the first page of the initial state. The watch continues from that page's revision.
+    async fn begin_with_state(&mut self, key: &[u8], is_prefix: bool) -> Result<(), kv::Error> {
+        let range = match is_prefix {
+            true => Range {
+                prefix: key.to_vec(),
+                ..Range::default()
+            },
+            false => Range::of_key(key),
+        };
+        let range = Range {
+            keys_only: self.values == Values::None,
+            ..range
+        };
+        self.read_state(range, Consistency::Linearizable).await
+    }
+
+    async fn read_state(
+        &mut self,
+        range: Range,
+        consistency: Consistency,
+    ) -> Result<(), kv::Error> {
+        let page = self.api.kv.list(&range, consistency).await?;
+        self.ready.extend(page.kvs.iter().map(|kv| {
+            let event = Event::default().event("put");
+            with_json(event, &Item::of(kv, self.values))
+        }));
+        self.state = page.next;
+        if self.state.is_none() {
+            let revision = page.revision;
+            self.watch.seek(revision + 1);
+            self.ready.push_back(synced(revision));
+        }
+        Ok(())
+    }
+
+    async fn read_changes(&mut self, timeout: Duration) -> Result<(), kv::Error> {
+        let changes = self.api.kv.next_changes(&mut self.watch, timeout).await?;
+        let events: Option<Vec<_>> = changes.iter().map(|it| change(it, self.values)).collect();
+        self.ready.extend(events.ok_or(kv::Error::BrokenModule)?);
+        Ok(())
+    }
+
+    /// The next event. `None` if this node cannot continue; the client then resumes on another node.
+    async fn next(&mut self) -> Option<Result<Event, axum::Error>> {
+        if let Some(event) = self.ready.pop_front() {
+            return Some(Ok(event));
+        }
+        if self.is_broken {
+            return None;
+        }
+        let read = match self.state.take() {
+            Some(range) => self.read_state(range, Consistency::Stale).await,
+            None => self.read_changes(KEEP_ALIVE).await,
+        };
+        if let Err(error) = read {
+            self.is_broken = true;
+            return Some(Ok(failed(&error.to_string())));
+        }
+        // An id without data raises no event, but the client remembers it and resumes from there.
+        let bookmark = || Event::default().id((self.watch.next_revision() - 1).to_string());
+        Some(Ok(self.ready.pop_front().unwrap_or_else(bookmark)))
+    }
+}
+
+fn synced(revision: i64) -> Event {
+    #[derive(Serialize)]
+    struct Synced {
+        revision: i64,
+    }
+    let event = Event::default().event("synced").id(revision.to_string());
+    with_json(event, &Synced { revision })
+}
+
+/// All changes of a revision, in one event. `None` if a change is malformed.
+fn change(changes: &Revision, values: Values) -> Option<Event> {
+    #[derive(Serialize)]
+    struct Changes<'a> {
+        revision: i64,
+        changes: Vec<Change<'a>>,
+    }
+    let revision = changes.revision;
+    let event = Event::default().event("change").id(revision.to_string());
+    let decoded: Option<Vec<_>> = changes.events.iter().map(|it| it.decode()).collect();
+    let decoded = decoded?;
+    let changes = decoded
+        .iter()
+        .filter_map(|event| Change::of(event, values))
+        .collect();
+    Some(with_json(event, &Changes { revision, changes }))
+}
+
+fn with_json(event: Event, data: &impl Serialize) -> Event {
+    // Serializing strings and numbers cannot fail.
+    event.data(serde_json::to_string(data).unwrap_or_default())
+}
