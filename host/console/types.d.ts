@@ -93,6 +93,7 @@ type Stats = {
   version: string;
   state: string;
   term: number;
+  leader: number | null;
   time_ms?: number;
   log_version: number;
   newest_log_version: number;
