@@ -73,6 +73,8 @@ def test_each_screen_passes_axe_and_fits_its_width(cluster, consoles, width):
     console.submit()
     check("conflict")
     console.click("Keep theirs")
+    # Shortcuts are ignored until the closed dialog has left the page.
+    expect(page.locator("dialog")).to_have_count(0)
     page.keyboard.press("Control+k")
     page.keyboard.type("config/r")
     expect(page.get_by_role("option", name="config/rate-limit")).to_be_visible()
