@@ -4,7 +4,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::http::{Method, header};
+use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodFilter};
 
@@ -20,7 +20,7 @@ use super::services::{
 };
 use super::store::{history, keys, leases, lists, txn};
 use crate::access::Needs;
-use crate::request::{body, wrong_method};
+use crate::request::{body, content, wrong_method};
 use rkv_auth::Right;
 
 /// Builds the router and the route table together.
@@ -278,9 +278,7 @@ fn of_cluster(routes: Routes) -> Routes {
 
 async fn no_such_route(request: Request) -> Response {
     let problem = nothing_at(request.uri().path());
-    let content_type = request.headers().get(header::CONTENT_TYPE);
-    let is_grpc =
-        content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+    let is_grpc = content::is_grpc(request.headers());
     body::discard(request).await;
     if is_grpc {
         return tonic::Status::unimplemented(problem.detail()).into_http::<Body>();

@@ -1,4 +1,4 @@
-//! What all streams of server-sent events share.
+//! Serves streams of server-sent events, and ends them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use futures::Stream;
 use rkv_raft::RaftMachine;
 
 use super::Api;
-use crate::request::Problem;
 use crate::request::content::UNBUFFERED;
 use crate::streams::{End, until};
 
@@ -18,11 +17,6 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// The header with the id of the last event that a reconnecting client saw.
 pub(crate) const LAST_EVENT_ID: &str = "last-event-id";
-
-/// Fails if a new stream would end at once.
-pub(crate) fn expect_fit(api: &Api, machine: &RaftMachine) -> Result<(), Problem> {
-    api.functions.expect_fit(machine)
-}
 
 /// Streams events until this node stops, becomes unhealthy, or has had no leader for too long.
 pub(crate) fn serve(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
@@ -96,7 +96,7 @@ struct Passage<'a> {
     is_masked: bool,
 }
 
-/// What the request tells about the program that sends it.
+/// The kind of client, according to the method and the headers.
 struct Sender {
     is_browser: bool,
     is_script: bool,
@@ -248,16 +248,11 @@ impl<'a> Passage<'a> {
         if self.sender.is_browser {
             browser::disarm(headers);
         }
-        if !is_grpc(headers) {
+        if !content::is_grpc(headers) {
             // Caches must revalidate every response, because any value can change.
             headers.entry(header::CACHE_CONTROL).or_insert(NO_CACHE);
         }
     }
-}
-
-fn is_grpc(headers: &HeaderMap) -> bool {
-    let content_type = headers.get(header::CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Clients can make up any number of methods: unknown ones share a label.

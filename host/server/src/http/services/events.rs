@@ -13,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::http::common::Api;
 use crate::http::common::json::Key;
 use crate::http::common::parameters::Parameters;
-use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, expect_fit, failed, serve};
+use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, failed, serve};
 use crate::http::common::target::Target;
 use crate::request::Problem;
 use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange};
@@ -26,7 +26,7 @@ pub(crate) async fn listen(
 ) -> Result<Response, Problem> {
     let range = key_range(&parameters)?;
     let after = starting_point(&parameters, &headers)?;
-    expect_fit(&api, &machine)?;
+    api.functions.expect_fit(&machine)?;
     let listening = api.machines.listen(api.caller(), &machine, range, after);
     let (reader, permit, grant) = listening.await?;
     let listener = (Feed::new(reader, permit), grant);

@@ -16,7 +16,6 @@ use crate::http::common::Api;
 use crate::http::common::json::Values;
 use crate::http::common::options::{Forwarded, Redirected, preference};
 use crate::http::common::parameters::Parameters;
-use crate::http::common::sse::expect_fit;
 use crate::kv::{self, Found, Known, Precondition};
 use crate::request::Problem;
 use crate::request::content::without_mark;
@@ -72,7 +71,7 @@ pub(crate) async fn read(
             tokio::select! {
                 found = changed => found?,
                 _ = unavailable => {
-                    expect_fit(&api, &api.consensus.main)?;
+                    api.functions.expect_fit(&api.consensus.main)?;
                     return Err(ReadError::NoLeader.into());
                 }
             }

@@ -13,7 +13,7 @@ use crate::http::common::Api;
 use crate::http::common::json::{Change, Item, Values};
 use crate::http::common::parameters::Parameters;
 use crate::http::common::route::Names;
-use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, expect_fit, failed, serve};
+use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, failed, serve};
 use crate::kv::{self, Range, Revision, Watch};
 use crate::machines::Consistency;
 use crate::request::Problem;
@@ -55,7 +55,7 @@ pub(crate) async fn stream(
     after: Option<i64>,
     values: Values,
 ) -> Result<Response, Problem> {
-    expect_fit(&api, &api.consensus.main)?;
+    api.functions.expect_fit(&api.consensus.main)?;
     let watch = match is_prefix {
         true => api.kv.watch_prefix(key).await?,
         false => api.kv.watch(key.to_vec(), Vec::new(), false).await?,
