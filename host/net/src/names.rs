@@ -66,7 +66,7 @@ impl Names {
     }
 
     /// The addresses of `addr`, which is `host:port`. Returns the last known addresses if the lookup fails or takes longer
-    /// than `patience`. Without known addresses, waits for the lookup, which continues if the caller gives up.
+    /// than `patience`. If no address is known, this call waits for the lookup. The lookup continues if the call is cancelled.
     ///
     /// # Errors
     /// If the lookup fails, and no earlier lookup has succeeded.

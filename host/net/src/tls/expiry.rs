@@ -11,7 +11,7 @@ use crate::authority::{Contents, DAY};
 /// Warn about a certificate that expires within this time, in seconds.
 const SOON: i64 = 14 * DAY;
 
-/// What a node uses a chain or a file of CAs for.
+/// The purpose of a certificate chain or of a file of CAs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Usage {
     /// The chain that clients see.
@@ -39,7 +39,7 @@ impl Usage {
 /// The certificate of a chain or a file of CAs that expires first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expiry {
-    /// What the chain or the file is for.
+    /// The purpose of the chain or the file.
     pub usage: Usage,
     /// When the certificate expires, in seconds since 1970.
     pub ends: i64,

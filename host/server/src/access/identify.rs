@@ -12,7 +12,7 @@ use super::{Access, Caller, Credentials, Proof, Refused, confirmed, digest, jwt}
 use crate::audit;
 use crate::request::{Problem, client_address};
 
-/// What a client presents to be identified.
+/// The credentials of a client, and the other inputs of its identification.
 pub(crate) struct Presented<'a> {
     pub(crate) credentials: Option<Credentials>,
     /// Counts only without other credentials.

@@ -16,7 +16,7 @@ use crate::request::Problem;
 pub(super) struct Prepared<'a> {
     pub(super) grant: Grant<'a>,
     name: &'a str,
-    /// What the function allows, if the caller is an end user or a visitor.
+    /// The function's `allow`, if the caller is an end user or a visitor.
     allow: Option<Allow>,
     pub(super) message: Bytes,
 }

@@ -55,7 +55,7 @@ impl FromRequestParts<Self> for Api {
     }
 }
 
-/// What all handlers share.
+/// The services and settings that all handlers share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) machines: Arc<crate::machines::Service>,

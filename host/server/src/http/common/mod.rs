@@ -1,4 +1,4 @@
-//! What all handlers share.
+//! The context, extractors and formats that all handlers share.
 
 pub(super) mod api;
 pub(super) mod export;
