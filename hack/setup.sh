@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
-# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --console | --kubernetes | --helm | --bench]
+# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --console | --kubernetes | --helm | --bench | --site | --release]
 # --all installs what `hack/test.sh --all` needs, and lists it first.
 # --guests installs tools for hack/guests.sh: state machines in C, Python, JavaScript, Go, and Rust with WASI.
 # --metrics installs Prometheus for tests, without starting it.
@@ -14,6 +14,8 @@
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
 # --helm installs buildah, helm, kubeadm and the servers of Kubernetes, for hack/release.sh, its test and tests/kubernetes.
 # --bench installs what hack/bench.sh needs: the load generators, valgrind, etcd 3.5 and PostgreSQL.
+# --site installs mdBook, for hack/release/site.sh.
+# --release installs what hack/release.sh needs: buildah, helm, Go with etcd's client, Rust's llvm-tools and mdBook.
 set -euo pipefail
 
 readonly MIN_RUST=1.95
@@ -278,6 +280,20 @@ install_all() {
   [[ $EUID -eq 0 ]] || fail "tests that fill a disk, limit memory or read packets need root"
 }
 
+# install_rust_program NAME VERSION: into a folder of that name, so that another version of the user's is left alone.
+install_rust_program() {
+  local name=$1 version=$2 place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/$1
+  [[ $("$place/bin/$name" --version 2>/dev/null) != *[\ v]"$version" ]] || return 0
+  rm -rf "$place"
+  if has micromamba; then
+    say "$name: installing from conda-forge"
+    micromamba create --quiet --yes --prefix "$place" --override-channels --channel conda-forge "$name=$version"
+  else
+    say "$name: compiling it, which takes minutes. With micromamba, it would be downloaded"
+    cargo install --quiet --locked --root "$place" "$name@$version"
+  fi
+}
+
 install_lint() {
   has shellcheck || apt_install "shellcheck" shellcheck
   install_go_with_etcd
@@ -380,6 +396,22 @@ install_bench() {
   [[ -x /usr/lib/postgresql/15/bin/pgbench ]] || install_stopped "PostgreSQL" postgresql postgresql-15
 }
 
+install_site() {
+  has python3 || install_python
+  install_rust_program mdbook 0.5.2
+}
+
+# A release is optimised with a profile: hack/bench/train.py records it, and llvm-profdata merges it.
+install_release() {
+  install_helm
+  install_go_with_etcd
+  if ! compgen -G "$(rustc --print sysroot)/lib/rustlib/*/bin/llvm-profdata" >/dev/null; then
+    say "llvm-tools: rustup component add"
+    rustup --quiet component add llvm-tools || fail "llvm-tools: rustup could not add it; add it to your toolchain"
+  fi
+  install_site
+}
+
 case "$*" in
 '')
   check_cargo
@@ -400,8 +432,10 @@ case "$*" in
 --kubernetes) install_kubernetes ;;
 --helm) install_helm ;;
 --bench) install_bench ;;
+--site) install_site ;;
+--release) install_release ;;
 *)
-  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --console | --kubernetes | --helm | --bench]" >&2
+  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --console | --kubernetes | --helm | --bench | --site | --release]" >&2
   exit 2
   ;;
 esac
