@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing tools for building rkv. Prints nothing if there is nothing to do.
-# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --console | --kubernetes | --helm | --bench | --site | --release]
+# Usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --licences | --console | --kubernetes | --helm | --bench | --site | --release]
 # --all installs what `hack/test.sh --all` needs, and lists it first.
 # --guests installs tools for hack/guests.sh: state machines in C, Python, JavaScript, Go, and Rust with WASI.
 # --metrics installs Prometheus for tests, without starting it.
@@ -9,7 +9,8 @@
 # --routines installs etcd 3.5, HAProxy, nftables and pytest for tests/routines, without starting them.
 # --nginx installs nginx for tests, without starting it.
 # --s3 installs SeaweedFS, a server of S3, for the tests of archives.
-# --lint installs what .ci/run needs: the checkers of scripts and of Go, and a C++ compiler for hack/fuzz.
+# --lint installs what .ci/run needs: the checkers of scripts, of Go and of licences, and a C++ compiler for hack/fuzz.
+# --licences installs cargo-deny, for hack/licences.sh.
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome. Also the npm packages of tests.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
 # --helm installs buildah, helm, kubeadm and the servers of Kubernetes, for hack/release.sh, its test and tests/kubernetes.
@@ -294,7 +295,12 @@ install_rust_program() {
   fi
 }
 
+install_licences() {
+  install_rust_program cargo-deny 0.19.0
+}
+
 install_lint() {
+  install_licences
   has shellcheck || apt_install "shellcheck" shellcheck
   install_go_with_etcd
   has c++ || apt_install "C++ compiler for libFuzzer" g++
@@ -428,6 +434,7 @@ case "$*" in
 --nginx) install_nginx ;;
 --s3) install_s3 ;;
 --lint) install_lint ;;
+--licences) install_licences ;;
 --console) install_console ;;
 --kubernetes) install_kubernetes ;;
 --helm) install_helm ;;
@@ -435,7 +442,7 @@ case "$*" in
 --site) install_site ;;
 --release) install_release ;;
 *)
-  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --console | --kubernetes | --helm | --bench | --site | --release]" >&2
+  echo "usage: hack/setup.sh [--all | --guests | --metrics | --etcd | --patroni | --routines | --nginx | --s3 | --lint | --licences | --console | --kubernetes | --helm | --bench | --site | --release]" >&2
   exit 2
   ;;
 esac
