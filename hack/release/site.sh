@@ -27,9 +27,11 @@ cp hack/release/site/{book.toml,site.css} "$work"
 hack/release/site/pages.py "$work/src"
 MDBOOK_LOG=warn mdbook build "$work" --dest-dir "$out"
 
-# The usual folder may have the documentation of other crates, which rustdoc would link. Only the dependencies are built there.
-CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-${CARGO_TARGET_DIR:-target}} cargo doc --quiet --locked --no-deps --lib \
-    --all-features --target-dir "$work/target" -p rkv-tables -p rkv-fsm-sdk -p rkv-client
+# rustdoc links the crates that it finds in its folder. So the folder is new, and the SDK precedes the tables, which use it.
+export CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-${CARGO_TARGET_DIR:-target}}
+doc=(cargo doc --quiet --locked --no-deps --lib --all-features --target-dir "$work/target")
+"${doc[@]}" -p rkv-fsm-sdk
+"${doc[@]}" -p rkv-tables -p rkv-client
 cp -r "$work/target/doc"/* "$out/api"
 # rustdoc copies comments of std and of tracing, with links that work only in the documentation of those crates.
 find "$out/api" -name '*.html' -exec sed -i -E \

@@ -35,7 +35,7 @@ API = """# Rust API
 
 # Code is matched first, so that nothing in it is taken for a link.
 CODE_OR_LINK = re.compile(r"(?P<ticks>`+).*?(?<!`)(?P=ticks)(?!`)|\]\((?P<path>[^)#:]+)(?P<anchor>#[^)]*)?\)", re.DOTALL)
-ENTRY = re.compile(r"\s*(?:[-*|]|\d+\.) [^[]*\[(?P<title>[^]]+)\]\((?P<path>[^)#:]+\.md)\)")
+ENTRY = re.compile(r"(?P<indent> *)(?:[-*|]|\d+\.) [^[]*\[(?P<title>[^]]+)\]\((?P<path>[^)#:]+\.md)\)")
 
 
 def resolve(folder: Path, link: str) -> Path:
@@ -107,7 +107,7 @@ def read_contents() -> tuple[list[str], set[Path]]:
             if page in listed:
                 sys.exit(f"{CONTENTS} lists {page} twice: remove one entry")
             listed.add(page)
-            lines.append(f"- [{entry['title']}]({page})")
+            lines.append(f"{entry['indent']}- [{entry['title']}]({page})")
     if missing := sorted(map(str, set(CONTENTS.parent.rglob("*.md")) - listed)):
         sys.exit(f"{CONTENTS} lacks {', '.join(missing)}: make each the first link of a list item or of a table row")
     return lines, listed
@@ -118,12 +118,14 @@ def main() -> None:
         sys.exit("usage: hack/release/site/pages.py FOLDER")
     book = Path(sys.argv[1])
     summary, listed = read_contents()
-    others = sorted(path for path in write_pages(book) - listed if path.suffix not in IMAGES)
+    others = {path for path in write_pages(book) - listed if path.suffix not in IMAGES}
+    top_level = others & set(Path().glob("*.md"))
     (book / "api").mkdir()
     (book / "api/index.md").write_text(API)
-    links = [f"- [{path}]({place_of(path)})" for path in others]
+    links = [f"- [{path}]({place_of(path)})" for path in sorted(others - top_level)]
     (book / "files.md").write_text("\n".join(["# Linked files\n\nThe manual links these files of the repository.\n", *links]))
-    summary += ["\n# Code\n", "- [Rust API](api/index.md)", "- [Linked files](files.md)", *(f"  {link}" for link in links)]
+    summary += ["\n# The project\n", *(f"- [{path.stem.title()}]({path})" for path in sorted(top_level))]
+    summary += ["- [Rust API](api/index.md)", "- [Linked files](files.md)", *(f"  {link}" for link in links)]
     (book / "SUMMARY.md").write_text("\n".join(summary) + "\n")
 
 
