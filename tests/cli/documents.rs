@@ -1,5 +1,6 @@
 //! What the documentation shows, as it is written there.
 
+mod http;
 mod links;
 mod own_module;
 
@@ -31,6 +32,14 @@ pub(crate) fn transcript(page: &str) -> Vec<(&str, String)> {
         }
     }
     commands
+}
+
+/// The part of a page below a heading of the second level, up to the next such heading.
+fn section<'a>(page: &'a str, title: &str) -> &'a str {
+    let mut sections = page.split("\n## ");
+    sections
+        .find(|it| it.lines().next() == Some(title))
+        .expect("a section")
 }
 
 /// Whether the page shows this output. `...` stands for any text.

@@ -75,3 +75,21 @@ fn every_relative_link_resolves() {
     assert!(broken.is_empty(), "{}", broken.join("\n"));
     assert!(checked > 300, "only {checked} links were found");
 }
+
+/// The site takes its table of contents from the index.
+#[test]
+fn the_index_lists_each_page_of_the_manual_once() {
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let index = manual.join("README.md");
+    let mut pages = Vec::new();
+    collect_pages(&manual, &mut pages);
+    pages.retain(|page| *page != index);
+    let text = prose(&index);
+    let items = text.lines().filter(|it| it.trim_start().starts_with("- "));
+    let mut listed: Vec<PathBuf> = items
+        .filter_map(|item| Some(manual.join(relative_targets(item).first()?)))
+        .collect();
+    pages.sort();
+    listed.sort();
+    assert_eq!(listed, pages);
+}

@@ -6,13 +6,25 @@ const GUIDE: &str = include_str!("../../../docs/start/own-module.md");
 
 /// Runs the commands of one section in one shell, and compares what they print.
 async fn follow(heading: &str, nodes: &[SocketAddr], folder: &Path) {
-    let (_, rest) = GUIDE.split_once(heading).expect("a section");
-    let commands = transcript(rest.split("\n## ").next().unwrap_or(rest));
+    let commands = transcript(section(GUIDE, heading));
     assert!(commands.len() >= 3, "{commands:?}");
     let script = script_of(&commands).replace(PORTS[0], &nodes[0].to_string());
     let printed = run_program(shell(nodes, &format!("exec 2>&1\n{script}"), folder)).await;
     assert_shown(&commands, &printed);
     assert!(!printed.to_lowercase().contains("warning"), "{printed}");
+}
+
+#[test]
+fn the_guide_shows_the_code_of_the_rule_and_of_the_map() {
+    let code = |language: &str| {
+        let mut blocks = GUIDE.split("```");
+        let block = blocks.find_map(|it| it.strip_prefix(language));
+        block.expect("a block")
+    };
+    let template = include_str!("../../../host/cli/template/store/lib.rs");
+    assert!(template.contains(code("rust\n")));
+    let map = include_str!("../../../fsm-guest/examples/map-python/state_machine.py");
+    assert_eq!(code("python\n"), map);
 }
 
 #[tokio::test]
@@ -33,12 +45,7 @@ async fn curl_alone_loads_the_map_replaces_it_and_goes_back() {
     for name in ["map-rust", "map-python", "map-js"] {
         fs::write(folder.path().join(format!("{name}.wasm")), guest(name)).expect("writes");
     }
-    follow(
-        "## Load and replace it",
-        &addresses(&cluster),
-        folder.path(),
-    )
-    .await;
+    follow("Load and replace it", &addresses(&cluster), folder.path()).await;
 }
 
 #[tokio::test]
@@ -55,7 +62,7 @@ async fn a_new_store_builds_from_its_own_folder_and_ships_without_a_warning() {
     let manifest = fs::read_to_string(place.join("my-store/Cargo.toml")).expect("a manifest");
     assert!(manifest.contains("path = \"sdk/kv\""), "{manifest}");
 
-    follow("## Add a rule to the store", &nodes, &place).await;
+    follow("Add a rule to the store", &nodes, &place).await;
     assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
     let test = "CARGO_TARGET_DIR=target rkv module test my-store";
     let tested = run_program(shell(&[], test, &place)).await;
