@@ -10,11 +10,11 @@ use rkv_client::machines::MAIN;
 use rkv_client::switch::Overview;
 
 use crate::args::{Call, Fsm, Machine, Named, RawMessage, Request, WithMachine};
-use crate::context::variable;
+use crate::common::context::variable;
+use crate::common::output::{Output, ask_on_terminal, shown};
 use crate::keys::read;
 use crate::machine::ship;
 use crate::machine::switch::Target;
-use crate::output::{Output, ask_on_terminal, shown};
 use crate::{Outcome, machine, module};
 
 /// Timeout for requests whose answers can only lead to a warning.

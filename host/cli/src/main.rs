@@ -10,41 +10,14 @@ macro_rules! eprintln {
 
 mod archive;
 mod args;
-mod author;
-mod backup;
-mod bench;
-mod browse;
-mod ca;
-mod certificate;
-mod checks;
 mod cluster;
-mod component;
-mod connection;
-mod context;
-mod daemon;
-mod dev;
-mod end_users;
+mod common;
 mod fsm;
-mod held;
-mod input;
 mod keys;
-mod lease;
+mod lock;
 mod machine;
 mod module;
-mod output;
-mod password;
-mod progress;
-mod roles;
-mod script;
-mod sdk;
-mod secret;
 mod shell;
-mod stats;
-mod status;
-mod syntax;
-mod top;
-mod transfer;
-mod uploads;
 mod users;
 
 use std::io::{self, IsTerminal, Write};
@@ -54,8 +27,12 @@ use std::{env, fmt};
 use rkv_client::Error;
 
 use args::{Args, Command, Node, Upgrade};
-use connection::Connection;
-use output::{Output, while_read};
+use cluster::{backup, ca, checks, status, top};
+use common::connection::Connection;
+use common::context;
+use common::output::{self, Output, while_read};
+use keys::{bench, browse, lease, transfer};
+use users::{end_users, roles};
 
 /// The exit code when the reader of the output has closed the pipe. Shells report the same code for SIGPIPE.
 const UNREAD: u8 = 141;
@@ -86,7 +63,7 @@ impl fmt::Display for Misuse {
 }
 
 pub(crate) fn main() -> ExitCode {
-    if let Some(code) = held::guard::main() {
+    if let Some(code) = lock::guard::main() {
         return code;
     }
     let args = Args::of(env::args_os()).unwrap_or_else(|error| error.exit());
@@ -168,7 +145,7 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
             while_read(keys::watch(&client, output, &prefix, !names)).await
         }
         Command::Txn { file } => keys::txn(&client, output, &file).await,
-        Command::Lock(hold) | Command::Elect(hold) => held::run(&client, hold).await,
+        Command::Lock(hold) | Command::Elect(hold) => lock::run(&client, hold).await,
         Command::Lease(lease) => lease::run(&client, output, lease).await,
         Command::Export(export) => transfer::export(&client, &export).await,
         Command::Import(import) => transfer::import(&client, output, &connection, &import).await,

@@ -14,10 +14,11 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, Helper};
 use tokio::runtime::Runtime;
 
+use crate::Outcome;
 use crate::args::{Args, Command, Connect};
-use crate::connection::Connection;
-use crate::output::Output;
-use crate::{Outcome, context, password};
+use crate::common::connection::Connection;
+use crate::common::output::Output;
+use crate::common::{context, password};
 
 /// Timeout for fetching completions from the cluster.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);

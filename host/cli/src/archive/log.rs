@@ -4,9 +4,9 @@ use rkv_archive::{End, Moment, Place, time_text};
 use serde::{Deserialize, Serialize};
 
 use super::replay::{self, Job};
-use crate::daemon::Workspace;
-use crate::output::{Output, shown};
-use crate::progress::during;
+use crate::common::daemon::Workspace;
+use crate::common::output::{Output, shown};
+use crate::common::progress::during;
 
 #[derive(Deserialize, Serialize)]
 struct Change {

@@ -15,10 +15,10 @@ use rkv_client::Client;
 use serde_json::json;
 
 use crate::args::{Archive, Past};
-use crate::daemon::Workspace;
-use crate::output::{Output, shown};
-use crate::progress::during;
-use crate::secret::{SecretFile, is_stdout};
+use crate::common::daemon::Workspace;
+use crate::common::output::{Output, shown};
+use crate::common::progress::during;
+use crate::common::secret::{SecretFile, is_stdout};
 use crate::{Misuse, Outcome};
 use replay::{Job, Reached};
 

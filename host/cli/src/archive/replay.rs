@@ -12,9 +12,9 @@ use rkv_archive::{Base, Moment, Name, PART_BYTES, Place, Point, Segment, Way};
 use serde::Deserialize;
 
 use crate::args::Instead;
-use crate::component::Component;
-use crate::daemon::{daemon, lines_of};
-use crate::progress::Step;
+use crate::common::daemon::{daemon, lines_of};
+use crate::common::progress::Step;
+use crate::module::component::Component;
 
 /// The file in which `rkvd` leaves the backup.
 pub(super) const BACKUP: &str = "backup";
@@ -102,7 +102,7 @@ pub(super) async fn to_moment(
         )
         .with_context(|| no_room(folder))?;
     }
-    let catalog = crate::progress::during("listing the archive", place.catalog()).await?;
+    let catalog = crate::common::progress::during("listing the archive", place.catalog()).await?;
     along(place, &catalog.find(job.moment)?, folder, job, |_| Ok(())).await
 }
 

@@ -6,8 +6,8 @@ use rkv_archive::{Catalog, Damage, End, Error, Place, Way};
 use serde_json::{Value, json};
 
 use super::point_json;
-use crate::output::Output;
-use crate::progress::during;
+use crate::common::output::Output;
+use crate::common::progress::during;
 
 /// The most bases of a span that the text lists. The JSON has all.
 const SHOWN_BASES: usize = 5;

@@ -21,8 +21,8 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-use crate::output::Output;
-use crate::syntax::Syntax;
+use crate::common::output::Output;
+use crate::common::syntax::Syntax;
 
 pub(crate) use archive::{Archive, Instead, Past};
 pub(crate) use ca::Ca;

@@ -8,10 +8,10 @@ use super::advice::Advice;
 use super::inspect::is_empty;
 use super::switch::report;
 use crate::args::{Add, LimitFlags};
-use crate::component::Component;
-use crate::daemon::warn_of_check;
-use crate::output::{Output, shown};
-use crate::uploads::{
+use crate::common::daemon::warn_of_check;
+use crate::common::output::{Output, shown};
+use crate::module::component::Component;
+use crate::module::uploads::{
     Uploaded, advise_repeating, full_id, id_in, noting_delay, undo_upload, upload,
 };
 

@@ -3,8 +3,8 @@
 use rkv_client::Client;
 use rkv_client::remedy::{Action, Remedy};
 
-use crate::output::shown;
-use crate::syntax::Syntax;
+use crate::common::output::shown;
+use crate::common::syntax::Syntax;
 
 /// Words advice about one machine.
 pub(super) struct Advice {

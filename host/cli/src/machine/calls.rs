@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::tables::print_json;
 use crate::args::{Call, Request};
-use crate::input::{REQUEST, read};
-use crate::output::{Output, shown, while_read};
+use crate::common::input::{REQUEST, read};
+use crate::common::output::{Output, shown, while_read};
 
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
     let body = body(&call.request)?;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::tables;
-use crate::output::{Output, shown};
+use crate::common::output::{Output, shown};
 
 pub(super) async fn run(client: &Client, output: Output) -> anyhow::Result<()> {
     let json: Value = client.schema().await?;

@@ -7,7 +7,7 @@ use rkv_client::tables::Outlook;
 
 use super::advice::with_flags;
 use super::tables;
-use crate::output::shown;
+use crate::common::output::shown;
 
 /// How many characters of a differing result are shown.
 const MAX_SHOWN: usize = 60;

@@ -7,8 +7,8 @@ use rkv_client::switch::{Activation, Overview};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::output::{Output, shown};
-use crate::stats::room;
+use crate::common::output::{Output, shown};
+use crate::common::stats::room;
 
 /// Pairs per request.
 const PAGE_PAIRS: u64 = 1_000;

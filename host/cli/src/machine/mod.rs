@@ -22,13 +22,14 @@ use rkv_client::machine::Start;
 
 use crate::Outcome;
 use crate::args::{Machine, Named};
-use crate::end_users::note_prefix;
-use crate::output::{Output, ask_on_terminal, shown, while_read};
-use crate::syntax::Syntax;
-use crate::uploads::full_id;
+use crate::common::output::{Output, ask_on_terminal, shown, while_read};
+use crate::common::syntax::Syntax;
+use crate::module::uploads::full_id;
+use crate::users::end_users::note_prefix;
 use advice::Advice;
 use switch::Target;
 
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub(crate) async fn run(
     client: &Client,
     output: Output,
@@ -94,7 +95,7 @@ pub(crate) async fn run(
             client::print(&client_of(&name), &name, args.react).await?;
         }
         Machine::Origins(Named { name, args }) => {
-            crate::end_users::origins(&client_of(&name), output, &args).await?;
+            crate::users::end_users::origins(&client_of(&name), output, &args).await?;
         }
         Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,
         Machine::Put(Named { name, args }) => return data::put(&client_of(&name), args).await,
@@ -145,7 +146,7 @@ pub(crate) async fn run(
                     .await?
                     .warnings,
             );
-            crate::end_users::warn_of_issuers(client, &name).await;
+            crate::users::end_users::warn_of_issuers(client, &name).await;
         }
     }
     Ok(Outcome::Done)

@@ -6,8 +6,8 @@ use rkv_client::remedy::Action;
 
 use super::dry_run;
 use super::switch::Target;
-use crate::output::{ask_on_terminal, confirm, shown};
-use crate::syntax::Syntax;
+use crate::common::output::{ask_on_terminal, confirm, shown};
+use crate::common::syntax::Syntax;
 
 impl Target {
     /// Prints the plan for activating `module` on the present rows. Returns whether the user has confirmed anything.

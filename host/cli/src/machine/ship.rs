@@ -15,12 +15,12 @@ use super::inspect::is_empty;
 use super::switch::Target;
 use super::verify::{find_faults, stuck_job};
 use crate::args::Ship;
-use crate::component::Component;
-use crate::daemon;
-use crate::output::{Output, ask_on_terminal, shown};
-use crate::progress::during;
-use crate::syntax::Syntax;
-use crate::uploads::{undo_upload, upload};
+use crate::common::daemon;
+use crate::common::output::{Output, ask_on_terminal, shown};
+use crate::common::progress::during;
+use crate::common::syntax::Syntax;
+use crate::module::component::Component;
+use crate::module::uploads::{undo_upload, upload};
 
 /// Further faults of rows are only counted.
 const SHOWN_FAULTS: usize = 10;

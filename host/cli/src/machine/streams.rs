@@ -6,7 +6,7 @@ use rkv_client::Client;
 use rkv_client::watch::Heard;
 use serde_json::json;
 
-use crate::output::{Output, shown};
+use crate::common::output::{Output, shown};
 
 /// How often `--follow` polls the node for new messages.
 const LOG_INTERVAL: Duration = Duration::from_millis(500);

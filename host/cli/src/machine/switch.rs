@@ -10,8 +10,8 @@ use rkv_client::{Client, Error};
 
 use super::advice::{Advice, with_flags};
 use crate::args::{LimitFlags, Replace, Rollback};
-use crate::output::{Output, ask_on_terminal, shown};
-use crate::uploads::noting_delay;
+use crate::common::output::{Output, ask_on_terminal, shown};
+use crate::module::uploads::noting_delay;
 
 /// A machine whose module is about to be replaced.
 pub(crate) struct Target {

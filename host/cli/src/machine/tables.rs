@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use rkv_client::tables::Job;
 
-use crate::output::shown;
+use crate::common::output::shown;
 
 /// Prints JSON on one line. Escapes the control characters that JSON allows, because a terminal would obey them.
 pub(super) fn print_json(json: &str) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use rkv_client::tables::{Job, Schema};
 
 use super::tables;
 use crate::Outcome;
-use crate::output::{Output, shown};
+use crate::common::output::{Output, shown};
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -10,7 +10,7 @@ use rkv_client::Client;
 use rkv_client::cluster::Backup;
 
 use super::{Followed, origin_of, point_of};
-use crate::output::shown;
+use crate::common::output::shown;
 
 /// A new base is due when the log since the last one is larger than that base, and than this.
 const MIN_LOG_BYTES: u64 = 16 << 20;

@@ -15,8 +15,8 @@ use rustix::fs::Mode;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::daemon::stop_signal;
-use crate::output::shown;
+use crate::common::daemon::stop_signal;
+use crate::common::output::shown;
 use bases::FIRST_BASE_PAUSE;
 
 /// The time between two segments. Each is an object, which costs a request.

@@ -12,9 +12,9 @@ use super::header::Header;
 use super::source::{Fields, Line};
 use crate::archive::backup_for;
 use crate::args::data::{Export, Format};
-use crate::daemon::{Workspace, daemon, lines_of};
+use crate::common::daemon::{Workspace, daemon, lines_of};
+use crate::common::output::shown;
 use crate::machine::switch::older_node;
-use crate::output::shown;
 
 /// Prints the lines of an export in the format that the user has chosen.
 struct Printer {

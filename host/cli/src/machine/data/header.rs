@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use rkv_client::tables::{Column, Schema};
 use serde::Deserialize;
 
-use crate::output::shown;
+use crate::common::output::shown;
 
 #[derive(Deserialize)]
 pub(super) struct Header {

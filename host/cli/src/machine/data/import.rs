@@ -14,7 +14,7 @@ use super::claims::Claims;
 use super::source::{Row, Source};
 use super::wait_for_jobs;
 use crate::args::data::Import;
-use crate::output::{Output, confirm, shown};
+use crate::common::output::{Output, confirm, shown};
 
 /// A batch ends before the row that would make it larger than this.
 const BATCH_BYTES: usize = 256 << 10;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::advice::Advice;
 use super::switch::Target;
-use crate::output::shown;
+use crate::common::output::shown;
 use counts::{Counts, Reading};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

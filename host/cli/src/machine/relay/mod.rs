@@ -106,6 +106,7 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
 }
 
 /// `is_idle` is true while the relay waits for `take`, and has no request or outcome.
+#[expect(clippy::too_many_lines, reason = "older than the limit")]
 async fn relay(
     outbox: Outbox<'_>,
     receiver: Arc<Receiver>,

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::receiver::Message;
-use crate::output::shown;
+use crate::common::output::shown;
 
 /// The pause after the cluster has not answered.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use super::signs::Sign;
 use super::split::Cell;
 use super::{is_quoted_in_json, needs_apostrophe};
-use crate::input::REQUEST;
+use crate::common::input::REQUEST;
 
 /// Null as MySQL, SQL shells and R write it, always without quotes.
 const NULLS: [&str; 3] = ["\\N", "NULL", "NA"];

@@ -1,0 +1,109 @@
+//! `rkv backup`.
+
+use std::fs;
+use std::io::{self, IsTerminal};
+use std::num::NonZeroUsize;
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use rkv_client::Client;
+use serde_json::json;
+use time::OffsetDateTime;
+
+use crate::common::output::Output;
+use crate::common::secret::{SecretFile, is_stdout};
+use crate::{Misuse, Outcome};
+
+pub(crate) async fn write(client: &Client, output: Output, path: &Path) -> anyhow::Result<Outcome> {
+    if is_stdout(path) && io::stdout().is_terminal() {
+        bail!(Misuse(
+            "a backup is not for a terminal: name a file, or use a pipe"
+        ));
+    }
+    let mut file = SecretFile::create(path)?;
+    // A backup may take very long, so its request never gives up on a node that hangs. This one finds a node that answers.
+    client.members().await?;
+    let mut backup = client.backup().await?;
+    let mut bytes = 0;
+    while let Some(piece) = backup.next().await? {
+        file.write(&piece)?;
+        bytes += piece.len();
+    }
+    file.publish()?;
+    if !is_stdout(path) {
+        output.print(&json!({ "bytes": bytes }), |_| format!("{bytes} bytes"))?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Adds a backup to a folder. Only once that backup is complete, deletes the oldest of the others.
+pub(crate) async fn rotate(
+    client: &Client,
+    output: Output,
+    folder: &Path,
+    keep: NonZeroUsize,
+) -> anyhow::Result<Outcome> {
+    if !folder.is_dir() {
+        bail!(Misuse("with --keep, name a folder that exists"));
+    }
+    let cluster = client.cluster_id().await?;
+    let cluster = cluster.context("the node has not joined a cluster: name a member")?;
+    let newest = name_at(cluster, OffsetDateTime::now_utc());
+    let outcome = write(client, output, &folder.join(&newest)).await?;
+    let deleted = delete_oldest(folder, &newest, keep);
+    deleted.context("the backup is written, but older ones cannot be deleted")?;
+    Ok(outcome)
+}
+
+/// The names of one cluster sort by their time.
+fn name_at(cluster: u64, time: OffsetDateTime) -> String {
+    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+    let (hour, minute, second) = time.to_hms();
+    format!(
+        "backup-{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z-{cluster:016x}.rkv"
+    )
+}
+
+/// Keeps `newest` even if the clock was ahead when other backups were named. Never deletes the backups of another cluster:
+/// if all disks are lost, an orchestrator starts an empty cluster, whose backups must not displace the real ones.
+fn delete_oldest(folder: &Path, newest: &str, keep: NonZeroUsize) -> io::Result<()> {
+    let pattern = |name: &str| {
+        let (time, cluster) = name.rsplit_once('-')?;
+        Some((
+            time.replace(|c: char| c.is_ascii_digit(), "0"),
+            cluster.to_owned(),
+        ))
+    };
+    let mut others = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let name = entry?.file_name().into_string().ok();
+        others.extend(name.filter(|name| name != newest && pattern(name) == pattern(newest)));
+    }
+    others.sort_unstable();
+    let mut outdated = others.iter().rev().skip(keep.get() - 1);
+    outdated.try_for_each(|name| fs::remove_file(folder.join(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_oldest_backups_of_the_same_cluster_are_deleted() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let name = |(cluster, day): (u64, i64)| {
+            name_at(
+                cluster,
+                OffsetDateTime::from_unix_timestamp(day * 86_400).unwrap(),
+            )
+        };
+        let names = [(7, 1), (7, 40), (7, 400), (7, 4_000), (8, 0)].map(name);
+        for name in &names {
+            fs::write(folder.path().join(name), "").unwrap();
+        }
+        assert_eq!(names[1], "backup-19700210T000000Z-0000000000000007.rkv");
+        delete_oldest(folder.path(), &names[1], NonZeroUsize::new(2).unwrap()).unwrap();
+        let left = names.map(|name| folder.path().join(name).exists());
+        assert_eq!(left, [false, true, false, true, true]);
+    }
+}

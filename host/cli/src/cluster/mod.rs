@@ -1,0 +1,184 @@
+//! `rkv node`, `leader`, `upgrade` and `api`.
+
+pub(crate) mod backup;
+pub(crate) mod ca;
+pub(crate) mod checks;
+pub(crate) mod status;
+pub(crate) mod top;
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use anyhow::bail;
+use rkv_client::Client;
+use rkv_client::machines::MAIN;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::Outcome;
+use crate::args::{LimitFlags, Node};
+use crate::common::output::{Output, ask_on_terminal};
+use crate::common::secret::{SecretFile, is_stdout};
+use crate::common::stats::Cluster;
+use crate::machine::switch::{Target, older_node};
+
+/// The library's member with its name. A new field there would break programs that build or match that struct.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Member {
+    #[serde(flatten)]
+    pub(crate) node: rkv_client::cluster::Member,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    name: String,
+}
+
+pub(crate) async fn list(client: &Client) -> anyhow::Result<Vec<Member>> {
+    Ok(client.get_json("/servers").await?)
+}
+
+pub(crate) async fn finish_upgrade(
+    client: &Client,
+    output: Output,
+    yes: bool,
+) -> anyhow::Result<Outcome> {
+    let question = "Finish the upgrade? No node can return to the older version afterwards.";
+    ask_on_terminal(question, yes)?;
+    let version = client.finish_upgrade().await.map_err(older_node)?;
+    output.print(&json!({ "log_version": version }), |_| {
+        format!("the upgrade is finished: log version {version}")
+    })?;
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn upgrade_store(
+    client: &Client,
+    output: Output,
+    limits: &LimitFlags,
+    yes: bool,
+) -> anyhow::Result<Outcome> {
+    let main = Target::find(client, output, MAIN).await?;
+    main.take_bundled(limits, yes).await?;
+    Ok(Outcome::Done)
+}
+
+/// One tab-separated line per node.
+pub(crate) fn table(members: &[Member]) -> Vec<String> {
+    let has_leader = members.iter().any(|member| member.node.leader);
+    let line = |Member { node, name }: &Member| {
+        let state = match (node.leader, node.reachable) {
+            (true, _) => "leader",
+            (false, true) if has_leader => "follows",
+            (false, true) => "waits",
+            (false, false) => "silent",
+        };
+        let tab = if name.is_empty() { "" } else { "\t" };
+        format!(
+            "{}\t{}\t{}\t{state}{tab}{name}",
+            node.id, node.http_addr, node.role
+        )
+    };
+    members.iter().map(line).collect()
+}
+
+pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow::Result<Outcome> {
+    match node {
+        Node::Ls => {
+            let members = list(client).await?;
+            output.print(&members, |members| table(members).join("\n"))?;
+        }
+        Node::Add { id, addr } => client.add_node(id, &addr).await?,
+        Node::Invite { files } if !files.is_empty() => {
+            for path in files {
+                if is_stdout(&path) {
+                    writeln!(io::stdout(), "{}", client.invite_node().await?)?;
+                } else if !path.exists() {
+                    SecretFile::with(&path, client.invite_node().await?)?.publish()?;
+                }
+            }
+        }
+        Node::Invite { .. } => {
+            let invitation = client.invite_node().await?;
+            output.print(&json!({ "join": invitation }), |_| invitation.clone())?;
+        }
+        Node::Rm { id, yes } => {
+            let members = client.members().await?;
+            let Some(member) = members.iter().find(|member| member.id == id) else {
+                bail!("node {id} is no member");
+            };
+            let question = format!(
+                "Remove node {id} at {}? Its id cannot be used again.",
+                member.http_addr
+            );
+            ask_on_terminal(&question, yes)?;
+            client.remove_node(id, &member.addr).await?;
+        }
+        Node::Keep { names, yes } => keep(client, output, &names, yes).await?,
+    }
+    Ok(Outcome::Done)
+}
+
+async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> anyhow::Result<()> {
+    let members = list(client).await?;
+    let (kept, mut others): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|it| names.contains(&it.name));
+    others.retain(|it| !it.name.is_empty());
+    if others.is_empty() {
+        return Ok(());
+    }
+    let unknown = names
+        .iter()
+        .find(|name| kept.iter().all(|it| it.name != **name));
+    if let Some(name) = unknown {
+        bail!(
+            "no member has the name {name:?}, so nothing was removed: `rkv node ls` lists the names"
+        );
+    }
+    if !kept.iter().any(|it| it.node.role == "voter") {
+        bail!("none of these nodes votes, so nothing was removed: name a voter, too");
+    }
+    let leaving: Vec<&str> = others.iter().map(|it| &*it.name).collect();
+    ask_on_terminal(&format!("Remove {}?", leaving.join(", ")), yes)?;
+    // Silent nodes first, so that every step keeps a majority. `/servers` still counts a node that has just failed.
+    let stats = Cluster::ask(client).await?;
+    let answers = |id: u64| stats.answering().any(|(other, _)| other == id);
+    others.sort_by_key(|it| (answers(it.node.id), it.node.leader));
+    for Member { node, name } in &others {
+        client.remove_node(node.id, &node.addr).await?;
+        output.print(&json!({ "removed": name }), |_| format!("removed {name}"))?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn leader(
+    client: &Client,
+    output: Output,
+    id: Option<u64>,
+) -> anyhow::Result<Outcome> {
+    if let Some(id) = id {
+        client.transfer_leadership(id).await?;
+    }
+    let members = client.members().await?;
+    match members.into_iter().find(|member| member.leader) {
+        Some(leader) => {
+            output.print(&leader, |leader| {
+                format!("{}\t{}", leader.id, leader.http_addr)
+            })?;
+        }
+        None => bail!("there is no leader"),
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn api(
+    client: &Client,
+    method: &str,
+    path: &str,
+    body: Option<String>,
+) -> anyhow::Result<Outcome> {
+    let body = match body.as_deref() {
+        Some("-") => crate::common::input::read(Path::new("-"), crate::common::input::REQUEST)?,
+        body => body.unwrap_or_default().as_bytes().to_vec(),
+    };
+    let answer = client.api(&method.to_ascii_uppercase(), path, body).await?;
+    io::stdout().write_all(&answer.body)?;
+    Ok(Outcome::Done)
+}

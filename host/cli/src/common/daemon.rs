@@ -1,0 +1,176 @@
+//! Starts `rkvd` for commands that run a module or read a backup locally.
+
+use std::env;
+use std::fs::Permissions;
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, ExitStatus, Output, Stdio};
+
+use anyhow::{Context, bail};
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::common::progress::Step;
+
+/// The `rkvd` next to this program, or else the one in PATH. Removes the `RKV_*` variables, which are meant for other nodes.
+pub(crate) fn daemon() -> Command {
+    let beside = env::current_exe().map(|path| path.with_file_name("rkvd"));
+    let program = beside.ok().filter(|path| path.exists());
+    let mut daemon = Command::new(program.unwrap_or_else(|| "rkvd".into()));
+    for (name, _) in env::vars_os() {
+        if name.to_string_lossy().starts_with("RKV_") {
+            daemon.env_remove(name);
+        }
+    }
+    daemon.stdin(Stdio::null());
+    daemon
+}
+
+/// Runs a tool of `rkvd`, and calls `take` with each line that it prints. The tool reports its own errors.
+pub(crate) async fn lines_of(
+    tool: Command,
+    mut take: impl FnMut(&str) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut tool = tokio::process::Command::from(tool);
+    let child = tool.stdout(Stdio::piped()).kill_on_drop(true).spawn();
+    let mut child =
+        child.context("cannot run rkvd, which reads backups: install it beside rkv, or in PATH")?;
+    let mut lines =
+        BufReader::with_capacity(1 << 16, child.stdout.take().context("rkvd has no output")?)
+            .lines();
+    while let Some(line) = lines.next_line().await? {
+        take(&line)?;
+    }
+    match child.wait().await? {
+        status if status.success() => Ok(()),
+        status if status.code().is_some() => {
+            bail!("rkvd has failed, so the result is missing or incomplete")
+        }
+        status => bail!(
+            "rkvd has ended early ({status}): give it more memory, or choose an earlier moment"
+        ),
+    }
+}
+
+/// Waits for SIGINT or SIGTERM, which no longer end the process afterwards.
+pub(crate) async fn stop_signal() -> io::Result<()> {
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
+    tokio::select! {
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    }
+}
+
+/// A private temporary folder for a whole state.
+pub(crate) struct Workspace;
+
+impl Workspace {
+    /// Deletes the folder afterwards, also after Ctrl-C, because it is large and has the cluster's keys.
+    pub(crate) async fn with<T>(
+        work: impl AsyncFnOnce(&Path) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let mut builder = tempfile::Builder::new();
+        let folder = builder
+            .prefix("rkv-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir();
+        let folder: TempDir = folder.context("cannot create a temporary folder: set TMPDIR")?;
+        tokio::select! {
+            biased;
+            stopped = stop_signal() => stopped.map_err(Into::into).and_then(|()| bail!("interrupted")),
+            done = work(folder.path()) => done,
+        }
+    }
+}
+
+fn check_command(component: &Path, options: &[String]) -> Command {
+    let mut check = daemon();
+    check.args(["fsm", "check"]).args(options).arg(component);
+    check
+}
+
+/// Runs `rkvd fsm check` on a component, and returns its exit code.
+pub(crate) fn check(component: &Path, options: &[String]) -> anyhow::Result<u8> {
+    let status = check_command(component, options)
+        .status()
+        .context("cannot run rkvd")?;
+    let code = status.code().and_then(|code| u8::try_from(code).ok());
+    Ok(code.unwrap_or(1))
+}
+
+/// Checks a component before `ship`, and fails if the check finds a problem.
+pub(crate) fn require_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
+    let status = report_of_check(component, options).map(|report| {
+        print_report(&report);
+        report.status
+    });
+    if has_found_problem(status, options)? {
+        bail!("the module has not passed the check: --unchecked ships it all the same");
+    }
+    Ok(())
+}
+
+/// Checks a component before `add`. Prints the report and a warning if the check finds a problem, and otherwise only its doubts.
+pub(crate) fn warn_of_check(component: &Path, options: &[String]) -> anyhow::Result<()> {
+    let status = report_of_check(component, options).map(|report| {
+        match report.status.success() {
+            true => eprint!("{}", doubts(&String::from_utf8_lossy(&report.stdout))),
+            false => print_report(&report),
+        }
+        report.status
+    });
+    if has_found_problem(status, options)? {
+        eprintln!(
+            "warning: the module has not passed the check, so `rkv machine ship` would refuse it"
+        );
+    }
+    Ok(())
+}
+
+/// The warnings of a report and the parts that were not tried, each with its indented details.
+fn doubts(report: &str) -> String {
+    let mut is_doubt = false;
+    let lines = report.split_inclusive('\n').filter(|line| {
+        let begins = ["WARNING", "UNTRIED"].iter().any(|it| line.starts_with(it));
+        is_doubt = begins || is_doubt && line.starts_with(' ');
+        is_doubt
+    });
+    lines.collect()
+}
+
+fn report_of_check(component: &Path, options: &[String]) -> io::Result<Output> {
+    let _step = Step::begin("checking");
+    check_command(component, options).output()
+}
+
+/// Standard output is reserved for the result of the command.
+fn print_report(report: &Output) {
+    let _ = io::stderr().write_all(&[&report.stdout[..], &report.stderr[..]].concat());
+}
+
+/// Interprets how the check ended. A module that cannot be checked counts as passed: the cluster validates the upload.
+fn has_found_problem(status: io::Result<ExitStatus>, options: &[String]) -> anyhow::Result<bool> {
+    match status {
+        Ok(status) if status.code() == Some(1) => Ok(true),
+        // A typo in the options must not look like a passed check.
+        Ok(status) if !status.success() && !options.is_empty() => {
+            bail!("the module could not be checked with these options")
+        }
+        Ok(status) => {
+            if !status.success() {
+                eprintln!("not checked: the check has ended early ({status})");
+            }
+            Ok(false)
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            eprintln!("not checked: there is no rkvd on this machine");
+            Ok(false)
+        }
+        Err(error) => Err(error).context("cannot run rkvd"),
+    }
+}

@@ -1,0 +1,378 @@
+//! The stats of all nodes and their machines. Older nodes omit some fields.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
+
+use rkv_client::machines::MAIN;
+use rkv_client::status::Server;
+use rkv_client::stored::MapSize;
+use rkv_client::{Client, Error};
+use serde::{Deserialize, Serialize};
+
+use crate::common::output::shown;
+
+/// The first log version that needs `rkv upgrade finish`. Nodes raise the log version to earlier ones automatically.
+const FIRST_FINISHED_BY_HAND: u32 = 6;
+
+/// The most memory that a module of 32-bit WebAssembly can have.
+const MAX_MEMORY_MIB: u64 = 4096;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Cluster {
+    pub(crate) nodes: Vec<Node>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) no_majority: Option<Outage>,
+}
+
+/// Fewer than a majority of the voters answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Outage {
+    summary: String,
+    steps: Vec<Step>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Step {
+    text: String,
+    command: Option<String>,
+}
+
+impl Outage {
+    /// Replaces the advice to give up the silent nodes, because they are known to run.
+    pub(crate) fn drop_recovery(&mut self) {
+        let recovers = |step: &&mut Step| {
+            step.command
+                .as_ref()
+                .is_some_and(|it| it.starts_with("rkvd recover"))
+        };
+        for step in self.steps.iter_mut().filter(recovers) {
+            step.command = None;
+            step.text = "A majority of the nodes answers this program: repair the network between them. If nodes have lost their data, their logs name the way out".to_owned();
+        }
+    }
+
+    /// The finding, then each step with its command on a line of its own.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        // `shown` would double the backslashes of a quoted word.
+        let safe = |text: &str| text.replace(char::is_control, " ");
+        let summary = safe(&self.summary);
+        let mut lines = vec![format!("no majority: {summary}. Writes are refused")];
+        for Step { text, command } in &self.steps {
+            let end = if command.is_some() { ':' } else { '.' };
+            lines.push(format!("  {}{end}", safe(text)));
+            lines.extend(command.iter().map(|it| format!("    {}", safe(it))));
+        }
+        lines
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Node {
+    pub(crate) id: u64,
+    /// `None` if the node does not answer.
+    pub(crate) stats: Option<Stats>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stats {
+    pub(crate) state: String,
+    pub(crate) last_log_index: Option<u64>,
+    pub(crate) applied_index: Option<u64>,
+    pub(crate) fsm: Fsm,
+    machines: BTreeMap<String, Fsm>,
+    warnings: Vec<String>,
+    #[serde(skip_serializing)]
+    checks: BTreeMap<String, Option<String>>,
+    #[serde(skip_serializing)]
+    time_ms: Option<i64>,
+    #[serde(skip_serializing)]
+    receiving: Option<Receiving>,
+    #[serde(skip_serializing)]
+    server: Option<Server>,
+    log_version: u32,
+    newest_log_version: u32,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Fsm {
+    #[serde(skip_serializing)]
+    module: Option<String>,
+    pub(crate) commands: u64,
+    pub(crate) queries: u64,
+    pub(crate) memory_bytes: u64,
+    memory_limit_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) map: Option<MapSize>,
+    quarantine: Option<String>,
+    warnings: Vec<String>,
+    loading: bool,
+}
+
+#[derive(Debug, Deserialize)]
+struct Receiving {
+    bytes: u64,
+    total_bytes: u64,
+}
+
+/// The size of a machine, on the node where it is largest.
+#[derive(Debug, Serialize)]
+pub(crate) struct Usage<'a> {
+    machine: &'a str,
+    memory_bytes: u64,
+    memory_limit_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    map: Option<MapSize>,
+}
+
+impl Usage<'_> {
+    pub(crate) fn line(&self) -> String {
+        let room = room(self.memory_bytes, self.memory_limit_bytes, self.map);
+        format!("machine {}: {room}", self.machine)
+    }
+}
+
+/// Formats usage and limit: the quota for a stored machine, and the memory for a memory machine.
+pub(crate) fn room(memory_bytes: u64, limit: Option<u64>, map: Option<MapSize>) -> String {
+    match map {
+        Some(map) => memory(map.used_bytes, Some(map.quota_bytes)),
+        None => memory(memory_bytes, limit),
+    }
+}
+
+/// Rounds up to MiB, so that a small state does not look empty.
+pub(crate) fn memory(bytes: u64, limit: Option<u64>) -> String {
+    let mib = |bytes: u64| bytes.div_ceil(1 << 20);
+    match limit.filter(|limit| *limit > 0) {
+        Some(limit) => format!("{} of {} MiB", mib(bytes), mib(limit)),
+        None => format!("{} MiB", mib(bytes)),
+    }
+}
+
+impl Fsm {
+    /// Adds the command that doubles the limit, or the size if that is more, to the warning of a full machine.
+    fn with_advice(&self, name: &str, warning: &str) -> String {
+        let doubled = |bytes: u64| 2 * bytes.div_ceil(1 << 20);
+        let flags = match (self.map, self.memory_limit_bytes) {
+            (Some(map), _) if warning.starts_with("quota: ") => Some(format!(
+                "--quota-mb {}",
+                doubled(map.quota_bytes.max(map.used_bytes))
+            )),
+            (None, Some(limit)) if warning.starts_with("memory: ") => {
+                let mib = doubled(limit).min(MAX_MEMORY_MIB);
+                ((mib << 20) > limit).then(|| format!("--memory-mb {mib} --from-snapshot"))
+            }
+            _ => None,
+        };
+        match (&self.module, flags) {
+            (Some(id), Some(flags)) => {
+                format!("{warning}: `rkv machine activate {name} {id} {flags}`")
+            }
+            _ => warning.to_owned(),
+        }
+    }
+}
+
+impl Stats {
+    /// The failed checks that the rest of the status does not show, and that do not pass by waiting for a moment.
+    fn failures(&self) -> impl Iterator<Item = &String> {
+        let is_shown = move |name: &str| match name {
+            "applied" | "module" | "digest" | "leader" => true,
+            "voter" => self.state == "Learner",
+            _ => false,
+        };
+        let checks = self.checks.iter().filter(move |(name, _)| !is_shown(name));
+        let reasons = checks.filter_map(|(_, reason)| reason.as_ref());
+        reasons.filter(move |reason| !self.warnings.iter().any(|it| it.ends_with(reason.as_str())))
+    }
+
+    fn machines(&self) -> impl Iterator<Item = (&str, &Fsm)> {
+        let others = self.machines.iter().map(|(name, fsm)| (name.as_str(), fsm));
+        iter::once((MAIN, &self.fsm)).chain(others)
+    }
+}
+
+impl Cluster {
+    pub(crate) async fn ask(client: &Client) -> Result<Self, Error> {
+        client.get_json("/stats?scope=cluster").await
+    }
+
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (u64, &Stats)> {
+        let nodes = self.nodes.iter();
+        nodes.filter_map(|node| Some((node.id, node.stats.as_ref()?)))
+    }
+
+    /// Every state machine, the main one first.
+    pub(crate) fn usage(&self) -> Vec<Usage<'_>> {
+        let mut most = BTreeMap::new();
+        for (name, fsm) in self.answering().flat_map(|(_, stats)| stats.machines()) {
+            let known = most.entry((name != MAIN, name)).or_insert((0, None, None));
+            *known = (fsm.memory_bytes, fsm.memory_limit_bytes, fsm.map).max(*known);
+        }
+        let usage = |((_, machine), (memory_bytes, memory_limit_bytes, map))| Usage {
+            machine,
+            memory_bytes,
+            memory_limit_bytes,
+            map,
+        };
+        most.into_iter().map(usage).collect()
+    }
+
+    /// A warning for each clock that differs from the median by a minute or more.
+    fn wrong_clocks(&self) -> impl Iterator<Item = String> {
+        let times = self
+            .answering()
+            .filter_map(|(id, stats)| Some((stats.time_ms?, id)));
+        let mut times: Vec<(i64, u64)> = times.collect();
+        times.sort_unstable();
+        let middle = times
+            .get(times.len().saturating_sub(1) / 2)
+            .map_or(0, |it| it.0);
+        times.into_iter().filter_map(move |(time, id)| {
+            let side = if time > middle { "ahead" } else { "behind" };
+            let ms = time.abs_diff(middle);
+            (ms >= 60_000).then(|| {
+                format!("the clock of node {id} is {} minutes {side}: tokens and certificates expire by it", (ms + 30_000) / 60_000)
+            })
+        })
+    }
+
+    /// The problems of all machines and nodes. A warning that several nodes report for one machine appears once.
+    pub(crate) fn warnings(&self) -> BTreeSet<String> {
+        let mut all: BTreeSet<String> = self.wrong_clocks().collect();
+        for (id, stats) in self.answering() {
+            for (name, fsm) in stats.machines() {
+                let warnings = fsm.warnings.iter().map(|it| fsm.with_advice(name, it));
+                all.extend(warnings.map(|warning| match name {
+                    MAIN => warning,
+                    name => format!("machine {name}: {warning}"),
+                }));
+                if let Some(reason) = &fsm.quarantine {
+                    all.insert(format!(
+                        "machine {name} is out of order on node {id}: {reason}"
+                    ));
+                }
+                if fsm.loading {
+                    all.insert(format!("machine {name} is loading on node {id}"));
+                }
+            }
+            if let Some(Receiving { bytes, total_bytes }) = stats.receiving {
+                let arrived = memory(bytes, Some(total_bytes));
+                all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
+            }
+            all.extend(
+                stats
+                    .failures()
+                    .map(|it| format!("node {id} is not ready: {it}")),
+            );
+            // `rkv status` has its own warning for an open cluster.
+            let of_server = stats.server.iter().flat_map(|it| &it.warnings);
+            let of_server = of_server.filter(|it| !it.starts_with("open: "));
+            for warning in stats.warnings.iter().chain(of_server) {
+                // The text names the member, and several nodes may report it, so omit the reporting node.
+                if warning.starts_with("members: ") {
+                    all.insert(warning.clone());
+                } else if !all.contains(warning) {
+                    all.insert(format!("node {id}: {warning}"));
+                }
+            }
+        }
+        all
+    }
+
+    /// Whether every member could use a newer log version than the cluster does.
+    pub(crate) fn awaits_finish(&self) -> bool {
+        let stats = || self.answering().map(|(_, stats)| stats);
+        let used = stats().map(|it| it.log_version).max().unwrap_or_default();
+        let newest = stats().map(|it| it.newest_log_version).min();
+        stats().count() == self.nodes.len()
+            && newest.is_some_and(|newest| newest >= FIRST_FINISHED_BY_HAND && used < newest)
+    }
+}
+
+pub(crate) fn warning_line(warning: &str) -> String {
+    format!("warning: {}", shown(warning.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn cluster(stats: &[Value]) -> Cluster {
+        let node = |(id, stats)| json!({ "id": id, "stats": stats });
+        let nodes: Vec<Value> = (1_u64..).zip(stats).map(node).collect();
+        serde_json::from_value(json!({ "nodes": nodes })).unwrap()
+    }
+
+    #[test]
+    fn an_upgrade_can_be_finished_once_all_members_are_new() {
+        let node =
+            |used: u32, newest: u32| json!({ "log_version": used, "newest_log_version": newest });
+        assert!(cluster(&[node(5, 6), node(5, 6)]).awaits_finish());
+        for other in [node(6, 6), node(5, 5), Value::Null] {
+            assert!(!cluster(&[node(5, 6), other]).awaits_finish());
+        }
+        assert!(!cluster(&[node(1, 5)]).awaits_finish());
+        assert!(!cluster(&[]).awaits_finish());
+    }
+
+    #[test]
+    fn the_advice_for_a_full_machine_is_a_command() {
+        let map = json!({ "used_bytes": 15 << 20, "quota_bytes": 16 << 20 });
+        let main =
+            json!({ "module": "abc", "map": map, "warnings": ["quota: full", "timers: late"] });
+        let jobs =
+            json!({ "module": "def", "memory_limit_bytes": 8 << 20, "warnings": ["memory: full"] });
+        let cluster = cluster(&[json!({ "fsm": main, "machines": { "jobs": jobs } })]);
+        let expected = [
+            "machine jobs: memory: full: `rkv machine activate jobs def --memory-mb 16 --from-snapshot`",
+            "quota: full: `rkv machine activate main abc --quota-mb 32`",
+            "timers: late",
+        ];
+        assert_eq!(Vec::from_iter(cluster.warnings()), expected);
+    }
+
+    #[test]
+    fn the_warnings_of_the_server_are_included() {
+        let server = json!({ "warnings": ["open: to all", "audit: lines are lost"] });
+        let warnings = cluster(&[json!({ "server": server })]).warnings();
+        assert_eq!(Vec::from_iter(warnings), ["node 1: audit: lines are lost"]);
+    }
+
+    #[test]
+    fn a_failed_check_is_a_warning() {
+        let cluster = cluster(&[
+            json!({ "state": "Leader", "checks": { "disk": "stalled", "quorum": null } }),
+            json!({ "state": "Learner", "checks": { "voter": "not promoted", "applied": "behind" } }),
+            json!({ "checks": { "voter": "a rival" }, "warnings": ["members: a rival"] }),
+        ]);
+        let expected = ["members: a rival", "node 1 is not ready: stalled"];
+        assert_eq!(Vec::from_iter(cluster.warnings()), expected);
+    }
+
+    #[test]
+    fn every_machine_has_its_memory_and_its_troubles() {
+        let jobs = |mib: u64| json!({ "memory_bytes": mib << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"] });
+        let cluster = cluster(&[
+            json!({ "machines": { "jobs": jobs(15) }, "warnings": ["too much", "machine jobs: full"] }),
+            json!({ "fsm": { "quarantine": "differs" }, "machines": { "jobs": jobs(14), "a": { "loading": true } } }),
+        ]);
+        let lines: Vec<String> = cluster.usage().iter().map(Usage::line).collect();
+        let expected = [
+            "machine main: 0 MiB",
+            "machine a: 0 MiB",
+            "machine jobs: 15 of 16 MiB",
+        ];
+        assert_eq!(lines, expected);
+        let expected = [
+            "machine a is loading on node 2",
+            "machine jobs: full",
+            "machine main is out of order on node 2: differs",
+            "node 1: too much",
+        ];
+        assert_eq!(Vec::from_iter(cluster.warnings()), expected);
+    }
+}

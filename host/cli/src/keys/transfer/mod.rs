@@ -1,0 +1,180 @@
+//! `rkv export` and `rkv import`.
+
+mod fields;
+mod file;
+mod source;
+mod write;
+
+use std::fmt;
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+use rkv_client::{Client, KeyValue};
+use serde::Serialize;
+
+use crate::args::{Export, Import};
+use crate::common::connection::Connection;
+use crate::common::daemon::{Workspace, daemon, lines_of};
+use crate::common::input;
+use crate::common::output::Output;
+use crate::machine::switch::older_node;
+use crate::{Outcome, archive};
+use fields::Place;
+use source::Keys;
+
+/// The most bytes of a key that a message shows.
+const SHOWN_BYTES: usize = 60;
+
+/// A key that is to be written.
+#[derive(Debug, PartialEq, Eq)]
+struct Record {
+    key: Vec<u8>,
+    value: Vec<u8>,
+    life: Life,
+    /// Whether the record has Consul flags, a number that Consul stores beside the value.
+    has_flags: bool,
+    /// The position in the file. `None` if the key was read from a cluster.
+    place: Option<Place>,
+}
+
+/// The lifetime of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Life {
+    Permanent,
+    For(Duration),
+    /// The key has a lease whose remaining time is unknown.
+    Unknown,
+}
+
+impl Life {
+    /// `ttl` is the time that the key's lease has left, which a node rounds down to seconds.
+    fn of(kv: &KeyValue, ttl: Option<u64>) -> Self {
+        match ttl {
+            _ if kv.lease == 0 => Self::Permanent,
+            Some(ttl) => source::life_of(ttl),
+            None => Self::Unknown,
+        }
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, rest) = self.key.split_at(self.key.len().min(SHOWN_BYTES));
+        let dots = if rest.is_empty() { "" } else { "..." };
+        write!(f, "`{}{dots}`", String::from_utf8_lossy(key))?;
+        match self.place {
+            Some(place) => write!(f, " in {place}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Prints the lines of an export.
+struct Printer {
+    out: io::BufWriter<io::Stdout>,
+    /// The number of keys whose lease has no known time.
+    unknown: usize,
+}
+
+impl Printer {
+    fn take(&mut self, kv: KeyValue, life: Life) -> anyhow::Result<()> {
+        #[derive(Serialize)]
+        struct Line {
+            #[serde(flatten)]
+            kv: KeyValue,
+            /// Seconds.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            ttl: Option<u64>,
+        }
+        self.unknown += usize::from(life == Life::Unknown);
+        let ttl = match life {
+            Life::For(ttl) => Some(ttl.as_secs()),
+            Life::Permanent | Life::Unknown => None,
+        };
+        Ok(writeln!(
+            self.out,
+            "{}",
+            serde_json::to_string(&Line { kv, ttl })?
+        )?)
+    }
+}
+
+pub(crate) async fn export(client: &Client, args: &Export) -> anyhow::Result<Outcome> {
+    let mut printer = Printer {
+        out: io::BufWriter::new(io::stdout()),
+        unknown: 0,
+    };
+    match &args.past.from {
+        Some(from) => {
+            Workspace::with(async |folder| from_backup(args, from, folder, &mut printer).await)
+                .await?
+        }
+        None => {
+            let mut keys = from_cluster(client, args).await?;
+            while let Some((kv, life)) = keys.next().await? {
+                printer.take(kv, life)?;
+            }
+        }
+    }
+    printer.out.flush()?;
+    if printer.unknown > 0 {
+        eprintln!(
+            "rkv: an import will skip keys whose lease has ended or may not be read: {}",
+            printer.unknown
+        );
+    }
+    Ok(Outcome::Done)
+}
+
+async fn from_cluster<'a>(client: &'a Client, args: &Export) -> anyhow::Result<Keys<'a>> {
+    match (args.revision, args.previous) {
+        (Some(revision), _) => match Keys::at(client, &args.prefix, revision).await {
+            Err(error) if error.code() == Some("compacted") => Err(error).context(
+                "the store's history no longer has that revision, so read a backup or an archive with --from (docs/operating/undo.md)",
+            ),
+            keys => Ok(keys?),
+        },
+        (None, true) => Keys::of_previous(client, &args.prefix).await.map_err(older_node),
+        (None, false) => Ok(Keys::of(client, &args.prefix).await?),
+    }
+}
+
+async fn from_backup(
+    args: &Export,
+    from: &Path,
+    folder: &Path,
+    printer: &mut Printer,
+) -> anyhow::Result<()> {
+    let backup = archive::backup_for((&args.past, "main"), from, folder).await?;
+    let mut command = daemon();
+    command
+        .args(["keys", "--"])
+        .arg(backup)
+        .arg(folder.join("keys"))
+        .arg(&args.prefix);
+    let take = |line: &str| {
+        let (kv, ttl): (KeyValue, _) = serde_json::from_str(line)?;
+        let life = Life::of(&kv, ttl);
+        printer.take(kv, life)
+    };
+    lines_of(command, take).await
+}
+
+pub(crate) async fn import(
+    client: &Client,
+    output: Output,
+    connection: &Connection,
+    args: &Import,
+) -> anyhow::Result<Outcome> {
+    let records = match &args.from {
+        Some(from) => {
+            let records = source::read(connection, from).await;
+            records.with_context(|| format!("cannot list the keys of {from}"))?
+        }
+        None => file::parse(&input::read(&args.file, input::keys()).context(write::UNCHANGED)?)
+            .context(write::UNCHANGED)?,
+    };
+    write::all(client, output, records, args.missing_only).await
+}

@@ -1,0 +1,95 @@
+//! `rkv module`: writing, building and uploading modules.
+
+pub(crate) mod component;
+pub(crate) mod dev;
+pub(crate) mod rust;
+pub(crate) mod sdk;
+pub(crate) mod typescript;
+pub(crate) mod uploads;
+
+use anyhow::Context;
+use rkv_client::Client;
+use rkv_client::machines::MAIN;
+use serde_json::json;
+
+use crate::Outcome;
+use crate::args::{Module, SharedModule};
+use crate::common::daemon;
+use crate::common::output::Output;
+use component::Component;
+use rust::Kind;
+
+pub(crate) async fn run(
+    client: &Client,
+    output: Output,
+    module: Module,
+) -> anyhow::Result<Outcome> {
+    match module {
+        Module::Shared(verb) => run_shared(client, output, verb).await,
+        Module::Test { source } => typescript::test(&source),
+        Module::Wit { folder } => {
+            sdk::write_interfaces(&folder)
+                .with_context(|| format!("cannot write into {}", folder.display()))?;
+            Ok(Outcome::Done)
+        }
+        Module::Rm { module } => {
+            let module = uploads::full_id(client, &module).await?;
+            client.remove_module(&module).await?;
+            Ok(Outcome::Done)
+        }
+    }
+}
+
+pub(crate) async fn run_shared(
+    client: &Client,
+    output: Output,
+    verb: SharedModule,
+) -> anyhow::Result<Outcome> {
+    match verb {
+        SharedModule::New {
+            folder,
+            sdk,
+            memory,
+            ts,
+            store,
+        } => {
+            let kind = match (memory, store) {
+                (true, _) => Kind::Memory,
+                (_, true) => Kind::Store,
+                _ => Kind::Tables,
+            };
+            match ts {
+                true => typescript::new(&folder)?,
+                false => rust::new(&folder, sdk.as_deref(), kind)?,
+            }
+            let package = folder.file_name().unwrap_or_default().to_string_lossy();
+            let folder = folder.to_string_lossy();
+            let machine = if store { MAIN } else { &package };
+            let ship = output.syntax.ship_new_folder(machine, &folder, !memory);
+            match ts {
+                true => eprintln!("{folder}/{package}.ts has the service. Next: {ship}"),
+                false => eprintln!("{folder}/src/lib.rs has the state machine. Next: {ship}"),
+            }
+        }
+        SharedModule::Build { folder } => {
+            let file = typescript::entry_of(&folder)
+                .map_or_else(|| rust::build(&folder), |entry| typescript::build(&entry))?;
+            output.print(&json!({ "file": file }), |_| file.display().to_string())?;
+        }
+        SharedModule::Check { source, options } => {
+            let code = daemon::check(Component::of(&source)?.path(), &options)?;
+            return Ok(Outcome::Ended(code));
+        }
+        SharedModule::Dev { source } => return dev::run(output, &source).await,
+        SharedModule::Upload { source } => {
+            let (module, _) = uploads::send(client, Component::of(&source)?.path()).await?;
+            output.print(&module, |module| module.module.clone())?;
+        }
+        SharedModule::Ls => {
+            for module in client.modules().await? {
+                output.print(&module, uploads::describe)?;
+            }
+        }
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,117 @@
+//! Uploaded modules and their ids.
+
+use std::path::Path;
+
+use anyhow::bail;
+use rkv_client::machine::Module;
+use rkv_client::{Client, Error};
+
+use crate::common::output::Output;
+use crate::common::progress::during;
+use crate::common::syntax::Syntax;
+use crate::keys::read;
+
+/// A module's id is its sha256 in hex.
+const ID_DIGITS: usize = 64;
+
+/// The shortest accepted abbreviation of an id.
+const MIN_DIGITS: usize = 6;
+
+pub(crate) fn describe(module: &Module) -> String {
+    let description = module.description.clone().unwrap_or_default();
+    format!(
+        "{}\t{} {}\t{} bytes",
+        module.module, description.name, description.version, module.size
+    )
+}
+
+/// A module that is in the cluster.
+pub(crate) struct Uploaded {
+    pub(crate) id: String,
+    /// Whether this command added the module to the cluster.
+    pub(crate) is_new: bool,
+}
+
+/// Uploads a component. Also returns whether the module is new.
+pub(crate) async fn send(client: &Client, file: &Path) -> anyhow::Result<(Module, bool)> {
+    let request = client.upload_if_missing(read(file)?);
+    let sent = during("uploading and compiling", request).await;
+    sent.map_err(|error| match error.to_string().contains("does not offer: wasi:random/random@0.2.0.") {
+        // That node's own advice is for modules that import WASI by accident.
+        true => anyhow::anyhow!(
+            "the leader runs an older rkvd, which has no random bytes for this module: update all nodes, and run `rkv upgrade finish`"
+        ),
+        false => advise_repeating(error),
+    })
+}
+
+/// Awaits a request that may have to compile a module, and shows a long wait.
+pub(crate) async fn noting_delay<T>(request: impl Future<Output = T>) -> T {
+    during(
+        "waiting for the nodes to compile and run the module",
+        request,
+    )
+    .await
+}
+
+/// Names the way out of an unknown outcome, for a request that is idempotent.
+pub(crate) fn advise_repeating(error: Error) -> anyhow::Error {
+    match error {
+        Error::Unknown { .. } => anyhow::Error::from(error).context(
+            "it is safe to repeat this command (if the nodes compile slowly, with --timeout 10m)",
+        ),
+        error => error.into(),
+    }
+}
+
+/// Uploads a component, and reports that on standard error.
+pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploaded> {
+    let (module, is_new) = send(client, file).await?;
+    eprintln!("uploaded {}", describe(&module).replace('\t', " "));
+    Ok(Uploaded {
+        id: module.module,
+        is_new,
+    })
+}
+
+/// Removes a module that this command has uploaded and the cluster has then refused.
+pub(crate) async fn undo_upload(client: &Client, output: Output, module: &Uploaded) {
+    // Scripts may activate the module that a failed `rkv fsm ship` has uploaded.
+    if !module.is_new || output.syntax != Syntax::Current {
+        return;
+    }
+    let id = &module.id;
+    match client.single_round().remove_module(id).await {
+        Ok(()) => eprintln!("removed {id} again"),
+        Err(error) => eprintln!(
+            "warning: the module stays uploaded until you run `rkv module rm {id}`: {error}"
+        ),
+    }
+}
+
+fn is_id(text: &str) -> bool {
+    (MIN_DIGITS..=ID_DIGITS).contains(&text.len())
+        && text.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+/// Returns the argument if it is a module id. An existing path wins over an abbreviated id: `facade` is valid hex.
+pub(crate) fn id_in(module: &Path) -> Option<&str> {
+    let text = module.to_str().filter(|text| is_id(text))?;
+    (text.len() == ID_DIGITS || !module.exists()).then_some(text)
+}
+
+/// Expands an abbreviated id, because older nodes accept only full ids.
+pub(crate) async fn full_id(client: &Client, id: &str) -> anyhow::Result<String> {
+    if !is_id(id) || id.len() == ID_DIGITS {
+        return Ok(id.to_owned());
+    }
+    let digits = id.to_ascii_lowercase();
+    let all = client.modules().await?.into_iter().map(|it| it.module);
+    let found: Vec<String> = all.filter(|it| it.starts_with(&digits)).collect();
+    match &found[..] {
+        // This node may not have applied the upload yet, so let the leader resolve the abbreviation.
+        [] => Ok(digits),
+        [module] => Ok(module.clone()),
+        _ => bail!("several modules begin with {id}: {}", found.join(", ")),
+    }
+}

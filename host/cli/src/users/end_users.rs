@@ -1,0 +1,158 @@
+//! `rkv issuer` and `rkv machine origins`.
+
+use anyhow::Context as _;
+use rkv_client::Client;
+use rkv_client::end_users::{self, NewIssuer};
+
+use crate::Outcome;
+use crate::args::{Issuer, Origins};
+use crate::common::input::{REQUEST, read};
+use crate::common::output::{Output, shown};
+
+pub(crate) async fn issuer(
+    client: &Client,
+    output: Output,
+    command: Issuer,
+) -> anyhow::Result<Outcome> {
+    match command {
+        Issuer::Ls => {
+            for issuer in client.issuers().await? {
+                output.print(&issuer, line)?;
+            }
+        }
+        Issuer::Add(new) => {
+            let settings = NewIssuer::new(new.issuer, "", new.machine);
+            let mut settings = settings.audiences(new.audience).claims(new.claims);
+            if let Some(name) = new.subject_claim {
+                settings = settings.subject_claim(name);
+            }
+            if let Some(url) = new.jwks_url {
+                settings = settings.jwks_url(url);
+            }
+            if let Some(file) = &new.jwks {
+                let set = serde_json::from_slice(&read(file, REQUEST)?).with_context(|| {
+                    format!("{} is not a JWK set, {{\"keys\": [...]}}", file.display())
+                })?;
+                settings = settings.jwks(set);
+            }
+            let added = client
+                .add_issuer(&new.name, &settings)
+                .await
+                .map_err(of_older_node)?;
+            output.print(&added, line)?;
+            warn_of_mistakes(client, &added).await;
+        }
+        Issuer::Rm { name } => client.remove_issuer(&name).await?,
+    }
+    Ok(Outcome::Done)
+}
+
+/// Such a node answers with the error of its JSON parser.
+fn of_older_node(error: rkv_client::Error) -> anyhow::Error {
+    let text = error.to_string();
+    match ["unknown field", "invalid type: sequence"]
+        .iter()
+        .any(|it| text.contains(it))
+    {
+        true => anyhow::anyhow!(
+            "the node runs an older rkvd, which lacks one of these flags: update all nodes, and run `rkv upgrade finish`"
+        ),
+        false => error.into(),
+    }
+}
+
+async fn warn_of_mistakes(client: &Client, issuer: &end_users::Issuer) {
+    if audiences(issuer).iter().any(|it| it.contains(',')) {
+        eprintln!(
+            "warning: --audience takes no list, so tokens need this whole text with its comma. Repeat --audience for each one"
+        );
+    }
+    // The issuer has been added, so a failure here must not fail the command.
+    let Ok(machines) = client.machines().await else {
+        return;
+    };
+    for name in &issuer.machines {
+        if !machines.iter().any(|it| it.machine == *name) {
+            let name = shown(name.as_bytes());
+            eprintln!("warning: there is no machine {name} yet: `rkv machine ls` lists the names");
+        }
+    }
+}
+
+/// Tells root that `--as` does not name an end user of the machine's issuer. Silent if the caller may not list issuers.
+pub(crate) async fn note_prefix(client: &Client, machine: &str, subject: Option<&str>) {
+    let Some(subject) = subject else {
+        return;
+    };
+    let client = client.single_round();
+    let me = client.whoami().await.ok();
+    let me = me.filter(|it| it.root && !it.acts.contains_key(machine));
+    let Some(user) = me.and_then(|it| it.user) else {
+        return;
+    };
+    let mut issuers = client.issuers().await.unwrap_or_default();
+    issuers.retain(|it| it.machines.iter().any(|it| it == machine));
+    if let Some(end_users::Issuer { name, .. }) = issuers.first()
+        && issuers.iter().all(|it| it.name != "user")
+    {
+        if let Some(bare) = subject.strip_prefix(&format!("{name}:")) {
+            let [whole, bare] = [subject, bare].map(|it| shown(it.as_bytes()));
+            return eprintln!(
+                "note: this acts as user:{whole}. --as takes only the subject, {bare}"
+            );
+        }
+        let [subject, user, machine] = [subject, &user, machine].map(|it| shown(it.as_bytes()));
+        eprintln!(
+            "note: this acts as user:{subject}, not as {name}:{subject} of the issuer {name}. For that: `rkv role add support`, \
+             `rkv role grant support act --machine {machine} --prefix {name}`, `rkv user grant {user} support`"
+        );
+    }
+}
+
+/// Names the issuers that list a removed machine. Silent if the caller may not list issuers.
+pub(crate) async fn warn_of_issuers(client: &Client, machine: &str) {
+    for issuer in client.issuers().await.unwrap_or_default() {
+        if issuer.machines.iter().any(|it| it == machine) {
+            let (name, machine) = (shown(issuer.name.as_bytes()), shown(machine.as_bytes()));
+            eprintln!(
+                "warning: the issuer {name} still lists {machine}, so its end users can call a new machine of that name. Repeat `rkv issuer add` without it, or run `rkv issuer rm {name}`"
+            );
+        }
+    }
+}
+
+fn audiences(issuer: &end_users::Issuer) -> &[String] {
+    let only = std::slice::from_ref(&issuer.audience);
+    issuer.audiences.as_deref().unwrap_or(only)
+}
+
+fn line(issuer: &end_users::Issuer) -> String {
+    let source = match issuer.discovery {
+        true => "discovered",
+        false => "fixed",
+    };
+    let subject = issuer.subject_claim.iter().filter(|it| *it != "sub");
+    let unusual = subject.map(|it| format!(", subject claim: {it}"));
+    let unusual: String = (issuer.jwks_url.iter().map(|it| format!(" from {it}")))
+        .chain(unusual)
+        .collect();
+    let fields = [
+        issuer.name.clone(),
+        issuer.issuer.clone(),
+        audiences(issuer).join(","),
+        issuer.machines.join(","),
+        issuer.claims.join(","),
+        format!("{source} keys: {}{unusual}", issuer.keys.len()),
+    ];
+    fields.map(|it| shown(it.as_bytes())).join("\t")
+}
+
+pub(crate) async fn origins(client: &Client, output: Output, new: &Origins) -> anyhow::Result<()> {
+    if new.clear || !new.origins.is_empty() {
+        return Ok(client.set_origins(&new.origins).await?);
+    }
+    for origin in client.origins().await? {
+        output.print(&origin, |origin| shown(origin.as_bytes()))?;
+    }
+    Ok(())
+}
