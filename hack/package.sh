@@ -46,10 +46,10 @@ completion fish fish/vendor_completions.d/rkv.fish
 
 install -D -m 644 LICENSE "$root/usr/share/doc/rkv/copyright"
 [[ ! -e $programs/THIRD-PARTY-LICENCES.txt ]] || install -m 644 "$programs/THIRD-PARTY-LICENCES.txt" "$root/usr/share/doc/rkv"
-install -D -m 644 hack/systemd/rkvd.toml "$root/etc/rkv/rkvd.toml"
+install -D -m 644 hack/deploy/systemd/rkvd.toml "$root/etc/rkv/rkvd.toml"
 # The steps at the top of a unit are those for an installation by hand.
 for unit in rkvd.service rkv-archive.service; do
-    sed -e '/^#$/,/^$/{/^$/!d}' -e 's|/usr/local/bin/|/usr/bin/|' "hack/systemd/$unit" |
+    sed -e '/^#$/,/^$/{/^$/!d}' -e 's|/usr/local/bin/|/usr/bin/|' "hack/deploy/systemd/$unit" |
         install -D -m 644 /dev/stdin "$root/lib/systemd/system/$unit"
 done
 

@@ -22,7 +22,7 @@ const UNITS: [&str; 2] = ["rkvd.service", "rkv-archive.service"];
 
 /// Runs `systemd-analyze` on a unit.
 fn analyze(name: &str, arguments: &[&str]) -> Output {
-    let unit = fs::read_to_string(hack(&format!("systemd/{name}"))).expect("the unit");
+    let unit = fs::read_to_string(hack(&format!("deploy/systemd/{name}"))).expect("the unit");
     let daemon = rkv_tests::rkvd();
     let programs = daemon.parent().expect("a folder").display();
     // The path in the unit does not exist on this machine.
@@ -65,7 +65,7 @@ fn the_units_are_sandboxed() {
 
 #[test]
 fn the_unit_does_not_restart_after_invalid_settings_and_permits_jit_compilation() {
-    let unit = fs::read_to_string(hack("systemd/rkvd.service")).expect("the unit");
+    let unit = fs::read_to_string(hack("deploy/systemd/rkvd.service")).expect("the unit");
     for line in [
         "ExecStart=/usr/local/bin/rkvd --config /etc/rkv/rkvd.toml",
         "Restart=on-failure",
@@ -80,7 +80,7 @@ fn the_unit_does_not_restart_after_invalid_settings_and_permits_jit_compilation(
 
 #[tokio::test]
 async fn the_example_is_valid_with_and_without_its_commented_settings() {
-    let example = hack("systemd/rkvd.toml");
+    let example = hack("deploy/systemd/rkvd.toml");
     let settings = described(&example).await;
     // In the folder that systemd creates for StateDirectory=rkv.
     let data_dir = "data-dir = \"/var/lib/rkv/1\"";

@@ -14,7 +14,7 @@ from contextlib import closing
 from containers import Containers, Image
 from plane import REPOSITORY, control_plane, get, isolate, run, until
 
-CHART = REPOSITORY / "hack/helm/rkv"
+CHART = REPOSITORY / "hack/deploy/helm/rkv"
 
 
 class Release:

@@ -17,7 +17,7 @@ from containers import Containers, Image
 from kubelet import CONTROLLERS, POOL, TAINT, Kubelet
 from plane import REPOSITORY, TIMEOUT, control_plane, get, isolate, run, until
 
-CHART = REPOSITORY / "hack/helm/rkv"
+CHART = REPOSITORY / "hack/deploy/helm/rkv"
 # The commit of the release 0.2.0.
 RELEASED = "f50c2828"
 IMAGE = {"image": {"tag": "test"}}

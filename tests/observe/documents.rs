@@ -103,9 +103,9 @@ async fn documents_list_exactly_the_existing_metrics() {
     let unknown: Vec<_> = documented.difference(&exported).collect();
     assert!(unknown.is_empty(), "not in /metrics: {unknown:?}");
     for path in [
-        "hack/prometheus/rkv.rules.yml",
-        "hack/prometheus/rkv.rules.test.yml",
-        "hack/grafana/rkv.json",
+        "hack/deploy/prometheus/rkv.rules.yml",
+        "hack/deploy/prometheus/rkv.rules.test.yml",
+        "hack/deploy/grafana/rkv.json",
     ] {
         let named = names(&read(path));
         assert!(!named.is_empty(), "{path} names no metric");

@@ -1,5 +1,5 @@
-//! Monitoring: `/livez`, `/readyz`, `rkvd health`, `/metrics`, the files in `hack/prometheus` and
-//! `hack/grafana`, logs and request ids.
+//! Monitoring: `/livez`, `/readyz`, `rkvd health`, `/metrics`, the files in `hack/deploy/prometheus` and
+//! `hack/deploy/grafana`, logs and request ids.
 
 mod certificates;
 mod changes;

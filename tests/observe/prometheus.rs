@@ -56,7 +56,7 @@ async fn promtool_accepts_the_metrics() {
 #[ignore = "needs Prometheus"]
 fn the_alert_rules_are_valid_and_pass_their_tests() {
     let promtool = find("promtool");
-    let folder = hack("prometheus");
+    let folder = hack("deploy/prometheus");
     for arguments in [
         ["check", "config", "prometheus.yml"],
         ["check", "rules", "rkv.rules.yml"],
@@ -88,7 +88,7 @@ impl Server {
             .map(|id| format!("'{}'", cluster.node(id).spec().http_addr))
             .collect();
         let config = folder.path().join("prometheus.yml");
-        let rules = hack("prometheus/rkv.rules.yml");
+        let rules = hack("deploy/prometheus/rkv.rules.yml");
         let text = format!(
             "global:\n  scrape_interval: 200ms\n  scrape_timeout: 200ms\n  evaluation_interval: 200ms\n\
              rule_files: ['{}']\n\

@@ -1,4 +1,4 @@
-# Scrapes the three nodes of hack/startup.sh: prometheus --config.file=hack/prometheus/prometheus.yml
+# Scrapes the three nodes of hack/startup.sh: prometheus --config.file=hack/deploy/prometheus/prometheus.yml
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
