@@ -117,7 +117,7 @@ impl<I: Instance> GuestSnapshot for OpenSnapshot<I> {
     }
 }
 
-/// A snapshot that the host restores, or the error after which it cannot continue.
+/// A restore in progress. After a failure, it keeps the error and returns it from all later calls.
 pub struct OpenRestore<I: Instance>(
     RefCell<Result<<I::Machine as StateMachine>::Restore, Failure>>,
 );

@@ -90,6 +90,7 @@
 mod chunks;
 mod events;
 mod machine;
+mod words;
 
 #[doc(hidden)]
 pub mod bindings;
@@ -115,3 +116,4 @@ pub use bindings::rkv::fsm::types::{
 pub use chunks::{Chunks, Reassembly, Records};
 pub use events::Events;
 pub use machine::{Restore, Snapshot, StateMachine, check_readable};
+pub use words::is_equal;

@@ -22,8 +22,8 @@ pub(crate) fn located<S: DeserializeOwned>(snapshot: &[u8], error: &postcard::Er
     format!("{field}{state}: {error}{hint}")
 }
 
-/// Returns `NAME of ` for the failed field, if the state is a struct. postcard stores no names, so the path starts with
-/// the field's position.
+/// The start of the message if a field of a struct has failed, such as "balance of ". postcard stores no names, so the path
+/// starts with the field's position.
 fn field<S: DeserializeOwned>(path: &serde_path_to_error::Path) -> String {
     let mut names: &[&str] = &[];
     // This always fails, but only after the type has passed its field names.

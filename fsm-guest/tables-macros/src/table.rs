@@ -278,7 +278,7 @@ impl Table {
                 }));
             }
         }
-        let options = self.indexes.iter().map(Index::options);
+        let (options, is_exact) = (self.indexes.iter().map(Index::options), is_exact(row));
         Ok(quote! {
             #[allow(dead_code, reason = "a timer or a unique index needs no query")]
             impl #ident {
@@ -302,6 +302,7 @@ impl Table {
                 };
                 const FORMER: Option<::rkv_tables::generated::Former<Self>> = #former;
                 const INDEX_OPTIONS: &'static [::rkv_tables::untyped::IndexOptions] = &[#(#options),*];
+                const IS_EXACT: bool = #is_exact;
 
                 fn pack_key(&self, key: &mut Vec<u8>) {
                     #pack_key
@@ -319,6 +320,23 @@ impl Table {
             }
         })
     }
+}
+
+/// An expression for whether every row is read back as it was written.
+fn is_exact(row: &ItemStruct) -> TokenStream {
+    // The options of `serde` were checked. Any other attribute may hide one, or be a macro that adds one.
+    const HARMLESS: [&str; 6] = ["allow", "derive", "doc", "expect", "schemars", "serde"];
+    let is_harmless = |it: &Attribute| HARMLESS.iter().any(|name| it.path().is_ident(name));
+    let of_fields = row.fields.iter().flat_map(|it| &it.attrs);
+    if !row.attrs.iter().chain(of_fields).all(is_harmless) {
+        return quote!(false);
+    }
+    let types = row.fields.iter().map(|it| &it.ty);
+    quote!({
+        #[allow(unused_imports, reason = "only a type that is not exact needs it")]
+        use ::rkv_tables::generated::Inexact as _;
+        #(::rkv_tables::generated::FieldOf::<#types>::IS_EXACT)&&*
+    })
 }
 
 fn float_in(tokens: TokenStream) -> Option<Ident> {

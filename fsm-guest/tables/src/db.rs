@@ -1,6 +1,6 @@
 //! Reads tables, without Rust types.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 
 use rkv_fsm::Context;
 use rkv_fsm::stored::{Map, Space};
@@ -33,6 +33,8 @@ pub struct Db<'a> {
     pub(crate) claims: &'a str,
     /// The position in the random bytes of a native test.
     pub(crate) random_blocks: Cell<u64>,
+    /// Whether any outbox receives the writes of a table. Otherwise each write would look at all tables.
+    pub(crate) has_feeds: OnceCell<bool>,
 }
 
 impl<'a> Db<'a> {
@@ -49,6 +51,7 @@ impl<'a> Db<'a> {
             catalog,
             claims: NO_CLAIMS,
             random_blocks: Cell::new(0),
+            has_feeds: OnceCell::new(),
         }
     }
 

@@ -24,6 +24,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use rkv_fsm::is_equal;
 use rkv_fsm::stored::Map;
 use rkv_tuple::numbered;
 use serde::de::DeserializeOwned;
@@ -79,13 +80,6 @@ pub(crate) fn catalog(map: &Map) -> Rc<Catalog> {
         });
         Rc::clone(catalog)
     })
-}
-
-/// In a module, `==` compares one byte at a time.
-fn is_equal(left: &[u8], right: &[u8]) -> bool {
-    let ((words, rest), (other_words, other_rest)) = (left.as_chunks(), right.as_chunks());
-    let number = |word: &[u8; 8]| u64::from_le_bytes(*word);
-    words.iter().map(number).eq(other_words.iter().map(number)) && rest == other_rest
 }
 
 /// Encodes a value as JSON. Panics if that fails, so that the host undoes the call.

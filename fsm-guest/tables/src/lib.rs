@@ -160,8 +160,8 @@ pub mod generated {
     pub use crate::heuristics::watched::may_have_flattened;
     pub use crate::key::{pack_each, pack_variant};
     pub use crate::typed::{
-        Former, Outcome, Rewriter, Timer, Unreadable, WithoutSerialize, arguments, check,
-        check_data, inline, parse, parse_former, referenced, reply, table_of,
+        FieldOf, Former, Inexact, Outcome, Rewriter, Timer, Unreadable, WithoutSerialize,
+        arguments, check, check_data, inline, parse, parse_former, referenced, reply, table_of,
     };
     pub use crate::values::Time;
 }

@@ -34,15 +34,16 @@ pub(crate) fn is_current(layout: &Layout, row: &[u8]) -> bool {
 }
 
 /// The stored form of a row. `kept` has fields that the active module does not know.
-pub(crate) fn to_stored(layout: &Layout, row: &[u8], kept: &Object<'_>) -> Vec<u8> {
+pub(crate) fn to_stored<'a>(layout: &Layout, row: &'a [u8], kept: &Object<'_>) -> Cow<'a, [u8]> {
     let mut stored = match layout.renamed().next() {
-        None => row.to_vec(),
-        Some(_) => json(&with_stored_names(
+        None => Cow::Borrowed(row),
+        Some(_) => Cow::Owned(json(&with_stored_names(
             layout,
             object(row).expect("a row is an object"),
-        )),
+        ))),
     };
     let mut append = |name: &str, value: &str| {
+        let stored = stored.to_mut();
         stored.pop();
         stored.extend([b",", &json(&name)[..], b":", value.as_bytes(), b"}"].concat());
     };

@@ -203,7 +203,8 @@ impl Tx<'_> {
     }
 
     fn note_change(&mut self, layout: &Layout, key: &[u8], row: Option<&[u8]>) {
-        if !layout.emits_changes && outbox::feeds(self.definition, layout).next().is_none() {
+        let is_fed = self.has_feeds() && outbox::feeds(self.definition, layout).next().is_some();
+        if !layout.emits_changes && !is_fed {
             return;
         }
         let array = rkv_tuple::to_json(key);

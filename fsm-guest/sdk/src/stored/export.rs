@@ -73,7 +73,7 @@ impl<M: Portable> transfer::GuestSnapshot for OpenSnapshot<M> {
     }
 }
 
-/// A snapshot that the host restores, or the error after which it cannot continue.
+/// A restore in progress. After a failure, it keeps the error and returns it from all later calls.
 pub struct OpenRestore<M: Portable>(RefCell<Result<M::Restore, Failure>>);
 
 impl<M: Portable> transfer::GuestRestore for OpenRestore<M> {

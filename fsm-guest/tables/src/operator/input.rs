@@ -145,7 +145,9 @@ impl Batch<'_> {
             }
             let given = json(&fields);
             let row = table.rows.read_strictly(&String::from_utf8_lossy(&given))?;
-            members::expect_none_lost(input.get(), || row::to_stored(layout, &row.json, &kept))?;
+            members::expect_none_lost(input.get(), || {
+                row::to_stored(layout, &row.json, &kept).into()
+            })?;
             map_keys::expect_distinct_in(table, &given, &row)?;
             table.rows.check_read(&given, &row)?;
             Ok((row, kept))

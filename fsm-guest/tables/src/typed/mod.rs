@@ -1,6 +1,7 @@
 //! Converts between Rust types and the JSON of rows, arguments and messages. The macros generate the implementations of these traits.
 
 mod arguments;
+mod exact;
 mod former;
 mod round_trip;
 
@@ -16,6 +17,7 @@ use crate::index::IndexOptions;
 use crate::layout::json;
 use crate::{Result, Tx};
 pub use arguments::{Outcome, arguments, reply};
+pub use exact::{FieldOf, Inexact};
 pub use former::{Former, Rewriter, Unreadable, WithoutSerialize, parse_former};
 pub use round_trip::check_data;
 pub(crate) use round_trip::{encode_data, read_back};
@@ -48,6 +50,9 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
     /// For each index. May be shorter.
     #[doc(hidden)]
     const INDEX_OPTIONS: &'static [IndexOptions] = &[];
+    /// Whether every row is read back as it was written.
+    #[doc(hidden)]
+    const IS_EXACT: bool = false;
     #[doc(hidden)]
     fn pack_key(&self, key: &mut Vec<u8>);
     /// Appends the row's values for an index. Returns `None` if the row is not in that index.
@@ -73,8 +78,10 @@ pub fn check<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<(), String>
 ///
 /// The message begins with the field that is wrong.
 pub fn parse<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String> {
+    // `from_slice` would check each name and each string by itself.
+    let text = str::from_utf8(json).map_err(|error| error.to_string())?;
     flattened_names::within::<T, _>(|| {
-        serde_json::from_slice(json).map_err(|error| strict::locate::<T>(json, &error))
+        serde_json::from_str(text).map_err(|error| strict::locate::<T>(json, &error))
     })
 }
 

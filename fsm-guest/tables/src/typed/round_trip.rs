@@ -1,5 +1,6 @@
 //! Encodes rows and the data of messages, and checks that decoding them gives the same value.
 
+use rkv_fsm::is_equal;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,6 +19,9 @@ const REPEATED_BY_MAP: &str = "a flattened map must not repeat the name of a fie
 
 pub(crate) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
     let written = encode(row)?;
+    if T::IS_EXACT {
+        return Ok(with_json(row, written));
+    }
     let read = parse::<T>(&written).map_err(|reason| {
         let is_repeated = reason.contains("duplicate field") || reason.contains("untagged enum");
         match is_repeated && readers::schema(T::json_schema).has_flattened_map() {
@@ -67,7 +71,7 @@ fn expect_same<T: Serialize>(value: &T, written: &[u8], read: &T) -> Result<Vec<
 
 /// Describes how the JSON of a decoded value differs from the JSON that was decoded, apart from the order.
 fn difference(written: &[u8], read: &[u8]) -> Option<String> {
-    if written == read {
+    if is_equal(written, read) {
         return None;
     }
     let (Ok(before), Ok(after)) = (row::object(written), row::object(read)) else {

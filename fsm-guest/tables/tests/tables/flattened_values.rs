@@ -287,7 +287,7 @@ fn an_absent_value_is_the_same_as_with_plain_serde_and_can_have_null_fields() {
 }
 
 #[test]
-fn a_later_field_cannot_read_the_member_that_a_failed_option_has_taken() {
+fn a_flattened_option_consumes_its_members_even_if_it_fails() {
     #[data]
     struct Both {
         #[serde(flatten)]

@@ -18,6 +18,7 @@ mod changes;
 mod conversions;
 mod defaults;
 mod end_users;
+mod exact_rows;
 mod finding;
 mod flattened;
 mod flattened_calls;

@@ -98,7 +98,7 @@ fn values_that_differ_only_in_the_order_of_a_list_are_different() {
 }
 
 #[test]
-fn a_set_in_random_order_is_no_difference() {
+fn an_import_accepts_a_set_that_is_written_in_another_order() {
     let mut test = importing(Test::<days::V>::new());
     for _ in 0..100 {
         import(

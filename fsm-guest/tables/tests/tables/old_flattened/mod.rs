@@ -233,7 +233,7 @@ version!(lined { #[key] pub id: u8, pub lines: Vec<Line> }
 
 /// A repeated field has no effect in these lines, and each line has other names.
 #[test]
-fn a_conversion_renames_a_field_beside_a_map_in_many_lines_that_are_read_through_a_value() {
+fn a_conversion_renames_a_field_in_a_long_list_with_a_custom_deserializer() {
     version!(renamed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
         #[data]
         pub struct Old { id: u8, #[serde(deserialize_with = "through_value")] lines: Vec<lined::Line> }

@@ -142,7 +142,7 @@ fn a_conversion_keeps_one_variant_and_the_map_that_has_read_a_second() {
 
 /// The plan lists `legacy`. In a row with an unknown tag, the variant with the map could have been meant.
 #[test]
-fn the_map_of_another_variant_does_not_keep_a_column_from_being_dropped() {
+fn a_column_can_be_dropped_although_another_variant_has_a_flattened_map() {
     version!(wide { #[key] pub id: u8, pub legacy: String, pub mode: String, pub text: String });
     macro_rules! check {
         ($module:ident, $attribute:meta,) => {{
