@@ -62,15 +62,16 @@ pub const INCREMENTAL: [(&str, &str); 3] = [
 /// Compiles the library of `package` and wraps it into a component. Uses its own target folder,
 /// because the outer cargo holds the lock of the main one.
 pub fn build(workspace: &Path, package: &str, target_dir: &Path) -> Result<Vec<u8>, String> {
-    build_with(workspace, package, target_dir, &[])
+    build_with(workspace, package, target_dir, &[], &[])
 }
 
-/// Like [`build`], with further environment variables.
+/// Like [`build`], with further environment variables, and with flags of rustc for `package` alone.
 pub fn build_with(
     workspace: &Path,
     package: &str,
     target_dir: &Path,
     variables: &[(&str, &str)],
+    flags: &[&str],
 ) -> Result<Vec<u8>, String> {
     // `rustc` instead of `build`: for link-time optimisation the cdylib must be built alone.
     let arguments = [
@@ -83,6 +84,8 @@ pub fn build_with(
     ];
     let output = cargo(workspace, &arguments, target_dir)?
         .envs(variables.iter().copied())
+        .arg("--")
+        .args(flags)
         .output()
         .map_err(|error| format!("cannot run cargo: {error}"))?;
     if !output.status.success() {

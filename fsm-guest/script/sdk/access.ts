@@ -2,7 +2,7 @@
 
 import type * as Api from "rkv";
 import { host } from "./host.ts";
-import { expectPlain, numberOf } from "./runtime.ts";
+import { expectPlain, numberOf, tableNumbers } from "./runtime.ts";
 
 /** A loop reads few rows at first, because it may end early. */
 const FIRST_BATCH = 8;
@@ -12,7 +12,7 @@ const LAST_BATCH = 512;
 const writes: number[] = [];
 
 function tableOf(table: unknown): number {
-  return numberOf(table, "table", "the first argument");
+  return tableNumbers.get(table as object) ?? numberOf(table, "table", "the first argument");
 }
 
 function written(table: unknown): number {

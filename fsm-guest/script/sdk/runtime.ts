@@ -28,6 +28,8 @@ type Callback = (argument: never) => unknown;
 const callbacks: Callback[] = [];
 /** The numbers under which Rust knows the types, tables and services. */
 const numbers = new WeakMap<object, [kind: string, number: number]>();
+/** The tables among them. Each access to a row looks one up. */
+export const tableNumbers = new WeakMap<object, number>();
 
 /** The tests of "rkv/test", with their names. */
 export const tests: [string, () => void][] = [];
@@ -50,6 +52,7 @@ export function call(callback: number, argument: never): unknown {
 /** Records that Rust knows `object` under a number. */
 export function declared<T extends object>(object: T, kind: string, number: number): T {
   numbers.set(object, [kind, number]);
+  if (kind === "table") tableNumbers.set(object, number);
   return Object.freeze(object);
 }
 

@@ -5,9 +5,7 @@ use std::fmt;
 
 use rkv_tables::untyped::tuple::{pack_bool, pack_integer, pack_null, pack_text};
 use rkv_tables::{Bytes, Decimal, KeyPart, Timestamp};
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserializer as _, Serialize, Serializer};
-use serde_json::value::RawValue;
+use serde::{Serialize, Serializer};
 
 /// The largest integer that a JavaScript number holds exactly, with both of its neighbours.
 pub(crate) const MAX_SAFE: i64 = (1 << 53) - 1;
@@ -99,52 +97,6 @@ fn brief(text: &str) -> String {
 }
 
 impl Data {
-    /// Reads JSON without a type. An integer beyond [`MAX_SAFE`] is [`Self::Big`].
-    pub(crate) fn parse(json: &[u8]) -> Result<Self, Fault> {
-        Self::of_raw(serde_json::from_slice(json).map_err(malformed)?, 0)
-    }
-
-    /// Descends through raw values, because serde_json would round an integer of more than 64 bits.
-    fn of_raw(raw: &RawValue, depth: usize) -> Result<Self, Fault> {
-        let json = raw.get();
-        Ok(match json.as_bytes()[0] {
-            b'[' | b'{' if depth >= MAX_DEPTH => return Err(Fault::too_deep()),
-            b'[' => {
-                let items: Vec<&RawValue> = serde_json::from_str(json).map_err(malformed)?;
-                let item = |(at, raw)| Self::of_raw(raw, depth + 1).map_err(|it| it.within(at));
-                Self::List(
-                    items
-                        .into_iter()
-                        .enumerate()
-                        .map(item)
-                        .collect::<Result<_, _>>()?,
-                )
-            }
-            b'{' => {
-                let members = serde_json::Deserializer::from_str(json).deserialize_map(RawMembers);
-                let member = |(name, raw): (String, _)| match Self::of_raw(raw, depth + 1) {
-                    Ok(value) => Ok((name.into(), value)),
-                    Err(fault) => Err(fault.within(name)),
-                };
-                Self::Object(
-                    members
-                        .map_err(malformed)?
-                        .into_iter()
-                        .map(member)
-                        .collect::<Result<_, _>>()?,
-                )
-            }
-            b'"' => Self::Text(serde_json::from_str(json).map_err(malformed)?),
-            b'n' => Self::Null,
-            first @ (b't' | b'f') => Self::Bool(first == b't'),
-            _ => match Self::big(json) {
-                Some(big) => big.small().map_or(big, Self::Int),
-                None if !json.contains(['.', 'e', 'E']) => return Err(Fault::too_large()),
-                None => Self::Float(serde_json::from_str(json).map_err(malformed)?),
-            },
-        })
-    }
-
     /// Reads the digits of an integer of up to 128 bits.
     pub(crate) fn big(digits: &str) -> Option<Self> {
         let magnitude = digits.strip_prefix('-');
@@ -224,30 +176,6 @@ impl Data {
     }
 }
 
-fn malformed(error: serde_json::Error) -> Fault {
-    let message = error.to_string();
-    Fault::new(
-        message
-            .rsplit_once(" at line ")
-            .map_or(&*message, |it| it.0),
-    )
-}
-
-/// Reads the members of an object in their order, including duplicates.
-struct RawMembers;
-
-impl<'a> Visitor<'a> for RawMembers {
-    type Value = Vec<(String, &'a RawValue)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-        std::iter::from_fn(|| map.next_entry().transpose()).collect()
-    }
-}
-
 impl Serialize for Data {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -271,40 +199,5 @@ impl Serialize for Data {
                 to.collect_map(members.iter().map(|(name, value)| (name, value)))
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const EXACT: &str = r#"{"a":[9007199254740993,-170141183460469231731687303715884105728,0.1,-3,null,true],"é\n":{"b":340282366920938463463374607431768211455}}"#;
-
-    #[test]
-    fn json_is_written_as_it_was_read() {
-        assert_eq!(
-            Data::parse(EXACT.as_bytes()).unwrap().json(),
-            EXACT.as_bytes()
-        );
-    }
-
-    #[test]
-    fn damaged_json_is_refused_or_read_as_a_value_that_can_be_written() {
-        let mut random = fastrand::Rng::with_seed(1);
-        let mut accepted = 0;
-        for _ in 0..20_000 {
-            let mut json = EXACT.as_bytes().to_vec();
-            for _ in 0..random.usize(1..4) {
-                let at = random.usize(..json.len());
-                json[at] = *random.choice(b"[]{}\",:-e.09 \\u\xff").unwrap();
-            }
-            let Ok(data) = Data::parse(&json) else {
-                continue;
-            };
-            assert_eq!(Data::parse(&data.json()).unwrap(), data);
-            accepted += 1;
-        }
-        assert!(accepted > 500, "{accepted}");
-        assert!(Data::parse(("[".repeat(10_000) + &"]".repeat(10_000)).as_bytes()).is_err());
     }
 }

@@ -10,19 +10,22 @@
 //! web                       more such functions: URLs and hashes
 //! service, rows             a service and its tables, as `rkv-tables` sees them
 //! engine, lend              calls into JavaScript; the transaction of the running call
-//! values                    converts between JavaScript values and `Data`
-//! types, schema             checks `Data` against a type; describes a type
-//! data, program             a value; compiled JavaScript modules
+//! values, names             converts between JavaScript values and `Data`; the names of declared fields
+//! types, fields, schema     check `Data` against a type; describes a type
+//! data, json, program       a value; reads it from JSON; compiled JavaScript modules
 //! ```
 
 mod access;
 mod data;
 mod declare;
 mod engine;
+mod fields;
 #[cfg(target_arch = "wasm32")]
 mod guest;
+mod json;
 mod lend;
 mod library;
+mod names;
 mod program;
 mod rows;
 mod schema;

@@ -8,6 +8,7 @@ use rkv_tables::{Cursor, Uuid};
 pub(crate) use rkv_tables::untyped::list as listed;
 
 use crate::data::{Data, Fault, MAX_SAFE, Magnitude, Members};
+use crate::fields::{accept_fields, accept_some_fields};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Type {
@@ -329,64 +330,6 @@ fn accept_record(
             .map_err(|it| it.within(&name))?;
     }
     Ok(Data::Record(members))
-}
-
-/// The value of each field, or `None` if it is missing.
-fn given_fields(
-    fields: Fields,
-    members: Members,
-    origin: Origin,
-) -> Result<Vec<Option<Data>>, Fault> {
-    let mut given = vec![None; fields.len()];
-    for (name, value) in members {
-        match fields
-            .iter()
-            .position(|(own, it)| *own == name || it.alias == Some(&name))
-        {
-            Some(at) if given[at].is_some() => {
-                return Err(Fault::new("is given twice").within(name));
-            }
-            Some(at) if origin == Origin::Message && fields[at].0 != name => {
-                let reason = format!("is the former name of {}", fields[at].0);
-                return Err(Fault::new(reason).within(name));
-            }
-            Some(at) => given[at] = Some(value),
-            None if origin == Origin::Stored => {}
-            None => {
-                let names = listed(fields.iter().map(|it| it.0));
-                return Err(
-                    Fault::new(format!("unknown field, expected one of: {names}")).within(name),
-                );
-            }
-        }
-    }
-    Ok(given)
-}
-
-fn accept_some_fields(fields: Fields, members: Members, origin: Origin) -> Result<Members, Fault> {
-    let given = fields.iter().zip(given_fields(fields, members, origin)?);
-    let accepted = given.filter_map(|(&(name, own), value)| {
-        let value = own.accept(value?, origin).map_err(|it| it.within(name));
-        Some(value.map(|it| (name.into(), it)))
-    });
-    accepted.collect()
-}
-
-fn accept_fields(fields: Fields, members: Members, origin: Origin) -> Result<Members, Fault> {
-    let given = given_fields(fields, members, origin)?;
-    let field = |(&(name, own), given): (&(&'static str, &Type), Option<Data>)| {
-        let value = match (given, &own.default) {
-            (Some(value), _) => own.accept(value, origin),
-            (None, _) if origin == Origin::Converted => Err(Fault::new(
-                "is missing: a conversion returns every field, also those that are null or have a default",
-            )),
-            (None, Some(default)) => Ok(default.clone()),
-            (None, None) if own.is_optional() => Ok(Data::Null),
-            (None, None) => Err(Fault::new("is missing")),
-        };
-        Ok((name.into(), value.map_err(|it| it.within(name))?))
-    };
-    fields.iter().zip(given).map(field).collect()
 }
 
 fn variant_named(variants: &'static [Variant], name: &Data) -> Result<&'static Variant, Fault> {

@@ -1,11 +1,16 @@
 //! Converts between the values of JavaScript and [`Data`].
 
+use std::borrow::Cow;
+
 use rkv_tables::{Bytes, Failure, Timestamp};
 use rquickjs::convert::List;
 use rquickjs::object::Property;
-use rquickjs::{Array, BigInt, Coerced, Ctx, Function, IntoJs, Object, Type, TypedArray, Value};
+use rquickjs::{
+    Array, Atom, BigInt, Coerced, Ctx, Function, IntoJs, Object, Type, TypedArray, Value,
+};
 
 use crate::data::{Data, Fault, MAX_DEPTH, MAX_SAFE, Magnitude, Members};
+use crate::names::Names;
 
 /// The private fields, getters and inherited properties of an instance would be lost.
 const INSTANCE: &str = "an instance of a class is not data: convert it to a plain object or array";
@@ -63,6 +68,7 @@ pub(crate) fn mistake<T>(reason: impl Into<String>) -> Result<T, Thrown> {
 pub(crate) struct Values {
     pub(crate) context: Ctx<'static>,
     pub(crate) runtime: Object<'static>,
+    pub(crate) names: Names,
     object_prototype: Option<Object<'static>>,
     array_prototype: Option<Object<'static>>,
 }
@@ -76,6 +82,7 @@ impl Values {
             array_prototype,
             context,
             runtime,
+            names: Names::default(),
             object_prototype,
         })
     }
@@ -118,13 +125,12 @@ impl Values {
     /// Defines the properties, because an assignment to `__proto__` would set the prototype.
     fn fill(&self, object: Object<'static>, members: &Members) -> rquickjs::Result<Js> {
         for (name, value) in members {
-            object.prop(
-                &**name,
-                Property::from(self.to_js(value)?)
-                    .writable()
-                    .enumerable()
-                    .configurable(),
-            )?;
+            let property = Property::from(self.to_js(value)?);
+            let property = property.writable().enumerable().configurable();
+            match self.names.atom_of(name) {
+                Some(atom) => object.prop(atom, property)?,
+                None => object.prop(&**name, property)?,
+            }
         }
         Ok(object.into_value())
     }
@@ -186,15 +192,19 @@ impl Values {
         if prototype.is_some() && prototype != self.object_prototype {
             return self.read_instance(object);
         }
-        let mut members = Members::new();
-        for member in object.props::<rquickjs::String<'static>, Js>() {
-            let (name, value) = member?;
+        let properties = object.props::<Atom<'static>, Js>();
+        let mut members = Members::with_capacity(properties.len());
+        for property in properties {
+            let (name, value) = property?;
             if !value.is_undefined() {
-                let name = name.to_string()?;
+                let name = match self.names.text_of(&name) {
+                    Some(declared) => Cow::Borrowed(declared),
+                    None => Cow::Owned(name.to_string()?),
+                };
                 let value = self
                     .read(&value, depth + 1)
                     .map_err(|it| it.within(&name))?;
-                members.push((name.into(), value));
+                members.push((name, value));
             }
         }
         Ok(Data::Object(members))

@@ -46,13 +46,18 @@ thread_local! {
     static SERVICES: RefCell<Vec<&'static Service>> = RefCell::default();
 }
 
-fn register<T>(registry: &'static Registry<T>, value: T) -> Result<Data, Thrown> {
-    // A declaration is never freed.
-    if is_calling() {
-        return mistake(
+/// Declarations are never freed, so those of a call would fill the memory.
+fn expect_top_level() -> Result<(), Thrown> {
+    match is_calling() {
+        true => mistake(
             "declare types, tables and services at the top level, not in a function that rkv calls",
-        );
+        ),
+        false => Ok(()),
     }
+}
+
+fn register<T>(registry: &'static Registry<T>, value: T) -> Result<Data, Thrown> {
+    expect_top_level()?;
     registry.with_borrow_mut(|all| {
         all.push(leak(value));
         Ok(Data::of_count(all.len() - 1))

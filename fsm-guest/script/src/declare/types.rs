@@ -2,11 +2,11 @@
 
 use serde::Deserialize;
 
-use super::{TYPES, expect_distinct, kept, options, register, type_at};
+use super::{TYPES, expect_distinct, expect_top_level, kept, options, register, type_at};
 use crate::data::Data;
-use crate::engine::{Arguments, leak};
+use crate::engine::{Arguments, leak, values};
 use crate::types::{Fields, INTEGERS, Kind, Origin, Type, Variant};
-use crate::values::{Thrown, mistake};
+use crate::values::{Thrown, Values, mistake};
 
 /// The field in which a stored row has its version.
 const VERSION: &str = "$v";
@@ -126,9 +126,11 @@ fn scalar(name: &str) -> Result<Kind, Thrown> {
 }
 
 fn fields(all: Vec<(String, usize)>) -> Result<Fields, Thrown> {
+    expect_top_level()?;
+    let Values { names, context, .. } = values();
     let all = all
         .into_iter()
-        .map(|(name, own)| Ok((kept(name), type_at(own)?)));
+        .map(|(name, own)| Ok((names.declare(context, name)?, type_at(own)?)));
     let all = all.collect::<Result<Vec<_>, Thrown>>()?;
     let names = || all.iter().flat_map(|it| [Some(it.0), it.1.alias]).flatten();
     expect_distinct("fields or aliases", names())?;
