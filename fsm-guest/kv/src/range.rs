@@ -218,6 +218,14 @@ fn is_wanted(request: &RangeRequest, record: &impl Record) -> bool {
         let revision = revision as i64;
         revision >= min && (max == 0 || revision <= max)
     };
+    let bounds = request.min_mod_revision
+        | request.max_mod_revision
+        | request.min_create_revision
+        | request.max_create_revision;
+    // Most requests have no bounds, and need not decode the record.
+    if bounds == 0 {
+        return true;
+    }
     let meta = record.meta();
     is_within(
         meta.mod_revision,

@@ -3,9 +3,49 @@
 //! A command reads and writes about sixty of them, mostly of one byte. These functions are inlined, because in a module a
 //! call costs several times as much as such a number.
 
+pub(crate) const MAX_NUMBER_BYTES: usize = 10;
+
+/// Takes encoded bytes.
+pub(crate) trait Sink {
+    fn push(&mut self, byte: u8);
+}
+
+impl Sink for Vec<u8> {
+    #[inline(always)]
+    fn push(&mut self, byte: u8) {
+        Self::push(self, byte);
+    }
+}
+
+/// A buffer whose index cannot be out of bounds, so that a byte needs no check. It must not get more than
+/// [`Self::MAX_BYTES`].
+pub(crate) struct Short([u8; 256], u8);
+
+impl Short {
+    pub(crate) const MAX_BYTES: usize = u8::MAX as usize;
+
+    pub(crate) fn to_vec(&self) -> Vec<u8> {
+        self.0[..self.1.into()].to_vec()
+    }
+}
+
+impl Default for Short {
+    fn default() -> Self {
+        Self([0; 256], 0)
+    }
+}
+
+impl Sink for Short {
+    #[inline(always)]
+    fn push(&mut self, byte: u8) {
+        self.0[usize::from(self.1)] = byte;
+        self.1 = self.1.wrapping_add(1);
+    }
+}
+
 /// Appends a number.
 #[inline(always)]
-pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
+pub(crate) fn put_number(mut number: u64, out: &mut impl Sink) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;

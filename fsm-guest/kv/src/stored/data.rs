@@ -9,7 +9,7 @@ use rkv_kv_api::Refusal;
 
 use super::blocks::{Block, OpenBlock};
 use super::header::Header;
-use super::layout::{self, HEADER, KEYS};
+use super::layout::{self, KEYS};
 use super::record::MapRecord;
 use super::room;
 use crate::data::{Counts, Head, Pair, Read, Write};
@@ -42,7 +42,7 @@ pub(super) struct MapData<M> {
 impl<M: Deref<Target = Map>> MapData<M> {
     /// Reads the header of a map that was adopted.
     pub(super) fn open(map: M) -> Self {
-        let header = map.get(HEADER).and_then(|bytes| Header::decode(&bytes));
+        let header = Header::read(&map);
         Self::new(map, header.expect("`adopt` has checked the header"))
     }
 

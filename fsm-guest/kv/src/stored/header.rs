@@ -1,16 +1,29 @@
 //! The header, which every call reads: one byte with the layout version, followed by the store's metadata as varints.
 
+use std::cell::RefCell;
+
+use rkv_fsm::is_equal;
+use rkv_fsm::stored::Map;
 use rkv_kv_api::HistoryLimits;
 
+use super::layout::HEADER;
 use crate::data::Head;
 use crate::history::{Place, Size};
-use crate::varint::{put_number, take_number};
+use crate::varint::{MAX_NUMBER_BYTES, Short, Sink, put_number, take_number};
 
 /// The version of the layout.
 pub(super) const LAYOUT: u8 = 1;
 
 /// The numbers that every header has.
 const NUMBERS: usize = 20;
+
+// One more byte is for the layout.
+const _: () = assert!((NUMBERS + 2) * MAX_NUMBER_BYTES < Short::MAX_BYTES);
+
+thread_local! {
+    /// The header that this instance has last read or written, with its encoding. Comparing is faster than decoding.
+    static LAST: RefCell<Option<(Vec<u8>, Header)>> = const { RefCell::new(None) };
+}
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
@@ -41,7 +54,26 @@ impl Header {
             .is_some_and(|(deadline_ms, _)| deadline_ms <= now_ms)
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// `None` if the map has no header, or has another layout.
+    pub(super) fn read(map: &Map) -> Option<Self> {
+        let bytes = map.get(HEADER)?;
+        LAST.with_borrow_mut(|last| match last {
+            Some((known, header)) if is_equal(known, &bytes) => Some(*header),
+            _ => {
+                let header = Self::decode(&bytes)?;
+                *last = Some((bytes, header));
+                Some(header)
+            }
+        })
+    }
+
+    pub(super) fn write(&self, map: &mut Map) {
+        let bytes = self.encode();
+        map.set(HEADER, &bytes);
+        LAST.set(Some((bytes, *self)));
+    }
+
+    fn encode(&self) -> Vec<u8> {
         let (deadline_ms, lease) = self.next_deadline.unwrap_or_default();
         let numbers: [u64; NUMBERS] = [
             self.head.revision,
@@ -65,7 +97,7 @@ impl Header {
             deadline_ms,
             lease as u64,
         ];
-        let mut bytes = Vec::with_capacity(96);
+        let mut bytes = Short::default();
         bytes.push(LAYOUT);
         for number in &numbers {
             put_number(*number, &mut bytes);
@@ -75,11 +107,10 @@ impl Header {
             put_number(self.head.resumed_ms, &mut bytes);
             put_number(self.awaits_wake.into(), &mut bytes);
         }
-        bytes
+        bytes.to_vec()
     }
 
-    /// `None` if it has another layout.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8]) -> Option<Self> {
         let mut bytes = bytes.strip_prefix(&[LAYOUT])?;
         let mut numbers = [0; NUMBERS];
         for number in &mut numbers {

@@ -7,7 +7,7 @@ use rkv_fsm::{Context, Description, Events, Failure, check_readable, failure};
 use super::data::MapData;
 use super::garbage;
 use super::header::{Header, LAYOUT};
-use super::layout::{self, HEADER, NOTES};
+use super::layout::{self, NOTES};
 use super::record::MapRecord;
 use super::room;
 use super::wrapping::{self, KeyChange};
@@ -85,10 +85,9 @@ impl StoredMachine for StoredStore {
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<(), Failure> {
         check_adoptable(&description(), before)?;
         if map.count(&Span::all(), 1) == 0 {
-            map.set(HEADER, &Header::default().encode());
+            Header::default().write(map);
         }
-        let header = map.get(HEADER).and_then(|bytes| Header::decode(&bytes));
-        let mut header = header.ok_or_else(|| Failure {
+        let mut header = Header::read(map).ok_or_else(|| Failure {
             code: failure::FOREIGN_SNAPSHOT,
             message: format!("the map does not have layout {LAYOUT} of kv"),
         })?;
@@ -99,7 +98,7 @@ impl StoredMachine for StoredStore {
             || header.has_lease_due(now.steady_ms.saturating_sub(1))
         {
             (header.head.resumed_ms, header.awaits_wake) = (now.steady_ms, false);
-            map.set(HEADER, &header.encode());
+            header.write(map);
         }
         // The quota may be lower than before, or an earlier version has filled it with history.
         let space = map.usage();
@@ -202,7 +201,7 @@ fn save(
     garbage::collect(map, &mut after, garbage);
     room::make_room(map, &mut after, for_room, now);
     if after != *before {
-        map.set(HEADER, &after.encode());
+        after.write(map);
     }
     after
 }
@@ -255,7 +254,7 @@ impl Restore for MapRestore {
 
     fn finish(self, map: &mut Map) -> Result<(), Failure> {
         self.reader.finish()?;
-        map.set(HEADER, &self.header.encode());
+        self.header.write(map);
         Ok(())
     }
 }

@@ -25,6 +25,8 @@ struct Unsent {
     replies: Vec<(Responder, Reply)>,
     /// Whether any entry was not a command, so that the cluster state may have changed.
     has_news: bool,
+    /// The capacity of the first batch. Usually all entries are for one machine.
+    expected: usize,
 }
 
 impl Machines {
@@ -46,7 +48,10 @@ impl Machines {
             // entries must be among them.
             self.0.catalog.stores.log.flush_committed().await?;
         }
-        let mut unsent = Unsent::default();
+        let mut unsent = Unsent {
+            expected: entries.len(),
+            ..Unsent::default()
+        };
         for (entry, responder) in entries {
             if is_command(&entry) {
                 self.route(dispatch, &mut unsent, (entry, responder))?;
@@ -88,7 +93,8 @@ impl Machines {
         }
         let asks_for_snapshot = routed.asks_for_snapshot();
         let mut push = |since, machine_entry, responder| {
-            let batch: &mut Batch = unsent.batches.entry(since).or_default();
+            let new = || Batch::with_capacity(std::mem::take(&mut unsent.expected));
+            let batch = unsent.batches.entry(since).or_insert_with(new);
             batch.push(machine_entry, responder);
         };
         match routed.addressee() {

@@ -35,6 +35,14 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    pub(crate) fn with_capacity(entries: usize) -> Self {
+        Self {
+            entries: Vec::with_capacity(entries),
+            responders: Vec::with_capacity(entries),
+            bytes: 0,
+        }
+    }
+
     pub(crate) fn push(&mut self, entry: MachineEntry, responder: Option<Responder>) {
         self.bytes += entry.weight();
         self.entries.push(entry);

@@ -276,7 +276,10 @@ impl Stored {
             }
         };
         let response = done.map(|(response, mut own)| {
-            events.append(&mut own);
+            match events.is_empty() {
+                true => events = own,
+                false => events.append(&mut own),
+            }
             if rkv_schema::reply_exception(&response).is_some() {
                 self.calls.add_exception(calls::function_of(now.1, bytes));
             }
