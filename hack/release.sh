@@ -2,7 +2,7 @@
 # Builds all files of a release from a clean checkout.
 # Usage: hack/release.sh FOLDER [PROGRAMS]
 # FOLDER must be empty or missing. PROGRAMS is a folder with a static rkvd and rkv; without it, both are built with
-# optimisations. Needs Debian, buildah and helm.
+# optimisations. Needs Debian and rustup, and installs the tools of `hack/setup.sh --release`.
 set -euo pipefail
 
 if (($# < 1 || $# > 2)); then
@@ -22,17 +22,27 @@ fail() {
     exit 1
 }
 
-# Only the last step links statically, so the libraries are those of any release build.
+# compile PROGRAM [FLAG FOR ALL CRATES]: with `--target`, cargo keeps that flag away from build scripts.
+compile() {
+    cargo rustc --release --locked --target "$host" --config "target.$host.rustflags=[${2:+"'$2'"}]" -p "$1" --bin "$1" -- \
+        -C target-feature=+crt-static -C "link-arg=$work/name_services.o"
+}
+
+# rkvd is built twice. The first build records a profile of the benchmarks, by which the second is optimised.
 build() {
-    local target=${CARGO_TARGET_DIR:-target} program
-    hack/setup.sh
+    local host target
+    host=$(rustc --print host-tuple)
+    target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+    programs=$target/$host/release
     command -v clang-19 >/dev/null || command -v clang >/dev/null || fail "clang is missing: install clang-19"
+    # Each of these would replace the flags of `compile`.
+    [[ -z ${RUSTFLAGS+set}${CARGO_ENCODED_RUSTFLAGS+set} ]] || fail "unset RUSTFLAGS and CARGO_ENCODED_RUSTFLAGS"
     cc -O2 -fPIC -c hack/release/name_services.c -o "$work/name_services.o"
-    for program in rkvd rkv; do
-        cargo rustc --release --locked -p "$program" --bin "$program" -- \
-            -C target-feature=+crt-static -C "link-arg=$work/name_services.o"
-    done
-    programs=$(realpath "$target/release")
+    compile rkv
+    compile rkvd -Cprofile-generate
+    LLVM_PROFILE_FILE=$work/profiles/%m.profraw python3 -B hack/bench/train.py "$programs"
+    "$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata" merge --output "$target/rkvd.profdata" "$work/profiles"
+    compile rkvd "-Cprofile-use=$target/rkvd.profdata"
 }
 
 # Copies the programs without their debug information, which goes into files that gdb finds beside them.
@@ -61,9 +71,10 @@ export SOURCE_DATE_EPOCH
 
 [[ -z $(git status --porcelain) ]] || fail "the checkout has changes: commit or remove them"
 [[ ! -e $out || -z $(ls -A "$out") ]] || fail "$out is not empty"
-(($(grep -cxE "(version|appVersion): $version" hack/helm/rkv/Chart.yaml) == 2)) ||
-    fail "hack/helm/rkv/Chart.yaml does not have the version $version"
-hash buildah helm || fail "run hack/setup.sh --helm"
+(($(grep -cxE "(version|appVersion): $version" hack/deploy/helm/rkv/Chart.yaml) == 2)) ||
+    fail "hack/deploy/helm/rkv/Chart.yaml does not have the version $version"
+hack/setup.sh
+hack/setup.sh --release
 [[ -d $PUBLIC_CAS ]] || fail "the image needs the public CAs: install ca-certificates"
 
 work=$(mktemp -d)
@@ -73,13 +84,16 @@ split_programs
 hack/release/precompile.sh "$work/$name"
 mkdir -p "$out"
 hack/release/licences.py | tee "$out/THIRD-PARTY-LICENCES.txt" >"$work/$name/THIRD-PARTY-LICENCES.txt"
-git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,INTERNALS,BENCHMARKS}.md docs wit fsm-guest/examples hack/{systemd,prometheus,grafana} |
+git archive HEAD LICENSE {README,CHANGELOG,ARCHITECTURE,INTERNALS,BENCHMARKS,CONTRIBUTING,SECURITY}.md docs wit fsm-guest/examples \
+    hack/deploy/{systemd,prometheus,grafana} |
     tar --extract --no-same-permissions --directory "$work/$name"
 archive "$work" "$name.tar.gz"
 archive "$work/debug" "$name-debug.tar.gz"
+hack/release/site.sh "$work/site/$name/manual"
+archive "$work/site" "rkv-$version-manual.tar.gz"
 hack/package.sh "$out" "$work/$name" >/dev/null
 archive_images "$work/$name/rkvd" "rkv:$version" | gzip --no-name >"$out/rkv-$version-image-$machine.tar.gz"
-helm package hack/helm/rkv --destination "$out" >/dev/null
+helm package hack/deploy/helm/rkv --destination "$out" >/dev/null
 mv "$out/rkv-$version.tgz" "$out/rkv-$version-chart.tgz"
 (cd "$out" && sha256sum -- * >"$work/SHA256SUMS" && cp "$work/SHA256SUMS" .)
 ls -l "$out"

@@ -2,7 +2,7 @@
 """Runs all workloads on three nodes, so that an instrumented rkvd writes a profile for the compiler.
 
 Usage: hack/bench/train.py FOLDER
-FOLDER has rkvd and rkv. Needs `hack/setup.sh --bench`. README.md has the commands around this script.
+FOLDER has rkvd and rkv. Needs `hack/setup.sh --release`. hack/release.sh runs this script.
 """
 
 import signal

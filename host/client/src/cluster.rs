@@ -127,8 +127,7 @@ impl Client {
         Ok(answer.body)
     }
 
-    /// Like [`Self::accept_invitation`], but binds the invitation to this node id and data directory, so that the same
-    /// node can retry.
+    /// Redeems an invitation, and binds it to this node id and data directory, so that the same node can retry.
     ///
     /// # Errors
     /// See [`Error`].
