@@ -32,6 +32,7 @@ build_old() (
     # With today's profiles, which end the manifest, and a copy of today's dependencies, only the differences are compiled.
     sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
+    cp --recursive .cargo "$source"
     tar --create --format posix --directory "$target" --exclude '*rkv*' debug/{.fingerprint,build,deps} guest/release |
         tar --extract --directory "$source/target"
     cd "$source"

@@ -33,6 +33,7 @@ async fn copy_libraries(root: &Path, program: &Path, others: &[&Path]) {
 
 #[tokio::test]
 #[ignore = "needs root and dpkg"]
+#[expect(clippy::too_many_lines, reason = "one scenario")]
 async fn the_package_runs_in_an_empty_root() {
     assert!(rustix::process::geteuid().is_root(), "chroot needs root");
     require_program("dpkg-deb", "this is not Debian");

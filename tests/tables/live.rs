@@ -54,6 +54,7 @@ impl Customer {
 
 #[tokio::test]
 #[ignore = "needs much time"]
+#[expect(clippy::too_many_lines, reason = "one scenario")]
 async fn each_stream_follows_its_own_query_through_commands_switches_and_reconnects() {
     let mut cluster = Cluster::empty(&["--snapshot-entries", "50", "--keep-entries", "5"]);
     cluster.found_secure().await;

@@ -35,6 +35,7 @@ async fn upload_bytes(client: &Client, module: Bytes) -> String {
 
 #[tokio::test]
 #[ignore = "needs further modules"]
+#[expect(clippy::too_many_lines, reason = "one scenario")]
 async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_and_crashes() {
     const SUBSCRIPTIONS_PER_STEP: usize = 20;
     let versions = [

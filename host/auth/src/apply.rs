@@ -48,6 +48,7 @@ impl Auth {
     }
 
     /// Returns whether the change increments [`Auth::revision`].
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of change")]
     fn apply_kind(&mut self, kind: Kind) -> Result<bool, AuthError> {
         match kind {
             Kind::Enable(is_permanent) => {

@@ -5,6 +5,7 @@
 #![allow(
     missing_docs,
     clippy::doc_markdown,
+    clippy::too_many_lines,
     clippy::allow_attributes_without_reason,
     reason = "generated"
 )]

@@ -63,6 +63,7 @@ impl<P: Pairs> Service<P> {
     ///
     /// # Errors
     /// If the selection does not fit the table, or the rows cannot be read.
+    #[expect(clippy::too_many_lines, reason = "older than the limit")]
     pub fn page(&self, table: &str, selection: &Selection) -> Result<Page, Error> {
         let rows = self.table(table)?;
         if selection.filters.len() > MAX_FILTERS {

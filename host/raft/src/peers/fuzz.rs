@@ -113,6 +113,7 @@ fn check_message<M: Framing>(frame: Bytes) {
 }
 
 /// One valid stream of each kind.
+#[expect(clippy::too_many_lines, reason = "a list of messages")]
 pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     use std::collections::BTreeMap;
 
