@@ -10,7 +10,7 @@ fn unread() -> io::PipeWriter {
 }
 
 #[tokio::test]
-async fn output_that_nobody_reads_ends_the_program_in_silence() {
+async fn a_closed_pipe_ends_the_program_without_a_message() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     said(&nodes, &["put", "a", "1"], 0).await;

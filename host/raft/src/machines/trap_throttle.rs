@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_who_trap_wait_for_each_other() {
+    fn the_delays_after_traps_add_up_to_a_limit() {
         let throttle = TrapThrottle::new();
         let now = Instant::now() + Duration::from_secs(9);
         let ms = Duration::from_millis;

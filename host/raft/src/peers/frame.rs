@@ -22,7 +22,7 @@ const HEAD_BYTES: usize = 4;
 /// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// Frames that are fed to a connection are written once they have this size together, even without a flush.
+/// A connection writes its buffered frames once they reach this size, even without a flush.
 pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
 
 /// A connection that sends and receives frames.

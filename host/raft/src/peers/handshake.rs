@@ -123,8 +123,8 @@ pub(crate) enum Refusal {
         dialling: (u32, u32),
     },
     #[error(
-        "the cluster uses log version {needed}, which the build of the node that was turned away does \
-         not know: start a newer rkvd there"
+        "the cluster uses log version {needed}, and the refused node is too old for that version: \
+         start a newer rkvd there"
     )]
     OldBuild { needed: u32 },
     #[error("it belongs to cluster {0}")]

@@ -75,7 +75,9 @@ pub enum Finding {
         limit: usize,
     },
     /// A snapshot has bytes after its end.
-    #[error("a snapshot continues after its end: after an empty chunk all chunks must be empty")]
+    #[error(
+        "a snapshot has returned more bytes after an empty chunk: return an empty chunk only at the end"
+    )]
     SnapshotGoesOn,
     /// A call failed that must always succeed.
     #[error("{doing} failed after {applied} entries: {fault}")]

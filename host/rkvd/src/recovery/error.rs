@@ -63,9 +63,8 @@ pub enum RecoveryError {
     OtherThanEtcd(PathBuf),
     /// rkv has written the file, and the data directory has other data of etcd. Either can be the newer one.
     #[error(
-        "this backup of rkv may lack data that etcd has in {}; nothing was written: if no client has written to etcd since the \
-         move to rkv, move the folder `member` away. Otherwise choose: moving that folder gives up the writes to etcd, and \
-         restoring a new snapshot of etcd gives up the writes to rkv",
+        "this backup of rkv may lack data that etcd has in {}; nothing was written: to keep the writes to rkv, move the \
+         folder `member` away. To keep the writes to etcd instead, restore a new snapshot of etcd",
         .0.display()
     )]
     BesideEtcd(PathBuf),

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_that_mentions_memory_has_not_hit_a_limit() {
+    fn the_word_memory_in_a_refusal_does_not_suggest_more_memory() {
         let remedy = Remedy::of_dry_run("no table `memory` (code 3)", true).unwrap();
         assert_eq!(remedy.actions, [Action::ResetState]);
     }

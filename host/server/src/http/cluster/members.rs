@@ -49,8 +49,11 @@ pub(crate) fn transfer_target(parameters: &Parameters) -> Result<NodeId, Problem
 }
 
 pub(crate) fn node_id(text: &str) -> Result<NodeId, Problem> {
-    text.parse()
-        .map_err(|_| Problem::bad_request(format!("`{text}` is not a node id: 1, 2, 3 ...")))
+    text.parse().map_err(|_| {
+        Problem::bad_request(format!(
+            "`{text}` is not a node id: use a number, such as 1"
+        ))
+    })
 }
 
 pub(crate) fn raft_addr(parameters: &Parameters) -> Result<String, Problem> {
