@@ -275,7 +275,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     )
     .unwrap();
     for file in [&of_rkv, &backup] {
-        assert_refused(&cluster, file, &["if no client has written to etcd"]).await;
+        assert_refused(&cluster, file, &["to keep the writes to rkv"]).await;
     }
     let exit = restore(&cluster, &snapshot_of("3.4.23"), None).await;
     assert_exit(&exit, 2, &["other keys or users"]);
