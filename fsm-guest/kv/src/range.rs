@@ -129,28 +129,31 @@ struct View<'a, D: Read> {
 
 impl<D: Read> View<'_, D> {
     /// Its keys in order.
-    fn items(&self, expected: usize) -> Box<dyn Iterator<Item = Pair<'_, D::Record>> + '_> {
-        let now = self.range.pairs(self.data, expected);
-        if self.changed.is_empty() {
-            return Box::new(now);
-        }
+    fn items(&self, expected: usize) -> impl Iterator<Item = Pair<'_, D::Record>> {
         let then = self.changed.iter().filter_map(|(key, changed)| {
             Some((
                 Cow::Borrowed(key.as_bytes()),
                 Cow::Borrowed(changed.then.as_ref()?),
             ))
         });
-        let mut then = then.peekable();
-        let mut now = now
-            .filter(|(key, _)| !self.changed.contains_key(&Key::from(&**key)))
-            .peekable();
-        Box::new(std::iter::from_fn(move || {
-            match (then.peek(), now.peek()) {
+        let (mut then, mut now) = (
+            then.peekable(),
+            self.range.pairs(self.data, expected).fuse(),
+        );
+        let mut unchanged = None;
+        std::iter::from_fn(move || {
+            if self.changed.is_empty() {
+                return now.next();
+            }
+            if unchanged.is_none() {
+                unchanged = now.find(|(key, _)| !self.changed.contains_key(&Key::from(&**key)));
+            }
+            match (then.peek(), &unchanged) {
                 (Some(earlier), Some(later)) if earlier.0 < later.0 => then.next(),
-                (_, Some(_)) => now.next(),
+                (_, Some(_)) => unchanged.take(),
                 (_, None) => then.next(),
             }
-        }))
+        })
     }
 
     /// Counts the keys from `start` on. `None` if there are more than `allowed`, or if counting is no faster than

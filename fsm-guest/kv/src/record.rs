@@ -47,6 +47,14 @@ impl Meta {
         };
         (meta, bytes)
     }
+
+    /// What follows the encoding. Faster than [`decode`](Self::decode).
+    pub(crate) fn skip(mut bytes: &[u8]) -> &[u8] {
+        for _ in 0..4 {
+            while bytes.split_off_first().is_some_and(|byte| *byte >= 0x80) {}
+        }
+        bytes
+    }
 }
 
 #[cfg(test)]
@@ -66,6 +74,7 @@ mod tests {
             meta.encode(&mut bytes);
             bytes.extend(b"\xff value");
             assert_eq!(Meta::decode(&bytes), (meta, &b"\xff value"[..]));
+            assert_eq!(Meta::skip(&bytes), b"\xff value");
         }
     }
 }

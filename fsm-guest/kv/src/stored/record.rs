@@ -23,7 +23,7 @@ pub(super) enum Value<'a> {
 
 impl<'a> Value<'a> {
     pub(super) fn of(record: &'a [u8]) -> Self {
-        let (_, mut rest) = Meta::decode(record);
+        let mut rest = Meta::skip(record);
         match take_number(&mut rest) {
             0 => Self::Inline(rest),
             number => Self::Apart {
