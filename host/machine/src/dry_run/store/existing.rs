@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{KeyValue, RangeRequest};
+use rkv_kv_api::etcd::{KeyValue, PutRequest, RangeRequest};
 use rkv_kv_api::{answer, prefix_end, query};
 use serde::Serialize;
 
@@ -99,14 +99,21 @@ pub(super) fn change(store: &mut Session, pairs: &[KeyValue], report: &mut Exist
             let top = pair.key.split(|it| *it == b'/').find(|it| !it.is_empty());
             frozen.entry(top).or_insert_with(|| named(text.clone()));
         }
-        put.ttl = 10;
+        let expiring = PutRequest {
+            ttl: 10,
+            ..put.clone()
+        };
         let changed = rewritten
             .and_then(|_| store.send(Kind::DeleteRange(delete), "deleted 1"))
-            .and_then(|_| match store.send(Kind::Put(put), "put") {
+            .and_then(|_| match store.send(Kind::Put(expiring), "put") {
                 // A new key may exceed a limit that the old one was exempt from.
                 Err(Miss::Refuses(_)) => Ok(()),
                 put => put.and_then(|_| store.wait_until_gone(&pair.key, 11).map(drop)),
             });
+        if is_of_user && changed.is_ok() {
+            // The rule for a later key may read this one. The same put was judged above.
+            let _ = store.send(Kind::Put(put), "put");
+        }
         report.tried += usize::from(is_of_user && changed != Err(Miss::Untried));
         match changed {
             Err(Miss::Refuses(text)) if is_of_user && report.refused.len() < MAX_LISTED => {
