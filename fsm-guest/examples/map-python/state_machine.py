@@ -11,7 +11,7 @@ MAP: dict[str, str] = {}
 
 def run(command: bytes) -> Result[bytes, Failure]:
     try:
-        match json.loads(command):
+        match json.loads(command.decode()):
             case {"op": "set", "key": str(key), "value": str(value)}:
                 (key + value).encode()  # Refuses half a surrogate pair, which the other languages could not restore.
                 MAP[key] = value

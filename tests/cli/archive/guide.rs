@@ -45,7 +45,10 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
         .as_u64()
         .expect("an index");
     let revision = revisions.lines().last().expect("a revision");
+    let first_delete = revision.parse::<u64>().expect("a number") + 1;
     let numbers = [
+        ("127.0.0.1:10002", nodes[0].to_string()),
+        (":306,", format!(":{first_delete},")),
         ("index:4711", format!("index:{index}")),
         ("index:4710", format!("index:{}", index - 1)),
         ("revision 305", format!("revision {revision}")),

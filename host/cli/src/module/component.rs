@@ -4,12 +4,14 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use tempfile::TempDir;
 
 use crate::common::progress::Step;
 use crate::keys::read;
 use crate::module::{rust, typescript};
+
+const OTHER_SOURCES: [&str; 4] = ["c", "go", "py", "rs"];
 
 /// A component in a file.
 pub(crate) struct Component {
@@ -39,6 +41,16 @@ impl Component {
             let _step = Step::begin("building");
             return in_place(rust::build(source)?);
         }
+        if source
+            .extension()
+            .is_some_and(|it| OTHER_SOURCES.map(OsStr::new).contains(&it))
+        {
+            bail!(
+                "{} is source code that rkv cannot build: pass the .wasm file from the tool of its language (see \
+                 docs/start/own-module.md), or for Rust the folder",
+                source.display()
+            );
+        }
         let mut bytes = read(source)?;
         if rkv_guest_build::is_core_module(&bytes) {
             bytes = rkv_guest_build::wrap(&bytes).map_err(|error| {
@@ -64,5 +76,16 @@ impl Component {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn source_code_in_another_language_is_refused_with_advice() {
+        let error = Component::of(Path::new("state_machine.py")).err().unwrap();
+        assert!(error.to_string().contains("pass the .wasm file"), "{error}");
     }
 }

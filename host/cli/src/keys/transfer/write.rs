@@ -52,6 +52,11 @@ pub(super) async fn all(
         "keys that were skipped, since the time of their lease is unknown",
         &skipped,
     );
+    if !skipped.is_empty() {
+        eprintln!(
+            "rkv: to import such a key, give its line a `ttl`, or remove its `lease` to make it permanent"
+        );
+    }
     let flagged: Vec<&Record> = kept.iter().copied().filter(|it| it.has_flags).collect();
     tell("keys that were written without Consul's flags", &flagged);
     let mut result = json!({ "keys": written });
