@@ -148,6 +148,18 @@ async fn stores_with_rules_pass() {
 }
 
 #[tokio::test]
+async fn a_rule_that_reads_another_key_finds_that_key_in_the_trial() {
+    let (mut cluster, client) = start().await;
+    for key in ["driver/a", "shift/monday"] {
+        client.put(key, "1").await;
+    }
+    let slips = upload(&mut cluster, guest("rkv-slips")).await.module;
+    let report = passed(&client, &format!("{slips}&quota_mb=203")).await;
+    let expected = json!({"tried": 2, "refused": []});
+    assert_eq!(report["store"]["existing"], expected, "{report}");
+}
+
+#[tokio::test]
 async fn a_broken_store_can_be_replaced() {
     let (mut cluster, client) = start().await;
     let store = fsm(&client).await.active.module;

@@ -74,9 +74,15 @@ impl StoredMachine for Slips {
             (112, Some(Kind::KeepAlive(_))) => return Ok(Vec::new()),
             (121, Some(Kind::DeleteRange(it))) => assert!(!it.key.starts_with(b"ports/")),
             (122, Some(Kind::Put(put))) if put.value == b"text" => return forbidden(),
-            // Two rules, and no mistakes.
+            // Three rules, and no mistakes.
             (201, Some(Kind::Put(put))) if put.value.len() > 100 => return forbidden(),
             (202, Some(Kind::Put(put))) if !put.key.starts_with(b"app/") => return forbidden(),
+            (203, Some(Kind::Put(put)))
+                if put.key.starts_with(b"shift/")
+                    && StoredStore::value(map, b"driver/a").is_none() =>
+            {
+                return forbidden();
+            }
             _ => {}
         }
         StoredStore::apply(map, &now, bytes, events)
