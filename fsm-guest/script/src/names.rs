@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-use rquickjs::{Atom, Ctx};
+use rquickjs::{Atom, Ctx, IntoJs};
 
 /// Only the top level declares fields, so the cost of a call does not depend on earlier calls.
 #[derive(Debug, Default)]
@@ -19,6 +19,14 @@ fn address_of(name: &str) -> (usize, usize) {
     (name.as_ptr().addr(), name.len())
 }
 
+/// `Atom::from_str` looks the bytes up among the names in Latin-1, so it would take `é` for `Ã©`.
+fn new_atom(context: &Ctx<'static>, name: &str) -> rquickjs::Result<Atom<'static>> {
+    match name.is_ascii() {
+        true => Atom::from_str(context.clone(), name),
+        false => Atom::from_value(context.clone(), &name.into_js(context)?),
+    }
+}
+
 impl Names {
     /// Keeps a name for the life of the engine.
     pub(crate) fn declare(
@@ -26,7 +34,7 @@ impl Names {
         context: &Ctx<'static>,
         name: String,
     ) -> rquickjs::Result<&'static str> {
-        let atom = Atom::from_str(context.clone(), &name)?;
+        let atom = new_atom(context, &name)?;
         let mut by_atom = self.by_atom.borrow_mut();
         let name = *by_atom.entry(atom.clone()).or_insert_with(|| name.leak());
         self.by_address.borrow_mut().insert(address_of(name), atom);
@@ -37,9 +45,14 @@ impl Names {
         self.by_atom.borrow().get(atom).copied()
     }
 
-    /// Finds only the result of [`Self::declare`] itself, not a copy of that text.
-    pub(crate) fn atom_of(&self, name: &str) -> Option<Atom<'static>> {
-        self.by_address.borrow().get(&address_of(name)).cloned()
+    /// Fast only for the result of [`Self::declare`] itself, not for a copy of that text.
+    pub(crate) fn atom_of(
+        &self,
+        context: &Ctx<'static>,
+        name: &str,
+    ) -> rquickjs::Result<Atom<'static>> {
+        let declared = self.by_address.borrow().get(&address_of(name)).cloned();
+        declared.map_or_else(|| new_atom(context, name), Ok)
     }
 }
 

@@ -127,10 +127,7 @@ impl Values {
         for (name, value) in members {
             let property = Property::from(self.to_js(value)?);
             let property = property.writable().enumerable().configurable();
-            match self.names.atom_of(name) {
-                Some(atom) => object.prop(atom, property)?,
-                None => object.prop(&**name, property)?,
-            }
+            object.prop(self.names.atom_of(&self.context, name)?, property)?;
         }
         Ok(object.into_value())
     }

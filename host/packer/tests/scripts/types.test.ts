@@ -36,6 +36,14 @@ test("each type reads back its values", () => {
   for (const [type, value] of cases) assert.equal(stored(type, value), value);
 });
 
+test("a name is not taken for the name whose Latin-1 bytes are its UTF-8 bytes", () => {
+  const [letter, bytes] = ["é", "Ã©"];
+  for (const type of [t.json, t.record(t.string, t.u8), t.object({ [letter]: t.u8, [bytes]: t.u8 })]) {
+    const read = stored(type, { [letter]: 1, [bytes]: 2 }) as Record<string, number>;
+    assert.equal([Object.keys(read).length, read[letter], read[bytes]], [2, 1, 2]);
+  }
+});
+
 test("a value that would be read back as another is refused", () => {
   fails(t.u64, 2 ** 53, "rows.value: expected an integer");
   fails(t.int, 2n ** 53n, "expected an integer");
