@@ -35,7 +35,7 @@ pub(crate) fn transcript(page: &str) -> Vec<(&str, String)> {
 }
 
 /// The part of a page below a heading of the second level, up to the next such heading.
-fn section<'a>(page: &'a str, title: &str) -> &'a str {
+pub(crate) fn section<'a>(page: &'a str, title: &str) -> &'a str {
     let mut sections = page.split("\n## ");
     sections
         .find(|it| it.lines().next() == Some(title))

@@ -1,7 +1,7 @@
 //! `docs/operating/undo.md`, as it is written there.
 
 use super::*;
-use crate::documents::{assert_shown, script_of, transcript};
+use crate::documents::{assert_shown, script_of, section, transcript};
 
 const GUIDE: &str = include_str!("../../../docs/operating/undo.md");
 
@@ -15,13 +15,6 @@ async fn follow(archive: &Archive, cluster: &Cluster, text: &str, numbers: &[(&s
     let script = format!("exec 2>&1\n{}", script_of(&commands));
     let printed = texts(archive.output(&addresses(cluster), &script).await, 0).0;
     assert_shown(&commands, &printed);
-}
-
-fn section(title: &str) -> &'static str {
-    GUIDE
-        .split("\n## ")
-        .find(|it| it.starts_with(title))
-        .expect("a section")
 }
 
 #[tokio::test]
@@ -53,7 +46,13 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
         ("index:4710", format!("index:{}", index - 1)),
         ("revision 305", format!("revision {revision}")),
     ];
-    follow(&archive, &cluster, section("A wrong delete"), &numbers).await;
+    follow(
+        &archive,
+        &cluster,
+        section(GUIDE, "A wrong delete"),
+        &numbers,
+    )
+    .await;
     let now = said(&nodes, &["export"], 0).await;
     assert_eq!(pairs(&now), all.replace("007=old", "007=newer"));
     for source in [&format!("--revision {revision}"), "--from night.rkv"] {
@@ -65,7 +64,7 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
 
     let last = archive.catch_up(&mut cluster).await;
     cluster.node_mut(1).kill9();
-    follow(&archive, &cluster, section("A lost cluster"), &[]).await;
+    follow(&archive, &cluster, section(GUIDE, "A lost cluster"), &[]).await;
     cluster.node_mut(1).spec_mut().data_dir = archive.path("new");
     cluster.restart(1).await;
     assert_eq!(said(&nodes, &["export"], 0).await, now);
@@ -96,7 +95,7 @@ async fn the_rows_of_a_bad_version_are_repaired() {
         .await
         .expect(200);
 
-    let text = section("A bad version");
+    let text = section(GUIDE, "A bad version");
     let (shipping, repairing) = text.split_at(text.find("Export the rows").expect("a step"));
     let shipping = shipping.replace("index:8200", "index:...");
     follow(
