@@ -8,7 +8,7 @@ use crate::definition::{IndexInfo, Layout, Row, TableInfo};
 use crate::failure::{DUPLICATE, TOO_LONG};
 use crate::key::{entry, has_null, path_of, shown, span_of, within};
 use crate::layout::json;
-use crate::outbox::{self, Change};
+use crate::outbox::Change;
 use crate::row::{self, Object};
 use crate::text::malformed;
 use crate::{Db, Result, Tx, refuse, timers};
@@ -203,8 +203,7 @@ impl Tx<'_> {
     }
 
     fn note_change(&mut self, layout: &Layout, key: &[u8], row: Option<&[u8]>) {
-        let is_fed = self.has_feeds() && outbox::feeds(self.definition, layout).next().is_some();
-        if !layout.emits_changes && !is_fed {
+        if !layout.emits_changes && self.declared_feeds(layout).next().is_none() {
             return;
         }
         let array = rkv_tuple::to_json(key);

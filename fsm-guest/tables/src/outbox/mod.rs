@@ -266,14 +266,19 @@ impl Tx<'_> {
 impl Db<'_> {
     /// The outboxes that get a message for a write of a table now. An import that replaces the table also replaces them.
     fn feeds(&self, layout: &Layout) -> impl Iterator<Item = &'static TableInfo> + use<> {
-        let is_fed = self.has_feeds() && !self.catalog.replaces(layout);
-        let found = is_fed.then(|| feeds(self.definition, layout));
-        found.into_iter().flatten()
+        let is_replaced = self.catalog.replaces(layout);
+        self.declared_feeds(layout).filter(move |_| !is_replaced)
     }
 
-    pub(crate) fn has_feeds(&self) -> bool {
+    /// Like [`feeds`], but looks at all tables only once in a call if the service has no feed.
+    pub(crate) fn declared_feeds(
+        &self,
+        layout: &Layout,
+    ) -> impl Iterator<Item = &'static TableInfo> + use<> {
         let find = || all(self.definition).any(|it| !it.1.changes.is_empty());
-        *self.has_feeds.get_or_init(find)
+        let has_feeds = *self.has_feeds.get_or_init(find);
+        let found = has_feeds.then(|| feeds(self.definition, layout));
+        found.into_iter().flatten()
     }
 
     /// Fails if a row is too large for an outbox that receives the writes of its table.
