@@ -48,7 +48,7 @@ impl Meta {
         (meta, bytes)
     }
 
-    /// What follows the encoding. Faster than [`decode`](Self::decode).
+    /// Returns the bytes after the encoded metadata. Faster than [`decode`](Self::decode).
     pub(crate) fn skip(mut bytes: &[u8]) -> &[u8] {
         for _ in 0..4 {
             while bytes.split_off_first().is_some_and(|byte| *byte >= 0x80) {}

@@ -19,9 +19,9 @@ impl Sink for Vec<u8> {
 
 /// A buffer whose index cannot be out of bounds, so that a byte needs no check. It must not get more than
 /// [`Self::MAX_BYTES`].
-pub(crate) struct Short([u8; 256], u8);
+pub(crate) struct FixedBuffer([u8; 256], u8);
 
-impl Short {
+impl FixedBuffer {
     pub(crate) const MAX_BYTES: usize = u8::MAX as usize;
 
     pub(crate) fn to_vec(&self) -> Vec<u8> {
@@ -29,13 +29,13 @@ impl Short {
     }
 }
 
-impl Default for Short {
+impl Default for FixedBuffer {
     fn default() -> Self {
         Self([0; 256], 0)
     }
 }
 
-impl Sink for Short {
+impl Sink for FixedBuffer {
     #[inline(always)]
     fn push(&mut self, byte: u8) {
         self.0[usize::from(self.1)] = byte;

@@ -11,8 +11,9 @@
 //! service, rows             a service and its tables, as `rkv-tables` sees them
 //! engine, lend              calls into JavaScript; the transaction of the running call
 //! values, names             converts between JavaScript values and `Data`; the names of declared fields
-//! types, fields, schema     check `Data` against a type; describes a type
-//! data, json, program       a value; reads it from JSON; compiled JavaScript modules
+//! types, fields             checks `Data` against a type; checks the fields of an object
+//! schema                    describes a type
+//! data, json, program       a value; reads a value from JSON; compiled JavaScript modules
 //! ```
 
 mod access;

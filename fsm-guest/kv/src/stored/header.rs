@@ -9,7 +9,7 @@ use rkv_kv_api::HistoryLimits;
 use super::layout::HEADER;
 use crate::data::Head;
 use crate::history::{Place, Size};
-use crate::varint::{MAX_NUMBER_BYTES, Short, Sink, put_number, take_number};
+use crate::varint::{FixedBuffer, MAX_NUMBER_BYTES, Sink, put_number, take_number};
 
 /// The version of the layout.
 pub(super) const LAYOUT: u8 = 1;
@@ -18,7 +18,7 @@ pub(super) const LAYOUT: u8 = 1;
 const NUMBERS: usize = 20;
 
 // One more byte is for the layout.
-const _: () = assert!((NUMBERS + 2) * MAX_NUMBER_BYTES < Short::MAX_BYTES);
+const _: () = assert!((NUMBERS + 2) * MAX_NUMBER_BYTES < FixedBuffer::MAX_BYTES);
 
 thread_local! {
     /// The header that this instance has last read or written, with its encoding. Comparing is faster than decoding.
@@ -97,7 +97,7 @@ impl Header {
             deadline_ms,
             lease as u64,
         ];
-        let mut bytes = Short::default();
+        let mut bytes = FixedBuffer::default();
         bytes.push(LAYOUT);
         for number in &numbers {
             put_number(*number, &mut bytes);

@@ -1,4 +1,4 @@
-//! What several commands share: connections, input and output, and local nodes.
+//! The code that several commands share: connections, input and output, and local nodes.
 
 pub(crate) mod certificate;
 pub(crate) mod connection;
