@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 use std::fmt;
 
 use crate::Data;
+use crate::key::Key;
 
 /// The memory of a change in addition to its key and its values, in bytes.
 const CHANGE_BYTES: usize = 128;
@@ -28,14 +29,14 @@ impl Change {
 /// The keys whose values differ between two states.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Changes {
-    keys: BTreeMap<Data, Change>,
+    keys: BTreeMap<Key, Change>,
     bytes: usize,
 }
 
 impl Changes {
     /// Adds a later change. A key that has its first value again is forgotten.
-    pub fn add(&mut self, key: Data, mut change: Change) {
-        match self.keys.entry(key) {
+    pub fn add(&mut self, key: &[u8], mut change: Change) {
+        match self.keys.entry(key.into()) {
             Entry::Vacant(first) => {
                 self.bytes += change.bytes(first.key());
                 first.insert(change);
@@ -59,8 +60,8 @@ impl Changes {
     }
 
     /// The changes in the order of their keys.
-    pub fn iter(&self) -> impl Iterator<Item = (&Data, &Change)> {
-        self.keys.iter()
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &Change)> {
+        self.keys.iter().map(|(key, change)| (&**key, change))
     }
 
     /// The memory of the changes, in bytes.
@@ -69,10 +70,10 @@ impl Changes {
     }
 }
 
-impl<'a> Extend<(&'a Data, &'a Change)> for Changes {
-    fn extend<I: IntoIterator<Item = (&'a Data, &'a Change)>>(&mut self, later: I) {
+impl<'a> Extend<(&'a [u8], &'a Change)> for Changes {
+    fn extend<I: IntoIterator<Item = (&'a [u8], &'a Change)>>(&mut self, later: I) {
         for (key, change) in later {
-            self.add(key.clone(), change.clone());
+            self.add(key, change.clone());
         }
     }
 }

@@ -24,7 +24,8 @@ impl Key {
     pub(crate) fn join(prefix: &[u8], rest: &[u8]) -> Self {
         let length = prefix.len() + rest.len();
         if length > INLINE_BYTES {
-            return Self::Shared(prefix.iter().chain(rest).copied().collect());
+            // Collecting from chained iterators would copy single bytes.
+            return Self::Shared([prefix, rest].concat().into());
         }
         let mut bytes = [0; INLINE_BYTES];
         bytes[..prefix.len()].copy_from_slice(prefix);

@@ -234,7 +234,7 @@ impl Map {
         (self.watched).take_if(|it| it.bytes() + bytes > MAX_WATCHED_BYTES);
         if let Some(watched) = self.watched.as_mut().filter(|_| old.as_deref() != value) {
             let (old, new) = (old.clone(), value.map(Data::from));
-            watched.add(key.into(), Change { old, new });
+            watched.add(key, Change { old, new });
         }
         if let Some(rollback) = self.stats.rollback.filter(|_| old.as_deref() != value) {
             let key = rollback_key(rollback.since, key);

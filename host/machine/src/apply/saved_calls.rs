@@ -56,7 +56,7 @@ struct SavedChange {
 pub(super) fn save(mut recording: Recording) -> Bytes {
     recording.thin_out(CALLS_PER_FUNCTION);
     recording.shorten(MAX_BYTES);
-    let change = |(key, change): (&Data, &Change)| SavedChange {
+    let change = |(key, change): (&[u8], &Change)| SavedChange {
         key: Bytes::copy_from_slice(key),
         old: change.old.as_deref().map(Bytes::copy_from_slice),
         new: change.new.as_deref().map(Bytes::copy_from_slice),
@@ -85,7 +85,7 @@ pub(super) fn restore(saved: Bytes) -> Recording {
         let mut changes = Changes::default();
         for SavedChange { key, old, new } in saved.changes {
             let (old, new) = (old.map(data), new.map(data));
-            changes.add(data(key), Change { old, new });
+            changes.add(&key, Change { old, new });
         }
         let call = Call {
             kind: saved.is_query.map(|is_query| match is_query {

@@ -47,7 +47,7 @@ fn written(id: u32, number: u32, old: Option<&str>, new: Option<&str>) -> Change
     let key = [rkv_tuple::numbered(id), rkv_tuple::numbered(number)].concat();
     let [old, new] = [old, new].map(|it| it.map(|it| it.as_bytes().into()));
     let mut changes = Changes::default();
-    changes.add(key.into(), Change { old, new });
+    changes.add(&key, Change { old, new });
     changes
 }
 

@@ -192,7 +192,7 @@ impl Versions {
         new: &Changes,
         with_ids: bool,
     ) -> Option<(Mismatch, bool)> {
-        let keys: BTreeSet<&Data> = old.iter().chain(new.iter()).map(|it| it.0).collect();
+        let keys: BTreeSet<&[u8]> = old.iter().chain(new.iter()).map(|it| it.0).collect();
         keys.into_iter().find_map(|key| {
             let table = self.tables.get(&id_of(key))?;
             let after = |own: &Changes, other: &Changes| match own.get(key) {

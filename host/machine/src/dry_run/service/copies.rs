@@ -52,7 +52,7 @@ impl Modules {
 
 fn write<'a>(
     copy: &mut Stored,
-    changes: impl Iterator<Item = (&'a Data, &'a Change)>,
+    changes: impl Iterator<Item = (&'a [u8], &'a Change)>,
     value: fn(&Change) -> &Option<Data>,
 ) -> Result<(), StateError> {
     for (key, change) in changes {
@@ -129,7 +129,7 @@ impl Copies {
         let rescheduled = self.versions.rescheduled();
         let kept = || changes.iter().filter(|it| !rescheduled.has(it.0));
         write(&mut self.old, kept(), |it| &it.new)?;
-        let is_reshaped = |it: &(&Data, &Change)| self.versions.is_reshaped(it.0);
+        let is_reshaped = |it: &(&[u8], &Change)| self.versions.is_reshaped(it.0);
         let others = kept().filter(|it| !is_reshaped(it));
         write(&mut self.new, others, |it| &it.new)?;
         let [old, new] = agreed.map_or_else(Default::default, |both| {
