@@ -133,7 +133,7 @@ impl<F: StorageBackend> Verified<F> {
         let at = (offset / PAGE_BYTES) as usize;
         let expected = (*self.index.lock().pages.get(at)?)?;
         let widths = match expected.kind {
-            Kind::Written => return (checksum(page) == expected.checksum).then_some(()),
+            Kind::Written => return (hash_of_page(page) as u32 == expected.checksum).then_some(()),
             Kind::Catalog => Widths::default(),
             Kind::Table(widths) => widths,
         };
@@ -188,7 +188,7 @@ impl<F: StorageBackend> StorageBackend for Verified<F> {
 
     /// redb writes and reads whole pages.
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let (end, hash) = (offset + data.len() as u64, XxHash3_128::oneshot(data));
+        let (end, hash) = (offset + data.len() as u64, hash_of_page(data));
         if self.written.lock().has(offset, end, hash) {
             return Ok(());
         }
@@ -291,6 +291,14 @@ fn root_at(bytes: &[u8], at: usize, kind: Kind) -> Option<Link> {
     let number = u64::from_le_bytes(bytes_at(bytes, at)?);
     let checksum = u32_at(bytes, at + 8)?;
     Some((number, Expected { checksum, kind }))
+}
+
+/// Depends on all bytes of a page of a known size. A large page is up to half zeros, which are cheaper to compare than to hash.
+fn hash_of_page(mut page: &[u8]) -> u128 {
+    while let Some(rest) = page.strip_suffix(&[0; 512]) {
+        page = rest;
+    }
+    XxHash3_128::oneshot(page)
 }
 
 fn checksum(bytes: &[u8]) -> u32 {
