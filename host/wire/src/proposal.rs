@@ -72,13 +72,13 @@ impl From<Proposal> for Content {
     }
 }
 
-/// Makes a command refer to its copy in `encoded`, which is cheaper than decoding. `None` for other proposals.
+/// Makes a command refer to its copy in `encoded`, which is cheaper than decoding. `None` for an empty command
+/// and for other proposals.
 fn share_command(proposal: &mut Proposal, encoded: &Bytes) -> Option<()> {
     // The copy comes after a few short fields.
     let share = |bytes: &mut Bytes| {
-        let first = bytes.first();
-        let is_copy = |at: &usize| encoded.get(*at) == first && encoded[*at..].starts_with(bytes);
-        let start = (0..=encoded.len()).find(is_copy)?;
+        let mut candidates = memchr::memchr_iter(*bytes.first()?, encoded);
+        let start = candidates.find(|at| encoded[*at..].starts_with(bytes))?;
         *bytes = encoded.slice(start..start + bytes.len());
         Some(())
     };
