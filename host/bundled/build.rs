@@ -14,6 +14,10 @@ const OVERRIDE: &str = "RKV_BUNDLED_FSM";
 /// The first bytes of a component. A core module has another version after the same magic number.
 const COMPONENT_MAGIC: &[u8] = b"\0asm\x0d\0\x01\0";
 
+/// A call in a module also saves and loads the fuel, so more inlining pays than LLVM assumes. Higher values make the module
+/// a fifth larger.
+const INLINING: &str = "-Cllvm-args=-inline-threshold=400";
+
 /// The sources of the component, without tests.
 const SOURCES: [&str; 9] = [
     "Cargo.lock",
@@ -58,7 +62,8 @@ fn bundle() -> Result<(), String> {
             // OUT_DIR is {target}/{profile}/build/{package}/out, and differs for each profile and
             // for clippy. Build below {target}, so that they all share the component.
             let target = out_dir.ancestors().nth(4).unwrap_or(&out_dir);
-            rkv_guest_build::build(workspace, "rkv-kv-stored", &target.join(SHARED_FOLDER))
+            let target = target.join(SHARED_FOLDER);
+            rkv_guest_build::build_with(workspace, "rkv-kv-stored", &target, &[], &[INLINING])
                 .map_err(|error| {
                     format!("{error}\n{OVERRIDE} names a component to bundle instead")
                 })?

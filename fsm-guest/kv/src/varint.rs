@@ -24,8 +24,8 @@ pub(crate) struct FixedBuffer([u8; 256], u8);
 impl FixedBuffer {
     pub(crate) const MAX_BYTES: usize = u8::MAX as usize;
 
-    pub(crate) fn to_vec(&self) -> Vec<u8> {
-        self.0[..self.1.into()].to_vec()
+    pub(crate) fn as_slice(&self) -> &[u8] {
+        &self.0[..self.1.into()]
     }
 }
 

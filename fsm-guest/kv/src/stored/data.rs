@@ -109,7 +109,7 @@ impl<M: Deref<Target = Map>> Read for MapData<M> {
     }
 
     fn get(&self, key: &[u8]) -> Option<Cow<'_, MapRecord>> {
-        let record = self.map.get(&layout::named(KEYS, key))?;
+        let record = layout::with_key(key, |key| self.map.get(key))?;
         Some(Cow::Owned(MapRecord(record)))
     }
 
@@ -224,8 +224,7 @@ impl Write for MapData<&mut Map> {
     }
 
     fn set(&mut self, key: &Key, record: &MapRecord, is_new: bool) {
-        self.map
-            .set(&layout::named(KEYS, key.as_bytes()), &record.0);
+        layout::with_key(key.as_bytes(), |key| self.map.set(key, &record.0));
         self.header.keys += u64::from(is_new);
     }
 

@@ -68,12 +68,17 @@ impl Header {
     }
 
     pub(super) fn write(&self, map: &mut Map) {
-        let bytes = self.encode();
-        map.set(HEADER, &bytes);
-        LAST.set(Some((bytes, *self)));
+        let mut bytes = FixedBuffer::default();
+        self.encode(&mut bytes);
+        map.set(HEADER, bytes.as_slice());
+        LAST.with_borrow_mut(|last| {
+            let (known, header) = last.get_or_insert_default();
+            bytes.as_slice().clone_into(known);
+            *header = *self;
+        });
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, bytes: &mut FixedBuffer) {
         let (deadline_ms, lease) = self.next_deadline.unwrap_or_default();
         let numbers: [u64; NUMBERS] = [
             self.head.revision,
@@ -97,17 +102,15 @@ impl Header {
             deadline_ms,
             lease as u64,
         ];
-        let mut bytes = FixedBuffer::default();
         bytes.push(LAYOUT);
         for number in &numbers {
-            put_number(*number, &mut bytes);
+            put_number(*number, bytes);
         }
         // Earlier versions of the store ignore and drop what follows their numbers.
         if self.head.resumed_ms != 0 || self.awaits_wake {
-            put_number(self.head.resumed_ms, &mut bytes);
-            put_number(self.awaits_wake.into(), &mut bytes);
+            put_number(self.head.resumed_ms, bytes);
+            put_number(self.awaits_wake.into(), bytes);
         }
-        bytes.to_vec()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

@@ -73,6 +73,18 @@ pub(super) fn named(table: u8, key: &[u8]) -> Vec<u8> {
     named
 }
 
+/// Passes the map's key for a key of the store to `work`. Most keys need no allocation.
+#[inline]
+pub(super) fn with_key<T>(key: &[u8], work: impl FnOnce(&[u8]) -> T) -> T {
+    match [KEYS; 128].get_mut(..=key.len()) {
+        Some(named) => {
+            named[1..].copy_from_slice(key);
+            work(named)
+        }
+        None => work(&named(KEYS, key)),
+    }
+}
+
 pub(super) fn keys(start: &[u8], end: Option<&[u8]>) -> Span {
     let end = end.map_or_else(|| vec![KEYS + 1], |end| named(KEYS, end));
     Span::between(named(KEYS, start), end)
