@@ -144,6 +144,18 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
 }
 
 #[tokio::test]
+async fn the_advice_for_a_lost_majority_has_endpoints_with_tls() {
+    let mut cluster = secure(2).await;
+    let silent = cluster.node(2).spec().http_addr;
+    cluster.kill_together(&[2]);
+    let client = root(&cluster);
+    let stats = client.api("GET", "/stats?scope=cluster", Vec::new()).await;
+    let stats: Value = serde_json::from_slice(&stats.expect("a status").body).expect("JSON");
+    let command = format!("rkv --endpoints https://{silent} status");
+    assert_eq!(stats["no_majority"]["steps"][0]["command"], command);
+}
+
+#[tokio::test]
 #[ignore = "needs root"]
 async fn nothing_readable_is_on_the_wire() {
     let cluster = secure(3).await;

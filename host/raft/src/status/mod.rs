@@ -233,12 +233,12 @@ impl Status {
         join_all(ask).await
     }
 
-    /// The loss of the majority, if the result of [`Self::cluster`] shows one.
-    pub async fn outage(&self, nodes: &[ClusterStatus]) -> Option<Outage> {
+    /// The loss of the majority, if the result of [`Self::cluster`] shows one. `has_tls` is whether the client needs TLS.
+    pub async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
         let view = self.node.view();
         let members = view.membership().nodes();
         let addrs = members.map(|(id, node)| (*id, node.http_addr.clone()));
-        Outage::find(self.node.local.id, nodes, &addrs.collect()).await
+        Outage::find(self.node.local.id, nodes, &addrs.collect(), has_tls).await
     }
 
     /// The time that the wall clocks of a majority of the voters have reached, in ms since 1970.

@@ -36,6 +36,7 @@ impl Outage {
         own: NodeId,
         nodes: &[ClusterStatus],
         addrs: &BTreeMap<NodeId, String>,
+        has_tls: bool,
     ) -> Option<Self> {
         // With the same address on every host, this node would hear itself.
         let is_other = |addr: &&String| Some(*addr) != addrs.get(&own);
@@ -45,14 +46,14 @@ impl Outage {
                 .then_some(id)
         });
         let running: Vec<NodeId> = join_all(knocks).await.into_iter().flatten().collect();
-        Self::of(own, nodes, addrs, &running)
+        Self::of(own, nodes, (addrs, has_tls), &running)
     }
 
     /// `running` are the silent voters that may be running all the same.
     fn of(
         own: NodeId,
         nodes: &[ClusterStatus],
-        addrs: &BTreeMap<NodeId, String>,
+        (addrs, has_tls): (&BTreeMap<NodeId, String>, bool),
         running: &[NodeId],
     ) -> Option<Self> {
         let answering = || nodes.iter().filter_map(|node| node.stats.as_ref());
@@ -61,9 +62,10 @@ impl Outage {
         let (present, needed) = (voters.len() - silent.len(), voters.len() / 2 + 1);
         let ids: Vec<String> = silent.iter().map(ToString::to_string).collect();
         let addrs = silent.iter().filter_map(|id| addrs.get(id));
-        let addrs: Vec<&str> = addrs
-            .map(String::as_str)
+        let scheme = if has_tls { "https://" } else { "" };
+        let addrs: Vec<String> = addrs
             .filter(|it| !it.is_empty())
+            .map(|addr| format!("{scheme}{addr}"))
             .collect();
         let newest = answering().max_by_key(|it| it.last_log_index)?;
         let dir = quoted(newest.data_dir.as_deref().unwrap_or("DIR"));
@@ -180,7 +182,7 @@ mod tests {
         };
         let nodes: Vec<ClusterStatus> = (1..=6).map(node).collect();
         let addrs = (1..=6).map(|id| (id, format!("h{id}:1"))).collect();
-        Outage::of(1, &nodes, &addrs, running)
+        Outage::of(1, &nodes, (&addrs, false), running)
     }
 
     #[test]

@@ -99,8 +99,8 @@ impl Service {
     }
 
     /// The loss of the majority, if the result of [`Self::cluster`] shows one.
-    pub(crate) async fn outage(&self, nodes: &[ClusterStatus]) -> Option<Outage> {
-        self.consensus.status.outage(nodes).await
+    pub(crate) async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
+        self.consensus.status.outage(nodes, has_tls).await
     }
 
     /// The members, as this node sees them.

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::etcd_health;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
+use crate::request::tls::Tls;
 use crate::request::{Monitoring, Problem};
 use rkv_raft::{ClusterStatus, Outage, ServerStatus};
 
@@ -59,13 +60,18 @@ struct Cluster {
     no_majority: Option<Outage>,
 }
 
-pub(crate) async fn stats(api: Api, parameters: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn stats(
+    api: Api,
+    parameters: Parameters,
+    tls: Option<Extension<Tls>>,
+) -> Result<Response, Problem> {
     let status = &api.admin;
     match parameters.text("scope")?.as_deref() {
         None | Some("node") => Ok(Json(status.node()).into_response()),
         Some("cluster") => {
             let nodes = status.cluster().await?;
-            let no_majority = status.outage(&nodes).await;
+            let has_tls = tls.is_some_and(|tls| tls.scheme() == "https");
+            let no_majority = status.outage(&nodes, has_tls).await;
             Ok(Json(Cluster { nodes, no_majority }).into_response())
         }
         Some(scope) => Err(Problem::bad_request(format!(
