@@ -90,7 +90,7 @@ impl Server {
                 services,
                 settings,
                 metrics.clone(),
-                etcd.router(),
+                etcd.routes(),
             ),
             certificate,
             metrics,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::Router;
 use futures::stream::{self, BoxStream};
 use rkv_etcd_api::DESCRIPTORS;
 use rkv_etcd_api::store::RangeRequest;
@@ -13,7 +12,7 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{self, HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
-use super::routes::Input;
+use super::routes::{Input, Service};
 use super::{Etcd, ended};
 
 /// How often the health is checked for clients that watch it.
@@ -104,7 +103,7 @@ impl Health for Etcd {
 
 impl Etcd {
     /// Describes all services to clients such as grpcurl.
-    pub(super) fn add_reflection(&self, router: Router) -> Router {
+    pub(super) fn reflection(&self) -> [Service; 2] {
         let builder = || {
             Builder::configure()
                 .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -114,7 +113,9 @@ impl Etcd {
         let v1alpha = builder()
             .build_v1alpha()
             .expect("the descriptors are valid");
-        let router = self.add(router, Input::Streamed, move |_| v1.clone());
-        self.add(router, Input::Streamed, move |_| v1alpha.clone())
+        [
+            self.service(Input::Streamed, move |_| v1.clone()),
+            self.service(Input::Streamed, move |_| v1alpha.clone()),
+        ]
     }
 }

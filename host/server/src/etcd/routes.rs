@@ -7,6 +7,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Response;
+use futures::FutureExt;
 use rkv_etcd_api::election::election_server::ElectionServer;
 use rkv_etcd_api::lock::lock_server::LockServer;
 use rkv_etcd_api::server::auth_server::AuthServer;
@@ -18,12 +19,12 @@ use rkv_etcd_api::server::watch_server::WatchServer;
 use tonic::Status;
 use tonic::server::NamedService;
 use tonic_health::pb::health_server::HealthServer;
-use tower::ServiceExt;
+use tower::{ServiceExt, service_fn};
 
 use super::measure::{self, Meters};
 use super::{Etcd, MAX_STREAMED_BYTES, errors, gateway, rights, spliced};
 use crate::audit::{self, Notes};
-use crate::request::Problem;
+use crate::request::{Handler, Problem};
 
 /// How the messages of a client reach the methods of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +34,10 @@ pub(super) enum Input {
     Streamed,
 }
 
-/// A service of gRPC.
+/// The path of a gRPC service, and its handler.
+pub(super) type Service = (String, Arc<Handler>);
+
+/// The steps before the methods of a gRPC service.
 struct Entrance<F> {
     etcd: Etcd,
     input: Input,
@@ -43,35 +47,42 @@ struct Entrance<F> {
 }
 
 impl Etcd {
-    /// All routes: those of gRPC, and those of the gateway.
-    pub(crate) fn router(self) -> Router {
-        let grpc = self.grpc();
-        grpc.clone().merge(gateway::router(&self, grpc))
+    /// The services of gRPC with their paths, and the routes of the gateway.
+    pub(crate) fn routes(self) -> (Vec<Service>, Router) {
+        let services = self.services();
+        let mut of_gateway = Router::new();
+        for (path, handler) in services.clone() {
+            let service = service_fn(move |request| handler(request).map(Ok));
+            of_gateway = of_gateway.route_service(&path, service);
+        }
+        (services, gateway::router(&self, of_gateway))
     }
 
-    fn grpc(&self) -> Router {
+    fn services(&self) -> Vec<Service> {
         use Input::{Buffered, Streamed};
-        let router = self.add(Router::new(), Buffered, |etcd| {
-            let limit = etcd.shared.limits.max_grpc_bytes();
-            KvServer::new(etcd).max_decoding_message_size(limit)
-        });
-        let router = self.add(router, Buffered, ClusterServer::new);
-        let router = self.add(router, Buffered, MaintenanceServer::new);
-        let router = self.add(router, Buffered, AuthServer::new);
-        let router = self.add(router, Buffered, LockServer::new);
-        let router = self.add(router, Buffered, ElectionServer::new);
-        let router = self.add(router, Streamed, |etcd| {
-            WatchServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
-        });
-        let router = self.add(router, Streamed, |etcd| {
-            LeaseServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
-        });
-        let router = self.add(router, Streamed, HealthServer::new);
-        self.add_reflection(router)
+        let mut services = vec![
+            self.service(Buffered, |etcd| {
+                let limit = etcd.shared.limits.max_grpc_bytes();
+                KvServer::new(etcd).max_decoding_message_size(limit)
+            }),
+            self.service(Buffered, ClusterServer::new),
+            self.service(Buffered, MaintenanceServer::new),
+            self.service(Buffered, AuthServer::new),
+            self.service(Buffered, LockServer::new),
+            self.service(Buffered, ElectionServer::new),
+            self.service(Streamed, |etcd| {
+                WatchServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
+            }),
+            self.service(Streamed, |etcd| {
+                LeaseServer::new(etcd).max_decoding_message_size(MAX_STREAMED_BYTES)
+            }),
+            self.service(Streamed, HealthServer::new),
+        ];
+        services.extend(self.reflection());
+        services
     }
 
-    /// Adds a gRPC service to the router.
-    pub(super) fn add<S, F>(&self, router: Router, input: Input, make: F) -> Router
+    pub(super) fn service<S, F>(&self, input: Input, make: F) -> Service
     where
         S: Grpc,
         S::Future: Send,
@@ -83,16 +94,14 @@ impl Etcd {
             meters: Meters::of(&self.shared.metrics, S::NAME),
             make,
         });
-        // Boxed, because the layers of axum would copy the future several times.
-        let service =
-            tower::service_fn(move |request| Box::pin(Arc::clone(&entrance).serve(request)));
-        router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
+        let handler = move |request| Arc::clone(&entrance).serve(request).boxed();
+        (format!("/{}/{{*method}}", S::NAME), Arc::new(handler))
     }
 }
 
 impl<S: Grpc, F: Fn(Etcd) -> S> Entrance<F> {
     /// Reads the body if the service wants that, checks the caller's right to the method, and calls the method.
-    async fn serve(self: Arc<Self>, mut request: Request) -> Result<Answer, Infallible> {
+    async fn serve(self: Arc<Self>, mut request: Request) -> Response<Body> {
         let (shared, body) = (&self.etcd.shared, std::mem::take(request.body_mut()));
         // Counts against the budget for bodies until the method has answered.
         let received;
@@ -103,7 +112,7 @@ impl<S: Grpc, F: Fn(Etcd) -> S> Entrance<F> {
                 let (body, limit) = ((request.extensions(), body), shared.limits.max_grpc_bytes());
                 received = match self.etcd.read_body(body, limit, status).await {
                     Ok(received) => received,
-                    Err(status) => return Ok(status.into_http()),
+                    Err(status) => return status.into_http(),
                 };
                 shared.metrics.note_received(received.bytes.len());
                 Body::from(received.bytes.clone())
@@ -121,12 +130,12 @@ impl<S: Grpc, F: Fn(Etcd) -> S> Entrance<F> {
         let call = self.meters.begin(&request);
         let response = match shared.access.admit(etcd.kv.caller(), needs).await {
             Ok(()) => {
-                let response = (self.make)(etcd).oneshot(request).await?;
+                let Ok(response) = (self.make)(etcd).oneshot(request).await;
                 self.etcd.pace(spliced::splice(response))
             }
             Err(refused) => errors::refused_access(refused).into_http(),
         };
-        Ok(measure::until_end(call, response))
+        measure::until_end(call, response).map(Body::new)
     }
 }
 

@@ -28,19 +28,20 @@ use rkv_metrics::HttpMetrics;
 use rkv_raft::Consensus;
 
 use crate::audit;
+use crate::request::Handler;
 use crate::services::Services;
 use crate::settings::Settings;
 use common::Api;
 use gate::Gate;
 use gate::browser::BrowserGuard;
 
-/// The REST routes and the routes in `etcd`, behind the gate.
+/// The REST routes, the gRPC services and the routes of etcd's gateway, behind the gate.
 pub(crate) fn router(
     consensus: Arc<Consensus>,
     services: Services,
     settings: Settings,
     metrics: HttpMetrics,
-    etcd: Router,
+    (grpc, gateway): (Vec<(String, Arc<Handler>)>, Router),
 ) -> Router {
     let (handlers, table) = routes::routes();
     let table = Arc::new(table);
@@ -54,7 +55,10 @@ pub(crate) fn router(
     let gate = Arc::new(gate);
     let audit = settings.audit.clone();
     let api = Api::new(consensus, services, settings, metrics, table);
-    let router = handlers.behind(&gate, &api).merge(gate.before_all(etcd));
+    let mut router = handlers.behind(&gate, &api).merge(gate.before_all(gateway));
+    for (path, handler) in grpc {
+        router = router.route_service(&path, gate.before(move |request| handler(request)));
+    }
     match audit {
         Some(audit) => router.layer(from_fn_with_state(audit, audit::record)),
         None => router,

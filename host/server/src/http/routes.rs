@@ -16,7 +16,7 @@ use super::cluster::{
 };
 use super::common::Api;
 use super::common::route::{Names, Route, RouteTable, nothing_at, routed};
-use super::gate::{Answer, Gate};
+use super::gate::Gate;
 use super::openapi;
 use super::services::{
     activation, commands, events, functions, live, machines, modules, operator, previous, rows,
@@ -24,7 +24,7 @@ use super::services::{
 };
 use super::store::{history, keys, leases, lists, txn};
 use crate::access::Needs;
-use crate::request::{body, content, wrong_method};
+use crate::request::{Answer, body, content, wrong_method};
 use rkv_auth::Right;
 
 /// A handler, with its extractors.

@@ -21,3 +21,9 @@ pub(crate) use method::wrong_method;
 pub(crate) use origin::{Monitoring, Relayed, RequestId, client_command};
 pub(crate) use problem::Problem;
 pub(crate) use remedy::{Action, Remedy};
+
+/// A response that is not ready yet.
+pub(crate) type Answer = futures::future::BoxFuture<'static, axum::response::Response>;
+
+/// Answers the requests of one route.
+pub(crate) type Handler = dyn Fn(axum::extract::Request) -> Answer + Send + Sync;

@@ -14,9 +14,8 @@ use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::NodeId;
 
 use super::request_id::REQUEST_ID;
-use super::service::Next;
 use crate::access::{self, Caller, Proof};
-use crate::request::{Problem, Relayed};
+use crate::request::{Handler, Problem, Relayed};
 
 /// How long to wait for a response after the leader has changed. The request itself may have caused the change.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
@@ -50,7 +49,7 @@ pub(crate) async fn carry_out(
     node: &RaftNode,
     id: &str,
     request: Request,
-    next: &Next,
+    next: &Handler,
 ) -> Response {
     let (mut parts, mut body) = request.into_parts();
     if parts.extensions.get::<Relayed>().is_some() {
@@ -84,7 +83,7 @@ pub(crate) async fn carry_out(
 }
 
 /// Makes one attempt. Also returns the id of the leader that responded, if any.
-async fn once(node: &RaftNode, request: Request, next: &Next) -> (Option<NodeId>, Response) {
+async fn once(node: &RaftNode, request: Request, next: &Handler) -> (Option<NodeId>, Response) {
     if let Some((leader, stream)) = node.connect_to_leader().await {
         return (Some(leader), pass_on(node, leader, stream, request).await);
     }

@@ -9,4 +9,3 @@ mod request_id;
 mod service;
 
 pub(super) use passage::Gate;
-pub(super) use service::Answer;

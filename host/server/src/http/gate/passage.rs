@@ -10,14 +10,13 @@ use futures::future::{BoxFuture, FutureExt};
 use super::browser::{self, BrowserGuard};
 use super::identity::{ACT_AS, Foreign, identify, machine_in};
 use super::request_id::{REQUEST_ID, request_id};
-use super::service::Next;
 use super::{cors, leader};
 use crate::access::{Access, Caller, Needs};
 use crate::admin;
 use crate::audit::{self, Notes};
 use crate::http::common::route::{Route, RouteTable, documented};
 use crate::request::tls::Tls;
-use crate::request::{Headers, Monitoring, Problem, Relayed, RequestId, body, content};
+use crate::request::{Handler, Headers, Monitoring, Problem, Relayed, RequestId, body, content};
 use rkv_metrics::HttpMetrics;
 use rkv_raft::RaftNode;
 
@@ -45,7 +44,7 @@ pub(crate) struct Gate {
 }
 
 /// Admits a request, runs its handler, and completes the response. [`crate::access`] describes the whole path.
-pub(super) async fn pass(gate: &Gate, mut request: Request, next: &Next) -> Response {
+pub(super) async fn pass(gate: &Gate, mut request: Request, next: &Handler) -> Response {
     // Taken out, so that the id of the request fits into the table of extensions without growing it.
     let path = request.extensions_mut().remove::<MatchedPath>();
     let path = path
@@ -215,7 +214,7 @@ impl<'a> Passage<'a> {
         &'b self,
         admitted: Result<(), Problem>,
         request: Request,
-        next: &'b Next,
+        next: &'b Handler,
     ) -> BoxFuture<'b, Response> {
         if let Err(problem) = admitted {
             return Box::pin(body::discard(request).map(|()| problem.into_response()));

@@ -15,16 +15,11 @@ use tower::Service;
 use tower::layer::layer_fn;
 
 use super::passage::{Gate, pass};
-
-/// A response that is not ready yet.
-pub(crate) type Answer = BoxFuture<'static, Response>;
-
-/// The handler behind the gate.
-pub(super) type Next = dyn Fn(Request) -> Answer + Send + Sync;
+use crate::request::{Answer, Handler};
 
 /// A handler behind the gate.
 #[derive(Clone)]
-pub(crate) struct Gated(Arc<Parts<Next>>);
+pub(crate) struct Gated(Arc<Parts<Handler>>);
 
 struct Parts<N: ?Sized> {
     gate: Arc<Gate>,
