@@ -22,13 +22,13 @@ fail() {
     exit 1
 }
 
-# compile PROGRAM [FLAG FOR ALL CRATES]: with `--target`, cargo keeps that flag away from build scripts.
+# compile PROGRAM [FLAG FOR ALL CRATES [FLAG FOR THE PROGRAM]]: with `--target`, cargo keeps flags away from build scripts.
 compile() {
     cargo rustc --release --locked --target "$host" --config "target.$host.rustflags=[${2:+"'$2'"}]" -p "$1" --bin "$1" -- \
-        -C target-feature=+crt-static -C "link-arg=$work/name_services.o"
+        -C target-feature=+crt-static -C "link-arg=$work/name_services.o" "${@:3}"
 }
 
-# rkvd is built twice. The first build records a profile of the benchmarks, by which the second is optimised.
+# rkvd is built twice. The first build records a profile of the benchmarks, by which the second is optimised as a whole.
 build() {
     local host target
     host=$(rustc --print host-tuple)
@@ -42,7 +42,7 @@ build() {
     compile rkvd -Cprofile-generate
     LLVM_PROFILE_FILE=$work/profiles/%m.profraw python3 -B hack/bench/train.py "$programs"
     "$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata" merge --output "$target/rkvd.profdata" "$work/profiles"
-    compile rkvd "-Cprofile-use=$target/rkvd.profdata"
+    compile rkvd "-Cprofile-use=$target/rkvd.profdata" -Clto=fat
 }
 
 # Copies the programs without their debug information, which goes into files that gdb finds beside them.
