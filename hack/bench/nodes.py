@@ -3,7 +3,6 @@
 import http.client
 import json
 import os
-import re
 import resource
 import socket
 import subprocess
@@ -114,12 +113,6 @@ class Node:
     def leads(self) -> bool:
         status = call(self.client, "maintenance/status", {})
         return bool(status["leader"] == status["header"]["member_id"])
-
-    def allocations(self) -> float:
-        with closing(http.client.HTTPConnection(self.client)) as connection:
-            connection.request("GET", "/metrics")
-            found = re.search(rb"^rkv_allocations_total (.+)", connection.getresponse().read(), re.MULTILINE)
-        return float(found[1]) if found else float("nan")
 
 
 @dataclass

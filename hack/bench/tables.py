@@ -37,23 +37,17 @@ def load(cluster: Cluster, clients: int, seconds: int, *arguments: object) -> Ca
     return figures
 
 
-def with_costs(measure: Callable[[], dict[str, float]], **meters: Callable[[], list[float]]) -> dict[str, float]:
-    """Adds to the figures how much each meter has grown for one request: on the first server, and on the average other."""
-    before = {name: meter() for name, meter in meters.items()}
-    figures = measure()
-    for name, meter in meters.items():
-        first, *others = ((new - old) / figures["requests"] for new, old in zip(meter(), before[name], strict=True))
-        figures |= {f"{name} of leader": first, f"{name} of follower": statistics.mean(others)}
-    return figures
+def with_costs(measure: Callable[[], dict[str, float]], cpu: Callable[[], list[float]]) -> dict[str, float]:
+    """Adds the CPU time of one request to the figures: on the first server, and on the average other."""
+    before, figures = cpu(), measure()
+    first, *others = ((new - old) / figures["requests"] for new, old in zip(cpu(), before, strict=True))
+    return figures | {"leader": first, "follower": statistics.mean(others)}
 
 
 def summary(turns: list[dict[str, float]]) -> str:
     median = {name: statistics.median(turn[name] for turn in turns) for name in turns[0]}
     text = f"{median['rate']:7.0f} a second, p99 {median['p99_ms']:5.1f} ms, CPU time: "
-    text += f"leader {median['cpu of leader'] * 1e6:3.0f} us, follower {median['cpu of follower'] * 1e6:3.0f} us"
-    if "allocations of leader" in median:
-        text += f", allocations: {median['allocations of leader']:.0f}, {median['allocations of follower']:.0f}"
-    return text
+    return text + f"leader {median['leader'] * 1e6:3.0f} us, follower {median['follower'] * 1e6:3.0f} us"
 
 
 def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5) -> None:
@@ -76,7 +70,6 @@ def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5
         return with_costs(
             lambda: load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees, machine)(),
             cpu=lambda: [cpu_seconds(pid) for pid in cluster.pids],
-            allocations=lambda: [node.allocations() for node in cluster.nodes],
         )
 
     def of_postgres(payees: int) -> dict[str, float]:
