@@ -47,20 +47,21 @@ pub(crate) fn range<D: Read>(
         response: RangeResponse::default(),
     };
     let is_sorted = target == SortTarget::Key && order != SortOrder::Descend;
-    let mut sorter = Sorter {
+    // One key more than the limit shows whether `more` must be set.
+    let kept = page.left.saturating_add(1);
+    let mut sorter = (!is_sorted).then(|| Sorter {
         data,
         order,
         target,
-        // Keep one key more than the limit, to find out whether `more` must be set.
-        kept: page.left.saturating_add(1),
+        kept,
         items: Vec::new(),
-    };
+    });
     let piece = usize::try_from(request.max_visited).unwrap_or_default();
     let expected = match limit {
         _ if request.count_only => 1,
-        Some(_) if is_sorted && piece == 0 => sorter.kept,
+        Some(_) if is_sorted && piece == 0 => kept,
         // A piece with large values ends early.
-        Some(_) if is_sorted => sorter.kept.min(piece + 1).min(MAX_EXPECTED_KEYS),
+        Some(_) if is_sorted => kept.min(piece + 1).min(MAX_EXPECTED_KEYS),
         _ if piece > 0 && piece < MAX_EXPECTED_KEYS => piece + 1,
         _ => EXPECTED_KEYS,
     };
@@ -72,15 +73,15 @@ pub(crate) fn range<D: Read>(
             break;
         }
         if request.count_only || !is_wanted(request, &*item.1) {
-        } else if is_sorted {
+        } else if let Some(sorter) = &mut sorter {
+            page.response.count += 1;
+            sorter.add(item);
+            continue;
+        } else {
             page.add(&item);
             if page.response.more && request.no_count {
                 break;
             }
-        } else {
-            page.response.count += 1;
-            sorter.add(item);
-            continue;
         }
         if (request.count_only || page.response.more) && std::mem::take(&mut may_count) {
             let allowed = match request.max_visited {
@@ -97,12 +98,8 @@ pub(crate) fn range<D: Read>(
     if request.no_count {
         page.response.count = 0;
     }
-    sorter.sort();
-    let wanted = sorter.items.len().min(page.left);
-    sorter.items.iter().for_each(|(item, _)| page.add(item));
-    if !is_sorted && page.response.kvs.len() < wanted {
-        // A sorted response cannot be continued, so refuse it instead of truncating it.
-        return Err(Refusal::AnswerTooLarge);
+    if let Some(sorter) = sorter {
+        sorter.fill(&mut page)?;
     }
     Ok(page.response)
 }
@@ -200,18 +197,18 @@ impl<D: Read> Page<'_, D> {
     }
 
     fn add(&mut self, item: &Pair<'_, D::Record>) {
-        let bytes = self.bytes(item);
-        let ((key, record), keys_only) = (item, self.request.keys_only);
         let is_first = self.response.kvs.is_empty();
-        if self.response.more || self.left == 0 || (bytes > self.bytes_left && !is_first) {
+        if self.response.more || self.left == 0 || (!is_first && self.bytes(item) > self.bytes_left)
+        {
             self.response.more = true;
             return;
         }
+        let kv = self.data.to_kv(&item.0, &item.1, self.request.keys_only);
         self.left -= 1;
-        self.bytes_left = self.bytes_left.saturating_sub(bytes);
-        self.response
-            .kvs
-            .push(self.data.to_kv(key, record, keys_only));
+        self.bytes_left = self
+            .bytes_left
+            .saturating_sub(kv.key.len() + kv.value.len());
+        self.response.kvs.push(kv);
     }
 }
 
@@ -263,6 +260,17 @@ impl<'a, D: Read> Sorter<'a, D> {
         self.items.push((item, loaded));
         if self.items.len() > self.kept.saturating_mul(2).saturating_add(SORTED_AT_ONCE) {
             self.sort();
+        }
+    }
+
+    /// A sorted response cannot be continued, so it is refused instead of truncated.
+    fn fill(mut self, page: &mut Page<'_, D>) -> Result<(), Refusal> {
+        self.sort();
+        let wanted = self.items.len().min(page.left);
+        self.items.iter().for_each(|(item, _)| page.add(item));
+        match page.response.kvs.len() < wanted {
+            true => Err(Refusal::AnswerTooLarge),
+            false => Ok(()),
         }
     }
 
