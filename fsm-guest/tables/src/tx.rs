@@ -1,6 +1,6 @@
 //! Transactions: writes that can be undone, events and counters.
 
-use std::fmt::Display;
+use std::fmt::{Display, Write};
 use std::marker::PhantomData;
 use std::ops::Deref;
 
@@ -59,7 +59,10 @@ impl<'a> Deref for Tx<'a> {
 impl<'a> Tx<'a> {
     /// Emits an event with the key `name/key`.
     pub fn emit<T: Serialize>(&mut self, event: Event<T>, key: impl Display, data: &T) {
-        self.emit_json(format!("{}/{key}", event.name), data);
+        // `format!` would grow the text for each part.
+        let mut path = String::with_capacity(64);
+        write!(path, "{}/{key}", event.name).expect("the key can be displayed");
+        self.emit_json(path, data);
     }
 
     /// Emits an event with any key. The schema does not describe it.

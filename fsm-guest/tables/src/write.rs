@@ -7,7 +7,7 @@ use rkv_tuple::{Element, skip};
 use crate::definition::{IndexInfo, Layout, Row, TableInfo};
 use crate::failure::{DUPLICATE, TOO_LONG};
 use crate::key::{entry, has_null, path_of, shown, span_of, within};
-use crate::layout::json;
+use crate::layout::{Place, json};
 use crate::outbox::Change;
 use crate::row::{self, Object};
 use crate::text::malformed;
@@ -96,7 +96,7 @@ impl Tx<'_> {
             }
         }
         self.replace(
-            table,
+            (table, place),
             row,
             &before,
             &row::kept(layout, &place.kept, old.as_deref()),
@@ -115,12 +115,12 @@ impl Tx<'_> {
     /// nothing. If a unique index is still being built, a duplicate may only be found by its job.
     pub(crate) fn replace(
         &mut self,
-        table: &TableInfo,
+        (table, place): (&TableInfo, &Place),
         row: &Row,
         before: Values<'_>,
         kept: &Object<'_>,
     ) -> Result<()> {
-        let (layout, place, key) = (table.layout, self.place(table), &row.key);
+        let (layout, key) = (table.layout, &row.key);
         check_length(layout, "the key", key.len())?;
         self.check_feeds(layout, row)?;
         for (index, _, new) in moves(table, before, &row.values) {

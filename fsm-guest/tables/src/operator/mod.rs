@@ -204,7 +204,8 @@ fn write(tx: &mut Tx<'_>, command: &Command<'_>, effects: &mut Effects) -> Resul
                     .as_ref()
                     .map(|old| entries(tx, table, &row.key, old, stale));
                 let kept = merge_kept(tx, table, old.as_deref(), kept, is_import)?;
-                tx.replace(table, &row, &before.unwrap_or_default(), &kept)?;
+                let placed = (table, tx.place(table));
+                tx.replace(placed, &row, &before.unwrap_or_default(), &kept)?;
                 *last_edited = edited.max(*last_edited);
             }
         }
