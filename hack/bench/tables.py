@@ -111,7 +111,8 @@ def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:
     turns = []
     while send(cluster.address, "/machines/seats/schema", [None], "GET")["jobs"]:
         turns.append(load(cluster, 8, 5, "hold", next(shows))())
-    report(f"while it is built, {time.monotonic() - began:.0f} s", turns)
+    if turns:
+        report(f"while it is built, {time.monotonic() - began:.0f} s", turns)
     print(send(cluster.address, "/machines/seats/queries/priced", [{"euros": 0}]), "rows are in the index")
 
 
