@@ -100,6 +100,9 @@ def count(programs: Path, case: Case, keep: Path | None) -> Count:
         node.stop(gracefully=True)
         node.start(callgrind.wrapper(output))
         node.wait_for_writes()
+        if case.ledger:
+            # Valgrind reports another processor, so the node compiles the module again, which can outlast a request.
+            node.wait_for("/machines/ledger/queries/accounts", {"after": ""})
         if case.on_follower and node.leads():
             raise RuntimeError("the follower has become the leader: repeat the case")
         callgrind.control(node.process.pid, "--instr=on")

@@ -100,10 +100,14 @@ class Node:
         self.process.wait()
 
     def wait_for_writes(self) -> None:
+        self.wait_for("/v3/kv/put", {"key": "AA=="})
+
+    def wait_for(self, path: str, request: object) -> None:
+        """Repeats a request until it succeeds."""
         deadline = time.monotonic() + START_SECONDS
         while True:
             try:
-                call(self.client, "kv/put", {"key": "AA=="})
+                send(self.client, path, [request])
                 return
             except (OSError, http.client.HTTPException):
                 if time.monotonic() > deadline or self.process.poll() is not None:
