@@ -242,8 +242,8 @@ async fn fill(connection: &mut Connection, batches: u64) -> Result<()> {
     Ok(())
 }
 
-/// Waits for the next snapshot after `taken`, and returns its start and end.
-async fn watch_snapshot(node: &Node, threshold: u64, taken: Option<u64>) -> Result<Phase> {
+/// Waits for the next snapshot after `taken` that `threshold` has triggered, and returns its start and end.
+async fn watch_snapshot(node: &Node, threshold: u64, mut taken: Option<u64>) -> Result<Phase> {
     let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
     let mut begin = None;
     let mut looked = Instant::now();
@@ -254,7 +254,12 @@ async fn watch_snapshot(node: &Node, threshold: u64, taken: Option<u64>) -> Resu
             // It started between the last two checks.
             begin = Some(looked);
         }
-        if stats.snapshot_index != taken {
+        let count = |index: Option<u64>| index.map_or(0, |index| index + 1);
+        if count(stats.snapshot_index) < count(taken) + threshold {
+            // A snapshot for another reason has an unknown start.
+            begin.take_if(|_| stats.snapshot_index != taken);
+            taken = stats.snapshot_index;
+        } else {
             let begin = begin.unwrap_or(looked);
             return Ok(Phase {
                 begin,
