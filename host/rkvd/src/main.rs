@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -193,10 +194,14 @@ async fn serve(config: Config) -> anyhow::Result<ExitCode> {
     // Ignore SIGHUP: by default it would end the process, which systemd would count as a clean
     // exit. There is nothing to reload.
     let _hangups = signal(SignalKind::hangup())?;
-    let mut node = tokio::select! {
-        node = Node::start(config) => node?,
-        _ = terminate.recv() => return Ok(ExitCode::SUCCESS),
-        _ = interrupt.recv() => return Ok(ExitCode::SUCCESS),
+    let mut signalled = pin!(async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    });
+    let Some(mut node) = Node::start(config, &mut signalled).await? else {
+        return Ok(ExitCode::SUCCESS);
     };
     supervisor::ready();
     let consensus = Arc::clone(node.consensus());
@@ -206,8 +211,7 @@ async fn serve(config: Config) -> anyhow::Result<ExitCode> {
             .all(|check| consensus.status.check(*check).is_ok())
     };
     let ended = tokio::select! {
-        _ = terminate.recv() => Ok(ExitCode::SUCCESS),
-        _ = interrupt.recv() => Ok(ExitCode::SUCCESS),
+        () = signalled => Ok(ExitCode::SUCCESS),
         reason = node.failed() => Err(reason),
         () = supervisor::feed_watchdog(is_alive) => Ok(ExitCode::SUCCESS),
     };

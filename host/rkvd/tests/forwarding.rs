@@ -23,7 +23,10 @@ async fn start(id: u64, dir: &Path, join: Vec<String>) -> Node {
     let join = join.iter().flat_map(|address| ["--join", address]);
     let flags = Flags::parse_from(flags.into_iter().chain(addresses).chain(join));
     let config = flags.into_config().expect("valid flags");
-    Node::start(config).await.expect("the node starts")
+    let started = Node::start(config, std::future::pending()).await;
+    started
+        .expect("the node starts")
+        .expect("nothing interrupts it")
 }
 
 async fn propose(

@@ -1,18 +1,23 @@
 //! A running node.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::decision::{Joining, decide};
 use super::error::{Failed, StartError};
+use super::identity::Addresses;
+use super::inspect::Facts;
 use super::join::{Credentials, join};
 use super::open::open;
 use super::serve::{self, serve};
 use super::{Secrets, found, inspect, secure};
 use rkv_raft::Consensus;
+use rkv_server::Settings;
 use rkv_storage::DataDir;
 use rkv_types::config::Config;
 
@@ -29,42 +34,79 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct Node {
     consensus: Arc<Consensus>,
-    stop_http: CancellationToken,
-    http: tokio::task::JoinHandle<()>,
+    /// Stops the server for clients, and waits for it. `None` until the node serves clients.
+    http: Option<(CancellationToken, JoinHandle<()>)>,
     data_dir: DataDir,
     failures: mpsc::UnboundedReceiver<Failed>,
 }
 
 impl Node {
     /// Starts a node: creates a cluster, joins one, or continues as a member. Returns when the node
-    /// is a member and serves requests.
+    /// is a member and serves requests, or with `None` if `interruption` completes first.
     ///
     /// # Errors
     /// If the node cannot start, or the cluster refuses it.
-    pub async fn start(config: Config) -> Result<Self, StartError> {
-        let mut settings = serve::settings(&config)?;
+    pub async fn start(
+        config: Config,
+        interruption: impl Future<Output = ()>,
+    ) -> Result<Option<Self>, StartError> {
+        let settings = serve::settings(&config)?;
         let secrets = Secrets::read(&config)?;
         let data_dir = DataDir::open(&config.data_dir)?;
-        let mut facts = inspect::directory(&config, &data_dir)?;
+        let facts = inspect::directory(&config, &data_dir)?;
         decide(&facts)?;
 
-        let (consensus, addresses) = open(&config, &secrets, &data_dir).await?;
+        let mut interruption = pin!(interruption);
+        let (consensus, addresses) = tokio::select! {
+            opened = open(&config, &secrets, &data_dir) => opened?,
+            () = &mut interruption => return Ok(None),
+        };
         data_dir.room_wait().set_enabled(true);
+        let (fail, failures) = mpsc::unbounded_channel();
+        let mut node = Self {
+            consensus,
+            http: None,
+            data_dir,
+            failures,
+        };
+        let taking_part = node.take_part(&config, facts, secrets, (addresses, settings), fail);
+        let result = tokio::select! {
+            result = taking_part => match result {
+                Ok(()) => return Ok(Some(node)),
+                Err(error) => Err(error),
+            },
+            () = interruption => Ok(None),
+        };
+        // Tasks must outlive neither the lock of the data directory nor the runtime's timer.
+        node.shutdown().await;
+        result
+    }
+
+    /// Serves peers and clients, and makes the node a member.
+    async fn take_part(
+        &mut self,
+        config: &Config,
+        mut facts: Facts,
+        secrets: Secrets,
+        (addresses, mut settings): (Addresses, Settings),
+        fail: mpsc::UnboundedSender<Failed>,
+    ) -> Result<(), StartError> {
+        let consensus = &self.consensus;
         facts.member = Some(inspect::member(&consensus.node));
         let plan = decide(&facts)?;
         if let Some(found) = plan.stays_out {
             consensus.node.declare_set_back(found);
         }
 
-        let mut credentials = Credentials::of(&config);
+        let mut credentials = Credentials::of(config);
         let is_new = matches!(plan.joining, Some(Joining::NewByName | Joining::NewById));
         let expects_tls = (is_new && credentials.settle()?) || secrets.join.is_some();
-        let has_authorities = secure::newest_authorities(&consensus)?.is_some();
+        let has_authorities = secure::newest_authorities(consensus)?.is_some();
         if settings.certificate.is_none() && (expects_tls || has_authorities) {
             tracing::info!(
                 "the cluster has certificates, so this node uses TLS also without --secure"
             );
-            settings.certificate = Some(serve::certificate(&config)?);
+            settings.certificate = Some(serve::certificate(config)?);
         }
         let lacks_proof = config.initial_cluster.is_some() && config.join_proof.is_none();
         if lacks_proof && has_authorities {
@@ -73,27 +115,19 @@ impl Node {
                  certificates: give them again"
             );
         }
-        let (has_tls, markers) = (settings.certificate.is_some(), data_dir.markers());
-        let (fail, failures) = mpsc::unbounded_channel();
+        let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
         // Before the node joins, because the leader calls it before it answers.
-        let (stop_http, http) =
-            serve(&config, &consensus, addresses, settings, markers, &fail).await?;
+        self.http = Some(serve(config, consensus, addresses, settings, markers, &fail).await?);
 
         if plan.founds {
-            found::found(&config, &consensus, secrets.root_password).await?;
+            found::found(config, consensus, secrets.root_password).await?;
         }
         consensus.elections.elect_if_alone().await;
         if let Some(joining) = plan.joining {
-            join(&config, &consensus, joining, credentials, has_tls, fail).await?;
+            join(config, consensus, joining, credentials, has_tls, fail).await?;
         }
-        report_ready(&config, &consensus, has_tls).await;
-        Ok(Self {
-            consensus,
-            stop_http,
-            http,
-            data_dir,
-            failures,
-        })
+        report_ready(config, consensus, has_tls).await;
+        Ok(())
     }
 
     /// The Raft node and its state machine.
@@ -130,9 +164,11 @@ impl Node {
             .leadership
             .transfer_now(TRANSFER_TIMEOUT)
             .await;
-        self.stop_http.cancel();
-        if let Err(panic) = self.http.await {
-            tracing::error!(%panic, "the HTTP server ended early");
+        if let Some((stop, server)) = self.http {
+            stop.cancel();
+            if let Err(panic) = server.await {
+                tracing::error!(%panic, "the HTTP server ended early");
+            }
         }
         // Followers may still wait for commands that they forwarded.
         let node = &self.consensus.node;
