@@ -4,7 +4,8 @@ use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, EventStream, SentEvent, StreamEnd};
 
-use crate::guests::{faulty, lock, upload};
+use crate::guests::{faulty, fsm, lock, upload};
+use crate::neighbours::wait_for_snapshot;
 
 /// Starts a cluster and activates a module with an empty state. Returns the leader, too.
 async fn start(size: u64, flags: &[&str], bytes: bytes::Bytes) -> (Cluster, u64) {
@@ -99,6 +100,8 @@ async fn a_listener_can_resume_on_any_node() {
     let (mut cluster, leader) = start(3, &[], faulty()).await;
     let follower = cluster.follower().await;
     let client = cluster.client(leader);
+    // A snapshot follows each activation, and a restarted node has no events from before its snapshot.
+    wait_for_snapshot(&cluster.client(follower), fsm(&client).await.active.since).await;
     let mut stream = listen(&cluster.client(follower), "?after=0", None).await;
     for _ in 0..10 {
         apply(&client, "emit 3").await;
