@@ -2,8 +2,10 @@
 
 mod common;
 
+use std::collections::BTreeSet;
+
 use common::{Client, operation};
-use rkv_fsm::stored::Span;
+use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::testing::Random;
 use rkv_kv_api::etcd::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
@@ -216,8 +218,24 @@ impl Requests {
     }
 }
 
+/// Otherwise two values would get the same number. Returns how many numbers are free.
+fn check_free_numbers(map: &Map) -> usize {
+    let (list, mut seen) = (map.get(b"f").unwrap_or_default(), BTreeSet::new());
+    let mut rest = &list[..];
+    while !rest.is_empty() {
+        let number = prost::encoding::decode_varint(&mut rest).unwrap();
+        let value = map.get(&[&b"v"[..], &number.to_be_bytes()].concat());
+        assert!(
+            value.is_none() && seen.insert(number),
+            "{number} is not free"
+        );
+    }
+    seen.len()
+}
+
 #[test]
 fn both_stores_agree_and_the_map_keeps_no_garbage() {
+    let mut most_free = 0;
     for seed in 0..16 {
         let mut client = Client::default();
         let mut requests = Requests {
@@ -233,6 +251,7 @@ fn both_stores_agree_and_the_map_keeps_no_garbage() {
                 10..20 => client.tick(),
                 _ => drop(client.run(requests.command())),
             }
+            most_free = most_free.max(check_free_numbers(client.stored.map()));
             requests.revision = client.revision();
             for _ in 0..3 {
                 let max_bytes = requests.rarely(2, 2_000) as u64;
@@ -252,8 +271,11 @@ fn both_stores_agree_and_the_map_keeps_no_garbage() {
             .map()
             .scan(Span::all())
             .map(|(key, _)| key[0])
+            // The list of free numbers is one short pair.
+            .filter(|table| *table != b'f')
             .collect();
         assert_eq!(tables.escape_ascii().to_string(), "Hck", "seed {seed}");
         assert_eq!(client.stored.wake_ms(), None);
     }
+    assert!(most_free > 5, "{most_free}");
 }

@@ -137,7 +137,8 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
     let physical = false;
     node.run(Kind::Compact(CompactionRequest { revision, physical }));
     node.settle();
-    assert!(node.used() < 200, "{}", node.used());
+    // The header, and the list of the 100 free numbers.
+    assert!(node.used() < 300, "{}", node.used());
 
     let is_readable = |revision| {
         let range = RangeRequest {

@@ -2,9 +2,12 @@
 
 mod common;
 
+use std::collections::BTreeMap;
+
 use common::Client;
 use rkv_fsm::stored::testing::Host;
 use rkv_fsm::stored::{Map, Span, StoredMachine};
+use rkv_fsm::testing::Random;
 use rkv_fsm::{Context, Description, Events, Failure, failure, testing};
 use rkv_kv::StoredStore;
 use rkv_kv_api::etcd::{LeaseRevokeRequest, PutRequest, RangeRequest};
@@ -121,7 +124,31 @@ fn garbage_is_deleted_in_steps_that_change_no_answer() {
         client.snapshot();
         steps += 1;
     }
-    assert_eq!((steps, pairs(&client)), (5, 3));
+    assert_eq!((steps, pairs(&client)), (5, 4));
+    assert!(client.stored.map().get(b"f").unwrap().len() < 600);
+}
+
+#[test]
+fn large_values_take_the_numbers_of_discarded_ones() {
+    let mut client = Client::default();
+    client.limit_history(10, 1 << 20);
+    let (mut rng, mut values) = (Random::new(1), BTreeMap::new());
+    for round in 0..2_000 {
+        let (key, length) = (format!("k{}", rng.below(20)), *rng.pick(&[8, 300, 300]));
+        let value = format!("{round:length$}");
+        client.put(&key, &value);
+        values.insert(key, value);
+        if round % 50 == 0 {
+            for (key, value) in &values {
+                let found = StoredStore::value(client.stored.map(), key.as_bytes());
+                assert_eq!(found.as_deref(), Some(value.as_bytes()));
+            }
+        }
+    }
+    // 20 keys, 10 changes, and garbage of fewer than 64 changes.
+    let beyond = Span::between([&b"v"[..], &100_u64.to_be_bytes()].concat(), b"w");
+    assert_eq!(client.stored.map().count(&beyond, 1), 0);
+    assert_eq!(client.stored.map().count(&Span::prefix(b"v"), 1), 1);
 }
 
 /// A later version of the store, with another layout.

@@ -9,7 +9,7 @@ use rkv_kv_api::Refusal;
 
 use super::blocks::{Block, OpenBlock};
 use super::header::Header;
-use super::layout::{self, KEYS};
+use super::layout;
 use super::record::MapRecord;
 use super::room;
 use crate::data::{Counts, Head, Pair, Read, Write};
@@ -229,16 +229,14 @@ impl Write for MapData<&mut Map> {
     }
 
     fn remove(&mut self, key: &Key) {
-        self.map.delete(&layout::named(KEYS, key.as_bytes()));
+        layout::with_key(key.as_bytes(), |key| self.map.delete(key));
         self.header.keys -= 1;
     }
 
     fn take(&mut self, key: &Key) -> Option<MapRecord> {
-        let key = layout::named(KEYS, key.as_bytes());
-        let record = self.map.get(&key)?;
-        self.map.delete(&key);
-        self.header.keys -= 1;
-        Some(MapRecord(record))
+        let record = self.get(key.as_bytes())?.into_owned();
+        self.remove(key);
+        Some(record)
     }
 
     fn insert_lease(&mut self, id: i64, lease: Lease) {

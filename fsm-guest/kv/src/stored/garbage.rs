@@ -4,8 +4,8 @@ use rkv_fsm::stored::{Map, Span};
 
 use super::blocks::Block;
 use super::header::Header;
-use super::layout;
 use super::record::Value;
+use super::{layout, numbers};
 use crate::history::{Place, Size};
 
 /// Garbage is deleted only from this amount on, so that many commands share one scan.
@@ -27,10 +27,11 @@ pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) -> Size 
     let end = Place::start_of(header.head.first);
     let span = Span::between(layout::block(header.collected), layout::block(end));
     let page = map.page(&span, false, budget.changes as u32, MAX_PAGE_BYTES);
-    let mut deleted = Size::default();
+    let (mut deleted, mut freed, mut has_more) = (Size::default(), Vec::new(), page.more);
     for pair in page.pairs {
         if deleted.changes >= budget.changes || deleted.bytes >= budget.bytes {
-            return deleted;
+            has_more = true;
+            break;
         }
         deleted.bytes += pair.1.len() as u64;
         let mut block = Block::of_pair(pair);
@@ -38,13 +39,15 @@ pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) -> Size 
             deleted.changes += 1;
             if let Some(Value::Apart { number, length }) = change.before.map(Value::of) {
                 map.delete(&layout::value(number));
+                freed.push(number);
                 deleted.bytes += length as u64;
             }
         }
         map.delete(&layout::block(block.last));
         header.collected = block.last;
     }
-    if !page.more {
+    numbers::release(map, &freed);
+    if !has_more {
         header.clean = header.forgotten;
         header.is_collecting = false;
     }

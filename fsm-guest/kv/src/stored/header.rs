@@ -30,7 +30,7 @@ pub(super) struct Header {
     pub(super) head: Head,
     pub(super) keys: u64,
     pub(super) leases: u64,
-    /// The number of the newest large value.
+    /// The highest number that a large value has had.
     pub(super) last_value: u64,
     /// The size of all changes that were ever added to this map. Their count is the number of the next change.
     pub(super) pushed: Size,

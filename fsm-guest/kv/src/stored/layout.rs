@@ -5,6 +5,7 @@
 //! | `H` | the [header](super::header) |
 //! | `c`, revision, number of the last change | a [block](super::blocks) of the history |
 //! | `d`, deadline, lease | empty |
+//! | `f` | [numbers](super::numbers) that no large value has any more |
 //! | `k`, key | its [record](super::record) |
 //! | `l`, lease | TTL, deadline, whether it is of a key |
 //! | `m`, lease, key | empty: the key is attached to the lease |
@@ -19,6 +20,7 @@ use crate::lease::Lease;
 use crate::varint::{put_number, take_number};
 
 pub(super) const HEADER: &[u8] = b"H";
+pub(super) const FREE_NUMBERS: &[u8] = b"f";
 const BLOCKS: u8 = b'c';
 const DEADLINES: u8 = b'd';
 pub(super) const KEYS: u8 = b'k';

@@ -6,6 +6,7 @@ mod garbage;
 mod header;
 mod layout;
 mod machine;
+mod numbers;
 mod record;
 mod room;
 mod rules;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use rkv_fsm::stored::Map;
 
-use super::layout;
+use super::{layout, numbers};
 use crate::record::{Meta, Record};
 use crate::varint::{put_number, take_number};
 
@@ -35,7 +35,7 @@ impl<'a> Value<'a> {
 }
 
 impl MapRecord {
-    /// Writes a large value to the map, under the number after `last_value`.
+    /// Writes a large value to the map, under a number of [`numbers::take`].
     pub(super) fn new(map: &mut Map, last_value: &mut u64, meta: Meta, value: &[u8]) -> Self {
         let mut bytes = Vec::with_capacity(Meta::MAX_BYTES + 1 + value.len().min(MAX_INLINE_BYTES));
         meta.encode(&mut bytes);
@@ -43,9 +43,9 @@ impl MapRecord {
             bytes.push(0);
             bytes.extend_from_slice(value);
         } else {
-            *last_value += 1;
-            map.set(&layout::value(*last_value), value);
-            put_number(*last_value, &mut bytes);
+            let number = numbers::take(map, last_value);
+            map.set(&layout::value(number), value);
+            put_number(number, &mut bytes);
             put_number(value.len() as u64, &mut bytes);
         }
         Self(bytes)

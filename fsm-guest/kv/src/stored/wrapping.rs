@@ -30,7 +30,7 @@ impl StoredStore {
     /// The value of a key of the store.
     #[must_use]
     pub fn value(map: &Map, key: &[u8]) -> Option<Vec<u8>> {
-        let record = MapRecord(map.get(&layout::named(KEYS, key))?);
+        let record = MapRecord(layout::with_key(key, |key| map.get(key))?);
         Some(record.value(map).into_owned())
     }
 
