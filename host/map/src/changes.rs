@@ -35,8 +35,19 @@ pub struct Changes {
 
 impl Changes {
     /// Adds a later change. A key that has its first value again is forgotten.
-    pub fn add(&mut self, key: &[u8], mut change: Change) {
-        match self.keys.entry(key.into()) {
+    pub fn add(&mut self, key: &[u8], change: Change) {
+        self.add_at(key.into(), change);
+    }
+
+    /// Adds the changes that lead on from the last state.
+    pub fn join(&mut self, later: &Self) {
+        for (key, change) in &later.keys {
+            self.add_at(key.clone(), change.clone());
+        }
+    }
+
+    fn add_at(&mut self, key: Key, mut change: Change) {
+        match self.keys.entry(key) {
             Entry::Vacant(first) => {
                 self.bytes += change.bytes(first.key());
                 first.insert(change);
@@ -70,14 +81,6 @@ impl Changes {
     }
 }
 
-impl<'a> Extend<(&'a [u8], &'a Change)> for Changes {
-    fn extend<I: IntoIterator<Item = (&'a [u8], &'a Change)>>(&mut self, later: I) {
-        for (key, change) in later {
-            self.add(key, change.clone());
-        }
-    }
-}
-
 /// Omits the content, which is user data.
 impl fmt::Debug for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -102,7 +105,7 @@ mod tests {
                 let value = rng.bool().then(|| vec![1; rng.usize(..3)]);
                 map.set(&[rng.u8(..5)], value.as_deref()).unwrap();
             }
-            all.extend(map.take_changes().unwrap().iter());
+            all.join(&map.take_changes().unwrap());
             assert!(all.iter().all(|(_, it)| it.old != it.new));
             let bytes = all.iter().map(|(key, it)| it.bytes(key));
             assert_eq!(all.bytes(), bytes.sum());

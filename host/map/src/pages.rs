@@ -312,3 +312,26 @@ fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
 fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes_at(bytes, at).map(u32::from_le_bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    #[test]
+    fn damage_to_any_byte_of_a_written_page_is_found_also_among_trailing_zeros() {
+        let mut page = [0; 2 * PAGE_BYTES as usize];
+        page[..4_200].fill(7);
+        for at in (0..page.len()).step_by(97).chain([page.len() - 1]) {
+            let file = Verified::new(InMemoryBackend::new(), Arc::new(Damage::new(None))).unwrap();
+            file.set_len(3 * PAGE_BYTES).unwrap();
+            file.write(PAGE_BYTES, &page).unwrap();
+            let mut read = page;
+            file.read(PAGE_BYTES, &mut read).unwrap();
+            let damaged = [page[at] ^ 7];
+            file.file.write(PAGE_BYTES + at as u64, &damaged).unwrap();
+            assert!(file.read(PAGE_BYTES, &mut read).is_err(), "byte {at}");
+        }
+    }
+}

@@ -37,8 +37,12 @@ pub(crate) fn rollback_key(since: u64, key: &[u8]) -> Key {
 /// Hashes a pair, to detect accidents, not attacks. Must not change: nodes compare sums of these
 /// hashes, and files store 4 bytes of each.
 pub(crate) fn hash(key: &[u8], value: &[u8]) -> u128 {
-    let both = [key, value].map(|part| XxHash3_128::oneshot(part).to_le_bytes());
-    XxHash3_128::oneshot(both.as_flattened())
+    hash_with(XxHash3_128::oneshot(key), value)
+}
+
+fn hash_with(of_key: u128, value: &[u8]) -> u128 {
+    let of_value = XxHash3_128::oneshot(value);
+    XxHash3_128::oneshot([of_key.to_le_bytes(), of_value.to_le_bytes()].as_flattened())
 }
 
 /// The count, size and hash of a set of pairs, independent of their order.
@@ -62,15 +66,16 @@ impl Tally {
     /// Accounts for a write. Uses wrapping arithmetic, because a damaged tree can return a pair
     /// that was never added.
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        let of_key = XxHash3_128::oneshot(key);
         if let Some(old) = old {
             self.pairs = self.pairs.wrapping_sub(1);
             self.bytes = self.bytes.wrapping_sub((key.len() + old.len()) as u64);
-            self.hash = self.hash.wrapping_sub(hash(key, old));
+            self.hash = self.hash.wrapping_sub(hash_with(of_key, old));
         }
         if let Some(new) = new {
             self.pairs = self.pairs.wrapping_add(1);
             self.bytes = self.bytes.wrapping_add((key.len() + new.len()) as u64);
-            self.hash = self.hash.wrapping_add(hash(key, new));
+            self.hash = self.hash.wrapping_add(hash_with(of_key, new));
         }
     }
 }

@@ -118,7 +118,7 @@ impl Recording {
     fn join(&mut self, changes: &Changes) {
         if let Some(last) = self.steps.back_mut().filter(|_| changes.bytes() > 0) {
             self.bytes -= last.bytes();
-            Arc::make_mut(last).changes.extend(changes.iter());
+            Arc::make_mut(last).changes.join(changes);
             self.bytes += last.bytes();
         }
     }

@@ -90,7 +90,9 @@ impl Stored {
         let changes = changes.filter(|all| !all.iter().any(|it| is_row_or_entry(it.0)));
         let without_types = changes.filter(|_| self.is_service()).map(|all| {
             let mut rest = Changes::default();
-            rest.extend(all.iter().filter(|it| !rkv_schema::describes_types(it.0)));
+            for (key, change) in all.iter().filter(|it| !rkv_schema::describes_types(it.0)) {
+                rest.add(key, change.clone());
+            }
             rest
         });
         self.recording.add(None, without_types);
