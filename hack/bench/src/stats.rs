@@ -44,10 +44,15 @@ pub(crate) struct Mark {
 impl Stats {
     /// Entries that were applied after the newest snapshot.
     pub(crate) fn entries_behind_snapshot(&self) -> u64 {
-        // There is an entry with index 0.
-        let count = |index: Option<u64>| index.map_or(0, |index| index + 1);
-        count(self.applied_index).saturating_sub(count(self.snapshot_index))
+        entries_between(self.snapshot_index, self.applied_index)
     }
+}
+
+/// The number of entries after `earlier`, up to `later`.
+pub(crate) fn entries_between(earlier: Option<u64>, later: Option<u64>) -> u64 {
+    // There is an entry with index 0.
+    let count = |index: Option<u64>| index.map_or(0, |index| index + 1);
+    count(later).saturating_sub(count(earlier))
 }
 
 #[cfg(test)]

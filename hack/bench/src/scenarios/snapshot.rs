@@ -13,6 +13,7 @@ use crate::cluster::{Cluster, Launch};
 use crate::load;
 use crate::node::Node;
 use crate::samples::Samples;
+use crate::stats::entries_between;
 use crate::table::{Table, millis, verdict};
 
 /// Size of the values of the state.
@@ -254,8 +255,7 @@ async fn watch_snapshot(node: &Node, threshold: u64, mut taken: Option<u64>) -> 
             // It started between the last two checks.
             begin = Some(looked);
         }
-        let count = |index: Option<u64>| index.map_or(0, |index| index + 1);
-        if count(stats.snapshot_index) < count(taken) + threshold {
+        if entries_between(taken, stats.snapshot_index) < threshold {
             // A snapshot for another reason has an unknown start.
             begin.take_if(|_| stats.snapshot_index != taken);
             taken = stats.snapshot_index;

@@ -12,8 +12,9 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{self, HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
-use super::routes::{Input, Service};
+use super::routes::Input;
 use super::{Etcd, ended};
+use crate::request::GrpcService;
 
 /// How often the health is checked for clients that watch it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,7 +104,7 @@ impl Health for Etcd {
 
 impl Etcd {
     /// Describes all services to clients such as grpcurl.
-    pub(super) fn reflection(&self) -> [Service; 2] {
+    pub(super) fn reflection(&self) -> [GrpcService; 2] {
         let builder = || {
             Builder::configure()
                 .register_encoded_file_descriptor_set(DESCRIPTORS)

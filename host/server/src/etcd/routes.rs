@@ -24,7 +24,7 @@ use tower::{ServiceExt, service_fn};
 use super::measure::{self, Meters};
 use super::{Etcd, MAX_STREAMED_BYTES, errors, gateway, rights, spliced};
 use crate::audit::{self, Notes};
-use crate::request::{Handler, Problem};
+use crate::request::{GrpcService, Problem};
 
 /// How the messages of a client reach the methods of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,9 +33,6 @@ pub(super) enum Input {
     Buffered,
     Streamed,
 }
-
-/// The path of a gRPC service, and its handler.
-pub(super) type Service = (String, Arc<Handler>);
 
 /// The steps before the methods of a gRPC service.
 struct Entrance<F> {
@@ -48,7 +45,7 @@ struct Entrance<F> {
 
 impl Etcd {
     /// The services of gRPC with their paths, and the routes of the gateway.
-    pub(crate) fn routes(self) -> (Vec<Service>, Router) {
+    pub(crate) fn routes(self) -> (Vec<GrpcService>, Router) {
         let services = self.services();
         let mut of_gateway = Router::new();
         for (path, handler) in services.clone() {
@@ -58,7 +55,7 @@ impl Etcd {
         (services, gateway::router(&self, of_gateway))
     }
 
-    fn services(&self) -> Vec<Service> {
+    fn services(&self) -> Vec<GrpcService> {
         use Input::{Buffered, Streamed};
         let mut services = vec![
             self.service(Buffered, |etcd| {
@@ -82,7 +79,7 @@ impl Etcd {
         services
     }
 
-    pub(super) fn service<S, F>(&self, input: Input, make: F) -> Service
+    pub(super) fn service<S, F>(&self, input: Input, make: F) -> GrpcService
     where
         S: Grpc,
         S::Future: Send,

@@ -28,7 +28,7 @@ use rkv_metrics::HttpMetrics;
 use rkv_raft::Consensus;
 
 use crate::audit;
-use crate::request::Handler;
+use crate::request::GrpcService;
 use crate::services::Services;
 use crate::settings::Settings;
 use common::Api;
@@ -41,7 +41,7 @@ pub(crate) fn router(
     services: Services,
     settings: Settings,
     metrics: HttpMetrics,
-    (grpc, gateway): (Vec<(String, Arc<Handler>)>, Router),
+    (grpc, gateway): (Vec<GrpcService>, Router),
 ) -> Router {
     let (handlers, table) = routes::routes();
     let table = Arc::new(table);

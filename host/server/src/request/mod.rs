@@ -27,3 +27,6 @@ pub(crate) type Answer = futures::future::BoxFuture<'static, axum::response::Res
 
 /// Answers the requests of one route.
 pub(crate) type Handler = dyn Fn(axum::extract::Request) -> Answer + Send + Sync;
+
+/// The path of a gRPC service, and its handler.
+pub(crate) type GrpcService = (String, std::sync::Arc<Handler>);

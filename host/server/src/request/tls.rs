@@ -57,6 +57,11 @@ impl Tls {
         matches!(self.usage, Usage::Used | Usage::Uncertified)
     }
 
+    /// Whether this client should use TLS at the addresses of the nodes.
+    pub(crate) fn is_advertised(self) -> bool {
+        self.advertises_tls
+    }
+
     /// The scheme for node URLs in responses to this client.
     pub(crate) fn scheme(self) -> &'static str {
         if self.advertises_tls { "https" } else { "http" }

@@ -70,7 +70,7 @@ pub(crate) async fn stats(
         None | Some("node") => Ok(Json(status.node()).into_response()),
         Some("cluster") => {
             let nodes = status.cluster().await?;
-            let has_tls = tls.is_some_and(|tls| tls.scheme() == "https");
+            let has_tls = tls.is_some_and(|tls| tls.is_advertised());
             let no_majority = status.outage(&nodes, has_tls).await;
             Ok(Json(Cluster { nodes, no_majority }).into_response())
         }
