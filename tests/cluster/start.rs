@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, NodeSpec, Process};
+use rkv_tests::{Client, Cluster, NodeSpec, Process, assert_exit};
 
 #[tokio::test]
 async fn a_port_in_use_is_reported_with_its_address() {
@@ -45,6 +45,17 @@ async fn an_invalid_state_machine_is_reported_with_its_path() {
         "garbage: {}",
         exit.refusal()
     );
+    assert!(exit.log.contains("shutting down"), "{}", exit.log);
+}
+
+#[tokio::test]
+async fn a_signal_shuts_down_a_node_that_waits_to_join() {
+    let mut cluster = Cluster::electing(&[]);
+    let (_never_started, id) = (cluster.prepare(), cluster.prepare());
+    let node = cluster.node_mut(id);
+    node.start();
+    node.wait_for_log("not admitted yet").await;
+    assert_exit(&node.stop().await, 0, &["shutting down", "stopped"]);
 }
 
 #[tokio::test]
