@@ -270,9 +270,8 @@ fn both_stores_agree_and_the_map_keeps_no_garbage() {
             .stored
             .map()
             .scan(Span::all())
+            .filter(|(key, _)| key != b"f")
             .map(|(key, _)| key[0])
-            // The list of free numbers is one short pair.
-            .filter(|table| *table != b'f')
             .collect();
         assert_eq!(tables.escape_ascii().to_string(), "Hck", "seed {seed}");
         assert_eq!(client.stored.wake_ms(), None);

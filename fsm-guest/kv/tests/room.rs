@@ -137,8 +137,11 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
     let physical = false;
     node.run(Kind::Compact(CompactionRequest { revision, physical }));
     node.settle();
-    // The header, and the list of the 100 free numbers.
-    assert!(node.used() < 300, "{}", node.used());
+    // Beside the header, only the list of free numbers stays, with one byte for each deleted value.
+    let map = node.host.map();
+    assert_eq!(map.get(b"f").unwrap().len(), 100);
+    assert_eq!(map.count(&rkv_fsm::stored::Span::all(), u64::MAX), 2);
+    assert!(node.used() < 200 + 100, "{}", node.used());
 
     let is_readable = |revision| {
         let range = RangeRequest {
