@@ -21,7 +21,7 @@ use rkv_wire::versions;
 use log::Log;
 
 /// The newest log version of a released commit. The files up to this version must never change.
-const RELEASED: u32 = 11;
+const RELEASED: u32 = 12;
 
 fn compare_all(versions: RangeInclusive<u32>) {
     let run = move || {
