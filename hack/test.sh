@@ -9,8 +9,8 @@ source hack/lib/results.sh
 # shellcheck source=lib/tested.sh
 source hack/lib/tested.sh
 
-# The commits whose clusters must be able to upgrade to this one. docs/reference/formats.md names their formats.
-readonly RELEASED=(bfa9e47 ab93f48 0b9493d f50c2828 f3446779)
+# The release from which a rolling upgrade starts: 0.4.0.
+readonly PREVIOUS_RELEASE=9101fc92
 readonly SEED=1
 readonly JUNIT=target/nextest/default/junit.xml
 
@@ -150,14 +150,7 @@ run_counts() {
         hack/bench/count.py "$target/release" --check
 }
 
-run_upgrades() {
-    local commit status=0
-    for commit in "${RELEASED[@]}"; do
-        echo "From $commit:"
-        RKV_PREPARED=1 hack/upgrade.sh "$commit" || { echo "the upgrade from $commit has failed" >&2 && status=1; }
-    done
-    return "$status"
-}
+run_upgrades() { RKV_PREPARED=1 hack/upgrade.sh "$PREVIOUS_RELEASE"; }
 
 left_to_all() {
     grep -rhoP --include='*.rs' '^\s*#\[ignore = "needs \K[^"]+' tests host fsm-guest hack | sort | uniq -c |

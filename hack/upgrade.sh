@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # Upgrades a cluster of three nodes one by one from the rkvd of another commit to the current one, goes back,
-# goes forwards again and finishes the upgrade, while 16 writers and 16 readers use it. If the commit has them, it does the
-# same with TLS, users and three state machines.
+# goes forwards again and finishes the upgrade, while 16 writers and 16 readers use it. Then it does the same with TLS, users
+# and three state machines.
 # Usage: hack/upgrade.sh COMMIT
-# Nodes from before the interface rkv:fsm@0.2.0 cannot be in one cluster with later ones. From such a commit, it copies the
-# keys of a cluster to a new one with `rkv import --from`.
+# COMMIT is the previous release or a later commit. tests/recovery has the data of earlier releases.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=lib/tested.sh
@@ -46,14 +45,7 @@ build_old() (
 
 build_programs --bin rkv-replace
 [[ -x $old ]] || build_old
-[[ -n ${RKV_PREPARED:-} ]] || "$prepare" --module rkv-faulty --module seats-ts
-if git grep --quiet 'package rkv:fsm@0\.2' "$commit" -- wit/fsm.wit; then
-    "$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd"
-    # Several state machines came after TLS and users.
-    if git grep --quiet '^PUT /machines/' "$commit" -- tests/api/routes.txt; then
-        echo "With TLS, users and three state machines:"
-        "$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd" --secure
-    fi
-else
-    RKV_OLD_DAEMON=$old cargo test "${tested[@]}" --quiet --test cli another_cluster_is_copied
-fi
+[[ -n ${RKV_PREPARED:-} ]] || "$prepare" --module rkv-faulty
+"$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd"
+echo "With TLS, users and three state machines:"
+"$target/debug/rkv-replace" --from "$old" --to "$target/debug/rkvd" --secure

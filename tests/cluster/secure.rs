@@ -342,7 +342,7 @@ async fn no_secret_is_in_the_output_or_readable_for_others() {
         }
     };
     expect_private();
-    // As older versions have left them.
+    // As a copy may have them.
     for name in ["node.redb", "log.wal"] {
         fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o644)).expect("a mode");
     }

@@ -133,12 +133,6 @@ impl Cluster {
             .extend(["--fsm".to_owned(), file.display().to_string()]);
     }
 
-    /// Like `found_in_memory`, and also starts the cluster at the log version of those releases.
-    pub fn found_by_old_rules(&mut self) {
-        self.found_in_memory();
-        self.set_failpoints(Some("founded-by-old-rules=return".to_owned()));
-    }
-
     /// Sets the daemon of nodes that are prepared from now on.
     pub fn set_daemon(&mut self, daemon: PathBuf) {
         self.daemon = Some(daemon);

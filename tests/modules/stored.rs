@@ -220,9 +220,9 @@ async fn a_module_without_transfer_does_not_take_over_a_state_in_memory() {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-async fn an_older_cluster_changes_over_and_back_with_its_history_leases_and_watches() {
+async fn a_store_in_memory_changes_over_and_back_with_its_history_leases_and_watches() {
     let mut cluster = Cluster::empty(&FREQUENT);
-    cluster.found_by_old_rules();
+    cluster.found_in_memory();
     cluster.grow_to(3).await;
     let (client, nodes) = (cluster.client(1), addresses(&cluster));
     client.put("key", "first").await;
@@ -236,17 +236,6 @@ async fn an_older_cluster_changes_over_and_back_with_its_history_leases_and_watc
         .listen("/keys/key?watch=true&after=3", None)
         .await
         .expect("a stream");
-    let bundled: Value = client.post("/fsm/bundled", "").await.expect(201).json();
-    let path = format!(
-        "/fsm/activate?module={}",
-        bundled["module"].as_str().expect("an id")
-    );
-    let too_early = client.post_until_final(&path, "").await;
-    assert!(
-        too_early.problem(409).detail.contains("rkv upgrade finish"),
-        "{too_early}"
-    );
-
     let workload = Workload::start(&cluster, "meanwhile", 4);
     for (command, is_stored) in [(["upgrade", "store"], true), (["fsm", "rollback"], false)] {
         workload.progress(50).await;

@@ -1,96 +1,146 @@
-//! Data that earlier versions have written. `docs/reference/formats.md` lists the formats.
+//! The data directory and the backup of each format open, whole. `docs/reference/formats.md` lists the formats.
 //!
-//! To add one, run the daemon of that commit with `--snapshot-entries 5`, write the keys below through it, take a backup
-//! into its data directory, stop it with SIGTERM, and pack the directory without `cache`. From format 2 on there is also a state
-//! machine `counter` (`tests/guests/faulty`) that has counted to 3. In format 3 it got `break-restore` on the way, so that its
-//! part of the snapshots lags. Format 4 was restarted with `--secure --tls-clients optional`, and has the user `ann` and a
-//! rotation of the CAs after its second step. In format 5 the key `changed` was `before` at an activation of the store, and is `after`.
-//! Format 6 has the example `seats` with one seat sold, and a role that may only `hold`.
+//! | format | has, beside keys with a history and a lease |
+//! | --- | --- |
+//! | 2 to 6 | the machine `counter` (`tests/guests/faulty`), which has counted to 3 |
+//! | 3 | a lagging part of that machine in its snapshots |
+//! | 4 | certificates, a user, and a rotation of the CAs after its second step |
+//! | 5 | the key `changed`, which was `before` at an activation of the store |
+//! | 6 | the example `seats` with one seat sold, and a role that may only `hold` |
+//! | 7 | `formats/post.ts` with two messages, a user with a role, a kept backup, and the log of a killed node |
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
-use rkv_tests::{Cluster, NodeSpec, run_program};
+use rkv_tests::{Client, Cluster, assert_contains, assert_exit};
+use serde_json::{Value, json};
 
-async fn unpack(archive: &Path, target: &Path) {
-    fs::create_dir_all(target).expect("a folder");
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(archive).arg("-C").arg(target);
-    run_program(tar).await;
+use crate::samples::{expect_answers, unpack, unstarted};
+use crate::tools::{contents, copy, migrate, restore, run};
+
+/// The first format whose sample has a log version that a node runs.
+const FIRST_RUNNING: u32 = 7;
+
+async fn data_and_backup_open(format: u32) {
+    let (sample, mut cluster) = (format.to_string(), unstarted());
+    let (dir, old) = (cluster.data_dir(1), cluster.folder().join("old"));
+    unpack(&sample, &old).await;
+    unpack(&sample, &dir).await;
+    if format < FIRST_RUNNING {
+        expect_refusal(&cluster).await;
+        fs::remove_dir_all(&dir).expect("it is removed");
+        assert_exit(&migrate(&[&old], &dir, None).await, 0, &["next"]);
+    }
+    cluster.restart(1).await;
+    expect_all(&cluster.client(1), format).await;
+    if format == 7 {
+        expect_kept_backup(&cluster).await;
+    }
+
+    let mut from_backup = unstarted();
+    let exit = restore(&old.join("backup.rkv"), &from_backup.data_dir(1), 1).await;
+    assert_exit(&exit, 0, &["next"]);
+    // Saves compiling the modules again.
+    copy(&dir.join("cache"), &from_backup.data_dir(1).join("cache"));
+    from_backup.restart(1).await;
+    expect_all(&from_backup.client(1), format).await;
+    let stats = from_backup.client(1).stats().await;
+    assert_eq!(stats.log_version, stats.newest_log_version);
 }
 
-async fn expect_all(cluster: &Cluster, archive: &Path) {
-    let client = cluster.client(1);
-    for number in 1..=20 {
-        let value = client.value(&format!("key-{number}")).await;
-        assert_eq!(value.expect("it is there"), format!("value {number}"));
-    }
-    let lease = client.get("/leases/77").await.expect(200);
-    assert!(lease.text().contains("\"leased\""), "{lease}");
-    // An older revision: the history is there, too.
-    let path = "/keys?prefix=key-1&values=true&limit=1&revision=2";
-    let before = client.get(path).await.expect(200);
-    assert!(before.text().contains("\"old\""), "{before}");
+/// Checks that node 1 refuses its data, names both ways out, and changes nothing.
+pub(crate) async fn expect_refusal(cluster: &Cluster) {
+    let before = contents(&cluster.data_dir(1));
+    let arguments = cluster.node(1).spec().arguments();
+    let arguments: Vec<_> = arguments.iter().map(AsRef::as_ref).collect();
+    let ways_out = ["0.4.0", "rkv upgrade finish", "rkvd migrate"];
+    assert_exit(&run(&arguments).await, 1, &ways_out);
+    assert!(
+        contents(&cluster.data_dir(1)) == before,
+        "a file has changed"
+    );
+}
+
+/// Compares the contents with those of the sample, and then uses each of its machines.
+async fn expect_all(client: &Client, format: u32) {
+    expect_answers(client, &format.to_string()).await;
     client.put("written-now", "x").await;
-    if !archive.ends_with("1.tar.gz") {
-        let count = client.post("/machines/counter/query", "get").await;
-        assert_eq!(count.expect(200).text(), "3");
+    if (2..=6).contains(&format) {
         let count = client.post("/machines/counter/apply", "add").await;
         assert_eq!(count.expect(200).text(), "4");
     }
-    if archive.ends_with("4.tar.gz") {
-        for (path, part) in [("/ca", "\"switched\""), ("/users", "\"ann\"")] {
-            let answer = client.get(path).await.expect(200);
-            assert!(answer.text().contains(part), "{answer}");
+    match format {
+        4 => assert_contains!(client.get("/ca").await.expect(200).text(), "\"switched\""),
+        5 => {
+            let back = client.post_until_final("/fsm/rollback?state=previous", "");
+            back.await.expect(200);
+            assert_eq!(client.value("changed").await.expect("a value"), "before");
         }
-    }
-    if archive.ends_with("6.tar.gz") {
-        let module = client.upload("rkv-example-seats").await.module();
-        // Also with today's SDK.
-        let path = format!("/machines/seats/activate?module={module}");
-        client.post_ok(&path, "").await;
-        let mine = client.post("/machines/seats/queries/mine", "").await;
-        assert!(mine.text().contains("\"T-1\""), "{mine}");
-        assert!(client.get("/roles").await.text().contains("seats/hold"));
-    }
-    if archive.ends_with("5.tar.gz") {
-        assert_eq!(client.value("changed").await.expect("a value"), "after");
-        let back = client.post_until_final("/fsm/rollback?state=previous", "");
-        back.await.expect(200);
-        assert_eq!(client.value("changed").await.expect("a value"), "before");
+        6 => {
+            // Also with today's SDK.
+            let module = client.upload("rkv-example-seats").await.module();
+            let path = format!("/machines/seats/activate?module={module}");
+            client.post_ok(&path, "").await;
+            let mine = client.post("/machines/seats/queries/mine", "").await;
+            assert_contains!(mine.text(), "\"T-1\"");
+        }
+        7 => {
+            let greeting = json!({"name": "dora"}).to_string();
+            client
+                .post_ok("/machines/post/commands/greet", greeting)
+                .await;
+            let taken = client
+                .post_ok("/machines/post/commands/mail_take", "{}")
+                .await;
+            assert_contains!(taken.text(), "hello ann", "hello bob", "hello dora");
+        }
+        _ => {}
     }
 }
 
-#[tokio::test]
-#[ignore = "needs much time"]
-async fn data_and_backups_of_every_format_open() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("recovery/formats");
-    let archives = fs::read_dir(folder).expect("a folder");
-    let archives: Vec<_> = archives.map(|file| file.expect("a file").path()).collect();
-    assert!(!archives.is_empty());
-    for archive in archives {
-        println!("{}", archive.display());
-        let mut cluster = Cluster::empty(&["--tls-clients", "optional"]);
-        let id = cluster.prepare();
-        unpack(&archive, &cluster.data_dir(id)).await;
-        let backup = cluster.folder().join("backup.rkv");
-        let packed = cluster.data_dir(id).join("backup.rkv");
-        fs::copy(&packed, &backup).expect("a backup");
-        fs::remove_file(&packed).expect("it is removed");
-        cluster.restart(id).await;
-        expect_all(&cluster, &archive).await;
+macro_rules! formats {
+    ($($test:ident: $format:literal,)*) => {$(
+        #[tokio::test]
+        async fn $test() {
+            data_and_backup_open($format).await;
+        }
+    )*};
+}
 
-        let mut restored = Cluster::empty(&["--tls-clients", "optional"]);
-        let id = restored.prepare();
-        let mut restore = NodeSpec::bare_command();
-        restore
-            .arg("restore")
-            .arg(&backup)
-            .args(["--id", "1", "--data-dir"]);
-        restore.arg(restored.data_dir(id));
-        run_program(restore).await;
-        restored.restart(id).await;
-        expect_all(&restored, &archive).await;
-    }
+formats! {
+    the_data_and_the_backup_of_format_1_open: 1,
+    the_data_and_the_backup_of_format_2_open: 2,
+    the_data_and_the_backup_of_format_3_open: 3,
+    the_data_and_the_backup_of_format_4_open: 4,
+    the_data_and_the_backup_of_format_5_open: 5,
+    the_data_and_the_backup_of_format_6_open: 6,
+    the_data_and_the_backup_of_format_7_open: 7,
+}
+
+/// Checks that node 1 serves the kept backup of format 7, which has the rows of a removed service.
+async fn expect_kept_backup(cluster: &Cluster) {
+    let client = cluster.client(1);
+    let stats: Value = client.get("/stats").await.expect(200).json();
+    let name = stats["kept_backups"][0]["file"].as_str();
+    let path = format!("/backup?kept={}", name.expect("a kept backup"));
+    let file = cluster.folder().join("kept.rkv");
+    fs::write(&file, client.get(&path).await.expect(200).body).expect("a file");
+    let rows = run(&["export".as_ref(), file.as_ref(), "gone".as_ref()]).await;
+    assert_exit(&rows, 0, &[r#"{"name":"carl"}"#, "hello carl"]);
+}
+
+#[tokio::test]
+async fn a_migration_takes_the_kept_backups_along() {
+    let mut cluster = unstarted();
+    let [old, other] = ["old", "other"].map(|name| cluster.folder().join(name));
+    // The smallest sample needs the least time.
+    unpack("1", &old).await;
+    unpack("7", &other).await;
+    copy(&other.join("kept"), &old.join("kept"));
+    assert_exit(
+        &migrate(&[&old], &cluster.data_dir(1), None).await,
+        0,
+        &["next"],
+    );
+    cluster.restart(1).await;
+    expect_kept_backup(&cluster).await;
 }

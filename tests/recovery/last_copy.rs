@@ -229,33 +229,6 @@ async fn a_request_is_refused_if_no_node_can_keep_the_copy() {
     client.post_ok(&format!("{reset}&force=true"), "").await;
 }
 
-/// Such a cluster still replaces its rollback state at every activation.
-#[tokio::test]
-async fn a_cluster_with_an_older_log_version_keeps_a_backup_too() {
-    let mut cluster = Cluster::empty(&[]);
-    cluster.found_by_old_rules();
-    cluster.grow_to(1).await;
-    let client = cluster.client(1);
-    client.put("first", "1").await;
-    let reset = format!(
-        "activate?module={}&state=reset",
-        client.active_module().await
-    );
-    switch(&client, &reset).await;
-    let copy = restored_from(&cluster, 1, &switch(&client, &reset).await["backup"]).await;
-    assert_eq!(
-        previous_pairs(&copy.client(1)).await,
-        Some(pairs([("first", "1")]))
-    );
-
-    let wasi = client.upload("rkv-wasi").await.module();
-    let activation = format!("/fsm/activate?module={wasi}&state=reset");
-    let refused = client.post_until_final(&activation, "").await.problem(409);
-    assert_contains!(refused.detail, "WASI", "rkv upgrade finish");
-    client.post_ok("/upgrade", "").await;
-    client.post_ok(&activation, "").await;
-}
-
 /// One random request, with what it must leave alone.
 async fn random_step(client: &Client, modules: &[String], rng: &mut fastrand::Rng) {
     let (kind, module) = (rng.u8(..8), &modules[rng.usize(..modules.len())]);

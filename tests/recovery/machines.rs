@@ -4,7 +4,7 @@ use std::fs;
 
 use reqwest::Method;
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Client, Cluster, assert_contains, assert_exit, guest};
+use rkv_tests::{Answer, Client, Cluster, assert_exit, guest};
 use serde_json::{Value, json};
 
 use crate::tools::restore;
@@ -274,38 +274,6 @@ async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
         }
     }
     panic!("no warning");
-}
-
-#[tokio::test]
-async fn an_upgraded_cluster_keeps_its_rules_until_the_upgrade_is_finished() {
-    let mut cluster = Cluster::empty(OFTEN);
-    cluster.found_by_old_rules();
-    cluster.grow_to(2).await;
-    let client = cluster.client(2);
-    client.add_machine("x", guest("rkv-rows"), "").await;
-    client
-        .post_ok(
-            "/machines/x/apply",
-            json!({"break_reading": true}).to_string(),
-        )
-        .await;
-    let before = summary(&client, "x").await;
-    assert_eq!(client.stats().await.log_version, 5);
-    assert_contains!(
-        client.get("/backup").await.problem(503).detail,
-        "rkv upgrade finish"
-    );
-    for _ in 0..2 {
-        let finished = client
-            .follow(Method::POST, "/upgrade", "")
-            .await
-            .expect(200);
-        assert_eq!(finished.json::<Value>(), json!({"log_version": 12}));
-    }
-    assert_eq!(
-        summary(&restored(&client).await.client(1), "x").await,
-        before
-    );
 }
 
 #[tokio::test]

@@ -47,6 +47,13 @@ pub(crate) async fn restore_with(
     run_with(&arguments, failpoints).await
 }
 
+pub(crate) async fn migrate(old: &[&Path], data_dir: &Path, failpoints: Option<&str>) -> Exit {
+    let mut arguments: Vec<&OsStr> =
+        vec!["migrate".as_ref(), "--data-dir".as_ref(), data_dir.as_ref()];
+    arguments.extend(old.iter().map(|dir| dir.as_os_str()));
+    run_with(&arguments, failpoints).await
+}
+
 pub(crate) async fn recover(data_dir: &Path, yes: bool, failpoints: Option<&str>) -> Exit {
     let flags: &[&str] = if yes { &["--yes"] } else { &[] };
     recover_with(data_dir, flags, failpoints).await

@@ -9,16 +9,11 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, guest};
+use rkv_tests::Cluster;
+use rkv_tests::wait::{TIMEOUT, until};
 use serde::Deserialize;
 
 use crate::trial::Trial;
-
-/// The log version from which a cluster can run services.
-const HAS_MAPS: u32 = 8;
-/// The log version with scripts.
-const HAS_SCRIPTS: u32 = 10;
 
 /// Replaces the nodes of a cluster one by one with another build of rkvd, and back. Then upgrades it for good
 #[derive(Debug, Parser)]
@@ -36,7 +31,7 @@ struct Flags {
     #[arg(long, default_value_t = 16)]
     clients: usize,
 
-    /// Use TLS, users and three state machines. The older build must have them
+    /// Use TLS, users and three state machines
     #[arg(long)]
     secure: bool,
 }
@@ -69,9 +64,6 @@ async fn main() {
     trial.replace(others, &flags.to).await;
     trial.end_phase("again").await;
 
-    if (HAS_MAPS..HAS_SCRIPTS).contains(&older) {
-        trial.step(refuses_scripts).await;
-    }
     trial.log_version = newer;
     trial.step(async |it| finish(it, newer).await).await;
     trial.step(take_backups).await;
@@ -97,32 +89,10 @@ async fn newest_log_version(cluster: &Cluster, id: u64) -> u32 {
 async fn finish_too_early(cluster: &mut Cluster, upgraded: u64) {
     let lead = format!("/leader?id={upgraded}");
     until("the upgrade is refused", TIMEOUT, async || {
-        // An older leader does not know the route.
         cluster.insist(Method::POST, &lead, &[200]).await;
         let answer = cluster.client(upgraded).post("/upgrade", "").await;
         assert_ne!(answer.status, 200, "with older members: {answer}");
         answer.has_status(409)
-    })
-    .await;
-}
-
-/// Until the upgrade is finished, a node may go back to a build that cannot run a script.
-async fn refuses_scripts(cluster: &mut Cluster) {
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
-    let uploaded = client
-        .post_until_final("/fsm/modules", guest("seats-ts"))
-        .await;
-    let module = uploaded.json::<serde_json::Value>()["module"].take();
-    let path = format!(
-        "/machines/script?module={}",
-        module.as_str().expect("an id")
-    );
-    until("a script is refused", TIMEOUT, async || {
-        let answer = cluster.insist(Method::PUT, &path, &[409]).await;
-        check(answer.text().contains("rkv upgrade finish"), || {
-            answer.to_string()
-        })
     })
     .await;
 }
@@ -132,7 +102,7 @@ async fn finish(cluster: &mut Cluster, log_version: u32) {
     assert_eq!(answer.json::<Upgraded>().log_version, log_version);
 }
 
-/// Moves the keys to the store of the newer build, which keeps them on disk.
+/// Moves the keys to the store of the newer build.
 async fn change_over(cluster: &mut Cluster) {
     let uploaded = cluster
         .insist(Method::POST, "/fsm/bundled", &[200, 201])

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{ClientReport, Clients, Cluster, History, Outcome};
 
 use crate::counters::Counter;
@@ -50,7 +49,7 @@ impl Trial {
         }
         let leader = cluster.leader().await;
         let stats = cluster.client(leader).stats().await;
-        let mut trial = Self {
+        Self {
             cluster,
             log_version: stats.log_version,
             clients,
@@ -58,25 +57,7 @@ impl Trial {
             steps: 0,
             histories: Vec::new(),
             reports: Vec::new(),
-        };
-        if is_secure {
-            trial.write_until_snapshot(stats.applied_index).await;
         }
-        trial
-    }
-
-    /// Commit ab93f48 gets a wrong digest if it replays the log from before a machine was added. No later build can
-    /// prevent that, so traps and restarts begin once all nodes have a later snapshot.
-    async fn write_until_snapshot(&mut self, index: Option<u64>) {
-        let clients = Clients::start_named(&self.cluster, "first", self.clients);
-        for id in self.cluster.ids() {
-            until("the node has a snapshot", TIMEOUT, async || {
-                let covered = self.cluster.client(id).stats().await.snapshot_index;
-                check(covered > index, || format!("{covered:?} of {index:?}"))
-            })
-            .await;
-        }
-        self.histories.push(clients.stop().await.history);
     }
 
     /// Does something under load. Then compares the nodes, which needs a cluster at rest.

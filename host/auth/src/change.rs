@@ -6,7 +6,7 @@ use prost::{Message, Oneof};
 
 use crate::authorities::{Authorities, Rotation};
 use crate::end_users::{Acting, IssuerKeys, NamedIssuer, Origins};
-use crate::state::{Permission, Right, Token, is_bcrypt};
+use crate::state::{Permission, Right, Token};
 
 /// A change of users, roles or tokens.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -111,69 +111,6 @@ pub enum Kind {
     /// Revokes a role's right to act for the end users of a machine.
     #[prost(message, tag = "29")]
     ForbidActing(Acting),
-}
-
-impl Kind {
-    /// Whether this change concerns issuers, origins, or the right to act for end users.
-    pub fn is_about_end_users(&self) -> bool {
-        matches!(
-            self,
-            Self::AddIssuer(_)
-                | Self::RemoveIssuer(_)
-                | Self::SetKeys(_)
-                | Self::SetOrigins(_)
-                | Self::AllowActing(_)
-                | Self::ForbidActing(_)
-        )
-    }
-
-    /// Whether this change adds an issuer without exactly one audience, or with a URL of its keys or a subject claim.
-    pub fn has_later_issuer_settings(&self) -> bool {
-        matches!(self, Self::AddIssuer(new) if new.issuer.has_later_settings())
-    }
-
-    /// Whether this change sets a password that was hashed with bcrypt.
-    pub fn has_bcrypt_hash(&self) -> bool {
-        match self {
-            Self::AddUser(user) | Self::SetPassword(user) => {
-                user.password.as_deref().is_some_and(is_bcrypt)
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether this change grants or revokes a right for one named machine.
-    pub fn is_about_machines(&self) -> bool {
-        matches!(self, Self::Allow(right) | Self::Forbid(right) if right.machine.is_some())
-    }
-
-    /// Whether this change grants or revokes a right for individual functions of a service.
-    pub fn is_about_commands(&self) -> bool {
-        matches!(self, Self::Allow(right) | Self::Forbid(right) if !right.only.is_empty())
-    }
-
-    /// Whether this change revokes or renews certificates, invitations or logins.
-    pub fn is_about_lifetimes(&self) -> bool {
-        match self {
-            Self::AddUser(user) => user.generation != 0,
-            Self::ClaimInvitation(_)
-            | Self::Rotate(_)
-            | Self::RevokeCertificates(_)
-            | Self::Prolong(_) => true,
-            _ => false,
-        }
-    }
-
-    /// Whether this change concerns node certificates rather than users.
-    pub fn is_about_nodes(&self) -> bool {
-        matches!(
-            self,
-            Self::Found(_)
-                | Self::RequireCertificates(_)
-                | Self::Invite(_)
-                | Self::EndInvitation(_)
-        )
-    }
 }
 
 /// A user with the hash of its password.

@@ -60,11 +60,6 @@ impl Issuer {
         self.subject_claim.as_deref().unwrap_or("sub")
     }
 
-    /// Whether it has a setting that a node before log version 12 would ignore.
-    pub(crate) fn has_later_settings(&self) -> bool {
-        self.audiences().count() != 1 || self.keys_url.is_some() || self.subject_claim.is_some()
-    }
-
     fn shares_audience(&self, other: &Self) -> bool {
         let is_shared = |own: &str| other.audiences().any(|it| it == own);
         self.audience == other.audience || self.audiences().any(is_shared)

@@ -90,9 +90,6 @@ pub enum MachineError {
         /// The module's error.
         reason: String,
     },
-    /// A state machine prevents a snapshot from being written.
-    #[error("{0}")]
-    Unsaved(String),
     /// The rollback state is needed, but missing.
     #[error("the state from before the activation at log index {0} is missing on this node")]
     NoPrevious(LogIndex),
@@ -137,7 +134,6 @@ impl MachineError {
             | Self::Crashed(_)
             | Self::Restore { .. }
             | Self::Unreadable { .. }
-            | Self::Unsaved(_)
             | Self::NoPrevious(_)
             | Self::NoSnapshot(_)
             | Self::NoRoom(_)

@@ -13,7 +13,6 @@
 //! catalog/             reads the snapshots of a node, and the log after them
 //! meta/                machine metadata: which commands reach the module, idempotency keys, the digest
 //! cluster/             the cluster state, and the routing of entries to machines
-//! compat/              the rules of earlier log versions, and code that only memory machines need
 //! ```
 //!
 //! Each module uses only the modules listed below it. Running WebAssembly modules and recovering from their traps is in
@@ -23,7 +22,6 @@
 mod apply;
 mod catalog;
 mod cluster;
-mod compat;
 mod consistency;
 mod dispatch;
 mod dry_run;
@@ -70,5 +68,5 @@ pub use snapshot::{
 
 pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView, blocking};
 pub use rkv_schema::Backlog;
-pub use rkv_state::{Accounts, CallTotals};
+pub use rkv_state::{Accounts, CallTotals, Rules};
 pub use rkv_wasm::Message;

@@ -185,12 +185,6 @@ impl Registry {
             .map(|module| module.description().clone())
     }
 
-    /// Whether a module is compiled, and imports WASI.
-    pub fn uses_wasi(&self, module: ModuleId) -> bool {
-        let compiled = self.shared.compiled.lock();
-        compiled.get(&module).is_some_and(Module::uses_wasi)
-    }
-
     /// The modules that are compiled.
     pub fn ready(&self) -> Vec<ModuleId> {
         self.shared.compiled.lock().keys().copied().collect()

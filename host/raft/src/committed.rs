@@ -22,16 +22,13 @@ pub enum PageError {
     /// The log ends at this entry, before the reader's position.
     #[error("the log of this cluster ends at entry {0}: begin with a backup")]
     Shorter(LogIndex),
-    /// The cluster has no secret yet.
-    #[error("an archive needs log version 12: run `rkv upgrade finish`")]
-    OldVersion,
 }
 
 /// A place in the history of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
-    /// The same for a cluster and for all clusters that were restored or recovered from it. `None` before log version 12.
-    pub family: Option<u64>,
+    /// The same for a cluster and for all clusters that were restored or recovered from it.
+    pub family: u64,
     /// The cluster.
     pub cluster: ClusterId,
     /// The last entry.
@@ -58,17 +55,12 @@ impl Backups {
     /// The position of the entry at `index`, now.
     ///
     /// # Errors
-    /// If this node has no cluster.
+    /// If this node has no cluster, or has not applied its first entries.
     pub fn position(&self, index: LogIndex) -> Result<Position, ReadError> {
-        let family = self.node.cluster().secret.map(|secret| {
-            let digest = Sha256::new()
-                .chain_update(secret.0)
-                .chain_update(b"family")
-                .finalize();
-            start_of(&digest)
-        });
+        let secret = self.node.cluster().secret.ok_or(ReadError::NoModule)?;
+        let family = Sha256::new().chain_update(secret.0).chain_update(b"family");
         Ok(Position {
-            family,
+            family: start_of(&family.finalize()),
             cluster: self.node.local.cluster().ok_or(ReadError::NoModule)?,
             index,
             time_ms: clock::now_ms(),
@@ -84,9 +76,6 @@ impl Backups {
         self.catch_up.wait().await?;
         let committed = self.node.machines.dispatched().unwrap_or_default();
         let (after, now) = (after.unwrap_or(committed), self.position(committed)?);
-        if now.family.is_none() {
-            return Err(PageError::OldVersion);
-        }
         if after > committed {
             return Err(PageError::Shorter(committed));
         }

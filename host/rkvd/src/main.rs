@@ -76,6 +76,11 @@ fn main() -> ExitCode {
                 recovery::recover(&options, out)
             }))
         }
+        Invocation::Tool(Tool::Migrate(options)) => {
+            recovered(for_owner(&options.data_dir, |out| {
+                recovery::migrate(&options, out)
+            }))
+        }
         Invocation::Tool(Tool::Skip(options)) => recovered(for_owner(&options.data_dir, |out| {
             recovery::skip(&options, out)
         })),

@@ -4,6 +4,7 @@
 //! ```text
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
 //! stored/   State for modules that keep it in a map of the host, where each call is a transaction
+//! rules     what the log versions decide differently
 //! sandbox   made-up calls on a copy of a state, for dry runs and checks
 //! saved     a saved state, independent of where its bytes are stored
 //! spool     temporary storage for bytes
@@ -14,6 +15,7 @@
 mod active_calls;
 mod error;
 mod memory;
+mod rules;
 mod sandbox;
 mod saved;
 mod spool;
@@ -34,6 +36,7 @@ pub use active_calls::{ActiveCalls, Failing};
 pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use rkv_schema::EXCEPTION;
+pub use rules::Rules;
 pub use sandbox::Sandbox;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
@@ -119,19 +122,6 @@ pub struct Setup {
     pub machine: Option<Arc<str>>,
 }
 
-/// How limits are enforced where they affect an outcome. The log version selects the rules, because all nodes must use
-/// the same ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rules {
-    /// Everything must fit into the limits. Near them, the outcome depends on what else a node's heap contains.
-    Legacy,
-    /// Saving a state, and retrying a command that ran out of memory, use a separate heap with extra room. The fuel for
-    /// writing and reading a state grows with its size.
-    Headroom,
-    /// As [`Self::Headroom`]. In addition, the host's memory and work for a call of a stored machine are limited.
-    Bounded,
-}
-
 /// Why a state is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
@@ -147,7 +137,7 @@ impl Opening {
     fn rules(self) -> Rules {
         match self {
             Self::Activation(rules, _) => rules,
-            Self::Resumption => Rules::Headroom,
+            Self::Resumption => Rules::NEWEST,
         }
     }
 }

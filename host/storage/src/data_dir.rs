@@ -84,6 +84,17 @@ impl DataDir {
         })
     }
 
+    /// Opens a directory for temporary use, and deletes whatever an earlier use has left in it.
+    ///
+    /// # Errors
+    /// [`StorageError::Locked`], or an I/O error.
+    pub fn empty(path: &Path) -> Result<Self, StorageError> {
+        let unused = Self::lock(Arc::new(OsFiles), path)?;
+        std::fs::remove_dir_all(path).map_err(StorageError::io("delete", path))?;
+        drop(unused);
+        Self::open(path)
+    }
+
     /// Creates the directory if it does not exist, and locks it.
     pub(super) fn lock(files: Arc<dyn Files>, path: &Path) -> Result<Self, StorageError> {
         create_private(&*files, path)?;

@@ -13,16 +13,17 @@ use super::files::{Files, OsFiles, sync_parent};
 use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
-    AUTHORITIES, HOST_ADDRESSES, IDENTITY, LOG, META, NEW_PASSWORD, SCHEMA, SCHEMA_OF_FORMAT_7,
-    SCHEMA_VERSION, TERM_CHANGES, decode_value, encode_value,
+    AUTHORITIES, FIRST_SCHEMA, HOST_ADDRESSES, IDENTITY, LOG, LOG_VERSION, META, NEW_PASSWORD,
+    SCHEMA, SCHEMA_VERSION, TERM_CHANGES, decode_value, encode_value,
 };
 use super::waiting_file::DatabaseFile;
-use super::{DataDir, HostAddresses, Identity, Origin, StorageError, TermChanges, compat};
+use super::{DataDir, HostAddresses, Identity, Origin, StorageError, TermChanges};
 use rkv_auth::{Authorities, NewUser};
 use rkv_map::blocking;
 use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wal::FileId;
 use rkv_wire::Wire;
+use rkv_wire::versions::OLDEST_LOG;
 
 const NO_NODE_ID: &str = "this data directory has no node id yet";
 
@@ -113,34 +114,32 @@ impl Database {
             let version = stored.map(|it| it.value().try_into().map(u32::from_le_bytes));
             let what = "the database node.redb".to_owned();
             match version.transpose().map_err(damaged)? {
-                Some(SCHEMA_VERSION..=SCHEMA_OF_FORMAT_7) => Ok(()),
+                Some(FIRST_SCHEMA..=SCHEMA_VERSION) => Ok(()),
                 Some(found) if found > SCHEMA_VERSION => {
-                    let known = SCHEMA_OF_FORMAT_7;
+                    let known = SCHEMA_VERSION;
                     Err(StorageError::NewerFormat { what, found, known })
                 }
                 Some(found) => Err(StorageError::BeforeFirstRelease { what, found }),
-                None => put_schema(meta, SCHEMA_VERSION),
+                None => put_versions(meta),
             }
         })?;
         Ok(database)
     }
 
-    /// Raises the schema version, so that builds that cannot read snapshots of `log_version` refuse
-    /// this data directory. They would find no module in it, and the node that founded the cluster
-    /// would activate an empty store.
-    pub fn shut_out_older_builds(&self, log_version: u32) -> Result<(), StorageError> {
-        let Some(schema) = compat::schema_for(log_version) else {
+    /// Whether this release has created the database, or has called [`Self::mark_current`]. The node's cluster then has a log
+    /// version that this release runs, even if the node has received only earlier entries so far.
+    pub fn is_current(&self) -> Result<bool, StorageError> {
+        let damaged = |_| StorageError::damaged("the stored log version", "it is not 4 bytes");
+        let version = self.read_bytes(LOG_VERSION, |bytes| bytes.try_into().map_err(damaged))?;
+        Ok(version.map(u32::from_le_bytes) >= Some(OLDEST_LOG))
+    }
+
+    /// Records that the node's cluster has a log version that this release runs. Durable on return.
+    pub fn mark_current(&self) -> Result<(), StorageError> {
+        if self.is_current()? {
             return Ok(());
-        };
-        self.change_meta("commit the schema", |meta| {
-            let found = meta
-                .get(SCHEMA)
-                .map_err(StorageError::database("write the schema"))?;
-            // Never lower the schema: the replay after a start passes through older log versions
-            // again.
-            let found = found.and_then(|it| it.value().try_into().ok().map(u32::from_le_bytes));
-            put_schema(meta, schema.max(found.unwrap_or_default()))
-        })
+        }
+        self.change_meta("commit the schema", put_versions)
     }
 
     /// The identity of the node. `None` if the database is new.
@@ -369,9 +368,9 @@ fn put_meta(meta: &mut MetaTable<'_>, key: &str, value: &impl Wire) -> Result<()
     put_bytes(meta, key, &encode_value(value))
 }
 
-fn put_schema(meta: &mut MetaTable<'_>, version: u32) -> Result<(), StorageError> {
-    let inserted = meta.insert(SCHEMA, &version.to_le_bytes()[..]).map(drop);
-    inserted.map_err(StorageError::database("write the schema"))
+fn put_versions(meta: &mut MetaTable<'_>) -> Result<(), StorageError> {
+    put_bytes(meta, SCHEMA, &SCHEMA_VERSION.to_le_bytes())?;
+    put_bytes(meta, LOG_VERSION, &OLDEST_LOG.to_le_bytes())
 }
 
 fn put_bytes(meta: &mut MetaTable<'_>, key: &str, bytes: &[u8]) -> Result<(), StorageError> {

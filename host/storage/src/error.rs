@@ -39,7 +39,7 @@ pub enum StorageError {
         found: String,
     },
     /// A restore into the directory was interrupted.
-    #[error("the restore into {} was not finished: run `rkvd restore` once more, or choose an empty --data-dir", dir.display())]
+    #[error("the restore or migration into {} was not finished: run `rkvd restore` or `rkvd migrate` once more, or choose an empty --data-dir", dir.display())]
     Unfinished {
         /// The directory.
         dir: PathBuf,

@@ -1,6 +1,6 @@
 //! Reads a data directory without changing it, while no node uses it.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -82,6 +82,43 @@ impl Inspection {
         let identity = database.identity()?;
         let traps = TrapLedger::open(database)?;
         Ok((identity, traps.len()))
+    }
+
+    /// Whether the directory has a log, and a database that is not [current](Database::is_current). A start reports a database
+    /// that cannot be read.
+    pub fn may_have_old_log(&self) -> bool {
+        let database = Database::open_copy(&self.dir.database());
+        let is_current = database.and_then(|database| database.is_current());
+        self.dir.log().exists() && matches!(is_current, Ok(false))
+    }
+
+    /// Copies the files from which the node computes its state. The copy is not synced.
+    pub fn copy_to(&self, copy: &DataDir) -> Result<(), StorageError> {
+        let dir = &self.dir;
+        let mut files = vec![dir.database(), dir.log()];
+        files.extend(Some(dir.crash_record()).filter(|record| record.exists()));
+        files.extend(self.snapshots()?.into_iter().chain(self.modules()?));
+        files.extend(Place::Maps.list(&dir.maps())?);
+        for machine in Place::Machines.list(&dir.machines())? {
+            files.extend(Place::Machine.list(&machine)?);
+        }
+        files.iter().try_for_each(|file| {
+            let target = copy
+                .path()
+                .join(file.strip_prefix(dir.path()).unwrap_or(file));
+            let created = target.parent().map_or(Ok(()), fs::create_dir_all);
+            // Not `fs::copy`, which would keep a file read-only.
+            let copied = created
+                .and_then(|()| io::copy(&mut File::open(file)?, &mut File::create_new(&target)?));
+            copied.map(drop).map_err(StorageError::io("copy", file))
+        })
+    }
+
+    /// The files of the [kept backups](crate::KeptBackups).
+    pub fn kept_backups(&self) -> Result<Vec<PathBuf>, StorageError> {
+        let mut files = Place::Kept.list(&self.dir.kept())?;
+        files.retain(|file| file.extension().is_some_and(|extension| extension == "rkv"));
+        Ok(files)
     }
 
     /// The size of the log file in bytes, including unused space.

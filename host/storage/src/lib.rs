@@ -15,7 +15,6 @@
 //! Nothing here depends on the state machine, WebAssembly or HTTP. Functions block on the disk
 //! unless they are `async`.
 
-mod compat;
 mod crash_record;
 #[cfg(test)]
 mod crash_tests;

@@ -3,6 +3,7 @@
 //! ```text
 //! table  key                   value
 //! meta   "schema"              SCHEMA_VERSION, 4 bytes, little-endian
+//!        "log_version"         a log version that the node's cluster has reached, 4 bytes, little-endian
 //!        "identity"            Identity
 //!        "log"                 the id of the log's file, 16 bytes
 //!        "authorities"         Authorities, so that a node that starts knows the others before it knows their log
@@ -22,6 +23,7 @@ use rkv_wire::Wire;
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const SCHEMA: &str = "schema";
+pub(super) const LOG_VERSION: &str = "log_version";
 pub(super) const IDENTITY: &str = "identity";
 pub(super) const LOG: &str = "log";
 pub(super) const AUTHORITIES: &str = "authorities";
@@ -29,22 +31,12 @@ pub(super) const NEW_PASSWORD: &str = "new_password";
 pub(super) const TERM_CHANGES: &str = "term_changes";
 pub(super) const HOST_ADDRESSES: &str = "host_addresses";
 
-/// The version of the tables and keys. New fields of a value do not change it: see
-/// [`rkv_wire`]. No release used an earlier one.
-pub(super) const SCHEMA_VERSION: u32 = 4;
+/// The schema version of format 1. No release used an earlier one.
+pub(super) const FIRST_SCHEMA: u32 = 4;
 
-/// The same tables, in a data directory that builds of formats 1 and 2 must not open.
-pub(super) const SCHEMA_OF_FORMAT_3: u32 = 5;
-
-/// The same tables, in a data directory that builds of formats 3 and 4 must not open.
-pub(super) const SCHEMA_OF_FORMAT_5: u32 = 6;
-
-/// The same tables, in a data directory that builds of format 5 must not open: they would not
-/// restrict a role to its permitted commands.
-pub(super) const SCHEMA_OF_FORMAT_6: u32 = 7;
-
-/// The same tables, in a data directory that builds of format 6 must not open: they would compute other results.
-pub(super) const SCHEMA_OF_FORMAT_7: u32 = 8;
+/// The schema version of format 7. All formats have the same tables, and the version only keeps earlier releases out of a
+/// directory whose other files they would misread. New fields of a value do not change it: see [`rkv_wire`].
+pub(super) const SCHEMA_VERSION: u32 = 8;
 
 const VALUE_FORMAT: u8 = 2;
 

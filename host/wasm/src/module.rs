@@ -85,7 +85,6 @@ impl Module {
         };
         let description = describe(&pre, (&around, wasi))?;
         check_description(&description)?;
-        // The leader knows by the protocol that older nodes cannot run the module.
         if !script.is_empty() && !description.has_script() {
             return Err(ModuleError::BadDescription(
                 "it has a script, so it must list the protocol rkv:script@1",

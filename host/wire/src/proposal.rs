@@ -130,7 +130,7 @@ pub enum Proposal {
     /// Raises the log version to 12, and gives the cluster its secret unless it has one. One entry does both, so that no
     /// cluster of that version lacks a secret.
     Secret(Secret),
-    /// Changes users, roles or tokens. Needs log version 3.
+    /// Changes users, roles or tokens.
     Auth(Change),
     /// An entry that only a newer build can apply.
     Unknown,
@@ -140,13 +140,12 @@ pub enum Proposal {
         index: LogIndex,
     },
     /// Pauses the steady clock of the active module, because the module traps on a timer that is
-    /// due after `steady_ms`. Needs log version 2.
+    /// due after `steady_ms`.
     PauseClock {
         /// The steady time that commands see from now on, in ms.
         steady_ms: u64,
     },
-    /// A proposal for a state machine other than `main`. Needs log version 5, as do `AddMachine`
-    /// and `RemoveMachine`.
+    /// A proposal for a state machine other than `main`.
     Machine {
         /// The state machine.
         machine: MachineName,
@@ -163,7 +162,7 @@ pub enum Proposal {
         /// The machine's name.
         machine: MachineName,
     },
-    /// Raises or disarms etcd's alarm `NOSPACE`. Needs log version 10.
+    /// Raises or disarms etcd's alarm `NOSPACE`.
     Alarm {
         /// The member that the alarm names. As in etcd, it can be any number.
         member: u64,
@@ -241,10 +240,9 @@ pub struct Activation {
     pub keep_previous: bool,
     /// With [`StateSource::Snapshot`]: the commands that had no effect and must be skipped, in ascending order.
     pub skip: Vec<LogIndex>,
-    /// Whether the activation is rejected if the machine already has a module. Older builds ignore
-    /// this field, so it needs log version 6.
+    /// Whether the activation is rejected if the machine already has a module.
     pub only_first: bool,
-    /// The user who asked for the activation, if authentication is on. Needs log version 10.
+    /// The user who asked for the activation, if authentication is on.
     pub user: Option<String>,
     /// Whether the activation abandons the active module for an earlier one. Has an effect from log version 12.
     pub is_rollback: bool,

@@ -6,7 +6,6 @@
 use super::*;
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn an_archive_of_format_1_opens() {
     let archive = Archive::in_folder();
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/recovery/archives/1.tar.gz");

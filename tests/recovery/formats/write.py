@@ -67,7 +67,8 @@ def only(fields, found):
 
 def answers(node, keys="/keys?values=true"):
     """For each path, the part of the answer that must not change."""
-    recorded = {path: node.get(path) for path in ["/leases", "/users", "/roles", "/tokens", "/fsm/modules"]}
+    recorded = {path: node.get(path) for path in ["/leases", "/users", "/roles", "/tokens"]}
+    recorded["/fsm/modules"] = [only(["module", "size"], module) for module in node.get("/fsm/modules")]
     for path in [keys, "/keys?prefix=key-1&values=true&limit=1&revision=2"]:
         recorded[path] = only(["items"], node.get(path))
     recorded["/leases/77"] = only(["granted_ttl", "keys"], node.get("/leases/77"))

@@ -22,7 +22,7 @@ WITH_RESOLVER = "".join(f'mount --bind "$0/{name}" /etc/{name} && ' for name in 
 
 class Host(Node):
     def __init__(self, lab, number):
-        self.lab, self.program, self.flags = lab, RKVD, []
+        self.lab, self.flags = lab, []
         self.name, self.port = f"node-{number}.rkv.test", f"port{number}"
         self.namespace = lab.own(Namespace())
         self.name_servers = [lab.own(NameServer(self.namespace, address, lab.addresses)) for address in NAME_SERVERS]
@@ -46,7 +46,7 @@ class Host(Node):
 
     def start(self):
         shim = [f"LD_PRELOAD={self.lab.shim}", f"SHIM_DATA={self.data}", f"SHIM_DELAY={self.sync_delay}"]
-        command = ["unshare", "--mount", "sh", "-c", WITH_RESOLVER, self.lab.folder, "env", *shim, self.program]
+        command = ["unshare", "--mount", "sh", "-c", WITH_RESOLVER, self.lab.folder, "env", *shim, RKVD]
         command += [f"--raft-addr=0.0.0.0:{PEER_PORT}", f"--raft-advertise-addr={self.name}:{PEER_PORT}", *self.flags]
         if self.number > 1:
             command.append(f"--join={SUBNET}.1:{CLIENT_PORT}")

@@ -1,6 +1,5 @@
 """One host half works while clients use the cluster. Select a cell with `-k "frozen_volume and on_leader"`."""
 
-import os
 import time
 
 import faults
@@ -8,7 +7,6 @@ import pytest
 from hosts import FAILURES, until
 from observer import Observer, names
 
-RKVD_OLD = os.environ.get("RKVD_OLD")
 # In seconds. A fault lasts for two TTLs of the lease and ten election timeouts, and longer only if the test fails.
 DURATION, LONGEST_DURATION = 10, 35
 # A split vote or a busy machine may add a term. A leadership that flaps adds one every few seconds.
@@ -38,8 +36,7 @@ class Cell:
     def __init__(self, lab, clients, troubled, fault):
         self.lab, self.clients, self.troubled, self.fault = lab, clients, troubled, fault
         self.healthy, self.cause = lab.others(troubled), CAUSES.get(fault, "")
-        # An older release does not report these faults.
-        self.observer = Observer([host for host in self.healthy if host.program != RKVD_OLD])
+        self.observer = Observer(self.healthy)
 
     def unmet(self, since):
         """The expectations that do not hold at present. Requests count if they began after `since`."""
@@ -96,18 +93,3 @@ def test_one_host(lab, clients, record_property, fault, role):
     lab.start()
     clients.start()
     Cell(lab, clients, lab.with_role(role), fault).run(role, record_property)
-
-
-@pytest.mark.skipif(not RKVD_OLD, reason="RKVD_OLD does not name the rkvd of an older release")
-@pytest.mark.parametrize("old", [1, 2], ids=["one_old", "two_old"])
-@pytest.mark.parametrize("fault", [faults.frozen_volume, faults.closed_inbound, faults.closed_outbound])
-def test_older_followers(lab, clients, record_property, fault, old):
-    # An older node creates the cluster, so that the log has a version that all nodes support.
-    for host in lab.hosts[:old]:
-        host.program = RKVD_OLD
-    lab.start()
-    leader = lab.hosts[-1]
-    until(f"{leader} leads", lambda: leader.request("POST", f"/leader?id={leader.number}") is not None)
-    clients.start()
-    assert lab.leader() is leader
-    Cell(lab, clients, leader, fault).run("leader", record_property)

@@ -174,7 +174,8 @@ mod tests {
             );
         }
         let copy = PACKAGES[1].standalone_manifest();
-        let json = r#"serde_json = { version = "1.0.157", features = ["float_roundtrip", "raw_value"] }"#;
+        let json =
+            r#"serde_json = { version = "1.0.157", features = ["float_roundtrip", "raw_value"] }"#;
         assert!(copy.contains(json) && !copy.contains("workspace"), "{copy}");
     }
 }

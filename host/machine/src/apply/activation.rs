@@ -10,7 +10,6 @@ use rkv_wire::{Activation, Reply, StateSource};
 
 use super::{Machine, rollback_state};
 use crate::cluster::MachineEntry;
-use crate::compat;
 use crate::error::MachineError;
 use crate::meta::{ActiveModule, Fate, KnownReplies};
 
@@ -78,7 +77,7 @@ impl Machine {
             Some(cluster_reply) => return Ok(cluster_reply.clone()),
             None => {}
         }
-        if let Some(reason) = self.objection(activation, entry.log_version) {
+        if let Some(reason) = self.objection(activation, entry.rules()) {
             return Ok(Reply::Rejected(reason));
         }
         failpoint::crash_at("activate-before");
@@ -88,7 +87,7 @@ impl Machine {
         let setup =
             (self.context).lasting(self.context.setup(module, &activation.limits, secret)?);
         let active = ActiveModule::new(activation, setup.module.description().clone(), entry);
-        let fate = self.meta.way_back().fate(activation, entry.log_version);
+        let fate = self.meta.way_back().fate(activation, entry.rules());
         let next = match self.prepare((activation, fate), entry, setup) {
             Ok(next) => next,
             Err(NoSwitch::Refused(failure)) => return Ok(Reply::Refused(failure)),
@@ -96,7 +95,7 @@ impl Machine {
         };
         failpoint::crash_at("activate-with-state");
         let dropped = next.dropped;
-        self.switch_to(next, active, (activation, fate), entry.log_version);
+        self.switch_to(next, active, (activation, fate), entry.rules());
         failpoint::crash_at("activate-after");
         tracing::info!(
             machine = self.context.label(),
@@ -110,7 +109,7 @@ impl Machine {
     }
 
     /// Why an activation is rejected before any module is called.
-    fn objection(&self, activation: &Activation, log_version: u32) -> Option<String> {
+    fn objection(&self, activation: &Activation, rules: Rules) -> Option<String> {
         let (meta, module) = (&self.meta, activation.module);
         let active = meta.active.as_ref().map(|active| active.module);
         if let Some(active) = active.filter(|_| activation.only_first) {
@@ -128,8 +127,8 @@ impl Machine {
         // in activations that keep no state, and does not know its rollback state.
         if activation.spares_last_copy
             && activation.keep_previous
-            && compat::spares_rollback_state(log_version)
-            && meta.way_back().loses_last_copy(activation, log_version)
+            && rules.spares_rollback_state
+            && meta.way_back().loses_last_copy(activation, rules)
         {
             return Some(LAST_COPY.to_owned());
         }
@@ -254,12 +253,12 @@ impl Machine {
         next: Next,
         active: ActiveModule,
         (activation, fate): (&Activation, Fate),
-        log_version: u32,
+        rules: Rules,
     ) {
         let (meta, index): (_, LogIndex) = (&mut self.meta, active.since);
         meta.note_time_of(activation);
         let saved_bytes = next.previous.as_ref().map(Saved::bytes);
-        meta.activate(active, (activation.state, fate), saved_bytes, log_version);
+        meta.activate(active, (activation.state, fate), saved_bytes, rules);
         if let Some(replies) = next.replies {
             meta.replies = replies;
         }

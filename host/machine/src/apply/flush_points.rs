@@ -17,7 +17,6 @@ use rkv_wire::{LogId, Proposal, Wire, WireError, put, take};
 
 use super::{Machine, saved_calls};
 use crate::cluster::MachineEntry;
-use crate::compat;
 use crate::error::MachineError;
 use crate::meta::MachineMeta;
 
@@ -139,7 +138,7 @@ impl Machine {
         entry: &MachineEntry,
     ) -> Result<(), MachineError> {
         let may_skip = matches!(entry.proposal, Some(Proposal::Checkpoint(_)))
-            && compat::skips_idle_flushes(entry.log_version);
+            && entry.rules().skips_idle_flushes;
         match &mut self.flush_points {
             Some(flush_points) if may_skip && flush_points.last.commands == self.meta.commands => {
                 flush_points.last = self.meta.clone();

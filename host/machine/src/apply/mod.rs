@@ -3,8 +3,8 @@
 //! After an error that is specific to this node, the machine continues without a state ([`halt`]).
 
 mod activation;
-pub(crate) mod compat;
 mod flush_points;
+mod from_snapshot;
 mod frozen;
 mod halt;
 mod load;
@@ -24,6 +24,7 @@ use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 pub use activation::LAST_COPY;
 pub use flush_points::meta_of_map;
 pub(crate) use flush_points::{FlushPoints, meta_for_map};
+pub(crate) use from_snapshot::left_out_after;
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;

@@ -12,8 +12,8 @@
 //!
 //! A file for a peer has the log suffixes of its stored machines before all `Meta` sections.
 //!
-//! Before log version 6, no machine lags. The main machine's metadata is then in the header, and the labels of its
-//! sections name no machine.
+//! A file of format 1 or 2 has the main machine's metadata in the header, and the labels of that machine's sections name
+//! no machine.
 
 use rkv_state::CHUNK_BYTES;
 use rkv_storage::{SnapshotWriter, StorageError};

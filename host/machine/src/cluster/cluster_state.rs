@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rkv_auth::Auth;
+use rkv_state::Rules;
 use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, Secret, UnknownFields};
 use rkv_wire::{LogId, StoredMembership, versions};
 use sha2::{Digest, Sha256};
@@ -70,6 +71,17 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
+    /// The rules for the next entry.
+    pub(crate) fn rules(&self) -> Rules {
+        Rules::of(self.log_version)
+    }
+
+    /// Raises the log version to at least `version`. `secret` becomes the cluster's secret, unless the cluster has one.
+    pub(crate) fn raise(&mut self, version: u32, secret: Secret) {
+        self.log_version = self.log_version.max(version);
+        self.secret.get_or_insert(secret);
+    }
+
     /// Sets the membership, and retires the nodes that are no longer in it.
     pub(crate) fn set_membership(&mut self, membership: StoredMembership) {
         let stays = |id: &NodeId| membership.membership().get_node(id).is_some();
@@ -122,7 +134,7 @@ impl ClusterState {
         max_module_bytes: u64,
     ) -> Result<(), String> {
         if offset == 0 && !self.uploads.contains_key(&module) && self.uploads.len() >= MAX_UPLOADS {
-            if !crate::compat::discards_abandoned_uploads(self.log_version) {
+            if !self.rules().discards_abandoned_uploads {
                 return Err(format!("{MAX_UPLOADS} other modules are being uploaded"));
             }
             // A leader uploads one module at a time, so the others were interrupted.

@@ -6,8 +6,6 @@ use rkv_state::Rules;
 use rkv_types::{Failure, LogIndex, Secret};
 use rkv_wire::{Command, LogId, Proposal, Reply, WireError, array, impl_wire, schema, versions};
 
-use crate::compat::rules_of;
-
 /// A log entry as one state machine receives it. Applying it needs neither the cluster state nor the cluster id, so a
 /// snapshot can carry it to another node, and a backup to another cluster.
 ///
@@ -51,7 +49,7 @@ impl MachineEntry {
     }
 
     pub(crate) fn rules(&self) -> Rules {
-        rules_of(self.log_version)
+        Rules::of(self.log_version)
     }
 
     /// The memory that the entry takes in a queue, in bytes.

@@ -10,7 +10,6 @@ use rkv_wasm::machine_secret;
 use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Reply, StoredMembership, versions};
 
 use super::{ClusterState, MAIN, MachineEntry, Seeds};
-use crate::compat::{self, v5};
 use crate::error::MachineError;
 
 /// The cluster's state, and what it needs to apply entries.
@@ -137,7 +136,7 @@ impl Router {
             },
             // The dispatcher has removed the module unless the main machine needs it. A replay cannot tell, and keeps the
             // module so that no later activation is rejected.
-            Proposal::RemoveModule { .. } if v5::applies_to(cluster.log_version) => {
+            Proposal::RemoveModule { .. } if !cluster.rules().leader_removes_modules => {
                 return self.for_machine(id, MAIN, proposal);
             }
             Proposal::RemoveModule { module } => {
@@ -149,8 +148,7 @@ impl Router {
                 (To::All, Reply::Done)
             }
             Proposal::Secret(secret) => {
-                cluster.log_version = compat::with_secret(cluster.log_version);
-                cluster.secret.get_or_insert(secret);
+                cluster.raise(versions::SECRET_LOG, secret);
                 (To::All, Reply::Done)
             }
             Proposal::Auth(change) => (To::All, change_auth(cluster, change)),
@@ -194,7 +192,7 @@ impl Router {
                 let reason = format!("module {} was not uploaded", activation.module);
                 machine_entry.cluster_reply = Some(Reply::Rejected(reason));
             }
-            Proposal::Activate(_) if compat::seeds_activations(cluster.log_version) => {
+            Proposal::Activate(_) if cluster.rules().seeds_activations => {
                 let secret = cluster.secret.as_ref();
                 machine_entry.seed = self.seeds.of_entry(secret, id.index)?.own;
                 machine_entry.secret = secret.map(|it| Box::new(machine_secret(it, since)));

@@ -13,8 +13,6 @@ use rkv_wire::{Checkpoint, Entry, Proposal, Reply, proposal_of};
 use tokio::task::block_in_place;
 
 use super::{Dispatch, Machines, Pace, Shared, start};
-use crate::cluster::ClusterState;
-use crate::compat::v5;
 use crate::error::MachineError;
 use crate::handle::{Batch, MachineHandle, Responder};
 
@@ -57,7 +55,9 @@ impl Machines {
                 self.route(dispatch, &mut unsent, (entry, responder))?;
                 continue;
             }
-            if let Some(module) = dispatch.v5_removal(&entry) {
+            if let Some(&Proposal::RemoveModule { module }) = proposal_of(&entry)
+                && !dispatch.router.cluster.rules().leader_removes_modules
+            {
                 self.send(dispatch, std::mem::take(&mut unsent));
                 self.remove_unless_main_needs(dispatch, module).await;
             }
@@ -117,7 +117,7 @@ impl Machines {
         unsent: &mut Unsent,
         applicable: (Entry, Option<Responder>),
     ) -> Result<(), MachineError> {
-        let log_version = dispatch.router.cluster.log_version;
+        let rules = dispatch.router.cluster.rules();
         let removed = match proposal_of(&applicable.0) {
             Some(Proposal::ModuleChunk { .. }) => {
                 failpoint::crash_at("module-chunk");
@@ -128,16 +128,13 @@ impl Machines {
                 dispatch.due = None;
                 None
             }
-            Some(Proposal::RemoveModule { module }) if !v5::applies_to(log_version) => {
+            Some(Proposal::RemoveModule { module }) if rules.leader_removes_modules => {
                 Some(*module)
             }
             _ => None,
         };
         let machines = Arc::clone(&dispatch.router.cluster.machines);
         let asks_for_snapshot = self.route(dispatch, unsent, applicable)?;
-        if log_version != dispatch.router.cluster.log_version {
-            self.note_version(&dispatch.router.cluster)?;
-        }
         if let Some(module) = removed {
             self.0.catalog.stores.registry.forget(module);
         }
@@ -183,9 +180,18 @@ impl Machines {
         Ok(module)
     }
 
-    fn note_version(&self, cluster: &ClusterState) -> Result<(), StorageError> {
-        let database = &self.0.catalog.stores.database;
-        database.shut_out_older_builds(cluster.log_version)
+    /// Waits until the main machine has applied all dispatched entries, then removes `module` unless that machine needs it.
+    async fn remove_unless_main_needs(&self, dispatch: &mut Dispatch, module: ModuleId) {
+        self.main().work_until(self.dispatched()).await;
+        if !self.main().view().needs(module) {
+            Arc::make_mut(&mut dispatch.router.cluster.modules).remove(&module);
+            block_in_place(|| self.0.catalog.stores.registry.forget(module));
+        }
+    }
+
+    fn unpin_snapshots(&self, dispatch: &Dispatch) {
+        let applied = dispatch.router.cluster.applied;
+        self.0.pin.end(applied.map_or(0, |id| id.index));
     }
 
     /// Compiles a module ahead of its activation.
@@ -282,7 +288,6 @@ impl Machines {
             catalog.discard_unreachable(&contents)?;
             contents.store_modules(&catalog.stores.registry)?;
             dispatch.router.cluster = contents.cluster()?;
-            self.note_version(&dispatch.router.cluster)?;
             dispatch.due = None;
             self.unpin_snapshots(dispatch);
             self.follow_machines(dispatch, &mut BTreeMap::new())?;

@@ -1,7 +1,7 @@
 //! The cluster's state and the state machines of a node, as the rest of the node sees them.
 
-mod compat;
 mod dispatcher;
+mod snapshot_pin;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use rkv_wire::{LogId, StoredMembership};
 use tokio::sync::{Mutex, oneshot, watch};
 
 pub(crate) use dispatcher::command_of;
+use snapshot_pin::SnapshotPin;
 
 use crate::apply::{FrozenMachine, MachineContext};
 use crate::catalog::{SnapshotCatalog, Stores};
 use crate::cluster::{ClusterState, MAIN, Router};
-use crate::compat::SnapshotPin;
 use crate::error::MachineError;
 use crate::handle::{MachineHandle, Neighbourhood};
 
@@ -44,7 +44,7 @@ pub struct Cluster {
     pub auth: Arc<Auth>,
     /// The log version in use.
     pub log_version: u32,
-    /// The cluster's secret. `None` before log version 12.
+    /// The cluster's secret. `None` until this node has applied the entry that brings the secret.
     pub secret: Option<Secret>,
     /// The state machines.
     pub machines: BTreeMap<MachineName, MachineHandle>,
@@ -159,6 +159,15 @@ impl Machines {
     /// Changes when a checkpoint asks for a snapshot.
     pub fn snapshots_due(&self) -> watch::Receiver<Option<LogIndex>> {
         self.0.snapshots_due.subscribe()
+    }
+
+    /// Whether the snapshots are pinned: this node adds no snapshot until a checkpoint asks for one.
+    pub fn pins_snapshots(&self) -> bool {
+        self.0.pin.is_pinned()
+    }
+
+    pub(crate) fn pin(&self) -> &SnapshotPin {
+        &self.0.pin
     }
 
     /// The budget of this node's disk.

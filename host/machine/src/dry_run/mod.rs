@@ -34,7 +34,6 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::apply::{MachineContext, RecentQuery};
-use crate::compat::rules_of;
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 pub use comparison::{Comparison, Difference, Differing, FunctionReport};
@@ -67,7 +66,7 @@ impl Candidate {
     }
 
     fn opening(&self, now: Context) -> Opening {
-        Opening::Activation(rules_of(self.log_version), now)
+        Opening::Activation(Rules::of(self.log_version), now)
     }
 }
 
@@ -189,7 +188,7 @@ impl MachineHandle {
             let tried = restore(&setup, saved, candidate.opening(now), started)?;
             let present = Present {
                 state,
-                position: (rules_of(candidate.log_version), now),
+                position: (Rules::of(candidate.log_version), now),
                 queries,
             };
             Ok((tried, present))
@@ -251,7 +250,7 @@ fn migrate(
     opening: Opening,
 ) -> Result<(Saved, u64), StateError> {
     let mut state = rkv_state::open(setup.clone(), saved, opening)?;
-    let migrated = state.save(Rules::Headroom)?;
+    let migrated = state.save(Rules::NEWEST)?;
     match migrated.trap() {
         Some(kind) => Err(StateError::Unwritable(kind)),
         None => Ok((migrated, state.usage().memory_bytes)),

@@ -11,7 +11,6 @@ use super::start::Start;
 use super::stop::{Deadline, MAX_TRAPS, Stop};
 use crate::apply::REPLAY_RUN;
 use crate::cluster::MachineEntry;
-use crate::compat::rules_of;
 use crate::meta::{Executor, Handled};
 
 /// A module that runs on a copy of an earlier state. Its traps are not recorded.
@@ -57,7 +56,7 @@ impl Rehearsal {
         let active = start.meta.active.as_ref().map(|active| active.module);
         // A stored machine that is not the active module has not seen this map, so it must `adopt` the map first.
         let opening = match setup.module.description().stored && active != Some(setup.module.id()) {
-            true => Opening::Activation(rules_of(start.reader.log_version()), start.meta.now()),
+            true => Opening::Activation(Rules::of(start.reader.log_version()), start.meta.now()),
             false => Opening::Resumption,
         };
         Ok(Self {
@@ -121,7 +120,7 @@ impl Rehearsal {
 
     /// Saves the current state.
     pub(super) fn save(&mut self) -> Result<Saved, Stop> {
-        Ok(self.player.state.save(Rules::Headroom)?)
+        Ok(self.player.state.save(Rules::NEWEST)?)
     }
 
     /// Turns the current position and state into the starting point for other rehearsals.

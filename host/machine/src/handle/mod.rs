@@ -30,7 +30,7 @@ pub use status::{MachineStatus, MapStatus};
 pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
-use crate::apply::compat::left_out_after;
+use crate::apply::left_out_after;
 use crate::apply::{Answers, Machine, MachineContext, Quarantine, QueryError};
 use crate::error::MachineError;
 use crate::events::Events;

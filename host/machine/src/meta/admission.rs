@@ -13,7 +13,6 @@ use rkv_wire::{LogId, Reply};
 
 use super::MachineMeta;
 use crate::cluster::MachineEntry;
-use crate::compat;
 
 /// Applies commands, as [`State::apply`] does.
 pub(crate) trait Executor {
@@ -98,7 +97,7 @@ impl MachineMeta {
                 self.replies.add(key, bytes, at, &reply, rules);
             }
             // Every flush writes all keys, so commands without a key drop the expired ones too.
-            if compat::expires_keys_at_every_command(entry.log_version) {
+            if entry.rules().expires_keys_at_every_command {
                 self.replies.age(planned.key_ms, rules);
             }
             let has_trapped = was_executed && matches!(reply, Reply::Trapped(_));
@@ -132,9 +131,10 @@ impl MachineMeta {
         for (entry, command) in entries.iter().map_while(|it| Some((it, it.command()?))) {
             time.advance(command.time());
             let context = self.context(entry.id, time, entry.seed);
-            let key_ms = match compat::ages_keys_by_cluster_time(entry.log_version) {
-                true => time.steady_ms,
-                false => context.time.steady_ms,
+            let key_ms = if entry.rules().ages_keys_by_cluster_time {
+                time.steady_ms
+            } else {
+                context.time.steady_ms
             };
             let mut key = key_of(command);
             let mut reply = left_out(entry);
@@ -258,7 +258,7 @@ mod tests {
             timer_seed: None,
             secret: None,
         };
-        let handled = meta.admit(&[entry], Rules::Headroom, Some(&mut Done), |_| None);
+        let handled = meta.admit(&[entry], Rules::NEWEST, Some(&mut Done), |_| None);
         handled.unwrap()[0].was_executed
     }
 

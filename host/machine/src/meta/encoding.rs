@@ -19,9 +19,16 @@ use rkv_wire::{Wire, WireError, array, put, schema, take, unknown_fields, versio
 pub struct Header {
     /// The cluster state.
     pub cluster: ClusterState,
-    /// Before log version 6, the metadata of the main machine. In later versions, the main machine has its
-    /// own part like every other machine.
+    /// The metadata of the main machine, in a file of format 1 or 2. In later files, that machine has its own part.
     pub main: MachineMeta,
+}
+
+impl Header {
+    /// The header of a new file.
+    pub(crate) fn of(cluster: ClusterState) -> Self {
+        let main = MachineMeta::default();
+        Self { cluster, main }
+    }
 }
 
 /// Encodes both `Header` and `MachineMeta`, because the header was originally the metadata of the only

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rkv_state::Rules;
 use rkv_types::clock::Time;
 use rkv_types::{
     Description, Limits, LogIndex, Mark, ModuleId, Secret, StateDigest, UnknownFields,
@@ -12,7 +13,6 @@ use rkv_wire::{Activation, LogId, StateSource};
 use super::replies::{KEPT_MS, KnownReplies};
 use super::way_back::{Fate, WayBack};
 use crate::cluster::MachineEntry;
-use crate::compat;
 
 /// The maximum number of earlier modules in the history.
 const MAX_HISTORY: usize = 64;
@@ -45,7 +45,7 @@ impl ActiveModule {
         description: Description,
         entry: &MachineEntry,
     ) -> Self {
-        let is_recorded = compat::has_full_history(entry.log_version);
+        let is_recorded = entry.rules().has_full_history;
         Self {
             time_ms: is_recorded.then_some(activation.time_ms),
             user: activation.user.clone().filter(|_| is_recorded),
@@ -154,7 +154,7 @@ impl MachineMeta {
     pub(crate) fn count(&mut self, entry: &MachineEntry) {
         let is_tick = entry.command().is_some_and(|it| it.bytes.is_empty());
         self.commands += 1;
-        self.ticks += u64::from(is_tick && compat::has_full_history(entry.log_version));
+        self.ticks += u64::from(is_tick && entry.rules().has_full_history);
     }
 
     /// The number of commands that were no ticks.
@@ -218,7 +218,7 @@ impl MachineMeta {
         next: ActiveModule,
         (state, fate): (StateSource, Fate),
         saved_bytes: Option<u64>,
-        log_version: u32,
+        rules: Rules,
     ) {
         let previous = self.next_previous(next.since, fate, saved_bytes);
         let is_empty = match state {
@@ -227,7 +227,7 @@ impl MachineMeta {
             StateSource::Previous => self.previous.as_ref().is_some_and(|it| it.was_empty),
             StateSource::Snapshot(_) => false,
         };
-        let is_known = is_empty && compat::spares_rollback_state(log_version);
+        let is_known = is_empty && rules.spares_rollback_state;
         self.empty_at = is_known.then_some(self.commands);
         if state != StateSource::Migrate {
             self.state_since = next.since;
@@ -235,9 +235,8 @@ impl MachineMeta {
                 self.set_back_at = next.since;
             }
         }
-        let is_set_aside = state != StateSource::Migrate
-            && previous.is_some()
-            && compat::has_full_history(log_version);
+        let is_set_aside =
+            state != StateSource::Migrate && previous.is_some() && rules.has_full_history;
         let set_aside = is_set_aside.then(|| KeptReplies {
             replies: self.replies.clone(),
             until_ms: self.time.steady_ms.saturating_add(KEPT_MS),
@@ -263,8 +262,7 @@ impl MachineMeta {
         if self.history.len() > MAX_HISTORY {
             // Changes of limits must not push out the module of a rollback.
             let earlier = self.way_back().earlier_module().map(|it| it.since);
-            let is_needed = earlier == Some(self.history[0].since)
-                && compat::spares_rollback_state(log_version);
+            let is_needed = earlier == Some(self.history[0].since) && rules.spares_rollback_state;
             Arc::make_mut(&mut self.history).remove(usize::from(is_needed));
         }
     }

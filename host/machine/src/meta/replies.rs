@@ -135,7 +135,7 @@ impl KnownReplies {
             }
             if let Some((key, known)) = self.remove(*index)
                 && !is_over
-                && rules != Rules::Legacy
+                && rules.keeps_bare_keys
             {
                 self.bare.add(&key, &known);
             }

@@ -2,11 +2,11 @@
 //!
 //! The leader asks these rules before it proposes, and every node asks them again when it applies the entry.
 
+use rkv_state::Rules;
 use rkv_types::LogIndex;
 use rkv_wire::{Activation, StateSource};
 
 use super::{ActiveModule, Previous};
-use crate::compat;
 
 /// What an activation does to the rollback state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,11 +62,11 @@ impl<'a> WayBack<'a> {
     }
 
     /// What `activation` does to the rollback state, if the activation succeeds.
-    pub fn fate(self, activation: &Activation, log_version: u32) -> Fate {
+    pub fn fate(self, activation: &Activation, rules: Rules) -> Fate {
         let is_active = self.active.is_some_and(|it| it.module == activation.module);
         match activation.state {
             _ if !activation.keep_previous => Fate::Dropped,
-            _ if !compat::spares_rollback_state(log_version) => Fate::Replaced,
+            _ if !rules.spares_rollback_state => Fate::Replaced,
             // Only the limits change.
             StateSource::Migrate if is_active => Fate::Stays,
             StateSource::Migrate if activation.is_rollback && self.previous.is_some() => {
@@ -80,9 +80,9 @@ impl<'a> WayBack<'a> {
     }
 
     /// Whether `activation` would destroy the last copy of a state.
-    pub fn loses_last_copy(self, activation: &Activation, log_version: u32) -> bool {
+    pub fn loses_last_copy(self, activation: &Activation, rules: Rules) -> bool {
         activation.state != StateSource::Previous
-            && self.fate(activation, log_version) != Fate::Stays
+            && self.fate(activation, rules) != Fate::Stays
             && self.is_last_copy()
     }
 }
@@ -90,7 +90,6 @@ impl<'a> WayBack<'a> {
 #[cfg(test)]
 mod tests {
     use rkv_types::{Description, Limits, ModuleId};
-    use rkv_wire::versions::FOUNDING_LOG;
 
     use super::*;
     use crate::meta::MachineMeta;
@@ -135,7 +134,7 @@ mod tests {
 
     /// Runs the steps on module 1 with some data. `w` is a write. Returns the active module, the position of the step whose
     /// state is the rollback state, and whether the last step has destroyed a last copy.
-    fn run(steps: &str, log_version: u32) -> (u8, Option<u64>, bool) {
+    fn run(steps: &str, rules: Rules) -> (u8, Option<u64>, bool) {
         let (mut meta, mut loses) = (MachineMeta::default(), false);
         for (word, index) in ["r1", "w"].into_iter().chain(steps.split(' ')).zip(1..) {
             if word == "w" {
@@ -143,8 +142,8 @@ mod tests {
                 continue;
             }
             let step = step_of(word, meta.way_back());
-            let fate = meta.way_back().fate(&step, log_version);
-            loses = meta.way_back().loses_last_copy(&step, log_version);
+            let fate = meta.way_back().fate(&step, rules);
+            loses = meta.way_back().loses_last_copy(&step, rules);
             let next = ActiveModule {
                 module: step.module,
                 description: Description {
@@ -162,7 +161,7 @@ mod tests {
                 user: None,
                 secret: None,
             };
-            meta.activate(next, (step.state, fate), Some(0), log_version);
+            meta.activate(next, (step.state, fate), Some(0), rules);
         }
         let active = meta.active.unwrap().module.0[0];
         (active, meta.previous.map(|it| it.until - 2), loses)
@@ -196,18 +195,21 @@ mod tests {
             ("2 w s3",               (3, None,    false)),
         ];
         for (steps, expected) in table {
-            assert_eq!(run(steps, FOUNDING_LOG), expected, "{steps}");
+            assert_eq!(run(steps, Rules::NEWEST), expected, "{steps}");
         }
     }
 
     #[test]
     fn before_log_version_12_each_activation_replaces_the_rollback_state() {
-        assert_eq!(run("2 2 back", 11), (1, Some(3), false));
-        assert_eq!(run("r1 r1", 11), (1, Some(2), true));
+        assert_eq!(run("2 2 back", Rules::of(11)), (1, Some(3), false));
+        assert_eq!(run("r1 r1", Rules::of(11)), (1, Some(2), true));
     }
 
     #[test]
     fn changes_of_limits_do_not_push_the_earlier_module_out_of_the_history() {
-        assert_eq!(run(&format!("{}back", "2 ".repeat(200)), FOUNDING_LOG).0, 1);
+        assert_eq!(
+            run(&format!("{}back", "2 ".repeat(200)), Rules::NEWEST).0,
+            1
+        );
     }
 }

@@ -9,13 +9,13 @@ use openraft::Membership;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::catalog::{Contents, Kind, LogSuffixWriter, MapName};
+use crate::catalog::{Contents, Kind, Label, LogSuffixWriter, MapName};
 use crate::cluster::{ClusterState, MAIN, MachineEntry};
 use crate::error::MachineError;
 use crate::meta::{Header, MachineMeta};
 use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
-use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo};
+use rkv_types::{ClusterId, LogIndex, MachineName, NodeId, NodeInfo, Secret};
 use rkv_wire::{LogId, Proposal, SnapshotMeta, StoredMembership};
 use rkv_wire::{Wire, WireError, array, impl_wire, versions};
 
@@ -295,6 +295,12 @@ impl Backup {
         &self.contents.file
     }
 
+    /// Makes a cluster that is created from this backup begin at the newest log version. `secret` must be random. The entries
+    /// that a lagging machine has yet to apply keep their own versions.
+    pub fn raise_log_version(&mut self, secret: Secret) {
+        self.cluster.raise(versions::FOUNDING_LOG, secret);
+    }
+
     /// Writes the snapshot from which a new cluster of one node starts, on an engine with this `fingerprint`. The
     /// new log continues after `last`, which must not be lower than [`Self::covered`].
     ///
@@ -344,20 +350,19 @@ impl Backup {
             last_log_id: Some(founding.last),
             last_membership: cluster.membership.clone(),
         };
-        let meta_of = |since| {
-            let lags = contents.section(since, Kind::SuffixStart).is_some();
-            Some(founding.meta(self.metas.get(&since)?, lags))
-        };
-        let has_part = contents.section(MAIN, Kind::Meta).is_some();
-        let main = meta_of(MAIN).filter(|_| !has_part).unwrap_or_default();
-        let mut writer = snapshots.begin(meta, Header { cluster, main }.to_wire())?;
+        let mut writer = snapshots.begin(meta, Header::of(cluster).to_wire())?;
+        for (since, meta) in &self.metas {
+            let lags = contents.section(*since, Kind::SuffixStart).is_some();
+            let (machine, kind) = (Some(*since), Kind::Meta);
+            Label { machine, kind }.write(&mut writer, &founding.meta(meta, lags).to_wire())?;
+        }
         for section in contents.sections() {
-            let (label, since) = (section.label, section.label.machine.unwrap_or(MAIN));
+            let (mut label, since) = (section.label, section.label.machine.unwrap_or(MAIN));
+            if let Kind::State | Kind::Previous = label.kind {
+                label.machine = Some(since);
+            }
             match label.kind {
-                Kind::Provenance => {}
-                Kind::Meta => {
-                    label.write(&mut writer, &meta_of(since).unwrap_or_default().to_wire())?
-                }
+                Kind::Provenance | Kind::Meta => {}
                 Kind::LogSuffix => self.rewrite_log_suffix(&mut writer, since, founding)?,
                 _ => {
                     for piece in section {

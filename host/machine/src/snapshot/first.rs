@@ -72,7 +72,7 @@ impl FirstSnapshot<'_> {
             maps: Some(maps),
             machine: None,
         };
-        let opening = Opening::Activation(Rules::Bounded, meta.now());
+        let opening = Opening::Activation(Rules::NEWEST, meta.now());
         let mut stored = with_module_stack(|| Ok(Stored::open(setup, Some(state), opening)?))?;
         let active = ActiveModule {
             module: module.id(),
@@ -91,7 +91,7 @@ impl FirstSnapshot<'_> {
             active,
             (StateSource::Reset, Fate::Dropped),
             None,
-            FOUNDING_LOG,
+            Rules::of(FOUNDING_LOG),
         );
         meta.empty_at = None;
         let map = MapName {
@@ -112,8 +112,7 @@ impl FirstSnapshot<'_> {
             last_log_id: Some(last),
             last_membership: cluster.membership.clone(),
         };
-        let main = MachineMeta::default();
-        let mut writer = snapshots.begin(covered, Header { cluster, main }.to_wire())?;
+        let mut writer = snapshots.begin(covered, Header::of(cluster).to_wire())?;
         Label::from(Kind::Module(module.id())).write(&mut writer, bytes)?;
         for (kind, bytes) in [(Kind::Meta, meta.to_wire()), (Kind::Map, map.encode())] {
             let machine = Some(MAIN);

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 
 use rkv_state::{Piece, frozen_map};
 use rkv_types::{LogIndex, ModuleId, TrapKind};
-use rkv_wire::{Proposal, Reply, Wire, versions};
+use rkv_wire::{Proposal, Reply, StateSource, Wire, versions};
 
-use super::compat::base_of_replay;
 use super::part::Stepped;
 use super::plan::LastGoodMap;
 use super::write::Output;
@@ -136,4 +135,24 @@ impl LaggingPart<'_> {
         }
         Ok(Stepped::Done)
     }
+}
+
+/// Finds the first activation with `from=snapshot` after `newest`, and returns its base snapshot if the node has
+/// it. The machine's part must start from that base.
+fn base_of_replay(
+    context: &MachineContext,
+    newest: Option<&Contents>,
+    end: LogIndex,
+) -> Result<Option<Contents>, MachineError> {
+    let mut reader = EntryReader::open(&context.catalog, context.since, newest, end)?;
+    while let Some(entries) = reader.next()? {
+        for entry in entries {
+            if let Some(Proposal::Activate(activation)) = entry.proposal
+                && let StateSource::Snapshot(base) = activation.state
+            {
+                return Ok(context.catalog.with_part_at(context.since, base)?);
+            }
+        }
+    }
+    Ok(None)
 }

@@ -13,7 +13,6 @@
 
 mod backup;
 mod backup_rows;
-mod compat;
 mod first;
 mod log_suffix;
 mod main_state;

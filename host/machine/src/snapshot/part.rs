@@ -13,11 +13,10 @@ use rkv_wire::Wire;
 use sha2::{Digest, Sha256};
 
 use super::log_suffix::LaggingPart;
-use super::plan::{Condition, Content, Plan, Purpose, Refusal, SinceFlushPoint, Suffix, plan};
+use super::plan::{Condition, Content, Plan, Purpose, SinceFlushPoint, Suffix, plan};
 use super::write::Output;
 use crate::apply::{Fresh, FrozenMachine};
 use crate::catalog::{Contents, Kind, Label, MapName};
-use crate::cluster::MAIN;
 use crate::error::MachineError;
 use crate::handle::MachineHandle;
 use crate::meta::MachineMeta;
@@ -80,8 +79,8 @@ impl PartWriter {
         mut frozen: FrozenMachine,
         purpose: &Purpose,
     ) -> Result<Self, MachineError> {
-        let planned = plan(purpose, condition_of(&frozen), true);
-        let plan = planned.map_err(|refusal| MachineError::Fault(format!("{refusal:?}")))?;
+        let plan = plan(purpose, condition_of(&frozen));
+        let plan = plan.ok_or_else(|| MachineError::Fault("a part has no plan".to_owned()))?;
         let mut flush_point = None;
         if let (Ok(fresh), Content::MapRef | Content::PairsAtFlushPoint) =
             (&mut frozen.fresh, plan.content)
@@ -149,7 +148,7 @@ impl PartWriter {
         | MachineError::Unreadable { .. }
         | MachineError::Fault(_) = error
         {
-            self.warn(&error, output.has_parts());
+            self.warn(&error);
         }
         self.machine.suspect(&error);
         let condition = Condition::Failed {
@@ -157,13 +156,8 @@ impl PartWriter {
                 || self.machine.view().diverged().is_some(),
             has_suffix: self.plan.suffix == Suffix::First,
         };
-        self.plan =
-            plan(&self.purpose, condition, output.has_parts()).map_err(
-                |refusal| match refusal {
-                    Refusal::MayNotLag => self.blocks_all(&error),
-                    Refusal::OtherSuffix => MachineError::Quarantined(error.to_string()),
-                },
-            )?;
+        let planned = plan(&self.purpose, condition);
+        self.plan = planned.ok_or_else(|| MachineError::Quarantined(error.to_string()))?;
         let Content::LastGood(map) = self.plan.content else {
             return Err(error);
         };
@@ -188,11 +182,10 @@ impl PartWriter {
         if view.loads > self.frozen.loads {
             return Ok(Stepped::Outdated);
         }
-        let since = self.machine.since();
-        let machine = (since != MAIN || output.has_parts()).then_some(since);
+        let machine = Some(self.machine.since());
         let label = |kind| Label { machine, kind };
         let Some(writing) = &mut self.writing else {
-            if let Some(active) = fresh.meta.active.as_ref().filter(|_| output.has_parts()) {
+            if let Some(active) = &fresh.meta.active {
                 // The leader never removes an active module. Add the module anyway, because the file must never lack
                 // it.
                 output.add_module(self.machine.registry(), active.module)?;
@@ -288,13 +281,10 @@ impl PartWriter {
     }
 
     /// Publishes a warning for the machine, which stays until its next good snapshot.
-    fn warn(&self, error: &MachineError, has_parts: bool) {
-        let consequence = match has_parts {
-            true => "Snapshots keep its last good state and all its commands since, and grow",
-            false => "No snapshot replaces the last good one, and the log grows",
-        };
+    fn warn(&self, error: &MachineError) {
         let warning = format!(
-            "snapshot: {error}. {consequence}: activate a module that can read the state, with from=snapshot"
+            "snapshot: {error}. Snapshots keep its last good state and all its commands since, and grow: activate a module \
+             that can read the state, with from=snapshot"
         );
         self.machine.change_view(|view| {
             (view.snapshot_fault, view.proven_since) = (Some(warning), None);
@@ -310,16 +300,14 @@ fn unless_purged(stepped: Result<Stepped, MachineError>) -> Result<Stepped, Mach
     }
 }
 
-/// Writes the machine metadata, unless it is in the header, and the rollback state.
+/// Writes the machine metadata and the rollback state.
 fn write_beside_state(
     fresh: &Fresh,
     output: &mut Output,
     label: impl Fn(Kind) -> Label,
 ) -> Result<(), MachineError> {
     let writer = output.writer()?;
-    if label(Kind::Meta).machine.is_some() {
-        label(Kind::Meta).write(writer, &fresh.meta.to_wire())?;
-    }
+    label(Kind::Meta).write(writer, &fresh.meta.to_wire())?;
     for chunk in fresh.previous.iter().flat_map(|saved| saved.chunks()) {
         label(Kind::Previous).write(writer, &chunk.map_err(StateError::from)?)?;
     }

@@ -88,21 +88,8 @@ pub(super) struct Plan {
     pub(super) suffix: Suffix,
 }
 
-/// Why a failed machine prevents the whole snapshot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Refusal {
-    /// Before log version 6, every machine in a file has to be at the same entry.
-    MayNotLag,
-    /// The suffix in the file does not continue the last good part.
-    OtherSuffix,
-}
-
-/// Plans the part of a machine. `may_lag` tells whether the log version allows a log suffix.
-pub(super) fn plan(
-    purpose: &Purpose,
-    condition: Condition,
-    may_lag: bool,
-) -> Result<Plan, Refusal> {
+/// Plans the part of a machine. `None` if the file already has a log suffix that does not continue the last good part.
+pub(super) fn plan(purpose: &Purpose, condition: Condition) -> Option<Plan> {
     use Condition::{Failed, InMemory, Stored};
     use Purpose::{Copy, Keep, Transfer};
 
@@ -126,15 +113,14 @@ pub(super) fn plan(
             }
         },
 
-        (Failed { .. }, _) if !may_lag => return Err(Refusal::MayNotLag),
-        (Failed { has_suffix, .. }, _) if has_suffix => return Err(Refusal::OtherSuffix),
+        (Failed { has_suffix, .. }, _) if has_suffix => return None,
         (Failed { .. }, Keep) => (Content::LastGood(LastGoodMap::Ref), Suffix::Last),
         (Failed { is_map_wrong, .. }, Copy(_) | Transfer) => match is_map_wrong {
             true => (Content::LastGood(LastGoodMap::Unusable), Suffix::Last),
             false => (Content::LastGood(LastGoodMap::Pairs), Suffix::Last),
         },
     };
-    Ok(Plan { content, suffix })
+    Some(Plan { content, suffix })
 }
 
 #[cfg(test)]
@@ -150,7 +136,7 @@ mod tests {
             is_map_wrong,
             has_suffix,
         };
-        let with = |suffix| move |content| Ok(Plan { content, suffix });
+        let with = |suffix| move |content| Some(Plan { content, suffix });
         let (alone, first, last) = (with(Suffix::None), with(Suffix::First), with(Suffix::Last));
         let [by_ref, copied, unusable] =
             [LastGoodMap::Ref, LastGoodMap::Pairs, LastGoodMap::Unusable]
@@ -164,16 +150,11 @@ mod tests {
             (stored(SinceFlushPoint::Commands),     [last(MapRef),  alone(Pairs), first(PairsAtFlushPoint)]),
             (failed(false, false),           [by_ref,        copied,       copied]),
             (failed(true, false),            [by_ref,        unusable,     unusable]),
-            (failed(false, true),            [Err(Refusal::OtherSuffix); 3]),
+            (failed(false, true),            [None; 3]),
         ];
         for (condition, expected) in table {
-            let planned = purposes.each_ref().map(|it| plan(it, condition, true));
+            let planned = purposes.each_ref().map(|purpose| plan(purpose, condition));
             assert_eq!(planned, expected, "{condition:?}");
-        }
-        for purpose in &purposes {
-            assert_eq!(plan(purpose, Condition::InMemory, false), alone(Heap));
-            let refused = plan(purpose, failed(false, false), false);
-            assert_eq!(refused, Err(Refusal::MayNotLag));
         }
     }
 }

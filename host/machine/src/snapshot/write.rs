@@ -16,7 +16,7 @@ use crate::catalog::{Kind, Label};
 use crate::cluster::ClusterState;
 use crate::dispatch::Machines;
 use crate::error::{MachineError, on_thread, with_module_stack};
-use crate::meta::{Header, MachineMeta};
+use crate::meta::Header;
 use crate::registry::Registry;
 
 /// The maximum number of attempts to write a snapshot. An attempt fails if another snapshot replaces the states
@@ -135,7 +135,7 @@ impl Machines {
     /// Writes a snapshot on another thread.
     ///
     /// # Errors
-    /// If the disk fails. Before log version 6 also if a machine has no state that it can write.
+    /// If the disk fails. Also if a stored machine has no state that a copy could contain.
     pub async fn write_snapshot(&self, purpose: Purpose) -> Result<SnapshotFile, MachineError> {
         let written = self.write_snapshot_and(purpose, |_| ()).await;
         written.map(|(file, ())| file)
@@ -224,10 +224,6 @@ impl SnapshotJob {
     /// Creates the file, and writes the cluster state and the modules.
     fn begin_file(&mut self) -> Result<(), MachineError> {
         let (stores, output) = (&self.machines.catalog().stores, &mut self.output);
-        let main = match self.unwritten.front_mut() {
-            Some(main) if !output.has_parts() => main.meta()?,
-            _ => MachineMeta::default(),
-        };
         let uploads = std::mem::take(&mut output.cluster.uploads);
         let cluster = output.cluster.clone();
         let meta = SnapshotMeta {
@@ -235,7 +231,7 @@ impl SnapshotJob {
             last_membership: cluster.membership.clone(),
         };
         let modules = cluster.modules.clone();
-        let header = Header { cluster, main }.to_wire();
+        let header = Header::of(cluster).to_wire();
         let writer = output.writer.insert(match self.purpose {
             Purpose::Keep => stores.snapshots.begin(meta, header)?,
             Purpose::Copy(_) | Purpose::Transfer => {

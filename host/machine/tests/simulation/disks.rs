@@ -24,10 +24,7 @@ impl World<'_> {
             0..8 => replica.refuse_copies(record),
             8..18 => replica.fill_disk(rng, record),
             18..28 if is_follower => {
-                let transfer = match self.donation() {
-                    Err(_) if self.model.state.excuses_snapshots() => return Ok(()),
-                    transfer => transfer?,
-                };
+                let transfer = self.donation()?;
                 self.replicas[place].install_on_full_disk(
                     &transfer,
                     &mut self.rng,
@@ -76,9 +73,8 @@ impl World<'_> {
                 self.replicas[place].finish_job(&mut self.record)?;
             }
             if !is_busy {
-                let is_excused = self.model.state.excuses_snapshots();
                 return match self.lead()?.observe()? {
-                    leader if leader.keeps_removed && !is_excused => Err(format!(
+                    leader if leader.keeps_removed => Err(format!(
                         "the leader keeps a removed machine or module: {leader:?}"
                     )),
                     _ => Ok(()),

@@ -205,14 +205,6 @@ pub(crate) struct State {
     pub(crate) alarms: BTreeSet<u64>,
 }
 
-impl State {
-    /// Whether a snapshot is allowed to fail here, because the older rules apply and a machine cannot be
-    /// saved.
-    pub(crate) fn excuses_snapshots(&self) -> bool {
-        !self.has_new_rules && self.machines.values().any(Machine::is_troubled)
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Model {
     pub(crate) state: State,

@@ -54,8 +54,7 @@ pub struct ClientCommand {
     /// up again, because `auth_revision` does not change when a token is removed.
     #[prost(string, optional, tag = "12")]
     pub token: Option<String>,
-    /// Whether the command renews leases, which would expire if it queued for room on the disks. A leader of an earlier release
-    /// ignores this field.
+    /// Whether the command renews leases, which would expire if it queued for room on the disks.
     #[prost(bool, tag = "13")]
     pub is_renewal: bool,
 }

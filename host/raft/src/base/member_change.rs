@@ -60,8 +60,7 @@ pub struct Newcomer {
     pub raft_addr: String,
     /// Where clients reach the node.
     pub http_addr: String,
-    /// See [`Self::names_of`]. Older builds send none.
-    #[serde(default)]
+    /// See [`Self::names_of`].
     pub listed: Vec<String>,
 }
 

@@ -213,8 +213,8 @@ impl Activations {
             keep_previous: self.handle.quarantine().is_none()
                 && request.start != StartWith::Snapshot,
             skip: Vec::new(),
-            user: request.user.clone().filter(|_| self.node.records_users()),
-            only_first: request.start == StartWith::First && self.node.can_activate_only_first(),
+            user: request.user.clone(),
+            only_first: request.start == StartWith::First,
             is_rollback,
             spares_last_copy: false,
         }
@@ -300,11 +300,6 @@ impl Activations {
             .as_ref()
             .is_some_and(|it| it.active.module == request.module);
         match request.start {
-            _ if self.node.has_legacy_limits()
-                && (is_due_to(TrapKind::OutOfFuel) || is_due_to(TrapKind::OutOfMemory)) =>
-            {
-                ". After `rkv upgrade finish`, a state gets more fuel and memory to be written and read"
-            }
             _ if is_due_to(TrapKind::OverQuota) => ". A higher quota_mb= gives it more room",
             _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",
             _ if is_due_to(TrapKind::OutOfMemory) => ". A higher memory_mb= gives it more room",

@@ -76,7 +76,6 @@ impl Activations {
     ) -> Result<u64, ModuleCallError> {
         let description = self.handle.registry().description(request.module);
         let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
-        let refuse = |reason: &str| Err(ModuleCallError::Conflict(reason.to_owned()));
         // A memory machine has no quota, so use that of the newest activation that had one.
         let history = Arc::clone(&self.handle.view().history);
         let earlier = history.iter().rev().map(|it| &it.limits);
@@ -84,16 +83,12 @@ impl Activations {
         let last = quotas.find(|bytes| *bytes > 0);
         let description = description.ok_or_else(not_ready)?;
         match (description.stored, request.quota_bytes) {
-            _ if description.has_script() && !self.node.allows_scripts() => refuse(
-                "a service in TypeScript needs log version 10: update all nodes, and run `rkv upgrade finish`",
-            ),
             (false, None) => Ok(0),
             (false, Some(_)) => {
-                refuse("quota_mb is for stored machines, and this module keeps its state in memory")
+                let reason =
+                    "quota_mb is for stored machines, and this module keeps its state in memory";
+                Err(ModuleCallError::Conflict(reason.to_owned()))
             }
-            (true, _) if !self.node.allows_stored_machines() => refuse(
-                "a stored machine needs log version 8: update all nodes, and run `rkv upgrade finish`",
-            ),
             (true, Some(wanted)) => Ok(wanted),
             (true, None) => {
                 let in_memory = self.handle.view().usage.memory_bytes;

@@ -19,9 +19,6 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-const NEEDS_WASI: &str = "a module that imports WASI, as services do for their random bytes, needs log version 12: update all \
-                          nodes, and run `rkv upgrade finish`. Until then, build the service with the SDK of the older release";
-
 /// Whether a voter is ready for an activation, or why not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Readiness {
@@ -79,7 +76,7 @@ impl Activations {
                 true if has_state => Readiness::Ready,
                 true => Readiness::Behind,
                 false if main.failed.contains_key(&module) => Readiness::Unable,
-                // Older builds do not list what they compile.
+                // A voter that has applied the upload may not have begun to compile.
                 false if main.compiling.contains(&module) || node.applied_index >= uploaded => {
                     Readiness::Compiling
                 }
@@ -101,10 +98,6 @@ impl Activations {
                     _ => missing.push(node.id),
                 }
             }
-            // Known once this node has compiled the module. An older voter would never get ready.
-            if self.handle.registry().uses_wasi(module) && !self.node.allows_wasi() {
-                return Err(ModuleCallError::Conflict(NEEDS_WASI.to_owned()));
-            }
             let needs = match self.needs_every_voter(request) {
                 true => voters.len(),
                 false => voters.len() / 2 + 1,
@@ -119,11 +112,12 @@ impl Activations {
 
     fn needs_every_voter(&self, request: &ActivateRequest) -> bool {
         match request.start {
-            StartWith::Snapshot => !self.node.can_repair_missing_base(),
             // A quarantined leader keeps no rollback state, and a missing voter may have the last
             // copy of the state.
             StartWith::Nothing => !request.force && self.handle.quarantine().is_some(),
-            StartWith::State | StartWith::First | StartWith::Previous => false,
+            StartWith::State | StartWith::First | StartWith::Previous | StartWith::Snapshot => {
+                false
+            }
         }
     }
 

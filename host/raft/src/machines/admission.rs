@@ -61,8 +61,6 @@ pub(super) struct Room {
     pub(super) used: u64,
     pub(super) limit: u64,
     pub(super) shortage: Option<Shortage>,
-    /// Whether every member undoes a command that grows a stored machine beyond the room in its entry.
-    pub(super) limits_growth: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -91,7 +89,6 @@ pub(super) fn decide(class: Class, room: Option<&Room>) -> Verdict {
         });
     };
     let (used, limit) = (room.used, room.limit);
-    let can_try = !room.is_stored || room.limits_growth;
     let reason = match (class, &room.shortage) {
         _ if !class.can_grow() => return Verdict::Admit,
         _ if room.has_alarm => {
@@ -109,7 +106,7 @@ pub(super) fn decide(class: Class, room: Option<&Room>) -> Verdict {
         }
         (_, None) => return Verdict::Admit,
         (Class::Growing, Some(shortage)) => shortage.reason.clone(),
-        (Class::Opaque { is_short: true }, Some(it)) if it.allows_trials && can_try => {
+        (Class::Opaque { is_short: true }, Some(shortage)) if shortage.allows_trials => {
             return Verdict::Admit;
         }
         (_, Some(Shortage { reason, .. })) => format!(
@@ -142,7 +139,6 @@ mod tests {
                 reason: "no disk".to_owned(),
                 allows_trials: !has("no-trials"),
             }),
-            limits_growth: !has("old-log"),
         };
         (Class::of(&command), room)
     }
@@ -187,8 +183,7 @@ mod tests {
             (4_096, "full short", "Admit"),
             (4_097, "short", "no disk. Root can"),
             (1, "short no-trials", "no disk. Root can"),
-            (1, "short old-log", "no disk. Root can"),
-            (1, "memory short old-log", "Admit"),
+            (1, "memory short", "Admit"),
         ] {
             let (class, room) = case(bytes, words);
             let verdict = format!("{:?}", decide(class, Some(&room)));

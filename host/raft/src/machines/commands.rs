@@ -88,14 +88,6 @@ impl Commands {
         let timeout = command.timeout_within(self.node.request_timeout);
         command.set_timeout(timeout);
         command.machine = self.handle.name().beside_main().map(ToString::to_string);
-        // An older leader would drop the fields that it does not know, and report success.
-        if let Some(change) = command
-            .change
-            .as_ref()
-            .filter(|_| self.node.cluster().auth.enabled)
-        {
-            (self.node).expect_finished_upgrade(&Proposal::Auth(Change::clone(change)))?;
-        }
         loop {
             let error = match self.propose_or_forward(&command).await {
                 Ok(response) => return Ok(response),
@@ -242,7 +234,6 @@ impl Commands {
                 used: view.room().0,
                 limit: view.soft_limit(),
                 shortage: node.disks.shortage(),
-                limits_growth: node.knows_disk_shortages(),
             });
         }
     }
@@ -315,8 +306,8 @@ impl Commands {
     /// Builds the log entry for a command.
     fn entry(&self, command: &ClientCommand, class: Class) -> Command {
         let view = self.handle.view();
-        let is_honoured = view.is_stored() && self.node.knows_disk_shortages();
-        let disk_room = is_honoured
+        let disk_room = view
+            .is_stored()
             .then(|| {
                 self.node
                     .room_for_copies(matches!(class, Class::Opaque { .. }))

@@ -1,6 +1,6 @@
 //! Rollbacks, and the requests that would destroy the last copy of a state. [`rkv_machine::WayBack`] has the rules.
 
-use rkv_machine::Fate;
+use rkv_machine::{Fate, Rules};
 use rkv_types::ModuleId;
 use rkv_wire::{Activation, Proposal, StateSource};
 
@@ -125,9 +125,9 @@ impl Activations {
         activation: &Activation,
         rollback: Option<Rollback>,
     ) -> Option<Endangered> {
-        let (view, log_version) = (self.handle.view(), self.node.log_version());
+        let (view, rules) = (self.handle.view(), Rules::of(self.node.log_version()));
         let way = view.way_back();
-        let loses_present = match (activation.state, way.fate(activation, log_version)) {
+        let loses_present = match (activation.state, way.fate(activation, rules)) {
             (StateSource::Reset, Fate::Dropped) => way.has_data(),
             (_, Fate::Stays) => rollback.is_some_and(|it| it.may_delete),
             _ => false,
@@ -137,7 +137,7 @@ impl Activations {
             true => Some(self.present_state()),
             false => self
                 .last_copy()
-                .filter(|_| way.loses_last_copy(activation, log_version)),
+                .filter(|_| way.loses_last_copy(activation, rules)),
         }
     }
 

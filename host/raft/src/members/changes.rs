@@ -56,9 +56,9 @@ impl Members {
             .await
         {
             Ok(ControlResponse::Changed(outcome)) => outcome,
-            Ok(_) => Err(Declined::Conflict.because(format!(
-                "the leader, node {id}, runs an older rkvd: upgrade it first"
-            ))),
+            Ok(_) => {
+                Err(ProposeError::Unknown(format!("node {id} has answered another request")).into())
+            }
             Err(error @ CallError::Dial(_)) => Err(Declined::NoLeader.because(error)),
             Err(error) => Err(ProposeError::Unknown(error.to_string()).into()),
         }

@@ -22,8 +22,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// The disk in a node's status. For older builds, the room is derived from the free space
-    /// alone.
+    /// The disk in a node's status. A node that has no state yet reports only its free space.
     pub(crate) fn of(status: &NodeStatus) -> Option<Self> {
         let space = status.disk()?;
         let machines = status.machines.values().chain([&status.fsm]);

@@ -4,7 +4,6 @@ mod absence;
 mod allowance;
 mod catch_up;
 mod checkpoints;
-mod compat;
 mod disk;
 mod disk_space;
 mod flush_room;

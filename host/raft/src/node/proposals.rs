@@ -7,8 +7,8 @@ use rkv_types::LogIndex;
 use rkv_wire::versions::log_version_of;
 use rkv_wire::{Content, Proposal, Reply, TypeConfig};
 
+use super::RaftNode;
 use super::proposer::Written;
-use super::{RaftNode, compat};
 use crate::base::ProposeError;
 
 impl RaftNode {
@@ -28,7 +28,6 @@ impl RaftNode {
         timeout: Duration,
     ) -> Result<(LogIndex, Reply), ProposeError> {
         let content = content.into();
-        self.expect_finished_upgrade(content.proposal())?;
         let version = log_version_of(content.proposal());
         if version > self.log_version() {
             // Boxed, so that this large future does not enlarge the future of every write.
@@ -45,19 +44,6 @@ impl RaftNode {
             self.recorder.failed_proposals.inc();
         }
         proposed
-    }
-
-    /// Fails if a proposal needs a log version that only `rkv upgrade finish` gives.
-    pub(crate) fn expect_finished_upgrade(&self, proposal: &Proposal) -> Result<(), ProposeError> {
-        let version = log_version_of(proposal);
-        if version > self.log_version()
-            && compat::needs_finished_upgrade(version)
-            && !matches!(proposal, Proposal::Unknown)
-        {
-            let reason = "this needs the rules of the new version: run `rkv upgrade finish` first";
-            return Err(ProposeError::Rejected(reason.to_owned()));
-        }
-        Ok(())
     }
 
     pub(crate) async fn write(

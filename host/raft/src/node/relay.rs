@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_millis(200);
 
 impl RaftNode {
     /// Connects to the HTTP interface of the leader. `None` if this node leads, if there is no leader, or if it cannot be
-    /// reached or is of a version that does not serve such connections.
+    /// reached.
     pub async fn connect_to_leader(&self) -> Option<(NodeId, NetStream)> {
         let view = self.view();
         let (leader, node) = view

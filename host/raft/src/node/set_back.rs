@@ -7,8 +7,7 @@
 //! - Each member regularly reports its term and last durable entry to all other members. They
 //!   answer with the highest values that they have seen from it ([`Witness`]). A starting node
 //!   reports before it votes or accepts entries.
-//! - A heartbeat names the last entry that its receiver has acknowledged. A conflict shows both nodes that the entry is lost,
-//!   even if one of them runs an older build.
+//! - A heartbeat names the last entry that its receiver has acknowledged. A conflict shows both nodes that the entry is lost.
 //!
 //! Witnesses keep nothing on disk, so that a whole cluster can start from copies of its directories. A majority that was set
 //! back unnoticed can therefore elect a leader that lacks committed entries. A node that still has those entries stops as well,
@@ -167,7 +166,7 @@ impl RaftNode {
         });
     }
 
-    /// Returns what the members that answer have seen this node store. Older builds do not know the request.
+    /// Returns what the members that answer have seen this node store.
     async fn report_to_members(&self) -> Vec<Durable> {
         let view = self.view();
         let request = ControlRequest::Report {
@@ -200,7 +199,6 @@ impl RaftNode {
         let Some(member) = view.membership().get_node(&from) else {
             return Durable::default();
         };
-        self.progress.reports.note(from);
         let witness = &self.network.control(from, member).witness;
         note_replicated(&view, witness);
         witness.note_set_back(set_back);

@@ -209,7 +209,7 @@ impl ControlLane {
             addr: addr(),
             reason: "its data directory was set back".to_owned(),
         };
-        // Refuse here, because a peer with an older build would still answer.
+        // The peer may not know yet that it was set back, and would still answer.
         if request.relies_on_votes() && self.witness.set_back().is_some() {
             return Err(set_back());
         }

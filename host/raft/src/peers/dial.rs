@@ -138,7 +138,7 @@ async fn dial_once(
     }
     if local.tls.join().is_some() {
         match dial_with(local, target, lane, Protection::Join).await {
-            // With TLS 1.3, a refused certificate shows only in the first read. An older build refuses the hello.
+            // With TLS 1.3, a refused certificate shows only in the first read.
             Err(error @ (DialError::Tls { .. } | DialError::Handshake(_)))
                 if !error.is_timeout() => {}
             dialled => return dialled,

@@ -5,25 +5,29 @@
 //! outcome is unknown.
 //!
 //! The commands of all state machines share one connection, so that commands that arrive together need one write. A
-//! command has a connection to itself if it is large, or if the leader only knows [`Format::Single`].
+//! command has a connection to itself if it is large.
 
-mod format;
 mod link;
 #[cfg(test)]
 mod tests;
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::SinkExt;
 use parking_lot::Mutex;
+use tokio::io::AsyncWrite;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::dial::Target;
+use super::frame::{Connection, Framing};
+use super::message::Envelope;
 use crate::base::{ClientCommand, Local, ProposeError};
-pub(crate) use format::Format;
 use link::{Endpoint, Failure, Link, Sharing, Ticket};
 use rkv_net::tasks::Tasks;
+use rkv_wire::Wire;
 
 /// The most commands of one state machine in flight on the shared connection.
 const MAX_SHARING_OF_MACHINE: usize = 256;
@@ -31,8 +35,7 @@ const MAX_SHARING_OF_MACHINE: usize = 256;
 /// The same for all state machines. Three machines can be stuck without delaying a fourth.
 pub(crate) const MAX_SHARING: usize = 4 * MAX_SHARING_OF_MACHINE;
 
-/// The most commands of one state machine in flight on connections of their own. This is half the
-/// number of connections that a node built from commit bfa9e47 accepts from a member.
+/// The most commands of one state machine in flight on connections of their own.
 const MAX_CONNECTIONS_OF_MACHINE: usize = 64;
 
 /// The same for all state machines.
@@ -53,6 +56,16 @@ pub(crate) type Outcome = Result<Bytes, ProposeError>;
 /// The leader's answer to a [`ClientCommand`].
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ForwardedOutcome(pub(crate) Outcome);
+
+/// Adds a command or an outcome to the write buffer, whose size the caller has to limit. If the message is too long, nothing is
+/// added and the connection remains usable.
+pub(crate) fn write_with_id<S: AsyncWrite + Unpin>(
+    connection: &mut Connection<S>,
+    id: u64,
+    message: impl Wire,
+) -> io::Result<()> {
+    connection.start_send_unpin(Envelope { id, message }.to_frame())
+}
 
 /// Why a command was not sent to the leader.
 #[derive(Debug, thiserror::Error)]
@@ -202,9 +215,10 @@ impl Forwarder {
         replaced: impl Future<Output = ()>,
     ) -> Result<Outcome, Failure> {
         let bytes = command.bytes.len().min(MAX_BYTES_IN_FLIGHT);
-        let (sharing, limit) = match bytes <= MAX_SHARING_BYTES && route.endpoint.can_share() {
-            true => (Sharing::Shared, MAX_SHARING_OF_MACHINE),
-            false => (Sharing::Exclusive, MAX_CONNECTIONS_OF_MACHINE),
+        let (sharing, limit) = if bytes <= MAX_SHARING_BYTES {
+            (Sharing::Shared, MAX_SHARING_OF_MACHINE)
+        } else {
+            (Sharing::Exclusive, MAX_CONNECTIONS_OF_MACHINE)
         };
         let permits = async {
             let of_machine = self.limits.acquire(sharing).await?;

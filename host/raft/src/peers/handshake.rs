@@ -86,6 +86,15 @@ impl Support {
         self.oldest_protocol <= other.newest_protocol
             && other.oldest_protocol <= self.newest_protocol
     }
+
+    /// Refuses a build from before the previous release, which may speak the same protocol.
+    fn expect_recent(&self) -> Result<(), Refusal> {
+        let needed = versions::OLDEST_LOG;
+        if self.newest_log < needed {
+            return Err(Refusal::OldBuild { needed });
+        }
+        Ok(())
+    }
 }
 
 /// The dialling side's greeting.
@@ -191,6 +200,7 @@ where
         Ok(Err(source)) => Err(io(source)),
         Ok(Ok(Answer(Err(refusal)))) => Err(refused(refusal)),
         Ok(Ok(Answer(Ok(welcome)))) => {
+            welcome.support.expect_recent().map_err(refused)?;
             connection.codec_mut().set_max_bytes(lane.max_frame_bytes());
             Ok(welcome)
         }
@@ -237,13 +247,15 @@ where
     let exchange = async {
         let hello: Hello = decode_greeting(frame)?;
         let own = Support::own();
-        let decision = if own.overlaps(&hello.support) {
-            decide(&hello).await.map(|welcome| (hello, welcome))
-        } else {
+        let decision = if !own.overlaps(&hello.support) {
             Err(Refusal::Protocol {
                 accepting: own.protocols(),
                 dialling: hello.support.protocols(),
             })
+        } else if let Err(refusal) = hello.support.expect_recent() {
+            Err(refusal)
+        } else {
+            decide(&hello).await.map(|welcome| (hello, welcome))
         };
         let (outcome, answer) = match decision {
             Ok((hello, welcome)) => (Ok(hello), Ok(welcome)),
@@ -377,6 +389,35 @@ mod tests {
         assert_eq!(received.unwrap(), Err(refusal.clone()));
         let error = greeted.unwrap_err().to_string();
         assert!(error.contains(&refusal.to_string()), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_build_from_before_the_previous_release_is_refused_in_both_directions() {
+        let needed = versions::OLDEST_LOG;
+        let old = Support {
+            newest_log: needed - 1,
+            ..Support::own()
+        };
+        for (dialling, accepting) in [(old, Support::own()), (Support::own(), old)] {
+            let (mut dialler, mut acceptor) = pair();
+            let hello = Hello {
+                support: dialling,
+                ..hello()
+            };
+            let welcome = Welcome {
+                support: accepting,
+                id: 2,
+                node: NodeInfo::default(),
+            };
+            let (greeted, _) = tokio::join!(
+                greet(&mut dialler, hello, "peer"),
+                receive(&mut acceptor, async |_: &Hello| Ok(welcome))
+            );
+            let Err(HandshakeError::Refused { refusal, .. }) = greeted else {
+                panic!("{greeted:?}")
+            };
+            assert_eq!(refusal, Refusal::OldBuild { needed });
+        }
     }
 
     #[tokio::test]

@@ -1,7 +1,6 @@
 //! Requests of nodes with a name, which may have neither an id nor a cluster yet.
 //!
-//! An inquiry takes the place of the handshake on a Raft address: one frame of JSON in each direction. An older build closes
-//! the connection.
+//! An inquiry takes the place of the handshake on a Raft address: one frame of JSON in each direction.
 
 use std::io;
 use std::time::Duration;

@@ -38,8 +38,7 @@ pub(crate) enum ControlRequest {
     PreVote(VoteRequest<TypeConfig>),
     Heartbeat(AppendEntriesRequest<TypeConfig>),
     TransferLeader(TransferLeaderRequest<TypeConfig>),
-    /// Asks a leader for a read index (Raft thesis §6.4), with the sender's newest vote, which saves the leader a vote check. An
-    /// older build neither sends nor reads the vote.
+    /// Asks a leader for a read index (Raft thesis §6.4), with the sender's newest vote, which saves the leader a vote check.
     ReadIndex(Option<Vote>),
     /// Asks for the node's status.
     Status,
@@ -168,7 +167,7 @@ pub(crate) struct SnapshotOffer {
     pub(crate) vote: Vote,
     pub(crate) id: SnapshotId,
     pub(crate) purpose: Purpose,
-    /// See [`History`](super::History). Older builds send none.
+    /// See [`History`](super::History).
     pub(crate) term_changes: Vec<LogId>,
 }
 

@@ -95,8 +95,8 @@ pub(crate) struct Reach {
     pub(crate) cause: Cause,
     /// The last error, with addresses.
     pub(crate) error: Option<String>,
-    /// `None` until the first answer, and for an older build.
-    pub(crate) vitals: Option<Vitals>,
+    /// Zero until the first answer.
+    pub(crate) vitals: Vitals,
 }
 
 /// The state of the probes of one peer.
@@ -111,7 +111,7 @@ struct State {
     is_suspected: bool,
     /// Whether a real request has failed or been slow since the last successful full probe.
     has_suffered: bool,
-    vitals: Option<Vitals>,
+    vitals: Vitals,
 }
 
 /// The probes of one kind since the last answer.
@@ -223,17 +223,17 @@ impl ControlLane {
             false => self.call(ControlRequest::Probe { padding }, deadline).await,
         };
         let state = &mut *self.probes.0.lock();
-        state.vitals = match answer {
-            Ok(ControlResponse::Vitals { vitals, .. }) => Some(vitals),
-            // An older build answers that it does not know the request.
-            Ok(_) | Err(CallError::Failed { .. }) => None,
+        match answer {
+            Ok(ControlResponse::Vitals { vitals, .. }) => state.vitals = vitals,
+            // A peer that refuses the request is reachable.
+            Ok(_) | Err(CallError::Failed { .. }) => {}
             Err(error) => {
                 self.count_failure(&error);
                 state.attempts(is_full).failure =
                     Some((Cause::of(&error, is_full), error.to_string()));
                 return;
             }
-        };
+        }
         state.note_answer(is_full);
     }
 }

@@ -10,8 +10,11 @@ use rkv_types::MachineName;
 
 use crate::base::{ClientCommand, ProposeError};
 use crate::consensus::Consensus;
-use crate::peers::forward::{Format, ForwardedOutcome, MAX_SHARING, MAX_SHARING_BYTES, Outcome};
-use crate::peers::frame::{Connection, WRITE_BATCH_BYTES, flush_or_read, invalid_data};
+use crate::peers::forward::{
+    ForwardedOutcome, MAX_SHARING, MAX_SHARING_BYTES, Outcome, write_with_id,
+};
+use crate::peers::frame::{Connection, WRITE_BATCH_BYTES, decode_message, flush_or_read};
+use crate::peers::message::Envelope;
 
 /// The most commands of one connection that run at once. This is twice the follower's limit, because the
 /// follower gives a command up a moment before the leader does.
@@ -23,13 +26,12 @@ const MAX_RUNNING_BYTES: usize = MAX_RUNNING * MAX_SHARING_BYTES;
 /// Proposes the commands of a connection and answers with their outcomes.
 pub(super) async fn serve_forwards<S>(
     connection: Connection<S>,
-    format: Format,
     consensus: &Consensus,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    run_commands(connection, format, |command| propose(command, consensus)).await
+    run_commands(connection, |command| propose(command, consensus)).await
 }
 
 async fn propose(command: ClientCommand, consensus: &Consensus) -> Outcome {
@@ -53,7 +55,6 @@ async fn propose(command: ClientCommand, consensus: &Consensus) -> Outcome {
 /// Runs the commands concurrently, until the connection fails or the follower closes it.
 async fn run_commands<S, F>(
     mut connection: Connection<S>,
-    format: Format,
     start: impl Fn(ClientCommand) -> F,
 ) -> io::Result<()>
 where
@@ -70,24 +71,21 @@ where
             frame = flush_or_read(&mut connection, may_read) => {
                 let Some(frame) = frame? else { continue };
                 let bytes = frame.len();
-                let request = format.read::<ClientCommand>(frame)?;
+                let request: Envelope<ClientCommand> = decode_message(frame)?;
                 let id = request.id;
-                if format == Format::Single && !running.is_empty() {
-                    return Err(invalid_data("a command before the previous outcome".to_owned()));
-                }
                 if running.len() < MAX_RUNNING && running_bytes + bytes <= MAX_RUNNING_BYTES {
                     running_bytes += bytes;
                     running.push(start(request.message).map(move |outcome| (id, bytes, outcome)));
                 } else {
                     let refusal = ProposeError::Overloaded { limit: MAX_RUNNING };
-                    answer(&mut connection, format, id, Err(refusal))?;
+                    answer(&mut connection, id, Err(refusal))?;
                 }
             }
             mut ready = running.next(), if !running.is_empty() => {
                 // The outcomes that are ready together share the next flush.
                 while let Some((id, bytes, outcome)) = ready {
                     running_bytes -= bytes;
-                    answer(&mut connection, format, id, outcome)?;
+                    answer(&mut connection, id, outcome)?;
                     ready = running.next().now_or_never().flatten();
                 }
             }
@@ -98,14 +96,13 @@ where
 /// Adds an outcome to the write buffer. A response that is too long for a frame fails only its own command.
 fn answer<S: AsyncWrite + Unpin>(
     connection: &mut Connection<S>,
-    format: Format,
     id: u64,
     outcome: Outcome,
 ) -> io::Result<()> {
-    let written = format.write(connection, id, ForwardedOutcome(outcome));
+    let written = write_with_id(connection, id, ForwardedOutcome(outcome));
     written.or_else(|error| {
         let unknown = ProposeError::Unknown(error.to_string());
-        format.write(connection, id, ForwardedOutcome(Err(unknown)))
+        write_with_id(connection, id, ForwardedOutcome(Err(unknown)))
     })
 }
 
@@ -126,7 +123,7 @@ mod tests {
     }
 
     /// Sends the commands together, with their positions as ids, and returns the first `count` answers.
-    async fn exchange(format: Format, texts: &[&'static str], count: usize) -> Vec<(u64, Outcome)> {
+    async fn exchange(texts: &[&'static str], count: usize) -> Vec<(u64, Outcome)> {
         let (follower, leader) = tokio::io::duplex(1 << 20);
         let mut follower = frame::connection(follower);
         for (id, text) in (0..).zip(texts) {
@@ -134,20 +131,20 @@ mod tests {
                 bytes: Bytes::from_static(text.as_bytes()),
                 ..ClientCommand::default()
             };
-            format.write(&mut follower, id, command).unwrap();
+            write_with_id(&mut follower, id, command).unwrap();
         }
         SinkExt::<Bytes>::flush(&mut follower).await.unwrap();
         let answers = follower.take(count).map(|frame| {
-            let answer = format.read::<ForwardedOutcome>(frame.unwrap()).unwrap();
+            let answer: Envelope<ForwardedOutcome> = decode_message(frame.unwrap()).unwrap();
             (answer.id, answer.message.0)
         });
-        let served = run_commands(frame::connection(leader), format, execute);
+        let served = run_commands(frame::connection(leader), execute);
         tokio::join!(answers.collect::<Vec<_>>(), served).0
     }
 
     #[tokio::test]
     async fn a_stuck_command_or_a_long_response_does_not_affect_other_commands() {
-        let mut answers = exchange(Format::Multiplexed, &["stuck", "long", "a"], 2).await;
+        let mut answers = exchange(&["stuck", "long", "a"], 2).await;
         answers.sort_by_key(|(id, _)| *id);
         assert!(matches!(answers[0], (1, Err(ProposeError::Unknown(_)))));
         assert_eq!(answers[1], (2, Ok(Bytes::from_static(b"a"))));
@@ -155,16 +152,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_beyond_the_limit_is_refused() {
-        let answers = exchange(Format::Multiplexed, &["stuck"; MAX_RUNNING + 1], 1).await;
+        let answers = exchange(&["stuck"; MAX_RUNNING + 1], 1).await;
         let refusal = ProposeError::Overloaded { limit: MAX_RUNNING };
         assert_eq!(answers, [(MAX_RUNNING as u64, Err(refusal))]);
-    }
-
-    #[tokio::test]
-    async fn an_old_follower_is_served_one_command_at_a_time() {
-        let answers = exchange(Format::Single, &["a"], 1).await;
-        assert_eq!(answers, [(0, Ok(Bytes::from_static(b"a")))]);
-        let answers = exchange(Format::Single, &["stuck", "a"], 1).await;
-        assert!(answers.is_empty());
     }
 }

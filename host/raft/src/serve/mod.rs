@@ -19,7 +19,6 @@ use tokio::time::timeout;
 
 use crate::consensus::Consensus;
 use crate::peers::dial::tune;
-use crate::peers::forward::Format;
 use crate::peers::frame;
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, answer_hello, first_frame};
 use crate::peers::inquiry;
@@ -192,9 +191,7 @@ impl PeerServer {
             Lane::Snapshot => {
                 unless_set_back(consensus, snapshots::receive(&mut connection, consensus)).await
             }
-            Lane::Forward => {
-                serve_forwards(connection, Format::with_peer(&hello.support), consensus).await
-            }
+            Lane::Forward => serve_forwards(connection, consensus).await,
             Lane::Http => {
                 // Sending fails only if the HTTP server is gone, which means that this node is
                 // shutting down.

@@ -100,8 +100,17 @@ impl Status {
     fn measure_files(&self) -> NodeStatus {
         let cluster = self.node.cluster();
         let others = cluster.machines.iter().filter(|(name, _)| !name.is_main());
+        let mut fsm = MachineStatus::of(self.main());
+        // A leader of the previous release invites any node, but promotes none whose machine is quarantined.
+        if cluster.log_version < versions::OLDEST_LOG && self.main().active().is_some() {
+            fsm.quarantine.get_or_insert(format!(
+                "the node has reached only log version {}, which its rkvd does not run. If that is the version of the \
+                 cluster, run `rkv upgrade finish`",
+                cluster.log_version
+            ));
+        }
         NodeStatus {
-            fsm: MachineStatus::of(self.main()),
+            fsm,
             machines: others
                 .map(|(name, handle)| (name.clone(), MachineStatus::of(handle)))
                 .collect(),

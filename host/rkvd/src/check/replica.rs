@@ -123,7 +123,7 @@ impl<'a> Replica<'a> {
             self.check_fuel()?;
             let run = self.entries[self.applied..end].iter();
             let run: Vec<_> = run.map(|entry| entry.to_apply()).collect();
-            let outcomes = self.state.apply(&run, Rules::Headroom);
+            let outcomes = self.state.apply(&run, Rules::NEWEST);
             for outcome in outcomes.map_err(|error| self.finding("applying entries", error))? {
                 self.record(self.applied, Answer::of(&outcome))?;
                 self.applied += 1;

@@ -186,7 +186,7 @@ fn compare(
     {
         let now = baseline.entries.last().map(|it| it.context);
         let state = Box::new(replica.into_state());
-        let sandbox = Sandbox::new(state, Rules::Headroom, now.unwrap_or_default());
+        let sandbox = Sandbox::new(state, Rules::NEWEST, now.unwrap_or_default());
         verdict = verdict.max(last_calls::check(sandbox, entries, out)?);
     }
     Ok(verdict)

@@ -14,7 +14,7 @@ pub(super) fn check(setup: &Setup, now: Context, out: &mut impl Write) -> io::Re
     let trial = StoreTrial {
         new: setup,
         active: None,
-        position: (Rules::Bounded, now),
+        position: (Rules::NEWEST, now),
         caller: None,
     };
     let mut parts = trial.run(None).parts;

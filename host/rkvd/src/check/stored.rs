@@ -84,7 +84,7 @@ impl<'a> Check<'a> {
         Stored::open(
             self.setup.clone(),
             saved,
-            Opening::Activation(Rules::Bounded, now),
+            Opening::Activation(Rules::NEWEST, now),
         )
     }
 
@@ -113,7 +113,7 @@ impl<'a> Check<'a> {
             } else if state.usage().fuel_burnt > FUEL_OF_ENTRIES * LIMITS.fuel_per_entry {
                 break;
             }
-            let outcomes = state.apply(&[entry.to_apply()], Rules::Bounded);
+            let outcomes = state.apply(&[entry.to_apply()], Rules::NEWEST);
             answers.extend(outcomes.map_err(&failed)?.iter().map(Answer::of));
             let (number, found) = (entry.context.index, &answers[position]);
             if state.map().stats().paused_ms.is_some() {
@@ -263,7 +263,7 @@ pub(super) fn check(
     let moves = check.moves(&mut baseline.state);
     let adopts = baseline.state.switch(
         check.setup.clone(),
-        (Rules::Bounded, check.last()),
+        (Rules::NEWEST, check.last()),
         Switch::default(),
     );
     let steps = [
@@ -281,7 +281,7 @@ pub(super) fn check(
         }
     }
     if schema.is_none() && !speaks_kv(module.description()) {
-        let sandbox = Sandbox::new(Box::new(baseline.state), Rules::Bounded, check.last());
+        let sandbox = Sandbox::new(Box::new(baseline.state), Rules::NEWEST, check.last());
         verdict = verdict.max(last_calls::check(sandbox, entries, out)?);
     }
     Ok(verdict)

@@ -12,8 +12,8 @@ use super::etcd_flags::{self, EtcdFlagError, Request};
 use super::{Flags, Settings, spelling};
 use crate::probe::Probe;
 use crate::recovery::{
-    DumpOptions, ExportOptions, RecoverOptions, ResetRootOptions, RestoreOptions, SkipOptions,
-    VerifyOptions, past,
+    DumpOptions, ExportOptions, MigrateOptions, RecoverOptions, ResetRootOptions, RestoreOptions,
+    SkipOptions, VerifyOptions, past,
 };
 use crate::{check, telemetry};
 
@@ -97,6 +97,15 @@ pub enum Tool {
     ///
     /// Exits with 0 if the node was recovered. Otherwise exits with 2, and nothing was changed.
     Recover(RecoverOptions),
+    /// Create a new cluster from the data directories of a stopped cluster of any earlier release
+    ///
+    /// Needs the directories of a majority of the voters, and does not change them. Continues the most up-to-date log, so no
+    /// acknowledged write is lost. The new cluster has one node, a new cluster id and the newest log version. Start that node
+    /// with the same --data-dir, and with the same --id or a --name; other nodes join with new directories. If the command is
+    /// interrupted, run it again.
+    ///
+    /// Exits with 0 if the cluster was created, otherwise with 2.
+    Migrate(MigrateOptions),
     /// Skip a log entry that crashes every node
     ///
     /// The cluster skips such a command by itself if no client was told that it succeeded. If it

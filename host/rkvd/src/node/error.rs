@@ -7,6 +7,7 @@ use rkv_machine::Mismatch;
 use rkv_net::tls::TlsError;
 use rkv_storage::StorageError;
 use rkv_types::config::ConfigError;
+use rkv_wire::versions::{OLDEST_LOG, PREVIOUS_RELEASE};
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +25,19 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The cluster has a log version that this release does not run.
+    #[error(
+        "the data directory {dir} has log version {found}, and this rkvd runs only versions from {OLDEST_LOG} on; nothing was \
+         changed. Either run all nodes with rkvd {PREVIOUS_RELEASE}, and run `rkv upgrade finish` before you start this rkvd. \
+         Or stop all nodes, and run `rkvd migrate DIR... --data-dir NEW` with the data directories of a majority \
+         (docs/operating/upgrades.md)"
+    )]
+    OldData {
+        /// The directory.
+        dir: String,
+        /// Its log version.
+        found: u32,
+    },
     /// The data directory belongs to another node.
     #[error("cannot use the data directory {dir}: {source}")]
     Identity {

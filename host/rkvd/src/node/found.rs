@@ -123,14 +123,8 @@ async fn try_activate(
     if consensus.main.handle.active().is_some() {
         return Ok(false);
     }
-    // Tests use this failpoint to found clusters as older builds did.
-    if !failpoint::is_armed("founded-by-old-rules") {
-        let raised = consensus
-            .node
-            .raise_log_version(versions::FOUNDING_LOG)
-            .await;
-        raised.map_err(ModuleCallError::from)?;
-    }
+    let raised = consensus.node.raise_log_version(versions::FOUNDING_LOG);
+    raised.await.map_err(ModuleCallError::from)?;
     if let Some(founder) = founder {
         // First, so that nobody can use the store before it has users.
         founder.found(consensus).await?;

@@ -19,6 +19,7 @@ mod inspect;
 mod join;
 mod lost_files;
 mod names;
+mod old_data;
 mod open;
 mod running;
 mod runtime;

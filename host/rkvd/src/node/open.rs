@@ -30,8 +30,7 @@ pub(super) async fn open(
     secrets: &Secrets,
     data_dir: &DataDir,
 ) -> Result<(Arc<Consensus>, Addresses), StartError> {
-    // Older versions left the permissions of these files to the umask. The folders next to them
-    // have always been private.
+    // These files contain keys, and a copy of a data directory may have wider permissions.
     for file in [data_dir.database(), data_dir.log()] {
         if let Err(error) = fs::set_permissions(&file, Permissions::from_mode(0o600))
             && error.kind() != io::ErrorKind::NotFound
@@ -54,6 +53,7 @@ pub(super) async fn open(
         _ => None,
     };
     let database = existing.map_or_else(|| Database::open_for_node(data_dir), Ok)?;
+    database.mark_current()?;
     let log_file = LogFile::open(data_dir, &database)?;
     let identity = match (&config.initial_cluster, entrance) {
         (None, _) => identity::by_id(config, config.id.unwrap_or_default(), &database)?,

@@ -15,7 +15,7 @@ use super::inspect::Facts;
 use super::join::{Credentials, join};
 use super::open::open;
 use super::serve::{self, serve};
-use super::{Secrets, found, inspect, secure};
+use super::{Secrets, found, inspect, old_data, secure};
 use rkv_raft::Consensus;
 use rkv_server::Settings;
 use rkv_storage::DataDir;
@@ -52,6 +52,7 @@ impl Node {
     ) -> Result<Option<Self>, StartError> {
         let settings = serve::settings(&config)?;
         let secrets = Secrets::read(&config)?;
+        old_data::refuse(&config.data_dir)?;
         let data_dir = DataDir::open(&config.data_dir)?;
         let facts = inspect::directory(&config, &data_dir)?;
         decide(&facts)?;

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::NoMajority;
 use rkv_machine::{BackupError, Mismatch};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, NodeId};
@@ -157,6 +158,21 @@ pub enum RecoveryError {
          but then log indexes, event ids and fencing tokens may be used a second time"
     )]
     State(String),
+    /// A data directory cannot take part in a migration.
+    #[error(
+        "cannot use {}: {reason}; no old directory was changed. If the other directories are a majority of the voters, repeat \
+         the command without this one",
+        dir.display()
+    )]
+    Source {
+        /// The directory.
+        dir: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+    /// The data directories of a migration may lack acknowledged writes.
+    #[error(transparent)]
+    Majority(#[from] NoMajority),
     /// The node has a new cluster id, but the new log is not complete.
     #[error("the recovery is not finished: {0}; fix the cause and run the same command again")]
     Unfinished(io::Error),

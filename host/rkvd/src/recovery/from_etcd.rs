@@ -57,7 +57,7 @@ pub(super) fn restore(
     let cluster = NewCluster::begin(data_dir, id, size)?;
     let (snapshot, counts, quota_bytes) = import(&checked, cluster.node(), &cluster.restoration)?;
     report(&checked, counts, quota_bytes, out)?;
-    cluster.finish(&snapshot, rkv_wire::versions::FOUNDING_LOG, out)
+    cluster.finish(&snapshot, out)
 }
 
 /// Fails if etcd has changed keys or users after the file `snapshot` was taken: in `data_dir`, or in the data directory whose

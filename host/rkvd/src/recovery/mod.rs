@@ -1,4 +1,4 @@
-//! Tools for the data directory of a node that does not run: `rkvd restore`, `recover`, `skip`,
+//! Tools for the data directory of a node that does not run: `rkvd restore`, `recover`, `migrate`, `skip`,
 //! `reset-root`, `verify`, `dump` and `export`. [`past`] has the tools with which `rkv` reads backups and archives.
 //!
 //! They print what they find and do. They use neither the network nor a running node.
@@ -9,6 +9,8 @@ mod error;
 mod export;
 mod first_index;
 mod from_etcd;
+mod majority;
+mod migrate;
 mod new_cluster;
 mod owner;
 pub mod past;
@@ -24,6 +26,8 @@ mod verify;
 pub use dump::{DumpOptions, dump};
 pub use error::RecoveryError;
 pub use export::{ExportOptions, export};
+pub use majority::NoMajority;
+pub use migrate::{MigrateOptions, migrate};
 pub use owner::for_owner;
 pub use recover::{RecoverOptions, recover};
 pub use reset_root::{ResetRootOptions, reset_root};

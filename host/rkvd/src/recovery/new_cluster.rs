@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, absolute};
 
 use rkv_map::{Folder, Operation, OsFolder};
-use rkv_storage::{DataDir, Database, Restoration, SnapshotFile};
+use rkv_storage::{Restoration, SnapshotFile};
 use rkv_types::{NodeId, NodeInfo, config, failpoint};
 
 use super::error::RecoveryError;
@@ -42,14 +42,10 @@ impl NewCluster {
     pub(super) fn finish(
         self,
         snapshot: &SnapshotFile,
-        log_version: u32,
         out: &mut impl Write,
     ) -> Result<(), RecoveryError> {
         let identity = self.restoration.identity().clone();
-        let path = self.restoration.dir().path().to_owned();
         self.restoration.finish(snapshot)?;
-        let dir = DataDir::open(path)?;
-        Database::open(dir.database())?.shut_out_older_builds(log_version)?;
         if let Some(cluster) = identity.cluster {
             let text = format!("{}, alone in the new cluster {cluster}", identity.node_id);
             line(out, "node", text)?;

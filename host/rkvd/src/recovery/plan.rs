@@ -12,14 +12,17 @@ use super::report::line;
 use crate::progress::Progress;
 use rkv_machine::{Backup, Mismatch, NodeFiles};
 use rkv_storage::{Inspection, LogSummary, NewCluster, SnapshotFile, StorageError};
-use rkv_types::{InstanceId, LogIndex, NodeId, NodeInfo};
+use rkv_types::{ClusterId, InstanceId, LogIndex, NodeId, NodeInfo};
 use rkv_wire::{Entry, LogId, StoredMembership, Vote};
 
 /// What is needed to make a node the only member of a cluster.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) id: NodeId,
-    cluster: String,
+    pub(super) cluster: ClusterId,
+    pub(super) instance: InstanceId,
+    /// The newest membership that the node knows of.
+    pub(super) membership: StoredMembership,
     info: NodeInfo,
     is_voter: bool,
     members: Vec<NodeId>,
@@ -86,10 +89,12 @@ impl Plan {
         };
         Ok(Self {
             id,
-            cluster: cluster.to_string(),
+            cluster,
+            instance: identity.instance,
             info,
             ahead,
             is_voter: membership.voter_ids().any(|voter| voter == id),
+            membership: membership.clone(),
             members,
             log,
             covered,
@@ -102,6 +107,11 @@ impl Plan {
         let is_complete =
             self.log.last >= self.covered && self.ahead.is_none() && !self.log.has_lost_commit;
         self.is_voter && self.members == [self.id] && is_complete
+    }
+
+    /// The last entry that the node has, in its log or in a snapshot.
+    pub(super) fn last(&self) -> Option<LogId> {
+        self.log.last.max(self.covered)
     }
 
     /// Whether a map has entries that neither the log nor a snapshot has.
@@ -137,7 +147,7 @@ impl Plan {
     /// The vote and the first entry of the new cluster. The entry's index is above any that the old
     /// cluster can have used.
     pub(super) fn founding(&self, now_ms: u64) -> (Vote, Entry) {
-        let last = self.log.last.max(self.covered).max(self.ahead);
+        let last = self.last().max(self.ahead);
         let last = last.map_or(0, |last| last.index);
         self.alone_at(first_index_after(last, self.written_ms, now_ms))
     }
@@ -150,7 +160,7 @@ impl Plan {
         let ahead = self
             .covered
             .filter(|covered| self.log.last < Some(*covered));
-        let (vote, entry) = self.alone_at(self.log.last.max(self.covered).next_index());
+        let (vote, entry) = self.alone_at(self.last().next_index());
         NewCluster {
             vote,
             purge: ahead,
@@ -170,7 +180,7 @@ impl Plan {
             "node",
             format_args!("{id}, {role} in cluster {cluster} with members {members:?}"),
         )?;
-        let last = self.log.last.max(self.covered);
+        let last = self.last();
         let committed = self.log.committed.max(self.covered);
         let index =
             |id: Option<LogId>| id.map_or_else(|| "none".to_owned(), |id| id.index.to_string());

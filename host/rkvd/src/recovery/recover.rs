@@ -95,7 +95,7 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
 fn found(dir: &DataDir, plan: &Plan) -> Result<(ClusterId, LogIndex), RecoveryError> {
     // State machines block their threads, which a single-threaded runtime does not allow.
     crate::node::runtime()?.block_on(async {
-        let replica = Replica::open(dir).await?;
+        let replica = Replica::open(dir, dir.cache()).await?;
         if let Some(ahead) = plan.ahead.filter(|_| plan.has_gap()) {
             replica.skip_to(ahead).await?;
         }

@@ -1,5 +1,7 @@
 //! Computes the state of a node that does not run.
 
+use std::path::PathBuf;
+
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
@@ -8,10 +10,13 @@ use super::error::RecoveryError;
 use crate::node::stores;
 use rkv_machine::{Backup, Machines, Pace, Purpose};
 use rkv_map::Flushing;
-use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore, SnapshotStore, StorageError};
+use rkv_storage::{
+    DataDir, Database, LogFile, LogLimits, LogStore, SnapshotStore, StorageError, random_secret,
+};
 use rkv_types::failpoint;
 use rkv_types::{ClusterId, LogIndex};
 use rkv_wasm::Engine;
+use rkv_wire::versions::OLDEST_LOG;
 use rkv_wire::{Entry, LogId, Vote};
 
 /// The state machines of a data directory, with all entries of the log applied.
@@ -23,18 +28,18 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    /// Restores the newest valid snapshot and applies all entries after it. Can be repeated.
+    /// Restores the newest valid snapshot and applies all entries after it. Can be repeated. `cache` is the folder for native code.
     ///
     /// # Errors
     /// [`RecoveryError::State`] if the state cannot be computed on this machine.
-    pub(super) async fn open(dir: &DataDir) -> Result<Self, RecoveryError> {
+    pub(super) async fn open(dir: &DataDir, cache: PathBuf) -> Result<Self, RecoveryError> {
         dir.create_folders()?;
         let database = Database::open(dir.database())?;
         let log = LogStore::open(
             LogFile::open(dir, &database)?.salvaging(),
             LogLimits::DEFAULT,
         )?;
-        let engine = Engine::new(Some(dir.cache()))?;
+        let engine = Engine::new(Some(cache))?;
         let stores = stores(dir, engine, &database, &log, Flushing::OnlyNew)?;
         let snapshots = stores.snapshots.clone();
         let replica = Self {
@@ -94,6 +99,12 @@ impl Replica {
         }
     }
 
+    /// Writes the whole state into a file without a name.
+    pub(super) async fn backup(&self) -> Result<Backup, RecoveryError> {
+        let copy = self.machines.write_snapshot(Purpose::Copy(None)).await;
+        Backup::verify(copy.map_err(RecoveryError::state)?, drop).map_err(RecoveryError::state)
+    }
+
     /// Makes the node the only member of a new cluster. `founding` has the new membership, and an
     /// index that can be far above the last entry: a snapshot covers it, and the new log begins
     /// after that.
@@ -104,13 +115,15 @@ impl Replica {
         founding: Entry,
         vote: &Vote,
     ) -> Result<(ClusterId, LogId), RecoveryError> {
-        let copy = self.machines.write_snapshot(Purpose::Copy(None)).await;
-        let copy = Backup::verify(copy.map_err(RecoveryError::state)?, drop);
-        let copy = copy.map_err(RecoveryError::state)?;
+        let mut copy = self.backup().await?;
+        if copy.cluster().log_version < OLDEST_LOG {
+            copy.raise_log_version(random_secret()?);
+        }
         // The cluster id changes first, as in `rkv_storage::force_new_cluster`. If the process stops in between,
         // the node has the new id and the old members, which refuse it, so it cannot get a
         // majority.
         let cluster = self.database.renew_cluster_id()?;
+        self.database.mark_current()?;
         failpoint::crash_at("recover-before-log");
         let covered = founding.log_id;
         let written = self.write_snapshot(&copy, founding, vote).await;

@@ -1,7 +1,7 @@
 //! `rkvd restore`: creates a new cluster from a backup.
 
-use std::io::Write;
-use std::path::PathBuf;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::any_backup::AnyBackup;
@@ -13,7 +13,7 @@ use super::{Outcome, from_etcd};
 use crate::etcd_folder;
 use crate::progress::Progress;
 use rkv_machine::Backup;
-use rkv_storage::{Restoration, SnapshotFile};
+use rkv_storage::{Restoration, SnapshotFile, random_secret};
 use rkv_types::clock::now_ms;
 use rkv_types::{NodeId, failpoint};
 use rkv_wasm::Engine;
@@ -41,15 +41,16 @@ pub struct RestoreOptions {
 /// If the backup is damaged, or the directory cannot be used.
 pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_file(options, out))?;
-    let (id, dir) = (options.id, options.data_dir.display());
-    line(
-        out,
-        "next",
-        format_args!(
-            "rkvd --id {id} --data-dir {dir}, with its other flags (or --name instead of --id)"
-        ),
-    )?;
-    Ok(Outcome::Good)
+    Ok(print_next_step(&options.data_dir, options.id, out)?)
+}
+
+/// Tells how to start the node of a new cluster.
+pub(super) fn print_next_step(dir: &Path, id: NodeId, out: &mut impl Write) -> io::Result<Outcome> {
+    let dir = dir.display();
+    let next = format!(
+        "rkvd --id {id} --data-dir {dir}, with its other flags (or --name instead of --id)"
+    );
+    line(out, "next", next).map(|()| Outcome::Good)
 }
 
 fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), RecoveryError> {
@@ -84,10 +85,21 @@ fn from_backup(
     let backup = Backup::verify(file, |bytes| progress.advance(bytes));
     let backup = backup.map_err(RecoveryError::Backup)?;
     backup.expect_whole().map_err(RecoveryError::Backup)?;
-    progress.suspend(|| describe(&backup, out))?;
-
-    let fingerprint = Engine::new(None)?.fingerprint();
+    progress.suspend(|| describe_origin(&backup, out))?;
     let cluster = NewCluster::begin(&options.data_dir, options.id, backup.file().size())?;
+    create(cluster, backup, progress, out)
+}
+
+/// Gives `cluster` the state of `backup`, at the newest log version. Adds the size of the backup to `progress`.
+pub(super) fn create(
+    cluster: NewCluster,
+    mut backup: Backup,
+    progress: Progress,
+    out: &mut impl Write,
+) -> Result<(), RecoveryError> {
+    progress.suspend(|| describe_state(&backup, out))?;
+    backup.raise_log_version(random_secret()?);
+    let fingerprint = Engine::new(None)?.fingerprint();
     let last = last_covered(&backup);
     let snapshot = backup.found(
         cluster.restoration.snapshots(),
@@ -97,7 +109,7 @@ fn from_backup(
         |bytes| progress.advance(bytes),
     )?;
     drop(progress);
-    cluster.finish(&snapshot, backup.cluster().log_version, out)?;
+    cluster.finish(&snapshot, out)?;
     let text = format!(
         "continues after entry {}, far above what the old cluster can have written since",
         last.index
@@ -117,7 +129,7 @@ fn last_covered(backup: &Backup) -> LogId {
     LogId::new_term_index(**covered.committed_leader_id(), index)
 }
 
-fn describe(backup: &Backup, out: &mut impl Write) -> std::io::Result<()> {
+fn describe_origin(backup: &Backup, out: &mut impl Write) -> io::Result<()> {
     let provenance = match backup.provenance() {
         Some(from) => {
             let time = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(from.time_ms));
@@ -128,7 +140,10 @@ fn describe(backup: &Backup, out: &mut impl Write) -> std::io::Result<()> {
         }
         None => "a snapshot from a data directory, of an unknown cluster".to_owned(),
     };
-    line(out, "backup", provenance)?;
+    line(out, "backup", provenance)
+}
+
+fn describe_state(backup: &Backup, out: &mut impl Write) -> io::Result<()> {
     let module = match &backup.main().active {
         None => "no module".to_owned(),
         Some(active) => format!(

@@ -44,7 +44,7 @@ impl Machine {
             maps: None,
             machine: None,
         };
-        let opening = Opening::Activation(Rules::Bounded, at(1));
+        let opening = Opening::Activation(Rules::NEWEST, at(1));
         Self {
             state: rkv_state::open(setup.clone(), None, opening).expect("opens"),
             messages: engine.messages().clone(),
@@ -53,7 +53,7 @@ impl Machine {
     }
 
     fn restart(&mut self) {
-        let saved = self.state.save(Rules::Bounded).expect("a snapshot");
+        let saved = self.state.save(Rules::NEWEST).expect("a snapshot");
         let opened = rkv_state::open(self.setup.clone(), Some(saved), Opening::Resumption);
         self.state = opened.expect("opens");
     }
@@ -67,7 +67,7 @@ impl Machine {
             timer_seed: Some(1_000 + index),
         };
         let run: Vec<Command> = indexes.iter().map(command).collect();
-        let outcomes = self.state.apply(&run, Rules::Bounded).expect("outcomes");
+        let outcomes = self.state.apply(&run, Rules::NEWEST).expect("outcomes");
         outcomes.into_iter().map(|it| text(it.response)).collect()
     }
 
@@ -112,7 +112,7 @@ fn a_snapshot_sees_constants() {
         let mut machine = Machine::start(MEMORY, 1_000_000);
         let mut snapshot = |index| {
             machine.apply(&[index], "print");
-            let saved = machine.state.save(Rules::Bounded).expect("a snapshot");
+            let saved = machine.state.save(Rules::NEWEST).expect("a snapshot");
             String::from_utf8(saved.chunks().flatten().flatten().collect()).unwrap()
         };
         let first = snapshot(2);

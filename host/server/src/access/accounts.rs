@@ -125,9 +125,7 @@ impl Access {
         client: ClientCommand,
     ) -> Result<(), AccessError> {
         let mut user = NewUser::new(name, password);
-        if self.consensus.node.has_lifetimes() {
-            user.generation = new_generation();
-        }
+        user.generation = new_generation();
         self.change(Kind::AddUser(user), client).await
     }
 

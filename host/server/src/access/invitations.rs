@@ -60,7 +60,7 @@ impl Access {
                  is not used up by this attempt"
             )).into());
         }
-        let change = match claimed.filter(|_| self.consensus.node.has_lifetimes()) {
+        let change = match claimed {
             Some(claimed) => Kind::ClaimInvitation(Claim { digest, claimed }),
             None => Kind::EndInvitation(digest),
         };

@@ -66,23 +66,21 @@ impl Logins {
                 self.news.notified().await;
                 continue;
             }
-            if consensus.node.has_lifetimes() {
-                let expires_ms = expiry(self.used_ms.load(Ordering::Relaxed));
-                let proposed = consensus.main.commands.propose(ClientCommand {
-                    change: Some(Box::new(
-                        Kind::Prolong(Prolongation {
-                            digests,
-                            expires_ms,
-                        })
-                        .into(),
-                    )),
-                    auth_revision: consensus.auth().checked_revision(),
-                    is_small: true,
-                    ..ClientCommand::default()
-                });
-                if let Err(error) = proposed.await {
-                    tracing::debug!(%error, "logins are prolonged at their next use");
-                }
+            let expires_ms = expiry(self.used_ms.load(Ordering::Relaxed));
+            let proposed = consensus.main.commands.propose(ClientCommand {
+                change: Some(Box::new(
+                    Kind::Prolong(Prolongation {
+                        digests,
+                        expires_ms,
+                    })
+                    .into(),
+                )),
+                auth_revision: consensus.auth().checked_revision(),
+                is_small: true,
+                ..ClientCommand::default()
+            });
+            if let Err(error) = proposed.await {
+                tracing::debug!(%error, "logins are prolonged at their next use");
             }
             tokio::time::sleep(PAUSE).await;
         }

@@ -30,7 +30,7 @@ pub(super) struct Sealer {
 }
 
 impl Service {
-    /// `None` before log version 12, when an older node could not open a sealed cursor.
+    /// `None` until this node has applied the entry that brings the cluster's secret.
     fn keys_of(&self, machine: &RaftMachine) -> Option<impl Fn() -> Keys> {
         let secret = self.consensus.node.cluster().secret?;
         Some(move || Keys::new(&secret, &machine.handle.name().to_string()))

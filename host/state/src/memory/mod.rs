@@ -344,17 +344,16 @@ impl State for Memory {
 
     fn save(&mut self, rules: Rules) -> Result<Saved, StateError> {
         let setup = self.shared.setup.clone();
-        let saved = match rules {
-            Rules::Legacy => self.with_instance(|instance| {
+        let saved = if rules.has_headroom {
+            let description = setup.module.description().clone();
+            Saved::of(&mut *self.freeze()?, description, setup.scratch)
+        } else {
+            self.with_instance(|instance| {
                 instance.allow(room::limited(&setup.limits, rules));
                 let saved = calls::save(&setup, instance);
                 instance.allow(room::live(&setup.limits));
                 saved
-            })?,
-            Rules::Headroom | Rules::Bounded => {
-                let description = setup.module.description().clone();
-                Saved::of(&mut *self.freeze()?, description, setup.scratch)
-            }
+            })?
         };
         self.recover()?;
         saved

@@ -20,10 +20,7 @@ const REPEAT_FACTOR: u64 = 2;
 /// The module's limits, plus the fuel for writing and reading a state that `rules` allow.
 pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
     Allowance {
-        fuel_per_byte: match rules {
-            Rules::Legacy => 0,
-            Rules::Headroom | Rules::Bounded => FUEL_PER_BYTE,
-        },
+        fuel_per_byte: if rules.has_headroom { FUEL_PER_BYTE } else { 0 },
         ..limits.into()
     }
 }
@@ -31,7 +28,7 @@ pub(super) fn limited(limits: &Limits, rules: Rules) -> Allowance {
 /// The allowance of the instance that applies commands. Its heap must not grow beyond the limit even for a snapshot, or
 /// later commands could use memory that other nodes do not have.
 pub(super) fn live(limits: &Limits) -> Allowance {
-    limited(limits, Rules::Headroom)
+    limited(limits, Rules::NEWEST)
 }
 
 /// The allowance for work that decides no outcome: writing a state, reading it, and replaying commands.
@@ -58,7 +55,7 @@ pub(super) fn last_attempt(
     state_bytes: u64,
 ) -> Allowance {
     let mut allowance = live(limits);
-    if rules != Rules::Legacy && state_bytes <= limits.memory_bytes {
+    if rules.has_headroom && state_bytes <= limits.memory_bytes {
         allowance.memory_bytes = limits.memory_bytes.saturating_add(heap_bytes);
     }
     allowance

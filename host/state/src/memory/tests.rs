@@ -36,7 +36,7 @@ fn with_rows(test: impl FnOnce(&Setup, Memory) + Send) {
         Memory::open(
             setup.clone(),
             None,
-            Opening::Activation(Rules::Headroom, Default::default()),
+            Opening::Activation(Rules::NEWEST, Default::default()),
         )
         .unwrap()
     };
@@ -52,7 +52,7 @@ fn apply(state: &mut Memory, commands: &[&'static str]) -> Vec<Response> {
         timer_seed: None,
     };
     let run: Vec<Command> = commands.iter().map(command).collect();
-    let outcomes = state.apply(&run, Rules::Headroom).unwrap();
+    let outcomes = state.apply(&run, Rules::NEWEST).unwrap();
     outcomes
         .into_iter()
         .map(|outcome| outcome.response)
@@ -88,10 +88,10 @@ fn a_full_state_is_saved_without_growing_beyond_its_limit() {
     with_rows(|setup, mut state| {
         assert!(apply(&mut state, &[NINE_MEGABYTES])[0].is_ok());
         assert_eq!(
-            state.save(Rules::Legacy).unwrap().trap(),
+            state.save(Rules::of(5)).unwrap().trap(),
             Some(TrapKind::OutOfMemory)
         );
-        let saved = state.save(Rules::Headroom).unwrap();
+        let saved = state.save(Rules::NEWEST).unwrap();
         assert!(saved.trap().is_none() && saved.bytes() > 9_000_000);
         assert!(state.usage().memory_bytes <= setup.limits.memory_bytes);
         let mut resumed = Memory::open(setup.clone(), Some(saved), Opening::Resumption).unwrap();

@@ -40,7 +40,7 @@ use crate::{
 // results, so changing them needs a new log version.
 const FLUSH_POINT_COMMANDS: u64 = 32_768;
 const FLUSH_POINT_FUEL: u64 = 2_000_000_000;
-/// The fuel between flush points with [`Rules::Bounded`]. A restart after a crash replays up to three such intervals.
+/// The fuel between flush points with [`Rules::bounds_calls`]. A restart after a crash replays up to three such intervals.
 const BOUNDED_FLUSH_POINT_FUEL: u64 = 300_000_000;
 
 /// The number of consecutive traps of `wake` after which the clock is paused.
@@ -150,7 +150,7 @@ impl Stored {
     }
 
     fn follow(&mut self, rules: Rules) {
-        self.access().map.set_bounded(rules == Rules::Bounded);
+        self.access().map.set_bounded(rules.bounds_calls);
     }
 
     fn check(&self) -> Result<(), StateError> {

@@ -48,7 +48,7 @@ fn at(steady_ms: u64) -> Context {
 }
 
 fn activation(steady_ms: u64) -> Opening {
-    Opening::Activation(Rules::Bounded, at(steady_ms))
+    Opening::Activation(Rules::NEWEST, at(steady_ms))
 }
 
 fn command(steady_ms: u64, text: &str) -> Command {
@@ -62,7 +62,7 @@ fn command(steady_ms: u64, text: &str) -> Command {
 }
 
 fn apply(state: &mut dyn State, steady_ms: u64, text: &str) -> Outcome {
-    let outcomes = state.apply(&[command(steady_ms, text)], Rules::Bounded);
+    let outcomes = state.apply(&[command(steady_ms, text)], Rules::NEWEST);
     outcomes.unwrap().remove(0)
 }
 
@@ -117,8 +117,8 @@ fn the_rules_of_each_command_decide_whether_it_is_stopped_before_its_end() {
         // The command writes until it runs out of fuel, which happens after 100 MB.
         let fill = [command(1, r#"{"add":{"rows":1000,"bytes":1000000}}"#)];
         let mut trap = |rules| trap_of(state.apply(&fill, rules).unwrap().remove(0).response);
-        assert_eq!(trap(Rules::Headroom), Some(TrapKind::OutOfFuel));
-        assert_eq!(trap(Rules::Bounded), Some(TrapKind::OverQuota));
+        assert_eq!(trap(Rules::of(9)), Some(TrapKind::OutOfFuel));
+        assert_eq!(trap(Rules::NEWEST), Some(TrapKind::OverQuota));
         assert_eq!(state.map().stats().live.pairs, 0);
     });
 }
@@ -130,7 +130,7 @@ fn a_map_above_its_quota_can_shrink() {
         let mut small = modules.stored.clone();
         small.limits.quota_bytes = 1_000;
         state
-            .switch(small, (Rules::Bounded, at(2)), Switch::default())
+            .switch(small, (Rules::NEWEST, at(2)), Switch::default())
             .unwrap();
         let added = apply(&mut state, 3, r#"{"add":{"rows":1}}"#).response;
         assert_eq!(trap_of(added), Some(TrapKind::OverQuota));
@@ -179,14 +179,14 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flus
         while expected.len() < commands.len() {
             expected.extend(
                 state
-                    .apply(&commands[expected.len()..], Rules::Bounded)
+                    .apply(&commands[expected.len()..], Rules::NEWEST)
                     .unwrap(),
             );
         }
         let mut other = Stored::open(modules.stored.clone(), None, activation(0)).unwrap();
         let (mut starts, mut fuel) = (0, 0);
         for (command, expected) in commands.iter().zip(&expected) {
-            let outcomes = other.apply(std::slice::from_ref(command), Rules::Bounded);
+            let outcomes = other.apply(std::slice::from_ref(command), Rules::NEWEST);
             assert_eq!(outcomes.unwrap()[0], *expected);
             if other.is_flush_point_due() {
                 (starts, fuel) = (starts + 1, fuel + other.usage().fuel_burnt);
@@ -209,7 +209,7 @@ fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start(
     with_rows(|modules, mut state| {
         let panic = [command(1, r#""panic""#)];
         for _ in 0..19 {
-            state.apply(&panic, Rules::Headroom).unwrap();
+            state.apply(&panic, Rules::of(9)).unwrap();
             assert!(!state.is_flush_point_due());
         }
         apply(&mut state, 2, r#""note""#);
@@ -222,7 +222,7 @@ fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start(
         );
         for mut state in [state, started] {
             for number in 1..=3 {
-                state.apply(&panic, Rules::Bounded).unwrap();
+                state.apply(&panic, Rules::NEWEST).unwrap();
                 assert_eq!(state.is_flush_point_due(), number == 3);
             }
         }
@@ -246,7 +246,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
         state
             .switch(
                 modules.stored.clone(),
-                (Rules::Bounded, at(41)),
+                (Rules::NEWEST, at(41)),
                 Switch::default(),
             )
             .unwrap();
@@ -263,7 +263,7 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pair
                 goes_back,
                 keeps: crate::Keeps::Present,
             };
-            state.switch(modules.stored.clone(), (Rules::Bounded, at(index)), how)
+            state.switch(modules.stored.clone(), (Rules::NEWEST, at(index)), how)
         };
         apply(&mut state, 1, r#"{"add":{"rows":5}}"#);
         let first = state.map().stats().live;
@@ -299,7 +299,7 @@ fn a_state_moves_to_memory_and_back() {
         let take_over = |setup: &Setup, state: &mut dyn State| {
             open(
                 setup.clone(),
-                Some(state.save(Rules::Bounded).unwrap()),
+                Some(state.save(Rules::NEWEST).unwrap()),
                 activation(3),
             )
         };
@@ -331,7 +331,7 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
                 pressure,
                 ..command(3, text)
             };
-            let outcome = state.apply(&[command], Rules::Bounded).unwrap().remove(0);
+            let outcome = state.apply(&[command], Rules::NEWEST).unwrap().remove(0);
             let has_rollback_state = state.map().stats().rollback.is_some();
             (trap_of(outcome.response), has_rollback_state)
         };

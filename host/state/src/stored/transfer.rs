@@ -33,7 +33,7 @@ pub(super) fn restore(
     rules: Rules,
 ) -> Result<Map, StateError> {
     let (mut instance, quota_bytes) = (portable(setup, "new")?, setup.limits.quota_bytes);
-    map.set_bounded(rules == Rules::Bounded);
+    map.set_bounded(rules.bounds_calls);
     map.mark();
     let mut access = Some(Access::new(map, &setup.limits));
     let restore = instance.begin_restore(&mut access, saved.description());
@@ -65,7 +65,7 @@ impl Stored {
         let instance = self.setup.module.instantiate_stored(&self.setup.limits);
         let is_portable = instance.map_err(StateError::halted)?.is_portable();
         is_portable
-            .then(|| for_memory(self.saved(), max_bytes, Rules::Bounded))
+            .then(|| for_memory(self.saved(), max_bytes, Rules::NEWEST))
             .transpose()
     }
 }
@@ -96,7 +96,7 @@ pub fn read_portable(
     mut visit: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<(), StateError> {
     match saved.description().stored {
-        true => read_map(saved, Rules::Bounded, |chunk| Ok(visit(&chunk)?)),
+        true => read_map(saved, Rules::NEWEST, |chunk| Ok(visit(&chunk)?)),
         false => Ok(saved.chunks().try_for_each(|chunk| visit(&chunk?))?),
     }
 }
@@ -111,7 +111,7 @@ fn read_map(
     let (view, setup) = saved.map().ok_or_else(no_map).map_err(StateError::halted)?;
     let mut instance = portable(&setup, "active")?;
     let mut map = Map::from(view);
-    map.set_bounded(rules == Rules::Bounded);
+    map.set_bounded(rules.bounds_calls);
     let mut access = Some(Access::new(map, &setup.limits));
     let failed = |halt| match halt {
         Halt::Trap(kind) => refusal(format!(

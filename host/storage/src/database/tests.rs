@@ -87,28 +87,30 @@ fn a_renewed_cluster_forgets_its_term_changes() {
 }
 
 #[test]
-fn a_database_that_older_builds_refuse_opens() {
+fn a_database_of_an_earlier_format_stays_as_it_is_until_it_is_marked() {
     let (temp, database) = database();
+    assert!(database.is_current().unwrap());
+    let as_format_1 = database.change_meta("commit", |meta| {
+        meta.remove(LOG_VERSION).unwrap();
+        put_bytes(meta, SCHEMA, &FIRST_SCHEMA.to_le_bytes())
+    });
+    as_format_1.unwrap();
     drop(database);
-    // Formats 1 and 2 know up to 4, formats 3 and 4 up to 5.
-    for (log_version, schema) in [(5, 4), (6, 5), (7, 5), (8, 6), (6, 6), (9, 7), (10, 8)] {
-        let open = || Database::open(temp.path().join("node.redb")).unwrap();
-        open().shut_out_older_builds(log_version).unwrap();
-        let database = open();
-        let transaction = database.begin_write().unwrap();
-        let meta = open_meta(&transaction).unwrap();
-        assert_eq!(
-            meta.get(SCHEMA).unwrap().unwrap().value(),
-            [schema, 0, 0, 0]
-        );
-    }
+    let database = Database::open(temp.path().join("node.redb")).unwrap();
+    let versions = || {
+        let schema = database.read_bytes(SCHEMA, |bytes| Ok(bytes[0].into()));
+        (schema.unwrap().unwrap(), database.is_current().unwrap())
+    };
+    assert_eq!(versions(), (FIRST_SCHEMA, false));
+    database.mark_current().unwrap();
+    assert_eq!(versions(), (SCHEMA_VERSION, true));
 }
 
 #[test]
 fn a_database_of_a_newer_release_is_refused() {
     let (temp, database) = database();
     let transaction = database.begin_write().unwrap();
-    let version = (SCHEMA_OF_FORMAT_7 + 1).to_le_bytes();
+    let version = (SCHEMA_VERSION + 1).to_le_bytes();
     open_meta(&transaction)
         .unwrap()
         .insert(SCHEMA, version.as_slice())

@@ -18,7 +18,6 @@ use super::comparison::{Comparison, Differing};
 use super::start::Source;
 use super::stop::Stop;
 use super::{Candidate, in_ms, logged_errors};
-use crate::compat::rules_of;
 use copies::Copies;
 
 /// The time limits of a replay, and of the calls of one function in it. A call in progress is not interrupted.
@@ -83,7 +82,7 @@ fn compare(
         source,
         candidate,
         copies,
-        rules: rules_of(candidate.log_version),
+        rules: Rules::of(candidate.log_version),
         comparison,
         started,
         took: Default::default(),

@@ -8,7 +8,7 @@ fn response(text: &str) -> Reply {
 fn a_repeated_command_has_the_same_reply_for_ten_minutes() {
     let mut replies = KnownReplies::default();
     assert_eq!(replies.find("k", b"set", 0), None);
-    replies.add("k", b"set", (7, 1_000), &response("done"), Rules::Legacy);
+    replies.add("k", b"set", (7, 1_000), &response("done"), Rules::of(5));
     let find = |command, steady_ms| replies.find("k", command, steady_ms);
     assert_eq!(find(b"set", 1_000 + KEPT_MS - 1), Some(response("done")));
     assert_eq!(find(b"other", 1_000), Some(Reply::KeyReused));
@@ -18,8 +18,8 @@ fn a_repeated_command_has_the_same_reply_for_ten_minutes() {
 #[test]
 fn old_replies_are_dropped_by_age_and_by_size() {
     let mut replies = KnownReplies::default();
-    replies.add("old", b"", (1, 0), &response(""), Rules::Legacy);
-    replies.add("new", b"", (2, KEPT_MS), &response(""), Rules::Legacy);
+    replies.add("old", b"", (1, 0), &response(""), Rules::of(5));
+    replies.add("new", b"", (2, KEPT_MS), &response(""), Rules::of(5));
     assert_eq!(replies.by_key.len(), 1);
     let large = response(&"x".repeat(MAX_RESPONSE_BYTES));
     for index in 3..3_000 {
@@ -28,7 +28,7 @@ fn old_replies_are_dropped_by_age_and_by_size() {
             b"",
             (index, KEPT_MS),
             &large,
-            Rules::Legacy,
+            Rules::of(5),
         );
     }
     assert!(replies.bytes <= MAX_BYTES && replies.by_key.len() > 400);
@@ -42,7 +42,7 @@ fn old_replies_are_dropped_by_age_and_by_size() {
 fn the_response_to_a_command_can_be_too_large_to_be_kept() {
     let mut replies = KnownReplies::default();
     let large = response(&"x".repeat(MAX_RESPONSE_BYTES + 1));
-    replies.add("k", b"", (7, 0), &large, Rules::Legacy);
+    replies.add("k", b"", (7, 0), &large, Rules::of(5));
     let known = replies.find("k", b"", 0);
     assert_eq!(known, Some(Reply::AlreadyApplied { index: 7 }));
 }
@@ -66,7 +66,7 @@ fn replies_are_read_back() {
             b"c",
             (index, index),
             &reply,
-            Rules::Legacy,
+            Rules::of(5),
         );
     }
     let messages = replies.to_messages();
@@ -77,7 +77,7 @@ fn replies_are_read_back() {
 #[test]
 fn a_command_that_no_module_got_can_be_repeated() {
     let mut replies = KnownReplies::default();
-    replies.add("k", b"", (1, 0), &Reply::NoModule, Rules::Legacy);
+    replies.add("k", b"", (1, 0), &Reply::NoModule, Rules::of(5));
     assert_eq!(replies, KnownReplies::default());
 }
 
@@ -93,17 +93,11 @@ fn a_key_outlasts_its_response() {
         message: "no".to_owned(),
     });
     let trapped = Reply::Trapped(TrapKind::OutOfFuel);
-    replies.add("applied", b"add", (1, 0), &response("1"), Rules::Headroom);
-    replies.add("refused", b"add", (2, 0), &refused, Rules::Headroom);
-    replies.add("trapped", b"add", (3, 0), &trapped, Rules::Headroom);
+    replies.add("applied", b"add", (1, 0), &response("1"), Rules::NEWEST);
+    replies.add("refused", b"add", (2, 0), &refused, Rules::NEWEST);
+    replies.add("trapped", b"add", (3, 0), &trapped, Rules::NEWEST);
     for index in 4..804 {
-        replies.add(
-            &index.to_string(),
-            b"",
-            (index, 0),
-            &large(),
-            Rules::Headroom,
-        );
+        replies.add(&index.to_string(), b"", (index, 0), &large(), Rules::NEWEST);
     }
     let read = KnownReplies::read(replies.to_messages(), &replies.bare_keys()).unwrap();
     assert_eq!(read, replies);
@@ -136,7 +130,7 @@ fn keys_are_guaranteed_for_a_minute_and_only_then_new_ones_are_refused() {
             b"",
             (index, index / 25),
             &response(""),
-            Rules::Headroom,
+            Rules::NEWEST,
         );
         index += 1;
     }
@@ -148,7 +142,7 @@ fn keys_are_guaranteed_for_a_minute_and_only_then_new_ones_are_refused() {
         b"",
         (index, 3 * GUARANTEED_MS),
         &response(""),
-        Rules::Headroom,
+        Rules::NEWEST,
     );
     assert_eq!(replies.by_key.len() + replies.bare.len(), ROOM);
 }

@@ -278,6 +278,10 @@ impl Log {
                 true => String::new(),
                 false => format!(", {}", StateDigest(sha256(file.bytes()))),
             };
+            // Releases wrote the files of earlier versions in a layout that is only read today.
+            if self.version < 6 {
+                continue;
+            }
             writeln!(self.lines, "{purpose:?} of #{index}: {size} bytes{hash}").map_err(text)?;
         }
         Ok(())

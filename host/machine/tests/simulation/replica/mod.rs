@@ -12,7 +12,7 @@ use rkv_storage::TestDisk;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::Reply;
 
-use crate::model::{Name, State};
+use crate::model::Name;
 use crate::node::{Job, MAX_JOB_STEPS, Node, Progress, Purpose, Transfer};
 use crate::rows::PANIC;
 use crate::store::Store;
@@ -287,13 +287,8 @@ impl Replica {
             Progress::Done(transfer) => transfer,
             Progress::Pinned => return self.step(("snapshot held", ""), record, |_, _| Ok(())),
             Progress::Failed(reason) => {
-                return self.step(("no snapshot", ""), record, |process, record| {
-                    let states = &record.states[at(from)..at(process.handed)];
-                    match states.iter().any(State::excuses_snapshots) {
-                        true => Ok(()),
-                        false => Err(format!("cannot write a snapshot ({purpose:?}): {reason}")),
-                    }
-                });
+                let failure = format!("cannot write a snapshot ({purpose:?}): {reason}");
+                return self.step(("no snapshot", ""), record, |_, _| Err(failure));
             }
         };
         drop(writing);

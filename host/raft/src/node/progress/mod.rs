@@ -5,7 +5,6 @@
 //! [probes](crate::peers::Reach). A node is *outclassed* while its delay exceeds a limit, and another voter has recently had
 //! a much shorter delay. An outclassed leader hands over, and an outclassed follower lets others stand for election first.
 
-mod compat;
 mod rule;
 
 use std::collections::BTreeMap;
@@ -20,7 +19,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::RaftNode;
 use crate::base::ClusterView;
 use crate::peers::{Cause, ControlLane, Reach, Vitals};
-use compat::Reports;
 use rule::{Peak, Stall};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,7 +36,6 @@ const SUSPICIOUS: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     latest: watch::Sender<Arc<Sample>>,
-    pub(super) reports: Reports,
 }
 
 /// The measurements at one moment. Zero stands for no wait.
@@ -74,7 +71,7 @@ impl PeerSample {
             vitals,
             ..
         } = self.reach;
-        let disk = vitals.unwrap_or_default().disk;
+        let disk = vitals.disk;
         let cause = match (unanswered > limit, disk > limit) {
             (true, _) => cause,
             (false, true) => Cause::Disk,
@@ -102,7 +99,6 @@ struct Sampler {
 struct Probed {
     lane: Arc<ControlLane>,
     replication: Stall,
-    replication_peak: Peak,
     link_peak: Peak,
     is_logged: bool,
     /// Ends the probes when the peer is no longer a member.
@@ -119,7 +115,6 @@ impl Probed {
         Self {
             lane,
             replication: Stall::default(),
-            replication_peak: Peak::default(),
             link_peak: Peak::default(),
             is_logged: false,
             _probing,
@@ -166,24 +161,18 @@ impl Sampler {
     fn sample(&mut self, node: &RaftNode) -> Sample {
         let (view, now) = (node.view(), Instant::now());
         self.follow_members(node, &view);
-        let (own_disk, voters) = (node.disk_wait(), view.voters());
+        let own_disk = node.disk_wait();
         let disk = self.disk.note(own_disk);
-        let (mut peers, mut stored) = (BTreeMap::new(), BTreeMap::from([(node.local.id, disk)]));
+        let mut peers = BTreeMap::new();
         for (id, probed) in &mut self.peers {
-            let sample = probed.sample(*id, &view, node.stall_reported_after());
-            let wait = probed
-                .replication_peak
-                .note(sample.replication.max(sample.reach.silence));
-            stored.extend(voters.contains(id).then_some((*id, wait)));
-            peers.insert(*id, sample);
+            peers.insert(*id, probed.sample(*id, &view, node.stall_reported_after()));
         }
         let (mut waits, mut recent_waits, mut delays) = (Vec::new(), Vec::new(), Vec::new());
         for id in view.transfer_targets() {
             let (Some(peer), Some(probed)) = (peers.get(&id), self.peers.get_mut(&id)) else {
                 continue;
             };
-            let vitals =
-                (peer.reach.vitals).unwrap_or_else(|| node.progress.reports.estimate(id, &stored));
+            let vitals = peer.reach.vitals;
             let link = peer.link_wait(vitals);
             waits.push(link.max(vitals.disk));
             // The wait for the disk is a peak already.

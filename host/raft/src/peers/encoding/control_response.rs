@@ -98,7 +98,6 @@ struct HeartbeatAnswerMessage {
 enum HeartbeatAnswer {
     #[prost(message, tag = "1")]
     Success(Nothing),
-    // Older builds read tag 2 as a partial success, which no build sends.
     #[prost(message, tag = "3")]
     Conflict(Nothing),
     #[prost(message, tag = "4")]

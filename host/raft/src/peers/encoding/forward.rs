@@ -30,8 +30,7 @@ struct OutcomeMessage {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20"
     )]
     outcome: Option<Outcome>,
-    /// Marks `ProposeError::Loading`. The outcome is then `NoModule`, which
-    /// older builds understand.
+    /// Marks `ProposeError::Loading`. The outcome is then `NoModule`.
     #[prost(bool, tag = "19")]
     is_loading: bool,
     /// The text of `ProposeError::Forming`. The outcome is then `NoQuorum`.

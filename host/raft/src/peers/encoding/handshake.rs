@@ -31,8 +31,7 @@ struct HelloMessage {
     to: u64,
     #[prost(bytes = "bytes", optional, tag = "8")]
     to_instance: Option<Bytes>,
-    /// 1: control, 2: append, 3: snapshot, 4: invite, 5: forward, 6: HTTP. An older build closes a connection of a lane
-    /// that it does not know.
+    /// 1: control, 2: append, 3: snapshot, 4: invite, 5: forward, 6: HTTP.
     #[prost(uint32, tag = "9")]
     lane: u32,
 }

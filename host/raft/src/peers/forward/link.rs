@@ -12,11 +12,12 @@ use socket2::SockRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
-use super::{Format, ForwardedOutcome, MAX_SHARING, NotSent, Outcome};
+use super::{ForwardedOutcome, MAX_SHARING, NotSent, Outcome, write_with_id};
 use crate::base::{ClientCommand, Local};
 use crate::peers::dial::{Target, dial};
-use crate::peers::frame::{Connection, flush_or_read};
+use crate::peers::frame::{Connection, decode_message, flush_or_read};
 use crate::peers::handshake::Lane;
+use crate::peers::message::Envelope;
 use rkv_net::stream::{NetStream, socket};
 use rkv_net::tasks::Tasks;
 
@@ -45,7 +46,6 @@ pub(super) enum Failure {
 pub(super) struct Endpoint {
     local: Arc<Local>,
     pub(super) leader: Target,
-    can_share: AtomicBool,
     shared_connections: Semaphore,
 }
 
@@ -54,14 +54,8 @@ impl Endpoint {
         Self {
             local,
             leader,
-            can_share: AtomicBool::new(true),
             shared_connections: Semaphore::new(MAX_SHARED_CONNECTIONS),
         }
-    }
-
-    /// False if the latest handshake has shown a leader that takes one command at a time.
-    pub(super) fn can_share(&self) -> bool {
-        self.can_share.load(Ordering::Relaxed)
     }
 }
 
@@ -159,20 +153,13 @@ async fn run(endpoint: Arc<Endpoint>, sharing: Sharing, mut queue: mpsc::Receive
     };
     // Boxed, so that an open connection does not keep the memory of this large future.
     let dialled = Box::pin(dial(&endpoint.local, &endpoint.leader, Lane::Forward)).await;
-    let (connection, welcome) = match dialled.map_err(|error| error.to_string()) {
+    let (connection, _) = match dialled.map_err(|error| error.to_string()) {
         Ok(dialled) => dialled,
         Err(reason) => return refuse(&mut queue, || NotSent::Dial(reason.clone())).await,
     };
-    let format = Format::with_peer(&welcome.support);
-    let can_share = format == Format::Multiplexed;
-    endpoint.can_share.store(can_share, Ordering::Relaxed);
-    if sharing == Sharing::Shared && !can_share {
-        return refuse(&mut queue, || NotSent::Retired).await;
-    }
     let mut session = Session {
         local: Arc::clone(&endpoint.local),
         connection,
-        format,
         queue,
         is_new: true,
         is_retired: false,
@@ -210,7 +197,6 @@ struct Pending {
 struct Session {
     local: Arc<Local>,
     connection: Connection<NetStream>,
-    format: Format,
     queue: mpsc::Receiver<Request>,
     /// True until the first batch of commands.
     is_new: bool,
@@ -253,10 +239,8 @@ impl Session {
 
     /// Adds `first` and the commands that arrive with it to the write buffer.
     async fn write_batch(&mut self, first: Request) -> io::Result<()> {
-        if self.format == Format::Multiplexed {
-            // Let other ready handlers queue their commands, as `receive_batch` does.
-            tokio::task::yield_now().await;
-        }
+        // Let other ready handlers queue their commands, as `receive_batch` does.
+        tokio::task::yield_now().await;
         // A new connection is used even if it is outdated, because the next one would be no better.
         if !std::mem::take(&mut self.is_new) && !self.is_lasting() {
             self.retire().await;
@@ -300,18 +284,18 @@ impl Session {
             self.expiry.as_mut().reset(ticket.until);
         }
         let id = self.next_id;
-        self.next_id += u64::from(self.format == Format::Multiplexed);
+        self.next_id += 1;
         let pending = Pending {
             ticket,
             reply,
             received_before: self.received,
         };
         self.pending.insert(id, pending);
-        self.format.write(&mut self.connection, id, command)
+        write_with_id(&mut self.connection, id, command)
     }
 
     fn receive(&mut self, frame: BytesMut) -> io::Result<()> {
-        let answer = self.format.read::<ForwardedOutcome>(frame)?;
+        let answer: Envelope<ForwardedOutcome> = decode_message(frame)?;
         self.received += 1;
         // The command may have expired, and its caller may have gone.
         if let Some(pending) = self.pending.remove(&answer.id) {

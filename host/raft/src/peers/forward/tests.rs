@@ -6,29 +6,25 @@ use futures::{FutureExt, SinkExt, StreamExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::peers::frame::{self, Connection};
+use crate::peers::frame::{self, decode_message};
 use crate::peers::handshake::{Lane, Support, Welcome, receive};
-use crate::peers::message::Envelope;
 use rkv_types::NodeInfo;
-use rkv_wire::versions;
 
 const LONG: Duration = Duration::from_secs(60);
-const FORMATS: [Format; 2] = [Format::Single, Format::Multiplexed];
 
 /// A follower, and a leader that is scripted by the test.
 struct Pair {
     forwarder: Forwarder,
     listener: TcpListener,
     target: Target,
-    format: Format,
     _dir: tempfile::TempDir,
 }
 
 /// The leader's end of a connection.
-struct Accepted(Connection<TcpStream>, Format);
+struct Accepted(Connection<TcpStream>);
 
 impl Pair {
-    async fn start(format: Format) -> Self {
+    async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let local = Arc::new(Local::for_test(dir.path()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -41,7 +37,6 @@ impl Pair {
             forwarder: Forwarder::new(local, Tasks::default(), Arc::default()),
             listener,
             target,
-            format,
             _dir: dir,
         }
     }
@@ -72,27 +67,20 @@ impl Pair {
         assert!(is_unknown, "{outcome:?}");
     }
 
-    /// Accepts connections until one carries a command. The follower closes its first connection to an old leader unused.
+    /// Accepts a connection, and reads its first command.
     async fn accept(&self) -> (Accepted, Envelope<ClientCommand>) {
-        loop {
-            let (stream, _) = self.listener.accept().await.unwrap();
-            let mut connection = frame::connection(stream);
-            let mut support = Support::own();
-            if self.format == Format::Single {
-                support.newest_protocol = versions::OLDEST_PROTOCOL;
-            }
-            let welcome = Welcome {
-                support,
-                id: 2,
-                node: NodeInfo::default(),
-            };
-            let hello = receive(&mut connection, async |_| Ok(welcome)).await;
-            assert_eq!(hello.unwrap().unwrap().lane, Lane::Forward);
-            let mut accepted = Accepted(connection, self.format);
-            if let Some(command) = accepted.read().await {
-                return (accepted, command);
-            }
-        }
+        let (stream, _) = self.listener.accept().await.unwrap();
+        let mut connection = frame::connection(stream);
+        let welcome = Welcome {
+            support: Support::own(),
+            id: 2,
+            node: NodeInfo::default(),
+        };
+        let hello = receive(&mut connection, async |_| Ok(welcome)).await;
+        assert_eq!(hello.unwrap().unwrap().lane, Lane::Forward);
+        let mut accepted = Accepted(connection);
+        let command = accepted.read().await.unwrap();
+        (accepted, command)
     }
 
     /// Opens a connection with a first command.
@@ -109,12 +97,12 @@ impl Pair {
 impl Accepted {
     async fn read(&mut self) -> Option<Envelope<ClientCommand>> {
         let frame = self.0.next().await?.unwrap();
-        Some(self.1.read(frame).unwrap())
+        Some(decode_message(frame).unwrap())
     }
 
     async fn answer(&mut self, id: u64, outcome: Outcome) {
         let outcome = ForwardedOutcome(outcome);
-        self.1.write(&mut self.0, id, outcome).unwrap();
+        write_with_id(&mut self.0, id, outcome).unwrap();
         SinkExt::<Bytes>::flush(&mut self.0).await.unwrap();
     }
 
@@ -125,23 +113,21 @@ impl Accepted {
 
 #[tokio::test]
 async fn the_outcome_is_that_of_the_leader_and_the_connection_is_reused() {
-    for format in FORMATS {
-        let pair = Pair::start(format).await;
-        let mut accepted = pair.connect().await;
-        let serve = async {
-            let command = accepted.read().await.unwrap();
-            assert!(command.message.timeout() <= LONG);
-            let outcome = Err(ProposeError::NoLeader);
-            accepted.answer(command.id, outcome).await;
-        };
-        let ((), forwarded) = tokio::join!(serve, pair.forward("a", LONG));
-        assert_eq!(forwarded.unwrap(), Err(ProposeError::NoLeader));
-    }
+    let pair = Pair::start().await;
+    let mut accepted = pair.connect().await;
+    let serve = async {
+        let command = accepted.read().await.unwrap();
+        assert!(command.message.timeout() <= LONG);
+        let outcome = Err(ProposeError::NoLeader);
+        accepted.answer(command.id, outcome).await;
+    };
+    let ((), forwarded) = tokio::join!(serve, pair.forward("a", LONG));
+    assert_eq!(forwarded.unwrap(), Err(ProposeError::NoLeader));
 }
 
 #[tokio::test]
 async fn commands_that_arrive_together_share_a_write_and_are_answered_in_any_order() {
-    let pair = Pair::start(Format::Multiplexed).await;
+    let pair = Pair::start().await;
     let serve = async {
         let (mut accepted, first) = pair.accept().await;
         assert!(!accepted.0.read_buffer().is_empty(), "it came alone");
@@ -156,20 +142,8 @@ async fn commands_that_arrive_together_share_a_write_and_are_answered_in_any_ord
 }
 
 #[tokio::test]
-async fn an_old_leader_gets_each_command_on_a_connection_of_its_own() {
-    let pair = Pair::start(Format::Single).await;
-    let serve = async {
-        let both = [pair.accept().await, pair.accept().await];
-        for (mut accepted, command) in both {
-            accepted.echo(command).await;
-        }
-    };
-    tokio::join!(serve, pair.expect_echo("a"), pair.expect_echo("b"));
-}
-
-#[tokio::test]
 async fn a_large_command_does_not_use_the_shared_connection() {
-    let pair = Pair::start(Format::Multiplexed).await;
+    let pair = Pair::start().await;
     let _shared = pair.connect().await;
     let serve = async {
         let (mut accepted, command) = pair.accept().await;
@@ -182,12 +156,10 @@ async fn a_large_command_does_not_use_the_shared_connection() {
 
 #[tokio::test]
 async fn the_outcome_on_a_broken_connection_is_unknown_and_the_command_is_not_repeated() {
-    for format in FORMATS {
-        let pair = Pair::start(format).await;
-        let serve = async { drop(pair.accept().await) };
-        tokio::join!(serve, pair.expect_unknown(LONG));
-        assert!(pair.listener.accept().now_or_never().is_none());
-    }
+    let pair = Pair::start().await;
+    let serve = async { drop(pair.accept().await) };
+    tokio::join!(serve, pair.expect_unknown(LONG));
+    assert!(pair.listener.accept().now_or_never().is_none());
 }
 
 /// Lets the deadlines of commands pass that have waited for `time`.
@@ -199,7 +171,7 @@ async fn skip(time: Duration) {
 
 #[tokio::test]
 async fn a_silent_connection_is_replaced_but_delivers_its_other_outcomes() {
-    let pair = Pair::start(Format::Multiplexed).await;
+    let pair = Pair::start().await;
     let serve = async {
         let (mut silent, _lost) = pair.accept().await;
         let late = silent.read().await.unwrap();
@@ -221,7 +193,7 @@ async fn a_silent_connection_is_replaced_but_delivers_its_other_outcomes() {
 
 #[tokio::test]
 async fn a_command_is_not_sent_after_its_client_has_gone_or_timed_out() {
-    let pair = Pair::start(Format::Multiplexed).await;
+    let pair = Pair::start().await;
     assert!(pair.forward("gone", LONG).now_or_never().is_none());
     // The leader has not answered the hello yet.
     let late = pair.forward("late", Duration::from_millis(1)).await;
@@ -236,7 +208,7 @@ async fn a_command_is_not_sent_after_its_client_has_gone_or_timed_out() {
 
 #[tokio::test]
 async fn only_an_unsent_command_is_withdrawn_from_a_replaced_leader() {
-    let pair = Pair::start(Format::Multiplexed).await;
+    let pair = Pair::start().await;
     let command = |bytes: &'static str| ClientCommand {
         bytes: bytes.into(),
         timeout_ms: 60_000,
@@ -260,18 +232,15 @@ async fn only_an_unsent_command_is_withdrawn_from_a_replaced_leader() {
 
 #[tokio::test]
 async fn a_connection_that_the_leader_has_closed_is_not_used() {
-    for format in FORMATS {
-        let pair = Pair::start(format).await;
-        for _ in 0..2 {
-            drop(pair.connect().await);
-        }
+    let pair = Pair::start().await;
+    for _ in 0..2 {
+        drop(pair.connect().await);
     }
 }
 
 #[tokio::test]
-async fn nothing_is_sent_to_a_leader_that_is_down_or_does_not_know_the_lane() {
-    let mut pair = Pair::start(Format::Single).await;
-    // An older build closes the connection when it cannot read the hello.
+async fn nothing_is_sent_to_a_leader_that_is_down_or_closes_the_connection() {
+    let mut pair = Pair::start().await;
     let refuse = async { drop(pair.listener.accept().await.unwrap()) };
     let ((), forwarded) = tokio::join!(refuse, pair.forward("a", LONG));
     assert!(matches!(forwarded, Err(NotSent::Dial(_))), "{forwarded:?}");

@@ -106,20 +106,6 @@ pub(super) async fn apply(
         return;
     };
 
-    // Before log version 12, every activation replaces the rollback state. The way back from a change of limits is not worth
-    // waiting for.
-    let is_spared = consensus.node.spares_rollback_state();
-    let kept = view.previous.as_deref().filter(|_| !is_spared);
-    let kept = kept.filter(|it| it.active.module != module || it.until == view.state_since);
-    let is_urgent = target > present && is_tight(view.room().0, present);
-    if kept.is_some() && (!is_urgent || view.way_back().is_set_aside()) {
-        warnings.log(
-            "--quota-bytes is not applied yet, because that would discard the store's rollback state: to apply it now, run \
-             `rkv upgrade finish` or `rkv machine drop-previous main`"
-                .to_owned(),
-        );
-        return;
-    }
     let request = ActivateRequest {
         module,
         expect: Some(module),
@@ -140,9 +126,6 @@ pub(super) async fn apply(
         to = target,
         "--quota-bytes has changed the quota"
     );
-    if view.previous.is_some() && !is_spared {
-        tracing::warn!("the change of the quota has replaced the store's rollback state");
-    }
     let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
     let safe = memories.filter_map(quota_for_memory).min();
     if let Some(safe) = safe.filter(|safe| *safe < target) {

@@ -55,7 +55,6 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
             PageError::Read(error) => return error.into(),
             PageError::Purged(_) => (StatusCode::GONE, "log_purged", "The entries are gone"),
             PageError::Shorter(_) => (StatusCode::CONFLICT, "log_shorter", "The log is shorter"),
-            PageError::OldVersion => (StatusCode::CONFLICT, "conflict", "Conflict"),
         };
         Problem::new(status, code, title, error.to_string())
     })?;
@@ -73,9 +72,8 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
 }
 
 fn headers_of(position: &Position) -> [(&'static str, String); 4] {
-    let family = position.family.map(|it| format!("{it:016x}"));
     [
-        ("rkv-family", family.unwrap_or_default()),
+        ("rkv-family", format!("{:016x}", position.family)),
         ("rkv-cluster", position.cluster.to_string()),
         ("rkv-index", position.index.to_string()),
         ("rkv-time", position.time_ms.to_string()),

@@ -34,7 +34,7 @@ impl Activations {
     /// The snapshot to start from: the newest that every voter has. The voters pin it for as long
     /// as `turn` lives. If there is none, they are asked to take one, as the module may have failed
     /// to write one at the last checkpoint.
-    pub(in crate::machines) async fn base(
+    pub(super) async fn base(
         &self,
         request: &ActivateRequest,
         fingerprint: [u8; 32],
@@ -117,16 +117,14 @@ impl Activations {
             let machine = node.machine(self.handle.name());
             machine.is_some_and(|machine| machine.snapshots.iter().all(|index| *index < since))
         };
-        self.node.can_replay_from_reset()
-            && voters.iter().all(has_none)
-            && self.handle.left_out_after(since).await.is_ok()
+        voters.iter().all(has_none) && self.handle.left_out_after(since).await.is_ok()
     }
 
     /// The leader's own snapshot, which needs `force`. Nodes that lack it halt at the activation,
     /// and copy the leader's state.
     fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
         let (since, own) = (self.state_begin(), self.handle.snapshots().pop());
-        let own = own.filter(|own| *own >= since && self.node.can_repair_missing_base());
+        let own = own.filter(|own| *own >= since);
         let way_out = match own {
             Some(own) if request.force => return Ok(own),
             Some(_) => {
@@ -149,7 +147,7 @@ impl Activations {
 
     /// The commands since `base` that had no effect. The caller must keep further commands from
     /// being proposed until it has proposed the activation.
-    pub(in crate::machines) async fn left_out_after(
+    pub(super) async fn left_out_after(
         &self,
         base: LogIndex,
     ) -> Result<Vec<LogIndex>, ModuleCallError> {

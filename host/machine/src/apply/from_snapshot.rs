@@ -80,7 +80,7 @@ fn for_each_run(
 impl MachineMeta {
     /// The earliest index of a snapshot that a replay can start from. The snapshot must not be from before the current
     /// state began, or from a time when a stored machine was active.
-    pub(in crate::apply) fn first_base(&self) -> LogIndex {
+    pub(super) fn first_base(&self) -> LogIndex {
         let active = self.active.as_deref();
         let successors = self.history.iter().skip(1).chain(active);
         let after_stored = self.history.iter().zip(successors);
@@ -92,7 +92,7 @@ impl MachineMeta {
 impl Machine {
     /// Restores the snapshot at `base` and applies the commands after it again. Clients keep the responses that they got;
     /// only the state is computed anew.
-    pub(in crate::apply) fn replay_from(
+    pub(super) fn replay_from(
         &self,
         base: LogIndex,
         activation: &Activation,
@@ -121,7 +121,7 @@ impl Machine {
             {
                 // The client got a different reply originally, so a retry must not get this trap.
                 meta.replies.truncate(last.context.index);
-                next.dropped += u64::from(rules != Rules::Legacy);
+                next.dropped += u64::from(rules.counts_replayed_traps);
             }
             Ok(handled.len())
         })?;
