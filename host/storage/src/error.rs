@@ -38,6 +38,16 @@ pub enum StorageError {
         /// A file in it.
         found: String,
     },
+    /// A new node needs a directory without a node.
+    #[error(
+        "{} is not empty: it has the `node.redb` of a node. Start that node if an earlier run of this command has created it. \
+         Otherwise choose an empty or a new --data-dir, also for every other node of the new cluster",
+        dir.display()
+    )]
+    HasNode {
+        /// The directory.
+        dir: PathBuf,
+    },
     /// A restore into the directory was interrupted.
     #[error("the restore or migration into {} was not finished: run `rkvd restore` or `rkvd migrate` once more, or choose an empty --data-dir", dir.display())]
     Unfinished {

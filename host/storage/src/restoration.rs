@@ -61,7 +61,7 @@ impl Restoration {
     /// Creates the data directory of node `node_id` at `path`, with a new cluster id.
     ///
     /// # Errors
-    /// [`StorageError::NotEmpty`] if it has files of another node, [`StorageError::Locked`], or an I/O
+    /// [`StorageError::HasNode`] or [`StorageError::NotEmpty`] if it has files of another node, [`StorageError::Locked`], or an I/O
     /// error.
     pub fn begin(path: &Path, node_id: NodeId) -> Result<Self, StorageError> {
         Self::begin_in(Arc::new(OsFiles), path, node_id)
@@ -140,7 +140,10 @@ fn leftovers(path: &Path) -> Result<Vec<PathBuf>, StorageError> {
             .iter()
             .any(|path| path.file_name() == Some(OsStr::new(name)))
     };
-    let unfinished = (has(RESTORING) || has("node.tmp")) && !has("node.redb");
+    if has("node.redb") {
+        return Err(StorageError::HasNode { dir: path.into() });
+    }
+    let unfinished = has(RESTORING) || has("node.tmp");
     let mut found = Vec::new();
     for entry in &names {
         match entry.file_name().and_then(OsStr::to_str) {

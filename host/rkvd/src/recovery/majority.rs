@@ -42,9 +42,9 @@ pub enum NoMajority {
     )]
     TooFew {
         /// The voters of the most up-to-date log.
-        voters: BTreeSet<NodeId>,
+        voters: Vec<NodeId>,
         /// The voters that have a directory.
-        found: BTreeSet<NodeId>,
+        found: Vec<NodeId>,
     },
 }
 
@@ -71,9 +71,9 @@ pub(super) fn most_up_to_date(members: &[Member]) -> Result<usize, NoMajority> {
         .map(|member| member.id)
         .collect();
     for voters in membership.get_joint_config() {
-        let found = voters & &given;
+        let found: Vec<NodeId> = voters.intersection(&given).copied().collect();
         if 2 * found.len() <= voters.len() {
-            let voters = voters.clone();
+            let voters = voters.iter().copied().collect();
             return Err(NoMajority::TooFew { voters, found });
         }
     }

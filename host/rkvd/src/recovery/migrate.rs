@@ -48,8 +48,8 @@ pub struct MigrateOptions {
 pub fn migrate(options: &MigrateOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_majority(options, out))?;
     let outcome = print_next_step(&options.data_dir, options.id, out)?;
-    let then = "start the other nodes with empty data directories, and with --join or their --name. Never start the old \
-                directories again";
+    let then = "start the other nodes with empty data directories, and with --join or their --name. Keep the old \
+                nodes stopped";
     line(out, "then", then)?;
     Ok(outcome)
 }
