@@ -154,7 +154,7 @@ class Cluster:
 
     def upload(self, source: str) -> str:
         """Builds a module of this repository, and returns its id once all nodes have compiled it."""
-        module, deadline = self.rkv("fsm", "upload", ROOT / source).strip(), time.monotonic() + START_SECONDS
+        module, deadline = self.rkv("module", "upload", ROOT / source).strip(), time.monotonic() + START_SECONDS
         while not all(module in node["ready"] for node in send(self.address, "/machines/main", [None], "GET")["nodes"]):
             if time.monotonic() > deadline:
                 raise TimeoutError(f"the nodes have not compiled {source}")

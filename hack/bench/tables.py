@@ -106,7 +106,7 @@ def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:
     running = load(cluster, 8, 5, "hold", next(shows))
     time.sleep(1)
     began = time.monotonic()
-    cluster.rkv("fsm", "activate", second, "--machine", "seats")
+    cluster.rkv("machine", "activate", "seats", second, "--yes")
     report("with the activation", [running()])
     turns = []
     while send(cluster.address, "/machines/seats/schema", [None], "GET")["jobs"]:

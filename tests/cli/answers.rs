@@ -47,7 +47,7 @@ async fn a_write_whose_response_is_gone_is_done() {
     for write in [
         &["put", "a", "1"][..],
         &["incr", "n"],
-        &["fsm", "call", "c"],
+        &["machine", "call", "main", "--raw", "c"],
     ] {
         let (printed, told) = against(&answers, write, 0).await;
         assert!(printed.is_empty() && told.contains("has applied"), "{told}");
@@ -88,13 +88,11 @@ async fn advice_comes_from_the_remedy_and_an_older_node_is_quoted() {
     let (_, told) = against(&answers, &new, 1).await;
     assert!(told.ends_with(&format!(": {detail}\n")), "{told}");
     answers["/fsm/activate"]["remedy"] = json!({ "reason": "no", "actions": ["raise_fuel"] });
-    for activate in [&new[..], &["fsm", "activate", "m"]] {
-        let (_, told) = against(&answers, activate, 1).await;
-        assert!(
-            told.ends_with(": no. A higher --fuel gives it more time\n"),
-            "{told}"
-        );
-    }
+    let (_, told) = against(&answers, &new, 1).await;
+    assert!(
+        told.ends_with(": no. A higher --fuel gives it more time\n"),
+        "{told}"
+    );
     answers["/fsm/activate"]["remedy"]["actions"] = json!(["of_a_newer_node"]);
     assert!(against(&answers, &new, 1).await.1.contains(detail));
 }
@@ -138,7 +136,7 @@ async fn findings_and_warnings_of_the_cluster_are_passed_on() {
         },
         "/fsm/activate": { "module": "m", "dropped_commands": 0, "warnings": ["lower memory_mb"] },
     });
-    let ship = ["fsm", "ship", "--unchecked", "-"];
+    let ship = ["machine", "ship", "main", "--unchecked", "-"];
     let (printed, told) = against(&answers, &ship, 0).await;
     assert_eq!(printed, "m is active\n");
     for finding in [
@@ -151,5 +149,10 @@ async fn findings_and_warnings_of_the_cluster_are_passed_on() {
     }
     answers["/fsm"] = json!({ "previous": { "module": "kv", "last_copy": true } });
     assert!(against(&answers, &ship, 1).await.1.contains("last copy"));
-    against(&answers, &["fsm", "activate", "m", "--force"], 0).await;
+    against(
+        &answers,
+        &["machine", "activate", "main", "m", "--force"],
+        0,
+    )
+    .await;
 }

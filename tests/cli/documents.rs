@@ -140,7 +140,7 @@ async fn the_examples_of_the_library_run() {
     let file = file.to_str().expect("a path");
     let printed = run_example("machines").await;
     assert_eq!(printed, "alice has 0\nmain: kv\naccounts: ledger\n");
-    said(&nodes, &["fsm", "ship", file, "--reset"], 0).await;
+    said(&nodes, &["machine", "ship", "main", file, "--reset"], 0).await;
     let printed = run_example("machine").await;
     assert!(printed.starts_with("the first start"), "{printed}");
     let mails = printed

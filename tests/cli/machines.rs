@@ -1,4 +1,4 @@
-//! State machines beside the keys: `rkv machine`, and `--machine` of other commands.
+//! State machines beside the keys: `rkv machine`, and the right to call one of them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     said(&nodes, &["put", "kept", "1"], 0).await;
     let added = said(&nodes, &["machine", "add", "jobs", &queue], 0).await;
     let id = added.strip_suffix(" is active\n").expect("an id");
-    let call = ["fsm", "call", "--machine", "jobs", ADD];
+    let call = ["machine", "call", "jobs", "--raw", ADD];
     let answer = said(&nodes, &call, 0).await;
     assert!(answer.contains(r#""added":true"#), "{answer}");
     // Again, now by the id of the module, it changes nothing.
@@ -39,11 +39,9 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
         added
     );
 
-    let mut query = command(&nodes, &["fsm", "query", QUEUES]);
-    query.env("RKV_MACHINE", "jobs");
-    let queues = run_program(query).await;
+    let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
     assert!(queues.contains(r#""ready":1"#), "{queues}");
-    let query_main = warned(&nodes, &["fsm", "query", QUEUES], 1).await;
+    let query_main = warned(&nodes, &["machine", "query", "main", "--raw", QUEUES], 1).await;
     assert!(!query_main.contains("ready"), "{query_main}");
     let listed = machines(&nodes).await;
     let names = listed.iter().map(|it| (&it["machine"], &it["name"]));
@@ -62,7 +60,7 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     assert_eq!(machines(&nodes).await.len(), 1);
     // Its state is gone, and its module is not.
     said(&nodes, &["machine", "add", "jobs", id], 0).await;
-    let queues = said(&nodes, &["fsm", "query", QUEUES, "--machine", "jobs"], 0).await;
+    let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
     assert_eq!(queues, "{}");
     assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
 }
@@ -75,22 +73,22 @@ async fn a_module_is_shipped_to_one_state_machine() {
     let queue = component(&cluster, "rkv-example-queue");
     let ledger = component(&cluster, "rkv-example-ledger");
     let ship = async |file: &str, options: &[&str]| {
-        let arguments = [&["fsm", "ship", "--machine", "jobs", file], options].concat();
+        let arguments = [&["machine", "ship", "jobs", file], options].concat();
         run(&nodes, &arguments, b"").await
     };
     let shipped = ship(&queue, &[]).await;
     assert!(shipped.status.success(), "{shipped:?}");
-    said(&nodes, &["fsm", "call", "--machine", "jobs", ADD], 0).await;
+    said(&nodes, &["machine", "call", "jobs", "--raw", ADD], 0).await;
     let listed = machines(&nodes).await;
     let id = listed[1]["module"].as_str().expect("a module");
-    let dry_run = ["fsm", "dry-run", id, "--machine", "jobs"];
+    let dry_run = ["machine", "dry-run", "jobs", id];
     said(&nodes, &dry_run, 0).await;
-    said(&nodes, &dry_run[..3], 4).await;
+    said(&nodes, &["machine", "dry-run", "main", id], 4).await;
 
     let other = ship(&ledger, &[]).await;
     assert_eq!(other.status.code(), Some(1), "{other:?}");
     let hint = String::from_utf8_lossy(&other.stderr).into_owned();
-    let way_back = "rkv fsm rollback --previous --machine jobs";
+    let way_back = "rkv machine rollback jobs --previous";
     assert_contains!(hint, "--reset", way_back);
     let other = warned(&nodes, &["machine", "add", "jobs", &ledger], 1).await;
     assert!(other.contains("/machines/jobs/activate"), "{other}");
@@ -108,7 +106,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
     let way_back: Vec<&str> = way_back.split(' ').skip(1).collect();
     said(&nodes, &way_back, 0).await;
     assert_eq!(names().await, "kv queue");
-    let queues = said(&nodes, &["fsm", "query", QUEUES, "--machine", "jobs"], 0).await;
+    let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
     assert!(queues.contains(r#""ready":1"#), "{queues}");
 }
 
@@ -118,14 +116,14 @@ async fn events_and_workers_belong_to_one_state_machine() {
     let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
     said(&nodes, &["machine", "add", "jobs", &queue], 0).await;
-    let events = command(&nodes, &["fsm", "events", "--machine", "jobs", "try-"]);
+    let events = command(&nodes, &["machine", "events", "jobs", "try-"]);
     let events = Process::spawn(events, &cluster.folder().join("events")).expect("it starts");
     let mut tries = 0;
     until("an event is printed", TIMEOUT, async || {
         // The first ones can come before it listens. Each queue has an event for its first job.
         tries += 1;
         let add = format!(r#"{{"add":{{"queue":"try-{tries}","payload":0}}}}"#);
-        said(&nodes, &["fsm", "call", "--machine", "jobs", &add], 0).await;
+        said(&nodes, &["machine", "call", "jobs", "--raw", &add], 0).await;
         check(events.log().contains("/ready\t"), || events.log())
     })
     .await;
@@ -135,7 +133,7 @@ async fn events_and_workers_belong_to_one_state_machine() {
         .env("RKV_ENDPOINTS", nodes[0].to_string())
         .env("RKV_MACHINE", "jobs");
     let worker = Process::spawn(worker, &cluster.folder().join("worker")).expect("it starts");
-    said(&nodes, &["fsm", "call", "--machine", "jobs", ADD], 0).await;
+    said(&nodes, &["machine", "call", "jobs", "--raw", ADD], 0).await;
     worker.wait_for_log("is Done", TIMEOUT).await;
 }
 
@@ -144,9 +142,9 @@ async fn what_a_command_cannot_use_is_refused() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     for wrong in [
-        &["fsm", "ls", "--machine", "jobs"][..],
+        &["fsm", "ls"][..],
+        &["machine", "log", "main"],
         &["get", "a", "--machine", "jobs"],
-        &["fsm", "query", "q", "--machine", ""],
         &["machine", "add", "jobs"],
     ] {
         warned(&nodes, wrong, 2).await;
@@ -154,13 +152,10 @@ async fn what_a_command_cannot_use_is_refused() {
     let no_module = "0".repeat(64);
     for (wrong, reason) in [
         (
-            &["fsm", "call", "c", "--machine", "jobs"][..],
+            &["machine", "call", "jobs", "--raw", "c"][..],
             "no state machine `jobs`",
         ),
-        (
-            &["fsm", "log", "--machine", "jobs"],
-            "no state machine `jobs`",
-        ),
+        (&["machine", "logs", "jobs"], "no state machine `jobs`"),
         (&["machine", "add", "a b", &no_module], "letters, digits"),
         (&["machine", "add", "jobs", &no_module], &no_module),
         (&["machine", "rm", "main"], "every cluster has"),
@@ -204,8 +199,8 @@ async fn a_role_may_call_one_state_machine() {
     }
     said(&nodes, &["auth", "on", "--user", "root:password"], 0).await;
     let call = async |machine: &str, code| {
-        let options = ["--machine", machine, "--user", "shop:password"];
-        let arguments = [&["fsm", "call", ADD][..], &options].concat();
+        let call = ["machine", "call", machine, "--raw", ADD];
+        let arguments = [&call[..], &["--user", "shop:password"]].concat();
         said(&nodes, &arguments, code).await
     };
     assert!(call("jobs", 0).await.contains("added"));

@@ -6,7 +6,6 @@ mod browse;
 mod documents;
 mod end_users;
 mod flags;
-mod fsm;
 mod machine_verbs;
 mod machines;
 mod promises;
@@ -237,20 +236,28 @@ async fn a_state_machine_is_shipped_and_taken_back() {
     let file = folder.path().join("ledger.wasm");
     fs::write(&file, guest("rkv-example-ledger")).expect("writes");
     let file = file.to_str().expect("a path");
-    let refused = run(&nodes, &["fsm", "ship", file, "--machine", "main"], b"").await;
+    let refused = run(&nodes, &["machine", "ship", "main", file], b"").await;
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
     assert!(
         String::from_utf8_lossy(&refused.stderr).contains("--reset"),
         "{refused:?}"
     );
-    said(&nodes, &["fsm", "ship", file, "--reset"], 0).await;
+    said(&nodes, &["machine", "ship", "main", file, "--reset"], 0).await;
     let open = r#"{"open":{"account":"alice"}}"#;
     assert_eq!(
-        said(&nodes, &["fsm", "call", open], 0).await,
+        said(&nodes, &["machine", "call", "main", "--raw", open], 0).await,
         r#"{"alice":0}"#
     );
-    assert_eq!(said(&nodes, &["fsm", "query", "\"total\""], 0).await, "0");
-    said(&nodes, &["fsm", "rollback", "--previous"], 0).await;
+    assert_eq!(
+        said(
+            &nodes,
+            &["machine", "query", "main", "--raw", "\"total\""],
+            0
+        )
+        .await,
+        "0"
+    );
+    said(&nodes, &["machine", "rollback", "main", "--previous"], 0).await;
     assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
     cluster.assert_equal_digests().await;
 }
@@ -263,16 +270,19 @@ async fn a_new_folder_is_built_and_shipped() {
     let place = place_with_build_cache("errands");
     let (folder, kept) = (place.join("errands"), place.join("target"));
     let folder = folder.to_str().expect("a path");
-    said(&nodes, &["fsm", "new", folder, "--memory"], 0).await;
-    said(&nodes, &["fsm", "new", folder], 1).await;
+    said(&nodes, &["module", "new", folder, "--memory"], 0).await;
+    said(&nodes, &["module", "new", folder], 1).await;
     let manifest = fs::read_to_string(format!("{folder}/Cargo.toml")).expect("a manifest");
     assert!(manifest.contains("{ path = \"sdk\","), "{manifest}");
     symlink(&kept, format!("{folder}/target")).expect("a link");
-    let mut ship = command(&nodes, &["fsm", "ship", "errands", "--reset"]);
+    let mut ship = command(&nodes, &["machine", "ship", "main", "errands", "--reset"]);
     ship.current_dir(&place);
     run_program(ship).await;
     let add = r#"{"add":{"task":"sweep"}}"#;
-    assert_eq!(said(&nodes, &["fsm", "call", add], 0).await, "1");
+    assert_eq!(
+        said(&nodes, &["machine", "call", "main", "--raw", add], 0).await,
+        "1"
+    );
     let status = said(&nodes, &["status"], 0).await;
     assert!(status.contains("state machine: errands 1.0.0"), "{status}");
 
@@ -280,14 +290,14 @@ async fn a_new_folder_is_built_and_shipped() {
     let core = format!("{folder}/target/wasm32-unknown-unknown/release/errands.wasm");
     let id = said(
         &nodes,
-        &["fsm", "upload", &format!("{folder}/errands.wasm")],
+        &["module", "upload", &format!("{folder}/errands.wasm")],
         0,
     )
     .await;
-    assert_eq!(said(&nodes, &["fsm", "upload", &core], 0).await, id);
+    assert_eq!(said(&nodes, &["module", "upload", &core], 0).await, id);
     for add in [
         &["machine", "add", "one", &core][..],
-        &["fsm", "ship", &core, "--machine", "two"],
+        &["machine", "ship", "two", &core],
     ] {
         assert_eq!(
             said(&nodes, add, 0).await,
@@ -312,9 +322,12 @@ async fn a_new_folder_is_built_and_shipped() {
     let slip = second.replace("vec![1, 2]", "vec![1]");
     fs::write(folder_of("src/lib.rs"), slip).expect("writes");
     for (ship, reason) in [
-        (&["fsm", "ship", folder][..], "refuses its own snapshot"),
         (
-            &["fsm", "ship", folder, "--unchecked"],
+            &["machine", "ship", "main", folder][..],
+            "refuses its own snapshot",
+        ),
+        (
+            &["machine", "ship", "main", folder, "--unchecked"],
             "cannot read the snapshot",
         ),
     ] {
@@ -324,7 +337,7 @@ async fn a_new_folder_is_built_and_shipped() {
         assert!(said.contains(reason), "{said}");
     }
     fs::write(folder_of("src/lib.rs"), "fn broken(").expect("writes");
-    let refused = run(&nodes, &["fsm", "ship", folder], b"").await;
+    let refused = run(&nodes, &["machine", "ship", "main", folder], b"").await;
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{errors}");
     assert!(errors.contains("\n1 | fn broken(\n"), "{errors}");
@@ -333,12 +346,17 @@ async fn a_new_folder_is_built_and_shipped() {
     // A new version makes the lock file out of date.
     let manifest = fs::read_to_string(folder_of("Cargo.toml")).expect("a manifest");
     fs::write(folder_of("Cargo.toml"), manifest.replace("1.0.0", "2.0.0")).expect("writes");
-    said(&nodes, &["fsm", "build", folder], 0).await;
+    said(&nodes, &["module", "build", folder], 0).await;
     test().await;
-    said(&nodes, &["fsm", "ship", folder], 0).await;
-    let query = async |query| said(&nodes, &["fsm", "query", query], 0).await;
+    said(&nodes, &["machine", "ship", "main", folder], 0).await;
+    let query = async |query| said(&nodes, &["machine", "query", "main", "--raw", query], 0).await;
     assert_eq!(query("\"open\"").await, r#"{"1":"sweep"}"#);
-    said(&nodes, &["fsm", "call", r#"{"finish":{"id":1}}"#], 0).await;
+    said(
+        &nodes,
+        &["machine", "call", "main", "--raw", r#"{"finish":{"id":1}}"#],
+        0,
+    )
+    .await;
     assert_eq!(query("\"finished\"").await, "1");
     slips_are_found_with_the_log(&nodes, folder, &first).await;
 }
@@ -359,10 +377,10 @@ async fn slips_are_found_with_the_log(nodes: &[SocketAddr], folder: &str, first:
             (r#"{"add":{"task":"a"}}"#, 0),
             (r#"{"finish":{"id":7}}"#, 1),
         ] {
-            said(nodes, &["fsm", "call", "--machine", machine, command], code).await;
+            said(nodes, &["machine", "call", machine, "--raw", command], code).await;
         }
         fs::write(format!("{folder}/src/lib.rs"), source).expect("writes");
-        let ship = ["fsm", "ship", folder, "--unchecked", "--machine", machine];
+        let ship = ["machine", "ship", machine, folder, "--unchecked"];
         told.push(warned(nodes, &ship, 0).await);
     }
     assert!(told[0].contains("lead to another state"), "{told:?}");

@@ -40,11 +40,11 @@ async fn a_person_is_asked_before_data_is_at_stake() {
         component(&cluster, "rkv-faulty"),
         component(&cluster, "rkv-faulty-next"),
     );
-    let ship = |file, machine| ["fsm", "ship", "--unchecked", file, "--machine", machine];
+    let ship = |file, machine| ["machine", "ship", machine, "--unchecked", file];
     typed(&nodes, &ship(&old, "jobs"), "y", 0).await;
-    said(&nodes, &["fsm", "call", "--machine", "jobs", "refuse"], 1).await;
+    said(&nodes, &["machine", "call", "jobs", "--raw", "refuse"], 1).await;
     let before = said(&nodes, &["machine", "ls"], 0).await;
-    let reset = ["fsm", "ship", "--unchecked", &old, "--reset"];
+    let reset = ["machine", "ship", "main", "--unchecked", &old, "--reset"];
     for (arguments, question) in [
         (&ship(&new, "jbos")[..], "has main, jobs. Add jbos"),
         (&ship(&new, "jobs"), "despite these differences?"),
@@ -75,22 +75,34 @@ async fn the_last_copy_of_a_state_is_dropped_only_by_force() {
     let nodes = addresses(&cluster);
     let ledger = component(&cluster, "rkv-example-ledger");
     said(&nodes, &["put", "kept", "1"], 0).await;
-    let ship = ["fsm", "ship", "--unchecked", &ledger];
+    let ship = ["machine", "ship", "main", "--unchecked", &ledger];
     let reset = [&ship[..], &["--reset"]].concat();
     let id = said(&nodes, &reset, 0).await;
-    said(&nodes, &["fsm", "call", OPEN], 0).await;
-    let activate = ["fsm", "activate", &id[..64]];
-    for drops in [&ship[..], &reset, &activate, &["fsm", "rollback"]] {
+    said(&nodes, &["machine", "call", "main", "--raw", OPEN], 0).await;
+    let activate = ["machine", "activate", "main", &id[..64]];
+    for drops in [
+        &ship[..],
+        &reset,
+        &activate,
+        &["machine", "rollback", "main"],
+    ] {
         let told = warned(&nodes, drops, 1).await;
         assert!(told.contains("last copy"), "{drops:?}: {told}");
-        assert!(told.contains("`rkv fsm rollback --previous`") && told.contains("--force"));
+        assert!(
+            told.contains("`rkv machine rollback main --previous`") && told.contains("--force")
+        );
     }
-    let swap = ["fsm", "rollback", "--previous"];
+    let swap = ["machine", "rollback", "main", "--previous"];
     said(&nodes, &swap, 0).await;
     assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
     said(&nodes, &swap, 0).await;
     said(&nodes, &[&ship[..], &["--force"]].concat(), 0).await;
-    let accounts = said(&nodes, &["fsm", "query", r#"{"accounts":{}}"#], 0).await;
+    let accounts = said(
+        &nodes,
+        &["machine", "query", "main", "--raw", r#"{"accounts":{}}"#],
+        0,
+    )
+    .await;
     assert_eq!(accounts, r#"{"alice":0}"#);
 }
 
@@ -99,14 +111,14 @@ async fn an_activation_takes_limits_and_a_short_id() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let ledger = component(&cluster, "rkv-example-ledger");
-    let id = said(&nodes, &["fsm", "upload", &ledger], 0).await;
+    let id = said(&nodes, &["module", "upload", &ledger], 0).await;
     let short = &id[..6];
     said(&nodes, &["machine", "add", "bank", short, "--force"], 0).await;
     let on_bank = async |arguments: &[&str]| {
-        let arguments = [&["fsm"], arguments, &["--machine", "bank"]].concat();
+        let arguments = [&["machine", arguments[0], "bank"], &arguments[1..]].concat();
         said(&nodes, &arguments, 0).await
     };
-    on_bank(&["call", OPEN]).await;
+    on_bank(&["call", "--raw", OPEN]).await;
     on_bank(&["dry-run", short]).await;
     let limits = ["--quota-mb", "48", "--fuel", "900000000"];
     let activate = [&["activate", short, "--from-snapshot"][..], &limits].concat();
@@ -115,7 +127,7 @@ async fn an_activation_takes_limits_and_a_short_id() {
         format!("{} is active\n", id.trim())
     );
     assert_eq!(
-        on_bank(&["query", r#"{"accounts":{}}"#]).await,
+        on_bank(&["query", "--raw", r#"{"accounts":{}}"#]).await,
         r#"{"alice":0}"#
     );
     let overview = said(&nodes, &["api", "GET", "/machines/bank"], 0).await;
@@ -128,7 +140,7 @@ async fn an_activation_takes_limits_and_a_short_id() {
             "{text}"
         );
     }
-    let told = warned(&nodes, &["fsm", "activate", short], 1).await;
+    let told = warned(&nodes, &["machine", "activate", "main", short], 1).await;
     assert!(!told.contains("state="), "{told}");
 }
 
@@ -139,12 +151,15 @@ async fn a_refused_rollback_names_the_previous_state() {
     let ledger = component(&cluster, "rkv-example-ledger");
     said(
         &nodes,
-        &["fsm", "ship", "--unchecked", &ledger, "--reset"],
+        &["machine", "ship", "main", "--unchecked", &ledger, "--reset"],
         0,
     )
     .await;
-    let told = warned(&nodes, &["fsm", "rollback", "--force"], 1).await;
-    assert!(told.contains("`rkv fsm rollback --previous`"), "{told}");
+    let told = warned(&nodes, &["machine", "rollback", "main", "--force"], 1).await;
+    assert!(
+        told.contains("`rkv machine rollback main --previous`"),
+        "{told}"
+    );
     assert!(
         !told.contains("reset") && !told.contains("state="),
         "{told}"

@@ -182,7 +182,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("machine.wasm");
     fs::write(&file, guest("rkv-example-ledger")).expect("writes");
-    let developing = command(&[], &["fsm", "dev", file.to_str().expect("a path")]);
+    let developing = command(&[], &["module", "dev", file.to_str().expect("a path")]);
     let mut developing = Process::spawn(developing, &folder.path().join("log")).expect("it starts");
     let node = until("the node is ready", COMPILE_TIMEOUT, async || {
         let log = developing.log();
@@ -193,7 +193,7 @@ async fn a_saved_state_machine_is_taken_anew() {
     let nodes = [node.await];
     let open = r#"{"open":{"account":"alice"}}"#;
     assert_eq!(
-        said(&nodes, &["fsm", "call", "--machine", "ledger", open], 0).await,
+        said(&nodes, &["machine", "call", "ledger", "--raw", open], 0).await,
         r#"{"alice":0}"#
     );
     said(&nodes, &["put", "beside", "1"], 0).await;
@@ -221,17 +221,17 @@ async fn a_module_has_a_log() {
     let file = folder.path().join("faulty.wasm");
     fs::write(&file, guest("rkv-faulty")).expect("writes");
     let file = file.to_str().expect("a path");
-    said(&nodes, &["fsm", "check", file, "--", "--count", "10"], 0).await;
+    said(&nodes, &["module", "check", file, "--", "--count", "10"], 0).await;
     let no_module = folder.path().join("log");
     fs::write(&no_module, "x").expect("writes");
     let no_module = no_module.to_str().expect("a path");
-    said(&nodes, &["fsm", "check", no_module], 1).await;
-    said(&nodes, &["fsm", "ship", file, "--reset"], 0).await;
-    let trapped = run(&nodes, &["fsm", "call", "panic"], b"").await;
+    said(&nodes, &["module", "check", no_module], 1).await;
+    said(&nodes, &["machine", "ship", "main", file, "--reset"], 0).await;
+    let trapped = run(&nodes, &["machine", "call", "main", "--raw", "panic"], b"").await;
     assert_eq!(trapped.status.code(), Some(1), "{trapped:?}");
-    let log = said(&nodes, &["fsm", "log"], 0).await;
+    let log = said(&nodes, &["machine", "logs", "main"], 0).await;
     assert_contains!(log, "\terror\t", "panicked at");
-    let json = said(&nodes, &["fsm", "log", "-o", "json"], 0).await;
+    let json = said(&nodes, &["machine", "logs", "main", "-o", "json"], 0).await;
     let last: Value = serde_json::from_str(json.lines().last().expect("a line")).expect("JSON");
     let after = format!("/fsm/log?after={}", last["id"]);
     assert_eq!(said(&nodes, &["api", "GET", &after], 0).await, "[]");

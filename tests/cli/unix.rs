@@ -23,7 +23,7 @@ async fn a_closed_pipe_ends_the_program_without_a_message() {
         &["completion", "bash"],
         // These have nothing to print yet.
         &["watch", "none"],
-        &["fsm", "events", "none"],
+        &["machine", "events", "main", "none"],
     ] {
         let output = command(&nodes, arguments).stdout(unread()).output();
         assert_eq!(texts(output.expect("it runs"), 141).1, "", "{arguments:?}");
@@ -45,10 +45,10 @@ async fn pipes_take_the_place_of_files() {
     let script = r#"
         rkv backup - | cat > piped; rkvd restore piped --data-dir one --id 1 >&2
         rkv backup >(cat > substituted) >&2; wait $!; rkvd restore substituted --data-dir two --id 1 >&2
-        rkv fsm check - -- --count 1 < module >&2
-        cat module | rkv fsm ship - --machine bank -- --count 1 >&2
-        echo '{"open":{"account":"alice"}}' | rkv fsm call --machine bank --file -
-        echo '"total"' | rkv fsm query --machine bank --file -
+        rkv module check - -- --count 1 < module >&2
+        cat module | rkv machine ship bank - -- --count 1 >&2
+        echo '{"open":{"account":"alice"}}' | rkv machine call bank --file -
+        echo '"total"' | rkv machine query bank --file -
         echo; ls"#;
     let printed = run_program(shell(&addresses(&cluster), script, folder.path())).await;
     assert_eq!(
@@ -101,7 +101,7 @@ async fn the_node_of_an_author_ends_with_the_terminal() {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("module"), guest("rkv-example-ledger")).expect("writes");
     // The tests themselves may run under `nohup`.
-    let script = "mkdir tmp; echo $$ > pid; TMPDIR=$PWD/tmp exec env --default-signal=HUP rkv fsm dev module";
+    let script = "mkdir tmp; echo $$ > pid; TMPDIR=$PWD/tmp exec env --default-signal=HUP rkv module dev module";
     let developing = shell(&[], script, folder.path());
     let mut developing = Process::spawn(developing, &folder.path().join("log")).expect("it starts");
     developing

@@ -46,9 +46,9 @@ def furnish(cluster):
     for at in range(4):
         cluster.put({f"trial/draft-{at}": "hello"})
     cluster.rkv("machine", "add", "ledger", module("rkv-example-ledger"))
-    cluster.rkv("fsm", "call", "--machine", "ledger", '{"open":{"account":"till"}}')
+    cluster.rkv("machine", "call", "ledger", "--raw", '{"open":{"account":"till"}}')
     add_billing(cluster)
-    quota = cluster.rkv("fsm", "upload", module("rkv-quota-memory")).strip()
+    quota = cluster.rkv("module", "upload", module("rkv-quota-memory")).strip()
     cluster.require_users()
     for line in [
         "role add shop",

@@ -148,16 +148,16 @@ def test_state_machines(cluster, console, ways):
         else:
             assert ways.line(page) == b"1"
 
-    second = cluster.rkv("fsm", "upload", module("rkv-faulty-next")).strip()
+    second = cluster.rkv("module", "upload", module("rkv-faulty-next")).strip()
     show("ship", module=second)
     ways.do("Activate…")
     assert machine() == second
-    cluster.rkv("fsm", "call", "--machine", "counter", "add")
+    cluster.rkv("machine", "call", "counter", "--raw", "add")
     show("versions")
     console.click("Roll back")
     expect(console.dialog).to_contain_text("drops 1 command since the switch")
     ways.finish(state="previous", typed="counter")
-    assert (machine(), cluster.rkv("fsm", "query", "--machine", "counter", "get")) == (first, "1")
+    assert (machine(), cluster.rkv("machine", "query", "counter", "--raw", "get")) == (first, "1")
 
     show("versions")
     ways.do("Remove counter", typed="counter")

@@ -118,11 +118,11 @@ def test_what_cargo_builds_is_taken_as_it_is(cluster, console):
     page = console.open(cluster, "machines", name="main", tab="ship")
     console.choose("Choose a file", core)
     expect(page.get_by_text("It does not take over the state")).to_be_visible()
-    assert cluster.rkv("fsm", "upload", core).strip() in page.url
+    assert cluster.rkv("module", "upload", core).strip() in page.url
 
 
 def test_a_refused_activation_is_explained_without_http_parameters(cluster, console):
-    ledger = cluster.rkv("fsm", "upload", module("rkv-example-ledger")).strip()
+    ledger = cluster.rkv("module", "upload", module("rkv-example-ledger")).strip()
     page = console.open(cluster, "machines", name="main", tab="ship", module=ledger)
     advice = "You can activate it with an empty state."
     expect(page.get_by_text(advice)).to_be_visible()
@@ -134,10 +134,10 @@ def test_a_refused_activation_is_explained_without_http_parameters(cluster, cons
 
 
 def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster, console):
-    quota = cluster.rkv("fsm", "upload", module("rkv-quota-memory")).strip()
+    quota = cluster.rkv("module", "upload", module("rkv-quota-memory")).strip()
     console.open(cluster, "machines", name="main", tab="ship", module=quota)
     console.click("Activate…")
-    cluster.rkv("fsm", "ship", module("rkv-example-ledger"), "--reset", "--unchecked", "--yes")
+    cluster.rkv("machine", "ship", "main", module("rkv-example-ledger"), "--reset", "--unchecked", "--yes")
     console.click("Activate")
     expect(console.dialog.get_by_role("alert")).to_contain_text("was expected to be active")
 
@@ -145,7 +145,7 @@ def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster,
 def test_the_last_copy_of_a_state_is_deleted_only_on_demand(cluster, console):
     cluster.put({"precious": "x"})
     store = cluster.api("GET", "/fsm")["active"]["module"]
-    cluster.rkv("fsm", "ship", module("rkv-quota-memory"), "--reset", "--unchecked", "--yes")
+    cluster.rkv("machine", "ship", "main", module("rkv-quota-memory"), "--reset", "--unchecked", "--yes")
     for query, button, choice in [
         ({"tab": "ship", "module": store}, "Activate…", {}),
         ({}, "Roll back", {"state": "migrate"}),

@@ -55,7 +55,7 @@ def test_events_and_logs_stay_text(cluster, console):
         lambda: page.get_by_text("Listening").count()
         and any("/events" in it.url and it.response() for it in console.requests),
     )
-    cluster.rkv("fsm", "call", "--machine", "ledger", '{"open":{"account":"<script>alert(1)</script>"}}')
+    cluster.rkv("machine", "call", "ledger", "--raw", '{"open":{"account":"<script>alert(1)</script>"}}')
     expect(page.get_by_role("cell", name="<script>alert(1)</script>", exact=True)).to_be_visible()
 
     # No example logs what it is sent.

@@ -47,7 +47,7 @@ def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, 
         return node.api("GET", "/machines/seats")["active"]["module"]
 
     node.rkv("machine", "add", "seats", module("rkv-seats-0"))
-    dropping, seats = active(), node.rkv("fsm", "upload", module("rkv-example-seats")).strip()
+    dropping, seats = active(), node.rkv("module", "upload", module("rkv-example-seats")).strip()
     page = show(console, node, "seats", tab="ship", module=seats)
     console.click("Activate…")
     expect(console.dialog.get_by_role("region", name="Plan")).to_be_visible()
@@ -262,7 +262,7 @@ def test_a_filter_searches_past_an_empty_page_and_jobs_and_imports_are_shown(nod
 
     # At this quota the job waits, so it is there for as long as the test looks.
     used = next(it for it in node.api("GET", "/machines") if it["machine"] == "seats")["map"]["used_bytes"]
-    node.rkv("fsm", "ship", module("rkv-seats-2"), "--unchecked", "--quota-mb", str(used // 2**20 + 1), "--yes")
+    node.rkv("machine", "ship", "seats", module("rkv-seats-2"), "--unchecked", "--quota-mb", str(used // 2**20 + 1), "--yes")
     expect(page.get_by_role("table", name="Jobs")).to_contain_text("build the index bookings.euros")
     expect(page.get_by_role("columnheader", name="euros")).to_be_visible()
 

@@ -132,10 +132,10 @@ async fn the_package_runs_in_an_empty_root() {
     stop(node).await;
 
     // There is no compiler here. A test of the command line builds the folder that `rkv` makes outside.
-    rkv(&["fsm", "new", "/jobs"]).await;
+    rkv(&["module", "new", "/jobs"]).await;
     let outside = TempDir::new().expect("a folder");
     let mut new = Command::new(rkvd().with_file_name("rkv"));
-    new.args(["fsm", "new"]).arg(outside.path().join("jobs"));
+    new.args(["module", "new"]).arg(outside.path().join("jobs"));
     run_program(new).await;
     let mut diff = Command::new("diff");
     diff.arg("-r")

@@ -237,9 +237,12 @@ async fn a_store_in_memory_changes_over_and_back_with_its_history_leases_and_wat
         .await
         .expect("a stream");
     let workload = Workload::start(&cluster, "meanwhile", 4);
-    for (command, is_stored) in [(["upgrade", "store"], true), (["fsm", "rollback"], false)] {
+    for (command, is_stored) in [
+        (&["upgrade", "store"][..], true),
+        (&["machine", "rollback", "main"], false),
+    ] {
         workload.progress(50).await;
-        said(&nodes, &command, 0).await;
+        said(&nodes, command, 0).await;
         let now: Value = client.get("/fsm").await.expect(200).json();
         assert_eq!(now["active"]["stored"] == true, is_stored, "{now}");
         client.put("key", command[0]).await;

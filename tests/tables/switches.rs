@@ -8,7 +8,7 @@ use rkv_tests::wait::{TIMEOUT, check, until};
 use super::*;
 
 #[tokio::test]
-async fn a_switch_that_deletes_rows_needs_confirmation_unless_a_new_version_declares_it() {
+async fn a_switch_that_deletes_rows_needs_confirmation() {
     let (cluster, client) = start(1, &[]).await;
     let (nodes, dropping) = (addresses(&cluster), upload(&client, "rkv-seats-0").await);
     hold(&client, 1, ["a", "b"]).await;
@@ -17,7 +17,7 @@ async fn a_switch_that_deletes_rows_needs_confirmation_unless_a_new_version_decl
     assert_eq!(rows(&client).await.len(), 2);
     said(
         &nodes,
-        &["fsm", "activate", "--machine", "seats", &dropping],
+        &["machine", "activate", "seats", &dropping, "--yes"],
         0,
     )
     .await;
@@ -36,7 +36,7 @@ async fn a_switch_that_deletes_rows_needs_confirmation_unless_a_new_version_decl
             "{refused:?}"
         );
     }
-    warned(&nodes, &["fsm", "rollback", "--machine", "seats"], 1).await;
+    warned(&nodes, &["machine", "rollback", "seats"], 1).await;
     assert_eq!(rows(&client).await.len(), 1);
     let told = warned(&nodes, &["machine", "rollback", "seats", "--yes"], 0).await;
     assert!(

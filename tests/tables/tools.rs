@@ -20,7 +20,12 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
         path.display().to_string()
     };
     said(&nodes, &["put", "kept", "1"], 0).await;
-    said(&nodes, &["fsm", "ship", &file("rkv-example-seats")], 0).await;
+    said(
+        &nodes,
+        &["machine", "ship", "seats", &file("rkv-example-seats")],
+        0,
+    )
+    .await;
     assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
     assert_eq!(
         said(&nodes, &["machine", "call", "seats", "hold", HOLD], 0).await,
@@ -54,7 +59,13 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
     }
     let told = warned(
         &nodes,
-        &["fsm", "ship", "--unchecked", &file("rkv-seats-2")],
+        &[
+            "machine",
+            "ship",
+            "seats",
+            "--unchecked",
+            &file("rkv-seats-2"),
+        ],
         0,
     )
     .await;
@@ -62,8 +73,6 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
         told,
         "\nnew index bookings.euros\nwarning: the query mine is removed"
     );
-    let told = warned(&nodes, &["fsm", "rollback"], 1).await;
-    assert!(told.contains("--machine seats rolls that one"), "{told}");
 }
 
 #[tokio::test]
@@ -149,9 +158,9 @@ async fn a_role_may_call_single_commands() {
         as_shop(&["machine", "call", "seats", "buy"]),
         as_shop(&["machine", "put", "seats", "bookings", "{}"]),
         as_shop(&["machine", "export", "seats"]),
-        as_shop(&["fsm", "query", "--machine", "seats", "\"mine\""]),
-        as_shop(&["fsm", "call", "--machine", "seats", "\"mine\""]),
-        as_shop(&["fsm", "events", "--machine", "seats"]),
+        as_shop(&["machine", "query", "seats", "--raw", "\"mine\""]),
+        as_shop(&["machine", "call", "seats", "--raw", "\"mine\""]),
+        as_shop(&["machine", "events", "seats"]),
     ] {
         let told = warned(&nodes, &denied, 1).await;
         assert!(told.contains("do not permit"), "{denied:?}: {told}");

@@ -12,7 +12,6 @@ mod archive;
 mod args;
 mod cluster;
 mod common;
-mod fsm;
 mod keys;
 mod lock;
 mod machine;
@@ -168,7 +167,6 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Upgrade(Upgrade::Store { limits, yes }) => {
             cluster::upgrade_store(&client, output, &limits, yes).await
         }
-        Command::Fsm(fsm) => fsm::run(&client, output, fsm).await,
         Command::Module(module) => module::run(&client, output, module).await,
         Command::Machine(machine) => machine::run(&client, output, machine).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,

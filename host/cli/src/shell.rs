@@ -232,9 +232,8 @@ mod tests {
     #[test]
     fn commands_and_flags_are_completed() {
         assert_eq!(names("", "ge"), ["get"]);
-        assert_eq!(names("fsm ", "ro"), ["rollback"]);
         assert_eq!(names("machine ", "rol"), ["rollback"]);
-        assert_eq!(names("", "f"), ["find"]);
+        assert_eq!(names("", "ma"), ["machine"]);
         assert_eq!(names("put a ", "--if-a"), ["--if-absent"]);
         assert!(names("", "").iter().all(|name| !name.starts_with('-')));
         assert!(names("", "nonsense").is_empty());
@@ -247,7 +246,6 @@ mod tests {
         for before in [
             "machine rm ",
             "machine ship ",
-            "fsm call --machine ",
             "role grant app call --machine ",
         ] {
             assert_eq!(known(before), Some(Known::Machines), "{before}");

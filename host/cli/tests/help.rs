@@ -21,16 +21,12 @@ fn the_help_names_the_commands() {
 }
 
 #[test]
-fn fsm_is_hidden_but_has_its_own_help() {
-    assert!(!help(&[]).contains("fsm"));
-    assert!(help(&["fsm"]).contains("rollback"));
+fn completion_scripts_have_the_subcommands() {
     for shell in ["bash", "zsh", "fish"] {
         let mut rkv = Command::new(env!("CARGO_BIN_EXE_rkv"));
         let script = rkv.args(["completion", shell]).output().expect("it starts");
         let script = String::from_utf8_lossy(&script.stdout);
         assert!(script.contains("drop-previous"), "{shell}");
-        // Descriptions may name the tool of the daemon.
-        assert!(!script.replace("rkvd fsm", "").contains("fsm"), "{shell}");
     }
 }
 

@@ -102,7 +102,6 @@ pub(crate) enum Machine {
     /// Print the events of a machine as they occur
     Events(Named<Events>),
     /// Print the messages that a machine's module has logged on one node, including panics
-    #[command(alias = "log")]
     Logs(Named<Logs>),
     /// Remove a machine and its state. Its module stays uploaded
     Rm(Named<Discard>),

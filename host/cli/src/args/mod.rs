@@ -5,7 +5,6 @@ mod ca;
 mod cluster;
 pub(crate) mod data;
 mod end_users;
-mod fsm;
 mod help;
 mod keys;
 mod machine;
@@ -22,16 +21,14 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 use crate::common::output::Output;
-use crate::common::syntax::Syntax;
 
 pub(crate) use archive::{Archive, Instead, Past};
 pub(crate) use ca::Ca;
 pub(crate) use cluster::{Node, Upgrade};
 pub(crate) use end_users::{Issuer, Origins};
-pub(crate) use fsm::{Fsm, RawMessage, WithMachine};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
 pub(crate) use machine::{Add, Call, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
-pub(crate) use module::{Module, SharedModule};
+pub(crate) use module::Module;
 pub(crate) use relay::Relay;
 pub(crate) use transfer::{Export, Import};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
@@ -82,10 +79,6 @@ impl Args {
     pub(crate) fn output(&self) -> Output {
         Output {
             json: matches!(self.output, Format::Json),
-            syntax: match self.command {
-                Some(Command::Fsm(_)) => Syntax::Fsm,
-                _ => Syntax::Current,
-            },
         }
     }
 }
@@ -276,9 +269,6 @@ pub(crate) enum Command {
     /// Create, build, check and upload WebAssembly modules
     #[command(subcommand)]
     Module(Module),
-    /// The older spelling of `rkv machine` and `rkv module`
-    #[command(subcommand, hide = true)]
-    Fsm(Fsm),
     /// Turn authentication on or off, or show whether it is on
     Auth {
         /// Whether requests must be authenticated

@@ -6,38 +6,6 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Module {
-    #[command(flatten)]
-    Shared(SharedModule),
-    /// Run the tests of a service, without a node
-    ///
-    /// Runs the files whose names end in .test.ts or .test.js, or `cargo test` in a folder with Cargo.toml. Exits with 1 if a
-    /// test fails.
-    Test {
-        /// A folder, a test file, or a script that has a test file beside it
-        #[arg(default_value = ".")]
-        source: PathBuf,
-    },
-    /// Write the interfaces of modules into a folder, for the tools of any language
-    ///
-    /// FOLDER has the world `fsm` of memory machines, and FOLDER/stored the worlds `stored` and `portable`. FOLDER/kv.proto
-    /// has the messages of the store. Replaces these files if they exist.
-    Wit {
-        /// The folder to write, usually `wit`
-        folder: PathBuf,
-    },
-    /// Remove a module from the cluster
-    ///
-    /// Refused while the module is active in a machine, or a rollback needs it.
-    Rm {
-        /// The id of the module, or at least its first 6 digits
-        #[arg(value_name = "ID")]
-        module: String,
-    },
-}
-
-// The verbs that `rkv fsm` has as well. Not a doc comment, which clap would show as the description of both commands.
-#[derive(Debug, Subcommand)]
-pub(crate) enum SharedModule {
     /// Create a folder with the source of a small service
     New {
         /// The folder to create. Its name becomes the name of the package
@@ -88,4 +56,29 @@ pub(crate) enum SharedModule {
     },
     /// List the uploaded modules
     Ls,
+    /// Run the tests of a service, without a node
+    ///
+    /// Runs the files whose names end in .test.ts or .test.js, or `cargo test` in a folder with Cargo.toml. Exits with 1 if a
+    /// test fails.
+    Test {
+        /// A folder, a test file, or a script that has a test file beside it
+        #[arg(default_value = ".")]
+        source: PathBuf,
+    },
+    /// Write the interfaces of modules into a folder, for the tools of any language
+    ///
+    /// FOLDER has the world `fsm` of memory machines, and FOLDER/stored the worlds `stored` and `portable`. FOLDER/kv.proto
+    /// has the messages of the store. Replaces these files if they exist.
+    Wit {
+        /// The folder to write, usually `wit`
+        folder: PathBuf,
+    },
+    /// Remove a module from the cluster
+    ///
+    /// Refused while the module is active in a machine, or a rollback needs it.
+    Rm {
+        /// The id of the module, or at least its first 6 digits
+        #[arg(value_name = "ID")]
+        module: String,
+    },
 }

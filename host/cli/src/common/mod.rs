@@ -10,4 +10,3 @@ pub(crate) mod password;
 pub(crate) mod progress;
 pub(crate) mod secret;
 pub(crate) mod stats;
-pub(crate) mod syntax;

@@ -9,14 +9,10 @@ use serde_json::json;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
-use crate::common::syntax::Syntax;
-
 /// How results are printed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Output {
     pub(crate) json: bool,
-    /// Which commands advice names.
-    pub(crate) syntax: Syntax,
 }
 
 impl Output {

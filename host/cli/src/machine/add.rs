@@ -53,13 +53,13 @@ pub(super) async fn add_machine(
     module: &Uploaded,
     limits: &LimitFlags,
 ) -> anyhow::Result<()> {
-    let client = Advice::for_activation(output.syntax, name).attach(client);
+    let client = Advice::for_activation(name).attach(client);
     let added = noting_delay(client.add_machine_as(name, &module.id, limits.options())).await;
     // After an unknown outcome, the machine may still appear and need its module.
     if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
         let client = client.single_round();
         warn_if_left_empty(&client, name).await;
-        undo_upload(&client, output, module).await;
+        undo_upload(&client, module).await;
     }
     report(output, &added.map_err(advise_repeating)?)?;
     list_open_functions(&client.single_round().machine(name)).await;

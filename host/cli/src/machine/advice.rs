@@ -4,11 +4,9 @@ use rkv_client::Client;
 use rkv_client::remedy::{Action, Remedy};
 
 use crate::common::output::shown;
-use crate::common::syntax::Syntax;
 
 /// Words advice about one machine.
 pub(super) struct Advice {
-    syntax: Syntax,
     machine: String,
     /// Whether the command that was refused has flags such as `--quota-mb` and `--reset`.
     is_activation: bool,
@@ -16,16 +14,15 @@ pub(super) struct Advice {
 
 impl Advice {
     /// For `add`, `ship` and `activate`.
-    pub(super) fn for_activation(syntax: Syntax, machine: &str) -> Self {
+    pub(super) fn for_activation(machine: &str) -> Self {
         Self {
             is_activation: true,
-            ..Self::new(syntax, machine)
+            ..Self::new(machine)
         }
     }
 
-    pub(super) fn new(syntax: Syntax, machine: &str) -> Self {
+    pub(super) fn new(machine: &str) -> Self {
         Self {
-            syntax,
             machine: shown(machine.as_bytes()),
             is_activation: false,
         }
@@ -45,10 +42,12 @@ impl Advice {
 
     fn sentence(&self, action: Action) -> Option<String> {
         let machine = &self.machine;
-        let is_current = self.syntax == Syntax::Current;
-        let flag_of_activate = |text: &str| match is_current && !self.is_activation {
-            true => format!("{text} (see `rkv machine activate {machine} --help`)"),
-            false => text.to_owned(),
+        let flag_of_activate = |text: &str| {
+            if self.is_activation {
+                text.to_owned()
+            } else {
+                format!("{text} (see `rkv machine activate {machine} --help`)")
+            }
         };
         Some(match action {
             Action::RaiseQuota => flag_of_activate("A higher --quota-mb gives it more room"),
@@ -64,7 +63,7 @@ impl Advice {
             Action::RestoreRollbackState => format!(
                 "To keep the data, ship a corrected version that reads the present state. As a last resort, {} discards every \
                  write since the last activation, and can repeat timers and messages. It prints its plan first",
-                self.syntax.restore_rollback_state(machine)
+                restore_rollback_state(machine)
             ),
             Action::ResetState => {
                 flag_of_activate("--reset starts it with an empty state, and keeps the present one for a rollback")
@@ -77,13 +76,18 @@ impl Advice {
             Action::ForceResetState => {
                 flag_of_activate("--reset --force starts with an empty state and loses all writes")
             }
-            Action::Activate if is_current => {
+            Action::Activate => {
                 format!("`rkv machine ship {machine} SOURCE` replaces it, as does POST /machines/{machine}/activate")
             }
-            Action::AddMachine if is_current => format!("`rkv machine add {machine} MODULE` adds it"),
+            Action::AddMachine => format!("`rkv machine add {machine} MODULE` adds it"),
             _ => return None,
         })
     }
+}
+
+/// The command, in backticks, that returns a machine to its rollback state.
+pub(crate) fn restore_rollback_state(machine: &str) -> String {
+    format!("`rkv machine rollback {machine} --previous`")
 }
 
 /// Replaces the names of HTTP parameters with flags, in texts that no remedy covers: warnings, and the reason of a dry run.
@@ -106,7 +110,7 @@ mod tests {
 
     #[test]
     fn each_known_action_gets_a_sentence() {
-        let advice = Advice::for_activation(Syntax::Current, "jobs");
+        let advice = Advice::for_activation("jobs");
         assert_eq!(
             message(&advice, &["lower_memory", "newer", "force"]).unwrap(),
             "no. Lower --memory-mb, or give the node more. --force skips this check"
@@ -116,7 +120,7 @@ mod tests {
 
     #[test]
     fn the_way_that_keeps_the_data_comes_before_previous() {
-        let advice = Advice::new(Syntax::Current, "jobs");
+        let advice = Advice::new("jobs");
         let told = message(&advice, &["restore_rollback_state"]).unwrap();
         assert!(told.starts_with("no. To keep the data, ship"), "{told}");
         assert!(told.contains("jobs --previous` discards every"), "{told}");
@@ -124,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_command_without_the_flag_points_to_activate() {
-        let told = message(&Advice::new(Syntax::Current, "jobs"), &["raise_quota"]).unwrap();
+        let told = message(&Advice::new("jobs"), &["raise_quota"]).unwrap();
         assert!(told.contains("`rkv machine activate jobs "), "{told}");
     }
 }

@@ -1,7 +1,7 @@
 //! `rkv machine`: everything that is done to a running state machine.
 
 mod add;
-mod advice;
+pub(crate) mod advice;
 mod calls;
 mod client;
 mod data;
@@ -11,7 +11,7 @@ mod guard;
 mod inspect;
 mod plan;
 mod relay;
-pub(crate) mod ship;
+mod ship;
 pub(crate) mod streams;
 pub(crate) mod switch;
 mod tables;
@@ -23,7 +23,6 @@ use rkv_client::machine::Start;
 use crate::Outcome;
 use crate::args::{Machine, Named};
 use crate::common::output::{Output, ask_on_terminal, shown, while_read};
-use crate::common::syntax::Syntax;
 use crate::module::uploads::full_id;
 use crate::users::end_users::note_prefix;
 use advice::Advice;
@@ -35,19 +34,12 @@ pub(crate) async fn run(
     output: Output,
     command: Machine,
 ) -> anyhow::Result<Outcome> {
-    let client_of = |name: &str| match output.syntax {
-        Syntax::Current => Advice::new(output.syntax, name).attach(&client.machine(name)),
-        // Outside of activations, `rkv fsm` prints the node's message as it is.
-        Syntax::Fsm => client.machine(name),
-    };
+    let client_of = |name: &str| Advice::new(name).attach(&client.machine(name));
     match command {
         Machine::Ls => inspect::list(client, output).await?,
         Machine::Status(it) => inspect::status(&client_of(&it.name), output, &it.name).await?,
         Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
-        Machine::Ship(Named { name, args }) => {
-            let component = ship::checked_component(&args)?;
-            ship::deploy(client, output, &name, &component, &args).await?;
-        }
+        Machine::Ship(Named { name, args }) => ship::run(client, output, &name, &args).await?,
         Machine::DryRun(Named { name, args }) => {
             let module = full_id(client, &args.module).await?;
             let tried = client_of(&name).trial(&module, args.commands).await?;

@@ -6,8 +6,7 @@ use rkv_client::remedy::Action;
 
 use super::dry_run;
 use super::switch::Target;
-use crate::common::output::{ask_on_terminal, confirm, shown};
-use crate::common::syntax::Syntax;
+use crate::common::output::{confirm, shown};
 
 impl Target {
     /// Prints the plan for activating `module` on the present rows. Returns whether the user has confirmed anything.
@@ -17,21 +16,16 @@ impl Target {
         }
         let tried = match self.client.trial(module, Some(0)).await {
             Ok(tried) => tried,
-            Err(error) => return self.confirm_without_plan(&error.to_string(), yes),
+            Err(error) => return confirm_without_plan(&error.to_string(), yes),
         };
         for line in tried.tables.iter().flat_map(dry_run::outlook) {
             eprintln!("{line}");
         }
-        self.confirm_plan(&tried, module, yes).await
+        self.confirm_plan(&tried, yes).await
     }
 
     /// Fails unless the user accepts the effects that need confirmation. Returns whether there are any.
-    pub(super) async fn confirm_plan(
-        &self,
-        tried: &Trial,
-        module: &str,
-        yes: bool,
-    ) -> anyhow::Result<bool> {
+    pub(super) async fn confirm_plan(&self, tried: &Trial, yes: bool) -> anyhow::Result<bool> {
         let mut actions = tried.remedy.iter().flat_map(|it| &it.actions);
         let has_hit_limit = actions.any(|it| {
             matches!(
@@ -40,8 +34,7 @@ impl Target {
             )
         });
         if has_hit_limit && self.client.service().await?.is_some() {
-            return self
-                .confirm_without_plan(tried.dry_run.reason.as_deref().unwrap_or_default(), yes);
+            return confirm_without_plan(tried.dry_run.reason.as_deref().unwrap_or_default(), yes);
         }
         let effects = tried.tables.iter().flat_map(|it| &it.effects);
         let hazards: Vec<&str> = effects
@@ -51,34 +44,18 @@ impl Target {
         if hazards.is_empty() {
             return Ok(false);
         }
-        let hazards = hazards.join("; ");
-        // Scripts that use `rkv fsm` need no new flag for a deletion that a new version declares.
-        let is_declared = self.seen.history.iter().all(|it| it.module != module);
-        match self.output.syntax == Syntax::Fsm && is_declared {
-            true => ask_on_terminal(&question(&hazards), yes)?,
-            false => expect_confirmation(&hazards, yes)?,
-        }
-        Ok(true)
-    }
-
-    /// A dry run can fail where an activation works, for example under higher limits. Nobody then knows what it deletes.
-    fn confirm_without_plan(&self, reason: &str, yes: bool) -> anyhow::Result<bool> {
-        let hazard = format!("there is no plan, because the dry run has failed: {reason}");
-        if self.output.syntax == Syntax::Fsm && !yes {
-            // The leader still checks a return to an earlier module.
-            eprintln!("warning: {}", shown(hazard.as_bytes()));
-            return Ok(false);
-        }
-        expect_confirmation(&hazard, yes).map(|()| true)
+        expect_confirmation(&hazards.join("; "), yes).map(|()| true)
     }
 }
 
-fn question(hazards: &str) -> String {
-    format!("{}. Go on?", shown(hazards.as_bytes()))
+/// A dry run can fail where an activation works, for example under higher limits. Nobody then knows what it deletes.
+fn confirm_without_plan(reason: &str, yes: bool) -> anyhow::Result<bool> {
+    let hazard = format!("there is no plan, because the dry run has failed: {reason}");
+    expect_confirmation(&hazard, yes).map(|()| true)
 }
 
 fn expect_confirmation(hazards: &str, yes: bool) -> anyhow::Result<()> {
-    if !yes && !confirm(&question(hazards))? {
+    if !yes && !confirm(&format!("{}. Go on?", shown(hazards.as_bytes())))? {
         bail!("nothing was changed, because this needs confirmation (--yes): {hazards}");
     }
     Ok(())

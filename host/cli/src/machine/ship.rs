@@ -18,7 +18,6 @@ use crate::args::Ship;
 use crate::common::daemon;
 use crate::common::output::{Output, ask_on_terminal, shown};
 use crate::common::progress::during;
-use crate::common::syntax::Syntax;
 use crate::module::component::Component;
 use crate::module::uploads::{undo_upload, upload};
 
@@ -32,8 +31,7 @@ struct Aftercare {
     guard: Option<Guard>,
 }
 
-/// The local steps: builds the component and checks it.
-pub(crate) fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
+fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
     let component = Component::of(&ship.source)?;
     if !ship.check.unchecked {
         let (path, options) = (component.path(), &ship.check.options);
@@ -51,20 +49,20 @@ pub(crate) fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
     Ok(component)
 }
 
-/// The steps in the cluster: makes the component the active module of a machine, which is added if necessary.
-pub(crate) async fn deploy(
+/// Makes the source the active module of a machine, which is added if necessary.
+pub(super) async fn run(
     client: &Client,
     output: Output,
     name: &str,
-    component: &Component,
     ship: &Ship,
 ) -> anyhow::Result<()> {
+    let component = checked_component(ship)?;
     // `main` always exists, and older nodes cannot list machines.
     if name != MAIN {
         let all = client.machine_details().await?;
         let found = all.iter().find(|it| it.machine.machine == name);
         if found.is_none_or(is_empty) {
-            return add(client, output, component, name, &all, ship).await;
+            return add(client, output, &component, name, &all, ship).await;
         }
     }
     let target = Target::find(client, output, name).await?;
@@ -74,7 +72,7 @@ pub(crate) async fn deploy(
     let is_unknown =
         |error: &anyhow::Error| matches!(error.downcast_ref(), Some(Error::Unknown { .. }));
     if replaced.as_ref().is_err_and(|error| !is_unknown(error)) {
-        undo_upload(client, output, &module).await;
+        undo_upload(client, &module).await;
     }
     let Aftercare { must_verify, guard } = replaced?;
     // Faults of rows do not end the guard, but a switch back ends the verification.
@@ -146,8 +144,8 @@ async fn replace(
     module: &str,
     ship: &Ship,
 ) -> anyhow::Result<Aftercare> {
-    let (output, mut aftercare) = (target.output, Aftercare::default());
-    // Another activation would replace the rollback state. `rkv fsm ship` keeps its released behaviour.
+    let mut aftercare = Aftercare::default();
+    // Another activation would replace the rollback state.
     let is_active = target
         .seen
         .active
@@ -155,7 +153,7 @@ async fn replace(
         .is_some_and(|it| it.module == module);
     let is_plain =
         ship.how.start() == Start::State && ship.how.limits.options() == Options::default();
-    if is_active && is_plain && output.syntax == Syntax::Current {
+    if is_active && is_plain {
         eprintln!("{module} is active already, so nothing was changed");
         warn_of_no_guard(ship);
         return Ok(aftercare);
@@ -171,10 +169,10 @@ async fn replace(
             .map_err(in_dry_run)?;
             match &tried.dry_run.reason {
                 None => confirm_findings(&tried, ship)?,
-                Some(reason) => handle_rejection(target, output, &tried, reason, ship)?,
+                Some(reason) => handle_rejection(target, &tried, reason, ship)?,
             }
             aftercare.must_verify = tried.tables.as_ref().is_some_and(|it| it.types_changed);
-            target.confirm_plan(&tried, module, ship.how.yes).await?
+            target.confirm_plan(&tried, ship.how.yes).await?
         }
         Start::Snapshot => target.review_plan(module, ship.how.yes).await?,
         Start::Empty => false,
@@ -268,7 +266,6 @@ fn confirm_findings(tried: &Trial, ship: &Ship) -> anyhow::Result<()> {
 /// Fails with advice, unless the dry run may have failed only because of limits that the user is raising.
 fn handle_rejection(
     target: &Target,
-    output: Output,
     tried: &Trial,
     reason: &str,
     ship: &Ship,
@@ -304,8 +301,8 @@ fn handle_rejection(
             ". --memory-mb and --fuel raise its limits".to_owned()
         }
         Some(Action::ResetState) => format!(
-            ". {} adds it beside the old one. --reset begins with an empty state and keeps the present one for {}",
-            output.syntax.new_machine(),
+            ". `rkv machine ship` with a new name adds it beside the old one. --reset begins with an empty state and keeps \
+             the present one for {}",
             target.way_back()
         ),
         _ => String::new(),

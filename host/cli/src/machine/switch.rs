@@ -8,7 +8,7 @@ use rkv_client::machines::MAIN;
 use rkv_client::switch::{Activated, Kept, Options, Overview, RollbackPlan};
 use rkv_client::{Client, Error};
 
-use super::advice::{Advice, with_flags};
+use super::advice::{Advice, restore_rollback_state, with_flags};
 use crate::args::{LimitFlags, Replace, Rollback};
 use crate::common::output::{Output, ask_on_terminal, shown};
 use crate::module::uploads::noting_delay;
@@ -16,16 +16,16 @@ use crate::module::uploads::noting_delay;
 /// A machine whose module is about to be replaced.
 pub(crate) struct Target {
     pub(super) client: Client,
-    pub(super) output: Output,
+    output: Output,
     /// Escaped for the terminal.
     name: String,
     /// The modules and the rollback state before the change.
-    pub(crate) seen: Overview,
+    pub(super) seen: Overview,
 }
 
 impl Target {
     pub(crate) async fn find(client: &Client, output: Output, name: &str) -> Result<Self, Error> {
-        let client = Advice::for_activation(output.syntax, name).attach(&client.machine(name));
+        let client = Advice::for_activation(name).attach(&client.machine(name));
         Ok(Self {
             seen: client.overview().await?,
             name: shown(name.as_bytes()),
@@ -36,7 +36,7 @@ impl Target {
 
     /// The command that returns this machine to its rollback state.
     pub(super) fn way_back(&self) -> String {
-        self.output.syntax.restore_rollback_state(&self.name)
+        restore_rollback_state(&self.name)
     }
 
     /// A machine has only one rollback state, so an activation can drop the existing one. Fails if the rollback state has
@@ -86,10 +86,7 @@ impl Target {
             return Ok(());
         }
         let question = match self.name.as_str() {
-            MAIN => format!(
-                "Replace the state of main, with all its keys, by an empty one? ({} leaves it alone)",
-                self.output.syntax.another_machine()
-            ),
+            MAIN => "Replace the state of main, with all its keys, by an empty one? (Another machine name leaves it alone)".to_owned(),
             name => format!("Replace the state of {name} by an empty one?"),
         };
         ask_on_terminal(&question, how.yes)
@@ -174,13 +171,13 @@ impl Target {
         ask_on_terminal(&question, yes)
     }
 
-    pub(crate) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
+    pub(super) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
         if how.previous {
             self.review_return(how.yes).await?;
         } else if !how.force {
             self.protect_last_copy(how.yes)?;
         }
-        let client = Advice::new(self.output.syntax, &self.name).attach(&self.client);
+        let client = Advice::new(&self.name).attach(&self.client);
         let is_confirmed = match self.seen.earlier().filter(|_| !how.previous) {
             Some(before) => self.review_plan(&before.module, how.yes).await?,
             None => false,

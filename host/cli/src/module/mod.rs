@@ -13,7 +13,7 @@ use rkv_client::machines::MAIN;
 use serde_json::json;
 
 use crate::Outcome;
-use crate::args::{Module, SharedModule};
+use crate::args::Module;
 use crate::common::daemon;
 use crate::common::output::Output;
 use component::Component;
@@ -25,28 +25,7 @@ pub(crate) async fn run(
     module: Module,
 ) -> anyhow::Result<Outcome> {
     match module {
-        Module::Shared(verb) => run_shared(client, output, verb).await,
-        Module::Test { source } => typescript::test(&source),
-        Module::Wit { folder } => {
-            sdk::write_interfaces(&folder)
-                .with_context(|| format!("cannot write into {}", folder.display()))?;
-            Ok(Outcome::Done)
-        }
-        Module::Rm { module } => {
-            let module = uploads::full_id(client, &module).await?;
-            client.remove_module(&module).await?;
-            Ok(Outcome::Done)
-        }
-    }
-}
-
-pub(crate) async fn run_shared(
-    client: &Client,
-    output: Output,
-    verb: SharedModule,
-) -> anyhow::Result<Outcome> {
-    match verb {
-        SharedModule::New {
+        Module::New {
             folder,
             sdk,
             memory,
@@ -65,30 +44,37 @@ pub(crate) async fn run_shared(
             let package = folder.file_name().unwrap_or_default().to_string_lossy();
             let folder = folder.to_string_lossy();
             let machine = if store { MAIN } else { &package };
-            let ship = output.syntax.ship_new_folder(machine, &folder, !memory);
+            let ship = format!("rkv machine ship {machine} {folder}");
             match ts {
                 true => eprintln!("{folder}/{package}.ts has the service. Next: {ship}"),
                 false => eprintln!("{folder}/src/lib.rs has the state machine. Next: {ship}"),
             }
         }
-        SharedModule::Build { folder } => {
+        Module::Build { folder } => {
             let file = typescript::entry_of(&folder)
                 .map_or_else(|| rust::build(&folder), |entry| typescript::build(&entry))?;
             output.print(&json!({ "file": file }), |_| file.display().to_string())?;
         }
-        SharedModule::Check { source, options } => {
+        Module::Check { source, options } => {
             let code = daemon::check(Component::of(&source)?.path(), &options)?;
             return Ok(Outcome::Ended(code));
         }
-        SharedModule::Dev { source } => return dev::run(output, &source).await,
-        SharedModule::Upload { source } => {
+        Module::Dev { source } => return dev::run(output, &source).await,
+        Module::Upload { source } => {
             let (module, _) = uploads::send(client, Component::of(&source)?.path()).await?;
             output.print(&module, |module| module.module.clone())?;
         }
-        SharedModule::Ls => {
+        Module::Ls => {
             for module in client.modules().await? {
                 output.print(&module, uploads::describe)?;
             }
+        }
+        Module::Test { source } => return typescript::test(&source),
+        Module::Wit { folder } => sdk::write_interfaces(&folder)
+            .with_context(|| format!("cannot write into {}", folder.display()))?,
+        Module::Rm { module } => {
+            let module = uploads::full_id(client, &module).await?;
+            client.remove_module(&module).await?;
         }
     }
     Ok(Outcome::Done)

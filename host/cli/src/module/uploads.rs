@@ -6,9 +6,7 @@ use anyhow::bail;
 use rkv_client::machine::Module;
 use rkv_client::{Client, Error};
 
-use crate::common::output::Output;
 use crate::common::progress::during;
-use crate::common::syntax::Syntax;
 use crate::keys::read;
 
 /// A module's id is its sha256 in hex.
@@ -75,9 +73,8 @@ pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploa
 }
 
 /// Removes a module that this command has uploaded and the cluster has then refused.
-pub(crate) async fn undo_upload(client: &Client, output: Output, module: &Uploaded) {
-    // Scripts may activate the module that a failed `rkv fsm ship` has uploaded.
-    if !module.is_new || output.syntax != Syntax::Current {
+pub(crate) async fn undo_upload(client: &Client, module: &Uploaded) {
+    if !module.is_new {
         return;
     }
     let id = &module.id;

@@ -98,7 +98,7 @@ impl Guard {
         module: &str,
         period: Duration,
     ) -> anyhow::Result<Self> {
-        let advice = Advice::new(target.output.syntax, name);
+        let advice = Advice::new(name);
         let mut guard = Self {
             client: advice.attach(&target.client),
             name: name.to_owned(),

@@ -25,6 +25,7 @@ use crate::common::output::{Output, shown};
 use crate::common::progress::Step;
 use crate::keys::read;
 use crate::lock::signals::is_ignored;
+use crate::machine::advice::restore_rollback_state;
 use crate::machine::{dry_run, streams, switch};
 use crate::module::component::Component;
 use crate::module::typescript;
@@ -255,9 +256,7 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
             eprintln!("it cannot take over the state, and begins with an empty one: {reason}");
             eprintln!(
                 "until the next version is saved, {} brings the state back",
-                output
-                    .syntax
-                    .restore_rollback_state(&shown(machine.as_bytes()))
+                restore_rollback_state(&shown(machine.as_bytes()))
             );
             Start::Empty
         }
