@@ -11,6 +11,7 @@ rkv_tests::on_one_cluster!(
     an_unsupported_condition_is_refused,
     a_watch_refuses_parameters_of_a_single_read,
     the_error_for_a_misspelt_parameter_lists_the_valid_ones,
+    a_switch_refuses_an_unknown_state,
     an_error_of_the_module_contains_its_code,
 );
 
@@ -64,6 +65,15 @@ async fn the_error_for_a_misspelt_parameter_lists_the_valid_ones(steady: &Steady
     let problem = steady.leader().post(&path, "").await.problem(400);
     assert!(problem.detail.contains("`expct`"), "{problem:?}");
     assert!(problem.detail.contains("expect"), "{problem:?}");
+}
+
+async fn a_switch_refuses_an_unknown_state(steady: &SteadyCluster) {
+    let activate = format!("activate?module={}&", "0".repeat(64));
+    for switch in [&activate[..], "rollback?"] {
+        let path = format!("/machines/main/{switch}state=migrate");
+        let problem = steady.leader().post(&path, "").await.problem(400);
+        assert!(problem.detail.contains("omit it"), "{problem:?}");
+    }
 }
 
 async fn an_error_of_the_module_contains_its_code(steady: &SteadyCluster) {

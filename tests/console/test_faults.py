@@ -148,7 +148,7 @@ def test_the_last_copy_of_a_state_is_deleted_only_on_demand(cluster, console):
     cluster.rkv("machine", "ship", "main", module("rkv-quota-memory"), "--reset", "--unchecked", "--yes")
     for query, button, choice in [
         ({"tab": "ship", "module": store}, "Activate…", {}),
-        ({}, "Roll back", {"state": "migrate"}),
+        ({}, "Roll back", {"state": "present"}),
     ]:
         console.open(cluster, "machines", name="main", **query)
         console.click(button)

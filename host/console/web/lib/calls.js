@@ -232,7 +232,12 @@ export function activate(machine, module, expect, { start, force }, confirms) {
 
 /** @param {string} machine @param {string} expect @param {Values} values @param {boolean} confirms */
 export function rollBack(machine, expect, { state, force }, confirms) {
-  const query = { expect, state, force: force ? true : undefined, confirm: confirms || undefined };
+  const query = {
+    expect,
+    state: state === "previous" ? state : undefined,
+    force: force ? true : undefined,
+    confirm: confirms || undefined,
+  };
   return patient(call("POST", ["machines", machine, "rollback"], query));
 }
 

@@ -247,7 +247,7 @@ mod tests {
         refused("[rkvd]\nid = 1", &["1:", "'rkvd'"]);
         refused("'id' = 1\n\"a\\nb\" = 1", &["2:", r"'a\nb'"]);
         refused("zone = 1\narea = 2", &["1:", "'zone'"]);
-        for key in ["config", "help", "version", "max-inflight"] {
+        for key in ["config", "help", "version"] {
             refused(&format!("{key} = 'x'"), &["no setting", key]);
         }
     }

@@ -261,7 +261,6 @@ pub struct Flags {
         long,
         env = "RKV_MAX_IN_FLIGHT",
         value_name = "N",
-        alias = "max-inflight",
         default_value_t = 4_096
     )]
     max_in_flight: usize,

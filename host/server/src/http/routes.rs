@@ -208,7 +208,7 @@ fn of_machines(routes: Routes) -> Routes {
         GET "/fsm" USER, &[] => modules::overview: "Shows the active module and earlier ones";
         POST "/fsm/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to the module";
         POST "/fsm/query" KEYS, &["consistency"] => commands::query: "Sends a query to the module";
-        GET "/fsm/events" KEYS, &["key", "prefix", "after", "topic"] => events::listen: "Streams the events of the module";
+        GET "/fsm/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of the module";
         GET "/fsm/log" MODULES, &["after", "node"] => modules::log: "Returns what the module has logged on a node";
         GET "/fsm/modules" MODULES, &[] => modules::list, by_member: "Lists the modules";
         POST "/fsm/modules" MODULES, &[] => modules::upload, by_leader: "Uploads a module";

@@ -80,10 +80,10 @@ async function rollBack(machine, onDone) {
   const plan = await planOf(machine, active, before.module);
   const setback = previous && (await planOfPrevious(machine));
   /** @param {Values} values */
-  const confirms = ({ state }) => plan.needsConfirmation && state === "migrate";
+  const confirms = ({ state }) => plan.needsConfirmation && state === "present";
   const kept = lastCopy(previous);
   /** @type {[string, string][]} */
-  const options = [["migrate", "The present state"]];
+  const options = [["present", "The present state"]];
   if (previous) options.push(["previous", "The state from before the last switch"]);
   const hint = previous
     ? `The earlier state drops ${counted(previous.commands_since, "command")} since the switch, and all further ones until you confirm.`
@@ -95,12 +95,12 @@ async function rollBack(machine, onDone) {
       kept.warning,
     ],
     fields: [
-      { name: "state", label: "It continues with", options, hint, value: kept.isLast ? "previous" : "migrate" },
+      { name: "state", label: "It continues with", options, hint, value: kept.isLast ? "previous" : "present" },
       ...kept.fields,
     ],
-    preview: ({ state }) => (state === "migrate" ? plan.content : setback),
+    preview: ({ state }) => (state === "present" ? plan.content : setback),
     calls(values) {
-      if (values.state === "migrate") kept.expectConsent(values);
+      if (values.state === "present") kept.expectConsent(values);
       return [calls.rollBack(machine, active.module, values, confirms(values))];
     },
     submit: "Roll back",

@@ -25,7 +25,7 @@ fn contradictions_are_refused_with_both_numbers() {
     let value = refused(&["--max-body-bytes", "5"]);
     assert!(value.contains("1572864") && value.contains('5'), "{value}");
     assert!(refused(&["--raft-addr", "localhost"]).contains("HOST:PORT"));
-    assert!(refused(&["--max-inflight", "0"]).contains("at least 1"));
+    assert!(refused(&["--max-in-flight", "0"]).contains("at least 1"));
     assert!(refused(&["--election-timeout-max-ms", "700"]).contains("together"));
 }
 

@@ -120,10 +120,10 @@ async fn expect_confirmed(
 
 pub(crate) fn rollback_start(parameters: &Parameters) -> Result<StartWith, Problem> {
     match parameters.text("state")?.as_deref() {
-        None | Some("migrate") => Ok(StartWith::State),
+        None => Ok(StartWith::State),
         Some("previous") => Ok(StartWith::Previous),
         Some(other) => Err(Problem::bad_request(format!(
-            "`{other}` is not a state to go back with: migrate (the default) or previous"
+            "`{other}` is not a state to go back with: use state=previous, or omit it to keep the present state"
         ))),
     }
 }
@@ -163,12 +163,12 @@ pub(crate) fn activate_request(
 fn activation_start(parameters: &Parameters) -> Result<StartWith, Problem> {
     let (state, from) = (parameters.text("state")?, parameters.text("from")?);
     match (state.as_deref(), from.as_deref()) {
-        (None | Some("migrate"), None) => Ok(StartWith::State),
+        (None, None) => Ok(StartWith::State),
         (Some("reset"), None) => Ok(StartWith::Nothing),
         (None, Some("snapshot")) => Ok(StartWith::Snapshot),
         (Some(_), Some(_)) => Err(Problem::bad_request("either state= or from=, not both")),
         (Some(other), None) => Err(Problem::bad_request(format!(
-            "`{other}` is not a state to start with: migrate (the default) or reset"
+            "`{other}` is not a state to start with: use state=reset, or omit it to keep the present state"
         ))),
         (None, Some(other)) => Err(Problem::bad_request(format!(
             "a module starts from=snapshot, not from={other}"

@@ -43,12 +43,7 @@ pub(crate) async fn listen(
 
 /// The keys whose events the client wants.
 pub(crate) fn key_range(parameters: &Parameters) -> Result<KeyRange, Problem> {
-    // `topic` is a former name of `key`.
-    let key = match (parameters.bytes("key"), parameters.bytes("topic")) {
-        (Some(_), Some(_)) => return Err(Problem::bad_request("topic is an old name of key")),
-        (key, topic) => key.or(topic),
-    };
-    match (key, parameters.bytes("prefix")) {
+    match (parameters.bytes("key"), parameters.bytes("prefix")) {
         (Some(key), None) => Ok(KeyRange::key(key)),
         (None, prefix) => Ok(KeyRange::prefix(prefix.unwrap_or_default())),
         (Some(_), Some(_)) => Err(Problem::bad_request("send either key or prefix, not both")),
