@@ -40,10 +40,15 @@ async fn against(answers: &Value, arguments: &[&str], code: i32) -> (String, Str
     texts(output, code)
 }
 
+/// The overview of a machine without a module.
+fn no_module() -> Value {
+    json!({ "history": [], "nodes": [] })
+}
+
 #[tokio::test]
 async fn a_write_whose_response_is_gone_is_done() {
     let gone = json!({ "status": 409, "code": "already_applied", "outcome": "applied" });
-    let answers = json!({ "/txn": gone, "/fsm/apply": gone });
+    let answers = json!({ "/txn": gone, "/machines/main/apply": gone });
     for write in [
         &["put", "a", "1"][..],
         &["incr", "n"],
@@ -64,10 +69,16 @@ async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
     let jobs = json!({
         "machine": "jobs", "since": 1, "module": "m", "name": "queue", "version": "1",
         "memory_bytes": 15 << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"],
+        "loading": false, "commands": 0, "queries": 0,
     });
-    let stats = json!({ "log_version": 5, "newest_log_version": 6, "machines": { "jobs": jobs } });
+    let mut main = jobs.clone();
+    main["warnings"] = json!([]);
+    let stats = json!({
+        "state": "Leader", "warnings": [], "checks": {}, "time_ms": 0, "log_version": 12, "newest_log_version": 13,
+        "fsm": main, "machines": { "jobs": jobs },
+    });
     let answers = json!({
-        "/servers": [], "/fsm": {}, "/machines": [jobs], "/stats": { "nodes": [{ "id": 1, "stats": stats }] },
+        "/servers": [], "/fsm": no_module(), "/machines": [jobs], "/stats": { "nodes": [{ "id": 1, "stats": stats }] },
     });
     let trouble = "warning: machine jobs: full";
     let (status, _) = against(&answers, &["status"], 0).await;
@@ -76,24 +87,23 @@ async fn an_unfinished_upgrade_and_a_full_machine_are_shown() {
     assert_contains!(top, "machine jobs: 15 of 16 MiB", trouble);
     let (list, _) = against(&answers, &["machine", "ls"], 0).await;
     assert_eq!(list, "jobs\tm\tqueue 1\twarning: full\t15 of 16 MiB\n");
-    let (_, told) = against(&answers, &["upgrade", "finish"], 1).await;
-    assert!(told.contains("older version"), "{told}");
 }
 
 #[tokio::test]
-async fn advice_comes_from_the_remedy_and_an_older_node_is_quoted() {
+async fn advice_comes_from_the_remedy_or_else_from_the_node() {
     let detail = "no. A higher fuel= gives it more time";
-    let mut answers = json!({ "/fsm": {}, "/fsm/activate": { "status": 409, "code": "refused", "detail": detail } });
+    let mut answers = json!({ "/machines/main": no_module(), "/machines/main/activate": { "status": 409, "code": "refused", "detail": detail } });
     let new = ["machine", "activate", "main", "m"];
     let (_, told) = against(&answers, &new, 1).await;
     assert!(told.ends_with(&format!(": {detail}\n")), "{told}");
-    answers["/fsm/activate"]["remedy"] = json!({ "reason": "no", "actions": ["raise_fuel"] });
+    answers["/machines/main/activate"]["remedy"] =
+        json!({ "reason": "no", "actions": ["raise_fuel"] });
     let (_, told) = against(&answers, &new, 1).await;
     assert!(
         told.ends_with(": no. A higher --fuel gives it more time\n"),
         "{told}"
     );
-    answers["/fsm/activate"]["remedy"]["actions"] = json!(["of_a_newer_node"]);
+    answers["/machines/main/activate"]["remedy"]["actions"] = json!(["of_a_newer_node"]);
     assert!(against(&answers, &new, 1).await.1.contains(detail));
 }
 
@@ -103,12 +113,13 @@ async fn a_dry_run_that_hits_a_limit_is_recognized_by_its_remedy() {
     let rejected = |action: &str| {
         let remedy = json!({ "reason": "bad memory", "actions": [action] });
         json!({
-            "/fsm": {},
+            "/machines/main": no_module(),
             "/fsm/modules": { "module": "m", "size": 1 },
-            "/fsm/modules/m/dry-run": {
+            "/machines/main/modules/m/dry-run": {
                 "accepted": false, "reason": "bad memory", "state_bytes": 1, "elapsed_ms": 1, "remedy": remedy,
+                "state_changed": false, "stops": [],
             },
-            "/fsm/activate": { "module": "m", "dropped_commands": 0 },
+            "/machines/main/activate": { "module": "m", "dropped_commands": 0 },
         })
     };
     let ship = ["machine", "ship", "main", "-", "--unchecked", "--fuel", "9"];
@@ -126,15 +137,15 @@ async fn a_dry_run_that_hits_a_limit_is_recognized_by_its_remedy() {
 async fn findings_and_warnings_of_the_cluster_are_passed_on() {
     let replay = json!({
         "from": 1, "to": 2, "commands": 2, "differences": 0, "first": [], "old_ms": 0, "new_ms": 0,
-        "state_differs": true, "refusals_change_state": true,
+        "failures": 0, "state_differs": true, "refusals_change_state": true,
     });
     let mut answers = json!({
-        "/fsm": {},
+        "/machines/main": no_module(),
         "/fsm/modules": { "module": "m", "size": 1 },
-        "/fsm/modules/m/dry-run": {
-            "accepted": true, "state_bytes": 1, "elapsed_ms": 1, "state_changed": true, "replay": replay,
+        "/machines/main/modules/m/dry-run": {
+            "accepted": true, "state_bytes": 1, "elapsed_ms": 1, "state_changed": true, "replay": replay, "stops": [],
         },
-        "/fsm/activate": { "module": "m", "dropped_commands": 0, "warnings": ["lower memory_mb"] },
+        "/machines/main/activate": { "module": "m", "dropped_commands": 0, "warnings": ["lower memory_mb"] },
     });
     let ship = ["machine", "ship", "main", "--unchecked", "-"];
     let (printed, told) = against(&answers, &ship, 0).await;
@@ -147,7 +158,8 @@ async fn findings_and_warnings_of_the_cluster_are_passed_on() {
     ] {
         assert!(told.contains(finding), "{told}");
     }
-    answers["/fsm"] = json!({ "previous": { "module": "kv", "last_copy": true } });
+    answers["/machines/main"]["previous"] =
+        json!({ "module": "kv", "bytes": 1, "commands_since": 0, "last_copy": true });
     assert!(against(&answers, &ship, 1).await.1.contains("last copy"));
     against(
         &answers,

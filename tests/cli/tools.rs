@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use reqwest::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -54,24 +53,10 @@ async fn keys_end_with_their_lease() {
     said(&nodes, &["lease", "renew", id], 1).await;
 }
 
-/// `hack/upgrade.sh` sets `RKV_OLD_DAEMON` to a build that predates the current API. Otherwise the current build is
-/// used.
 #[tokio::test]
 async fn another_cluster_is_copied() {
-    let mut old = Cluster::empty(&[]);
-    if let Some(daemon) = env::var_os("RKV_OLD_DAEMON") {
-        old.set_daemon(daemon.into());
-    }
-    let id = old.prepare();
-    old.node_mut(id).start();
-    let client = old.client(id);
-    until("the old node serves", TIMEOUT, async || {
-        let answer = client.try_send(Method::GET, "/keys", "").await;
-        check(answer.as_ref().is_ok_and(|it| it.status == 200), || {
-            format!("{answer:?}")
-        })
-    })
-    .await;
+    let old = Cluster::start(1).await;
+    let client = old.client(1);
     let new = Cluster::start(1).await;
     for part in 0..11 {
         let keys = (0..100).map(|number| (format!("k/{part}/{number}"), format!("{part}")));

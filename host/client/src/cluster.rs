@@ -53,7 +53,7 @@ impl Backup {
     /// The last entry that the backup covers, and its size in bytes.
     ///
     /// # Errors
-    /// If the cluster has a log version below 12.
+    /// If the response lacks one of them.
     pub fn extent(&self) -> Result<(Position, u64), Error> {
         let length = self.answer.headers.get(http::header::CONTENT_LENGTH);
         let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
@@ -167,7 +167,7 @@ impl Client {
     /// afterwards. Safe to repeat.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the status 409 if a member is older or does not answer, and with 404 by an older node.
+    /// [`Error::Refused`] with the status 409 if a member is older or does not answer.
     pub async fn finish_upgrade(&self) -> Result<u32, Error> {
         #[derive(Deserialize)]
         struct Finished {

@@ -21,10 +21,10 @@ pub struct Issuer {
     pub issuer: String,
     /// The first of its audiences, or empty.
     pub audience: String,
-    /// The values of `aud` or `azp` that it accepts. Without any, it accepts the tokens that have no `aud`. `None` from rkv 0.3.
-    pub audiences: Option<Vec<String>>,
-    /// The claim that identifies an end user. `None` from rkv 0.3, which uses `sub`.
-    pub subject_claim: Option<String>,
+    /// The values of `aud` or `azp` that it accepts. Without any, it accepts the tokens that have no `aud`.
+    pub audiences: Vec<String>,
+    /// The claim that identifies an end user.
+    pub subject_claim: String,
     /// The URL from which the nodes fetch its keys, instead of OIDC discovery.
     pub jwks_url: Option<String>,
     /// The machines that its end users may call.
@@ -51,8 +51,7 @@ pub struct Key {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NewIssuer {
     issuer: String,
-    /// A text if there is one audience, because rkv 0.3 takes no list.
-    audience: Value,
+    audience: Vec<String>,
     machines: Vec<String>,
     claims: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,7 +71,7 @@ impl NewIssuer {
     ) -> Self {
         Self {
             issuer: issuer.into(),
-            audience: audience.into().into(),
+            audience: vec![audience.into()],
             machines,
             claims: Vec::new(),
             subject_claim: None,
@@ -84,11 +83,10 @@ impl NewIssuer {
     /// Replaces the audience by any number of them. With none, the issuer accepts the tokens that have no `aud`.
     #[must_use]
     pub fn audiences(self, audiences: Vec<String>) -> Self {
-        let audience = match <[String; 1]>::try_from(audiences) {
-            Ok([only]) => only.into(),
-            Err(all) => all.into(),
-        };
-        Self { audience, ..self }
+        Self {
+            audience: audiences,
+            ..self
+        }
     }
 
     /// The claim that identifies an end user, instead of `sub`. It cannot be changed later.
@@ -171,7 +169,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn origins(&self) -> Result<Vec<String>, Error> {
-        self.get_json(&self.named("origins")).await
+        self.get_json(&self.route("origins")).await
     }
 
     /// Replaces the [origins](Self::origins). Needs the role root.
@@ -179,7 +177,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. The cluster accepts only an empty list while authentication is off.
     pub async fn set_origins(&self, origins: &[String]) -> Result<(), Error> {
-        let call = put(self.named("origins"), &origins);
+        let call = put(self.route("origins"), &origins);
         self.call(call, Repeat::Unsafe).await.map(drop)
     }
 }

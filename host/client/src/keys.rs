@@ -364,7 +364,7 @@ impl Client {
     /// As [`listing`](Self::listing), but of the store's rollback state. Needs the role root.
     ///
     /// # Errors
-    /// See [`Error`]. The status is 409 without a rollback state, and 404 from an older node.
+    /// See [`Error`]. The status is 409 without a rollback state.
     pub async fn previous_listing(&self, prefix: &str) -> Result<Listing, Error> {
         self.listing_of(format!(
             "/machines/main/previous/keys?prefix={}",

@@ -80,7 +80,7 @@ impl Client {
 
     /// As [`live`](Self::live), with JSON as it is.
     pub fn live_bytes(&self, name: &str, arguments: impl Into<Bytes>) -> LiveQuery {
-        let target = self.named(&format!("queries/{}?watch=true", encoded(name)));
+        let target = self.route(&format!("queries/{}?watch=true", encoded(name)));
         let call = Call {
             is_stream: true,
             ..Call::post(target, arguments)

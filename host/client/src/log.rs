@@ -34,9 +34,7 @@ impl Position {
         };
         read().ok_or_else(|| Error::Answer {
             node: answer.node.to_string(),
-            reason:
-                "it names no position in the log: upgrade all nodes, and run `rkv upgrade finish`"
-                    .to_owned(),
+            reason: "it names no position in the log".to_owned(),
         })
     }
 }

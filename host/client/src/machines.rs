@@ -33,23 +33,21 @@ pub struct Machine {
     pub quarantine: Option<String>,
 }
 
-/// A machine with its health on the node that answered. Older nodes report only [`machine`](Self::machine).
+/// A machine with its health on the node that answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Details {
     /// Its name, module and memory.
     #[serde(flatten)]
     pub machine: Machine,
-    /// The memory limit.
-    pub memory_limit_bytes: Option<u64>,
+    /// The memory limit. 0 without a module.
+    pub memory_limit_bytes: u64,
     /// The size of a stored machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub map: Option<MapSize>,
     /// Problems that do not stop the machine from serving requests, such as being full.
-    #[serde(default)]
     pub warnings: Vec<String>,
     /// Whether the node is still loading its module or its state.
-    #[serde(default)]
     pub loading: bool,
 }
 
@@ -126,12 +124,10 @@ impl Client {
             .await
     }
 
-    /// The path of the state machine that this client is for. Older nodes know only `/fsm`.
+    /// The path of the state machine that this client is for.
     pub(crate) fn path(&self) -> String {
-        match &self.machine {
-            None => "/fsm".to_owned(),
-            Some(name) => format!("/machines/{}", encoded(name)),
-        }
+        let name = self.machine.as_deref().unwrap_or(MAIN);
+        format!("/machines/{}", encoded(name))
     }
 
     /// The path of a route of this client's machine.

@@ -3,10 +3,8 @@
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::call::Repeat;
-use crate::commands::parse;
 use crate::findings::{Objection, StoreReport, WayBack};
 use crate::keys::encoded;
 use crate::remedy::Remedy;
@@ -16,7 +14,6 @@ use crate::{Client, Error};
 
 /// A module's description of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Description {
     /// The module's name, which is the same in all its versions.
     pub name: String,
@@ -50,12 +47,12 @@ pub struct DryRun {
     pub state_bytes: u64,
     /// How long it took, in ms.
     pub elapsed_ms: u64,
-    /// The result of replaying recent commands. Older nodes do not replay.
+    /// The result of replaying recent commands. `None` if there was no replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
 }
 
-/// A dry run with its findings about the state. Older nodes report no such findings.
+/// A dry run with its findings about the state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Trial {
@@ -63,7 +60,6 @@ pub struct Trial {
     #[serde(flatten)]
     pub dry_run: DryRun,
     /// The module writes a different state than it has just read, although the schema version is the same.
-    #[serde(default)]
     pub state_changed: bool,
     /// The same commands leave the two modules with different states, although the schema is the same.
     #[serde(default)]
@@ -92,9 +88,8 @@ pub struct Trial {
     /// Whether a plain rollback would work. `None` if it was not tried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub way_back: Option<WayBack>,
-    /// The node's reasons not to activate the module. `None` from an older node, which gives no verdict.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stops: Option<Vec<Objection>>,
+    /// The node's reasons not to activate the module.
+    pub stops: Vec<Objection>,
     /// What would help, if the module cannot take over the state.
     #[serde(default, skip_serializing)]
     pub remedy: Option<Remedy>,
@@ -116,6 +111,23 @@ impl Trial {
         (self.dry_run.replay.as_ref()).is_some_and(|replay| replay.commands > 0)
             || self.store.is_some()
     }
+}
+
+/// The response to a dry run, as far as its layout differs from that of [`Trial`].
+#[derive(Deserialize)]
+struct Report {
+    replay: Option<ReplayFindings>,
+}
+
+#[derive(Default, Deserialize)]
+struct ReplayFindings {
+    failures: u64,
+    #[serde(default)]
+    functions: Vec<FunctionReport>,
+    #[serde(default)]
+    warnings: Vec<String>,
+    state_differs: bool,
+    refusals_change_state: bool,
 }
 
 /// The comparison of the active and the new module on one function of a service.
@@ -311,7 +323,7 @@ impl Client {
     /// Like [`dry_run`](Self::dry_run), but replays this many recent commands for [`DryRun::replay`].
     ///
     /// # Errors
-    /// See [`Error`]. Older nodes refuse it.
+    /// See [`Error`].
     pub async fn dry_run_with(&self, module: &str, commands: u64) -> Result<DryRun, Error> {
         Ok(self.trial(module, Some(commands)).await?.dry_run)
     }
@@ -319,7 +331,7 @@ impl Client {
     /// A dry run with all findings. If `commands` is `None`, the node chooses how many commands to replay.
     ///
     /// # Errors
-    /// See [`Error`]. Older nodes refuse a number.
+    /// See [`Error`].
     pub async fn trial(&self, module: &str, commands: Option<u64>) -> Result<Trial, Error> {
         let mut target = self.route(&format!("modules/{}/dry-run", encoded(module)));
         if let Some(commands) = commands {
@@ -328,26 +340,16 @@ impl Client {
         let call = Call::new(Method::POST, target)
             .slow(self.timeout)
             .compiling();
-        let answer = self.call(call, Repeat::Read).await?.body;
-        let all: Value = parse(&answer)?;
-        let (dry_run, replay): (DryRun, _) = (parse(&answer)?, &all["replay"]);
-        // An older node counts no failures, but its first differences show traps.
-        let first = dry_run.replay.iter().flat_map(|it| &it.first);
-        let traps = first.filter(|it| it.what == "trap" && !it.old.starts_with("the module "));
+        let answer = self.call(call, Repeat::Read).await?;
+        let Report { replay } = answer.json()?;
+        let replay = replay.unwrap_or_default();
         Ok(Trial {
-            failures: (replay["failures"].as_u64()).unwrap_or_else(|| traps.count() as u64),
-            functions: Vec::deserialize(&replay["functions"]).unwrap_or_default(),
-            warnings: Vec::deserialize(&replay["warnings"]).unwrap_or_default(),
-            dry_run,
-            state_changed: all["state_changed"] == true,
-            state_differs: replay["state_differs"] == true,
-            refusals_change_state: replay["refusals_change_state"] == true,
-            tables: Outlook::deserialize(&all["tables"]).ok(),
-            probes: Vec::deserialize(&all["probes"]).unwrap_or_default(),
-            store: Option::deserialize(&all["store"]).unwrap_or_default(),
-            way_back: Option::deserialize(&all["way_back"]).unwrap_or_default(),
-            stops: Option::deserialize(&all["stops"]).unwrap_or_default(),
-            remedy: Remedy::deserialize(&all["remedy"]).ok(),
+            failures: replay.failures,
+            functions: replay.functions,
+            warnings: replay.warnings,
+            state_differs: replay.state_differs,
+            refusals_change_state: replay.refusals_change_state,
+            ..answer.json()?
         })
     }
 }

@@ -136,8 +136,7 @@ pub struct CallTotals {
     pub calls: u64,
     /// The calls that returned an error.
     pub refusals: u64,
-    /// The calls that threw an exception. They are part of `refusals`. Older nodes do not count them.
-    #[serde(default)]
+    /// The calls that threw an exception. They are part of `refusals`.
     pub exceptions: u64,
     /// The calls that trapped.
     pub traps: u64,
@@ -197,7 +196,7 @@ impl Client {
         limit: u32,
     ) -> Result<Rows<Row>, Error> {
         let Selection(target) = rows.clone().with("after", after.unwrap_or_default());
-        self.get_json(&self.named(&format!("{target}limit={limit}")))
+        self.get_json(&self.route(&format!("{target}limit={limit}")))
             .await
     }
 
@@ -221,6 +220,7 @@ impl Client {
         #[derive(Deserialize)]
         struct Part {
             count: u64,
+            /// Absent with a filter, or without rows.
             #[serde(default)]
             bytes: u64,
             next: Option<String>,
@@ -229,7 +229,7 @@ impl Client {
         while let Some(position) = after {
             let Selection(target) = rows.clone().with("after", &position);
             let part: Part = self
-                .get_json(&self.named(&format!("{target}count=true")))
+                .get_json(&self.route(&format!("{target}count=true")))
                 .await?;
             (total, after) = ((total.0 + part.count, total.1 + part.bytes), part.next);
         }
@@ -251,7 +251,7 @@ impl Client {
     /// See [`Error`]. An invalid row is part of the result.
     pub async fn check_rows(&self, batch: &Batch, replace: bool) -> Result<Checked, Error> {
         let target = format!("{}&replace={replace}", batch.target("/check"));
-        let call = Call::post(self.named(&target), batch.json.clone()).slow(self.timeout);
+        let call = Call::post(self.route(&target), batch.json.clone()).slow(self.timeout);
         self.call(call, Repeat::Read).await?.json()
     }
 
@@ -320,7 +320,7 @@ impl Client {
         let tables = table_parameters(tables);
         let call = Call::new(
             Method::POST,
-            self.named(&format!(
+            self.route(&format!(
                 "import?replace={replace}&source={}&{tables}",
                 encoded(source)
             )),
@@ -334,7 +334,7 @@ impl Client {
     /// See [`Error`]. The module refuses with code 1 if [`begin_import`](Self::begin_import) would refuse these tables.
     pub async fn check_replacement(&self, tables: &[String]) -> Result<(), Error> {
         let target = format!("import/check?{}", table_parameters(tables));
-        self.call(Call::get(self.named(&target)), Repeat::Read)
+        self.call(Call::get(self.route(&target)), Repeat::Read)
             .await
             .map(drop)
     }
@@ -374,7 +374,7 @@ impl Client {
         let given: Vec<String> = given
             .filter_map(|(name, it)| Some(format!("{name}={}", encoded(it?))))
             .collect();
-        self.get_json(&self.named(&format!(
+        self.get_json(&self.route(&format!(
             "tables/{}/verify?{}",
             encoded(table),
             given.join("&")
@@ -402,7 +402,7 @@ impl Client {
     /// As [`export_rows`](Self::export_rows), but of the rollback state.
     ///
     /// # Errors
-    /// See [`Error`]. The status is 409 without a rollback state, and 404 from an older node.
+    /// See [`Error`]. The status is 409 without a rollback state.
     pub async fn export_previous_rows(&self, table: Option<&str>) -> Result<Export, Error> {
         self.export_of("previous/export", table).await
     }
@@ -411,7 +411,7 @@ impl Client {
         let table = table
             .map(|it| format!("?table={}", encoded(it)))
             .unwrap_or_default();
-        let call = Call::stream(self.named(&format!("{route}{table}")));
+        let call = Call::stream(self.route(&format!("{route}{table}")));
         Ok(Export {
             answer: self.call(call, Repeat::Read).await?,
             timeout: self.timeout,
@@ -425,13 +425,13 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn call_totals(&self) -> Result<BTreeMap<String, CallTotals>, Error> {
-        self.get_json(&self.named("stats")).await
+        self.get_json(&self.route("stats")).await
     }
 
     async fn operate(&self, method: Method, target: &str, body: Bytes) -> Result<(), Error> {
         let call = Call {
             body,
-            ..Call::new(method, self.named(target))
+            ..Call::new(method, self.route(target))
         };
         self.call(call.once(), Repeat::Safe).await.map(drop)
     }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::Client;
 
-/// Why a request was refused, and what can be done about it. Older nodes do not send this.
+/// Why a request was refused, and what can be done about it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Remedy {

@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::json::{RawKey, decode};
 use crate::{Client, Error};
 
-/// A node's report on its own health. Older nodes omit most fields.
+/// A node's report on its own health.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct NodeHealth {
     /// Each check of `/readyz`, with the reason if it fails.
@@ -17,14 +16,13 @@ pub struct NodeHealth {
     /// Problems that do not stop the node from serving requests.
     pub warnings: Vec<String>,
     /// Its memory and its disk.
-    pub resources: Option<Resources>,
-    /// Its HTTP server.
+    pub resources: Resources,
+    /// Its HTTP server. `None` until that has started.
     pub server: Option<Server>,
 }
 
 /// A node's memory and disk, in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Resources {
     /// Its resident memory.
@@ -37,7 +35,6 @@ pub struct Resources {
 
 /// The HTTP server of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Server {
     /// The requests since the node started, excluding health probes and status requests.
@@ -48,7 +45,6 @@ pub struct Server {
 
 /// Counts of requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Requests {
     /// All answered requests.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use http::{Method, StatusCode};
+use http::Method;
 use serde::{Deserialize, Serialize};
 
 use crate::call::Repeat;
@@ -54,8 +54,7 @@ impl Options {
         Self { force, ..self }
     }
 
-    /// Accepts the [effects](crate::tables::Effect) that need confirmation. Only set it after a dry run has shown such an
-    /// effect, because older nodes refuse it.
+    /// Accepts the [effects](crate::tables::Effect) that need confirmation.
     #[must_use]
     pub fn confirm(self, confirm: bool) -> Self {
         Self { confirm, ..self }
@@ -105,7 +104,6 @@ pub struct Activated {
 
 /// The modules of a state machine, present and past.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Overview {
     /// `None` until a module is activated.
@@ -117,6 +115,7 @@ pub struct Overview {
     /// The compilation status of the uploaded modules on each member.
     pub nodes: Vec<Compiled>,
     /// The backups that nodes keep of discarded states of this machine, oldest first.
+    #[serde(default)]
     pub backups: Vec<KeptBackup>,
 }
 
@@ -154,7 +153,6 @@ pub struct Discarded {
 
 /// The modules on one node, by their sha256.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Compiled {
     /// The node.
@@ -188,7 +186,6 @@ pub struct Activation {
 
 /// A rollback state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Kept {
     /// The module that it belongs to.
@@ -197,8 +194,8 @@ pub struct Kept {
     pub bytes: u64,
     /// The number of commands applied since, which this state lacks.
     pub commands_since: u64,
-    /// Whether this state has writes that the current state lacks, as after a reset. Older nodes do not report this.
-    pub last_copy: Option<bool>,
+    /// Whether this state has writes that the current state lacks, as after a reset.
+    pub last_copy: bool,
 }
 
 /// The effects of a return to the rollback state.
@@ -270,9 +267,7 @@ impl Client {
         module: &str,
         options: Options,
     ) -> Result<Activated, Error> {
-        // Older nodes refuse the parameter, so it is sent only where it has an effect.
-        let force = options.force && options.limits.memory_mb.is_some();
-        let options = options.force(force).parameters();
+        let options = options.parameters();
         let (name, module) = (encoded(name), encoded(module));
         let target = format!("/machines/{name}?module={module}{options}");
         self.switch(Method::PUT, target).await
@@ -319,24 +314,18 @@ impl Client {
         Options { force, confirm, .. }: Options,
     ) -> Result<Activated, Error> {
         let deadline = Instant::now() + self.timeout;
-        let target = |expect: Option<&Activation>| {
-            let parameters = [
-                with_previous_state.then(|| "state=previous".to_owned()),
-                force.then(|| "force=true".to_owned()),
-                confirm.then(|| "confirm=true".to_owned()),
-                expect.map(|active| format!("expect={}", encoded(&active.module))),
-            ];
-            let parameters: Vec<String> = parameters.into_iter().flatten().collect();
-            match parameters.is_empty() {
-                true => self.route("rollback"),
-                false => self.route(&format!("rollback?{}", parameters.join("&"))),
-            }
-        };
-        let guarded = target(seen.active.as_ref());
-        let unknown = match self.switch(Method::POST, guarded.clone()).await {
-            Err(error) if lacks_expect(&error) => {
-                return self.switch(Method::POST, target(None)).await;
-            }
+        let parameters = [
+            with_previous_state.then(|| "state=previous".to_owned()),
+            force.then(|| "force=true".to_owned()),
+            confirm.then(|| "confirm=true".to_owned()),
+            (seen.active.as_ref()).map(|active| format!("expect={}", encoded(&active.module))),
+        ];
+        let parameters: Vec<String> = parameters.into_iter().flatten().collect();
+        let mut target = self.route("rollback");
+        if !parameters.is_empty() {
+            target += &format!("?{}", parameters.join("&"));
+        }
+        let unknown = match self.switch(Method::POST, target.clone()).await {
             Err(error @ Error::Unknown { .. }) => error,
             done => return done,
         };
@@ -352,7 +341,7 @@ impl Client {
         while !self.is_single_round && Instant::now() + PAUSE < deadline {
             tokio::time::sleep(PAUSE).await;
             let client = self.with_timeout(deadline.saturating_duration_since(Instant::now()));
-            match client.switch(Method::POST, guarded.clone()).await {
+            match client.switch(Method::POST, target.clone()).await {
                 Ok(done) => return Ok(done),
                 Err(Error::Unknown { .. }) => {}
                 // The retry failed, but the first request may have succeeded, so check which module is active.
@@ -370,7 +359,7 @@ impl Client {
     /// Tells what a return to the rollback state, [`Overview::previous`], would discard. Changes nothing.
     ///
     /// # Errors
-    /// See [`Error`]. The status is 409 without a rollback state, and 404 or 405 from an older node.
+    /// See [`Error`]. The status is 409 without a rollback state.
     pub async fn rollback_plan(&self) -> Result<RollbackPlan, Error> {
         self.get_json(&self.route("previous")).await
     }
@@ -406,12 +395,6 @@ impl Client {
         let call = Call::new(method, target).compiling();
         self.call(call, Repeat::Unsafe).await?.json()
     }
-}
-
-/// Whether an older node has refused a rollback for its parameter `expect`.
-fn lacks_expect(error: &Error) -> bool {
-    matches!(error, Error::Refused { problem, .. }
-        if problem.status == StatusCode::BAD_REQUEST && problem.detail.contains("no parameter `expect`"))
 }
 
 /// Reconstructs the lost response to a rollback. `dropped_commands` misses commands that arrived while the request was

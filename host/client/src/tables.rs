@@ -10,7 +10,6 @@ use serde_json::Value;
 use crate::call::Repeat;
 use crate::commands::parse;
 use crate::keys::{encoded, to_json};
-use crate::machines::MAIN;
 use crate::operator::Selection;
 use crate::transport::Call;
 use crate::{Client, Error};
@@ -32,26 +31,21 @@ pub struct Schema {
     /// The tables whose rows are kept, although the active module does not use them.
     pub unused_tables: Vec<String>,
     /// By table, the stored names of the fields whose values are kept, although the active module does not use them.
-    #[serde(default)]
     pub hidden_fields: BTreeMap<String, Vec<String>>,
     /// The background jobs.
     pub jobs: Vec<Job>,
     /// The rows on which a timer has trapped since the last activation.
     pub set_aside: Vec<Aside>,
     /// The rows whose timer has returned an error, and will run again.
-    #[serde(default)]
     pub retries: Retries,
-    /// The fields of each table, with the key first. Older nodes do not report them.
-    #[serde(default)]
+    /// The fields of each table, with the key first.
     pub columns: BTreeMap<String, Vec<Column>>,
     /// `merge` or `replace` while an import has begun and not ended.
-    #[serde(default)]
     pub import: Option<String>,
     /// The tables that are outboxes.
     #[serde(default)]
     pub outboxes: BTreeMap<String, Outbox>,
     /// By the stored name of the outbox. Omits an outbox that never had a message.
-    #[serde(default)]
     pub backlogs: BTreeMap<String, Backlog>,
     /// The schedules, by name. Their runs are the rows of the table `_schedules`.
     #[serde(default)]
@@ -235,18 +229,15 @@ pub struct Aside {
 pub struct Outlook {
     /// Human-readable descriptions of the changes.
     pub changes: Vec<String>,
-    /// The changes that concern stored rows, with their numbers. Older nodes do not report them.
-    #[serde(default)]
+    /// The changes that concern stored rows, with their numbers.
     pub effects: Vec<Effect>,
     /// The client requests that the new module would no longer accept.
     pub warnings: Vec<String>,
     /// The background jobs that would run after the activation.
     pub jobs: Vec<Job>,
-    /// The changes that can block a rollback. Older nodes and older modules do not report them.
-    #[serde(default)]
+    /// The changes that can block a rollback. A module of an earlier SDK reports none.
     pub way_back: Vec<String>,
-    /// Whether a type would change in a table that has rows. Older nodes do not report it.
-    #[serde(default)]
+    /// Whether a type would change in a table that has rows.
     pub types_changed: bool,
 }
 
@@ -336,7 +327,7 @@ impl Client {
         arguments: impl Into<Bytes>,
     ) -> Result<Bytes, Error> {
         let call = Call::post(
-            self.named(&format!("commands/{}", encoded(name))),
+            self.route(&format!("commands/{}", encoded(name))),
             arguments,
         );
         Ok(self.call(call.once(), Repeat::Safe).await?.body)
@@ -359,7 +350,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn ask_bytes(&self, name: &str, arguments: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.named(&format!("queries/{}", encoded(name))), arguments);
+        let call = Call::post(self.route(&format!("queries/{}", encoded(name))), arguments);
         Ok(self.call(call, Repeat::Read).await?.body)
     }
 
@@ -368,7 +359,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A state machine without tables refuses.
     pub async fn schema<S: DeserializeOwned>(&self) -> Result<S, Error> {
-        self.get_json(&self.named("schema")).await
+        self.get_json(&self.route("schema")).await
     }
 
     /// Up to `limit` rows whose key begins with `prefix`, a JSON array or nothing. Needs the role root.
@@ -384,11 +375,5 @@ impl Client {
     ) -> Result<Rows<Row>, Error> {
         self.select(&Selection::of(table).prefix(prefix), after, limit)
             .await
-    }
-
-    /// The path of a route that exists only under `/machines/NAME`, and not under `/fsm`.
-    pub(crate) fn named(&self, rest: &str) -> String {
-        let machine = encoded(self.machine.as_deref().unwrap_or(MAIN));
-        format!("/machines/{machine}/{rest}")
     }
 }

@@ -173,15 +173,16 @@ async fn each_state_machine_has_routes_of_its_own() {
         seen.lock().unwrap().push(line);
         match is_stream {
             true => problem(400, "\"code\":\"bad_request\""),
-            false => r#"{"module":"m","index":7,"dropped_commands":0}"#.into_response(),
+            // Both the result of a switch and an overview.
+            false => r#"{"module":"m","index":7,"dropped_commands":0,"history":[],"nodes":[]}"#
+                .into_response(),
         }
     });
     let client = client(&[&node.await]);
     for (machine, path) in [
-        // Older nodes know only `/fsm`.
-        (client.clone(), "/fsm"),
+        (client.clone(), "/machines/main"),
         (client.machine("jobs"), "/machines/jobs"),
-        (client.machine("jobs").machine("main"), "/fsm"),
+        (client.machine("jobs").machine("main"), "/machines/main"),
         (client.machine("a/b"), "/machines/a%2Fb"),
     ] {
         machine.apply_bytes("c").await.unwrap();
@@ -219,22 +220,25 @@ async fn each_state_machine_has_routes_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_dry_run_has_a_replay_if_the_node_knows_it() {
-    const OLD: &str = r#"{"accepted":true,"reason":null,"state_bytes":9,"elapsed_ms":1}"#;
-    const NEW: &str = r#"{"accepted":true,"reason":null,"state_bytes":9,"elapsed_ms":1,"replay":{"from":120,
-        "to":1120,"commands":1000,"differences":3,"old_ms":12,"new_ms":14,
+async fn a_trial_has_the_findings_of_its_replay() {
+    const REFUSED: &str = r#"{"accepted":false,"reason":"no","state_bytes":9,"elapsed_ms":1,"state_changed":false,
+        "stops":[{"kind":"state","text":"no"}]}"#;
+    const REPLAYED: &str = r#"{"accepted":true,"reason":null,"state_bytes":9,"elapsed_ms":1,"state_changed":false,
+        "stops":[],"replay":{"from":120,"to":1120,"commands":1000,"differences":3,"failures":2,"old_ms":12,"new_ms":14,
+        "state_differs":true,"refusals_change_state":false,
         "first":[{"index":130,"what":"answer","old":"1","new":"2"}]}}"#;
     let node = node(|_, request| match request.uri().to_string().as_str() {
-        "/fsm/modules/m/dry-run" => OLD.into_response(),
-        "/machines/jobs/modules/m/dry-run?commands=1000" => NEW.into_response(),
+        "/machines/main/modules/m/dry-run" => REFUSED.into_response(),
+        "/machines/jobs/modules/m/dry-run?commands=1000" => REPLAYED.into_response(),
         other => problem(404, &format!("\"code\":\"{other}\"")),
     });
     let client = client(&[&node.await]);
-    let old = client.dry_run("m").await.unwrap();
-    assert_eq!(old.replay, None);
-    assert_eq!(serde_json::to_string(&old).unwrap(), OLD);
-    let new = client.machine("jobs").dry_run_with("m", 1_000).await;
-    let replay = new.unwrap().replay.unwrap();
+    let refused = client.trial("m", None).await.unwrap();
+    assert_eq!((refused.dry_run.replay, refused.stops.len()), (None, 1));
+    let jobs = client.machine("jobs");
+    let replayed = jobs.trial("m", Some(1_000)).await.unwrap();
+    assert_eq!((replayed.failures, replayed.state_differs), (2, true));
+    let replay = replayed.dry_run.replay.unwrap();
     assert_eq!((replay.differences, replay.first[0].index), (3, 130));
 }
 

@@ -36,9 +36,7 @@ fn describe(health: &NodeHealth, modules: Option<&Compiled>) -> Vec<String> {
     let mut lines: Vec<String> = failed
         .filter_map(|(name, why)| Some(format!("{name} failed: {}", why.as_ref()?)))
         .collect();
-    if health.checks.is_empty() {
-        lines.push("its version tells no checks".to_owned());
-    } else if lines.is_empty() {
+    if lines.is_empty() {
         lines.push("all checks pass".to_owned());
     }
     let of_server = health.server.iter().flat_map(|it| &it.warnings);
@@ -58,7 +56,8 @@ fn describe(health: &NodeHealth, modules: Option<&Compiled>) -> Vec<String> {
                 .map(|(it, why)| format!("cannot compile {it}: {why}")),
         );
     }
-    if let (Some(resources), Some(server)) = (&health.resources, &health.server) {
+    if let Some(server) = &health.server {
+        let resources = &health.resources;
         let [memory, free, disk] = [
             resources.resident_bytes,
             resources.disk_free_bytes,

@@ -20,7 +20,7 @@ use crate::args::{LimitFlags, Node};
 use crate::common::output::{Output, ask_on_terminal};
 use crate::common::secret::{SecretFile, is_stdout};
 use crate::common::stats::Cluster;
-use crate::machine::switch::{Target, older_node};
+use crate::machine::switch::Target;
 
 /// The library's member with its name. A new field there would break programs that build or match that struct.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub(crate) async fn finish_upgrade(
 ) -> anyhow::Result<Outcome> {
     let question = "Finish the upgrade? No node can return to the older version afterwards.";
     ask_on_terminal(question, yes)?;
-    let version = client.finish_upgrade().await.map_err(older_node)?;
+    let version = client.finish_upgrade().await?;
     output.print(&json!({ "log_version": version }), |_| {
         format!("the upgrade is finished: log version {version}")
     })?;

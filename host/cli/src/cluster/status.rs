@@ -92,7 +92,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Outco
         fsm,
         stats,
     } = View::best(client).await?;
-    // Older nodes do not have this route.
+    // The status must also work on a node that cannot answer this.
     let auth: Value = client.get_json("/auth").await.unwrap_or_default();
     let is_remote = (members.iter().map(|member| &member.node.http_addr))
         .any(|addr| !addr.is_empty() && !is_loopback(addr));

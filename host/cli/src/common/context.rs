@@ -22,8 +22,7 @@ pub(crate) struct Contexts {
     chosen: Option<String>,
     /// The nodes of each context.
     clusters: BTreeMap<String, String>,
-    /// Only for contexts with settings. Omitted if empty, so that older versions can still read the file.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    /// Only for contexts with settings.
     settings: BTreeMap<String, Settings>,
 }
 

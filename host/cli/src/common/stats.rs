@@ -1,4 +1,4 @@
-//! The stats of all nodes and their machines. Older nodes omit some fields.
+//! The stats of all nodes and their machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -10,9 +10,6 @@ use rkv_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 
 use crate::common::output::shown;
-
-/// The first log version that needs `rkv upgrade finish`. Nodes raise the log version to earlier ones automatically.
-const FIRST_FINISHED_BY_HAND: u32 = 6;
 
 /// The most memory that a module of 32-bit WebAssembly can have.
 const MAX_MEMORY_MIB: u64 = 4096;
@@ -73,19 +70,19 @@ pub(crate) struct Node {
     pub(crate) stats: Option<Stats>,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Stats {
     pub(crate) state: String,
     pub(crate) last_log_index: Option<u64>,
     pub(crate) applied_index: Option<u64>,
     pub(crate) fsm: Fsm,
+    #[serde(default)]
     machines: BTreeMap<String, Fsm>,
     warnings: Vec<String>,
     #[serde(skip_serializing)]
     checks: BTreeMap<String, Option<String>>,
     #[serde(skip_serializing)]
-    time_ms: Option<i64>,
+    time_ms: i64,
     #[serde(skip_serializing)]
     receiving: Option<Receiving>,
     #[serde(skip_serializing)]
@@ -94,15 +91,14 @@ pub(crate) struct Stats {
     newest_log_version: u32,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Fsm {
     #[serde(skip_serializing)]
     module: Option<String>,
     pub(crate) commands: u64,
     pub(crate) queries: u64,
     pub(crate) memory_bytes: u64,
-    memory_limit_bytes: Option<u64>,
+    memory_limit_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) map: Option<MapSize>,
     quarantine: Option<String>,
@@ -121,7 +117,7 @@ struct Receiving {
 pub(crate) struct Usage<'a> {
     machine: &'a str,
     memory_bytes: u64,
-    memory_limit_bytes: Option<u64>,
+    memory_limit_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     map: Option<MapSize>,
 }
@@ -134,19 +130,19 @@ impl Usage<'_> {
 }
 
 /// Formats usage and limit: the quota for a stored machine, and the memory for a memory machine.
-pub(crate) fn room(memory_bytes: u64, limit: Option<u64>, map: Option<MapSize>) -> String {
+pub(crate) fn room(memory_bytes: u64, limit: u64, map: Option<MapSize>) -> String {
     match map {
-        Some(map) => memory(map.used_bytes, Some(map.quota_bytes)),
+        Some(map) => memory(map.used_bytes, map.quota_bytes),
         None => memory(memory_bytes, limit),
     }
 }
 
-/// Rounds up to MiB, so that a small state does not look empty.
-pub(crate) fn memory(bytes: u64, limit: Option<u64>) -> String {
+/// Rounds up to MiB, so that a small state does not look empty. A `limit` of 0 is not shown.
+pub(crate) fn memory(bytes: u64, limit: u64) -> String {
     let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-    match limit.filter(|limit| *limit > 0) {
-        Some(limit) => format!("{} of {} MiB", mib(bytes), mib(limit)),
-        None => format!("{} MiB", mib(bytes)),
+    match limit {
+        0 => format!("{} MiB", mib(bytes)),
+        limit => format!("{} of {} MiB", mib(bytes), mib(limit)),
     }
 }
 
@@ -159,7 +155,7 @@ impl Fsm {
                 "--quota-mb {}",
                 doubled(map.quota_bytes.max(map.used_bytes))
             )),
-            (None, Some(limit)) if warning.starts_with("memory: ") => {
+            (None, limit) if warning.starts_with("memory: ") => {
                 let mib = doubled(limit).min(MAX_MEMORY_MIB);
                 ((mib << 20) > limit).then(|| format!("--memory-mb {mib} --from-snapshot"))
             }
@@ -207,7 +203,7 @@ impl Cluster {
     pub(crate) fn usage(&self) -> Vec<Usage<'_>> {
         let mut most = BTreeMap::new();
         for (name, fsm) in self.answering().flat_map(|(_, stats)| stats.machines()) {
-            let known = most.entry((name != MAIN, name)).or_insert((0, None, None));
+            let known = most.entry((name != MAIN, name)).or_insert((0, 0, None));
             *known = (fsm.memory_bytes, fsm.memory_limit_bytes, fsm.map).max(*known);
         }
         let usage = |((_, machine), (memory_bytes, memory_limit_bytes, map))| Usage {
@@ -221,9 +217,7 @@ impl Cluster {
 
     /// A warning for each clock that differs from the median by a minute or more.
     fn wrong_clocks(&self) -> impl Iterator<Item = String> {
-        let times = self
-            .answering()
-            .filter_map(|(id, stats)| Some((stats.time_ms?, id)));
+        let times = self.answering().map(|(id, stats)| (stats.time_ms, id));
         let mut times: Vec<(i64, u64)> = times.collect();
         times.sort_unstable();
         let middle = times
@@ -258,7 +252,7 @@ impl Cluster {
                 }
             }
             if let Some(Receiving { bytes, total_bytes }) = stats.receiving {
-                let arrived = memory(bytes, Some(total_bytes));
+                let arrived = memory(bytes, total_bytes);
                 all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
             }
             all.extend(
@@ -286,8 +280,7 @@ impl Cluster {
         let stats = || self.answering().map(|(_, stats)| stats);
         let used = stats().map(|it| it.log_version).max().unwrap_or_default();
         let newest = stats().map(|it| it.newest_log_version).min();
-        stats().count() == self.nodes.len()
-            && newest.is_some_and(|newest| newest >= FIRST_FINISHED_BY_HAND && used < newest)
+        stats().count() == self.nodes.len() && newest.is_some_and(|newest| used < newest)
     }
 }
 
@@ -301,9 +294,34 @@ mod tests {
 
     use super::*;
 
+    /// Adds the fields of `defaults` that `given` lacks.
+    fn fill(given: &mut Value, defaults: &Value) {
+        let given = given.as_object_mut().unwrap();
+        for (name, value) in defaults.as_object().unwrap() {
+            given.entry(name).or_insert_with(|| value.clone());
+        }
+    }
+
+    /// Each node is healthy and idle, except for the given fields. `null` is a node that does not answer.
     fn cluster(stats: &[Value]) -> Cluster {
-        let node = |(id, stats)| json!({ "id": id, "stats": stats });
-        let nodes: Vec<Value> = (1_u64..).zip(stats).map(node).collect();
+        let healthy = json!({
+            "state": "Follower", "fsm": {}, "machines": {}, "warnings": [], "checks": {}, "time_ms": 0,
+            "log_version": 12, "newest_log_version": 12,
+        });
+        let idle = json!({
+            "commands": 0, "queries": 0, "memory_bytes": 0, "memory_limit_bytes": 0, "warnings": [], "loading": false,
+        });
+        let node = |(id, mut stats): (u64, Value)| {
+            if !stats.is_null() {
+                fill(&mut stats, &healthy);
+                fill(&mut stats["fsm"], &idle);
+                for machine in stats["machines"].as_object_mut().unwrap().values_mut() {
+                    fill(machine, &idle);
+                }
+            }
+            json!({ "id": id, "stats": stats })
+        };
+        let nodes: Vec<Value> = (1..).zip(stats.iter().cloned()).map(node).collect();
         serde_json::from_value(json!({ "nodes": nodes })).unwrap()
     }
 
@@ -311,11 +329,10 @@ mod tests {
     fn an_upgrade_can_be_finished_once_all_members_are_new() {
         let node =
             |used: u32, newest: u32| json!({ "log_version": used, "newest_log_version": newest });
-        assert!(cluster(&[node(5, 6), node(5, 6)]).awaits_finish());
-        for other in [node(6, 6), node(5, 5), Value::Null] {
-            assert!(!cluster(&[node(5, 6), other]).awaits_finish());
+        assert!(cluster(&[node(12, 13), node(12, 13)]).awaits_finish());
+        for other in [node(13, 13), node(12, 12), Value::Null] {
+            assert!(!cluster(&[node(12, 13), other]).awaits_finish());
         }
-        assert!(!cluster(&[node(1, 5)]).awaits_finish());
         assert!(!cluster(&[]).awaits_finish());
     }
 
@@ -337,7 +354,10 @@ mod tests {
 
     #[test]
     fn the_warnings_of_the_server_are_included() {
-        let server = json!({ "warnings": ["open: to all", "audit: lines are lost"] });
+        let server = json!({
+            "requests": { "count": 0, "errors": 0, "within_us": [] },
+            "warnings": ["open: to all", "audit: lines are lost"],
+        });
         let warnings = cluster(&[json!({ "server": server })]).warnings();
         assert_eq!(Vec::from_iter(warnings), ["node 1: audit: lines are lost"]);
     }

@@ -12,7 +12,7 @@ use crate::common::daemon::warn_of_check;
 use crate::common::output::{Output, shown};
 use crate::module::component::Component;
 use crate::module::uploads::{
-    Uploaded, advise_repeating, full_id, id_in, noting_delay, undo_upload, upload,
+    Uploaded, advise_repeating, id_in, noting_delay, undo_upload, upload,
 };
 
 pub(super) async fn run(
@@ -23,7 +23,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let (is_checked, options) = (!add.check.unchecked, &add.check.options);
     let module = if let Some(id) = id_in(&add.module) {
-        let id = full_id(client, id).await?;
+        let id = id.to_owned();
         if is_checked {
             match client.download(&id).await {
                 Ok(bytes) => {

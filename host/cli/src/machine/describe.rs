@@ -198,16 +198,16 @@ fn type_of(schema: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::tables::schema_with;
 
     #[test]
     fn schedules_are_listed_in_place_of_their_table() {
         let schema = serde_json::json!({
             "tables": {"_schedules": {"row": {}, "key": ["name"], "version": 1, "indexes": {}}},
             "schedules": {"digest": {"cron": "0 9 * * *", "last": null, "next": "2027-01-01T09:00:00.000Z", "failing": true}},
-            "commands": {}, "queries": {}, "events": {}, "types": {}, "unused_tables": [], "jobs": [], "set_aside": [],
         });
         assert_eq!(
-            text(&Schema::deserialize(&schema).unwrap()),
+            text(&schema_with(schema)),
             "schedule digest: `0 9 * * *` in UTC, last run never, next run 2027-01-01T09:00:00.000Z, failing"
         );
     }

@@ -38,15 +38,7 @@ pub(crate) fn summary(tried: &Trial) -> String {
 
 /// The node's reasons to stop that only `--yes` overrides. A refused state and a plan have their own steps.
 pub(super) fn objections(tried: &Trial) -> Vec<String> {
-    let Some(stops) = &tried.stops else {
-        // An older node gives no verdict.
-        let failures = tried.failures;
-        let text = format!(
-            "the new version throws or traps in {failures} of the calls that succeeded before"
-        );
-        return Vec::from_iter((failures > 0).then_some(text));
-    };
-    let stops = stops.iter();
+    let stops = tried.stops.iter();
     let stops = stops.filter(|it| !matches!(&*it.kind, "state" | "plan"));
     stops.map(|it| escaped(&it.text)).collect()
 }
@@ -257,9 +249,16 @@ mod tests {
 
     use super::*;
 
+    /// A trial without further findings.
+    fn trial(tried: &DryRun) -> serde_json::Value {
+        let mut json = serde_json::to_value(tried).unwrap();
+        json["state_changed"] = false.into();
+        json["stops"] = serde_json::json!([]);
+        json
+    }
+
     fn summary(tried: &DryRun) -> String {
-        let json = serde_json::to_value(tried).unwrap();
-        super::summary(&serde_json::from_value(json).unwrap())
+        super::summary(&serde_json::from_value(trial(tried)).unwrap())
     }
 
     fn tried(differences: u64, first: &[(&str, &str)]) -> DryRun {
@@ -309,7 +308,7 @@ mod tests {
 
     #[test]
     fn the_functions_of_a_service_are_listed_with_the_worst_first() {
-        let mut json = serde_json::to_value(tried(4, &[("a", "b")])).unwrap();
+        let mut json = trial(&tried(4, &[("a", "b")]));
         json["functions"] = serde_json::json!([
             { "name": "refund" },
             { "name": "mine", "calls": 1 },
@@ -350,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn older_nodes_try_no_commands() {
+    fn a_refusal_without_a_replay_is_one_line() {
         let refused = DryRun {
             accepted: false,
             reason: Some("no".to_owned()),

@@ -76,9 +76,10 @@ fn status_lines(overview: &Overview) -> Vec<String> {
     }];
     lines.extend(overview.history.iter().rev().map(|it| line("earlier", it)));
     lines.extend(overview.previous.iter().map(|state| {
-        let last_copy = match state.last_copy {
-            Some(true) => ", the last copy of its data",
-            _ => "",
+        let last_copy = if state.last_copy {
+            ", the last copy of its data"
+        } else {
+            ""
         };
         format!(
             "previous\t{}\trollback state, without the last {} commands{last_copy}",

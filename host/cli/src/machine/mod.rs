@@ -23,7 +23,6 @@ use rkv_client::machine::Start;
 use crate::Outcome;
 use crate::args::{Machine, Named};
 use crate::common::output::{Output, ask_on_terminal, shown, while_read};
-use crate::module::uploads::full_id;
 use crate::users::end_users::note_prefix;
 use advice::Advice;
 use switch::Target;
@@ -41,20 +40,20 @@ pub(crate) async fn run(
         Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
         Machine::Ship(Named { name, args }) => ship::run(client, output, &name, &args).await?,
         Machine::DryRun(Named { name, args }) => {
-            let module = full_id(client, &args.module).await?;
-            let tried = client_of(&name).trial(&module, args.commands).await?;
+            let tried = client_of(&name).trial(&args.module, args.commands).await?;
             output.print(&tried, dry_run::report)?;
             if !tried.dry_run.accepted {
                 return Ok(Outcome::NotMet);
             }
         }
         Machine::Activate(Named { name, args }) => {
-            let module = full_id(client, &args.module).await?;
             let target = Target::find(client, output, &name).await?;
             target.confirm(&args.how)?;
             let keeps_rows = args.how.start() != Start::Empty;
-            let is_confirmed = keeps_rows && target.review_plan(&module, args.how.yes).await?;
-            target.activate(&module, &args.how, is_confirmed).await?;
+            let is_confirmed = keeps_rows && target.review_plan(&args.module, args.how.yes).await?;
+            target
+                .activate(&args.module, &args.how, is_confirmed)
+                .await?;
         }
         Machine::Rollback(Named { name, args }) => {
             let target = Target::find(client, output, &name).await?;

@@ -24,6 +24,9 @@ use crate::module::uploads::{undo_upload, upload};
 /// Further faults of rows are only counted.
 const SHOWN_FAULTS: usize = 10;
 
+/// The option of `rkvd fsm check` that `--yes` implies.
+const ALLOW_EXCEPTIONS: &str = "--allow-exceptions";
+
 /// The steps that follow an activation.
 #[derive(Default)]
 struct Aftercare {
@@ -34,17 +37,11 @@ struct Aftercare {
 fn checked_component(ship: &Ship) -> anyhow::Result<Component> {
     let component = Component::of(&ship.source)?;
     if !ship.check.unchecked {
-        let (path, options) = (component.path(), &ship.check.options);
-        match daemon::require_check(path, options) {
-            // The option comes only in a second run, because an older rkvd refuses it.
-            Err(error) if ship.how.yes => {
-                eprintln!("checking again with exceptions allowed, because of --yes");
-                let mut lenient = options.clone();
-                lenient.push("--allow-exceptions".to_owned());
-                daemon::require_check(path, &lenient).map_err(|_| error)?;
-            }
-            checked => checked?,
+        let mut options = ship.check.options.clone();
+        if ship.how.yes && !options.iter().any(|option| option == ALLOW_EXCEPTIONS) {
+            options.push(ALLOW_EXCEPTIONS.to_owned());
         }
+        daemon::require_check(component.path(), &options)?;
     }
     Ok(component)
 }
@@ -57,7 +54,7 @@ pub(super) async fn run(
     ship: &Ship,
 ) -> anyhow::Result<()> {
     let component = checked_component(ship)?;
-    // `main` always exists, and older nodes cannot list machines.
+    // `main` always exists.
     if name != MAIN {
         let all = client.machine_details().await?;
         let found = all.iter().find(|it| it.machine.machine == name);
@@ -274,10 +271,10 @@ fn handle_rejection(
     let action = tried.remedy.as_ref().and_then(|it| it.actions.first());
     let limits = &ship.how.limits;
     // A dry run uses the limits of the active module. The activation uses the new limits, and changes nothing if it
-    // fails. Older nodes send no remedy, so there any rejection may be due to a limit.
+    // fails.
     let may_be_limit = matches!(
         action,
-        None | Some(Action::RaiseQuota | Action::RaiseFuel | Action::RaiseMemory)
+        Some(Action::RaiseQuota | Action::RaiseFuel | Action::RaiseMemory)
     );
     if may_be_limit
         && limits

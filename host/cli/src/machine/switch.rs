@@ -2,7 +2,7 @@
 
 use std::io;
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use rkv_client::machine::Start;
 use rkv_client::machines::MAIN;
 use rkv_client::switch::{Activated, Kept, Options, Overview, RollbackPlan};
@@ -41,8 +41,8 @@ impl Target {
 
     /// A machine has only one rollback state, so an activation can drop the existing one. Fails if the rollback state has
     /// data that the current state lacks.
-    fn protect_last_copy(&self, yes: bool) -> anyhow::Result<()> {
-        let Some(kept) = &self.seen.previous else {
+    fn protect_last_copy(&self) -> anyhow::Result<()> {
+        let Some(kept) = self.seen.previous.as_ref().filter(|kept| kept.last_copy) else {
             return Ok(());
         };
         let owner = self
@@ -51,7 +51,6 @@ impl Target {
             .iter()
             .rfind(|it| it.module == kept.module);
         let owner = owner.map(|it| &it.description.name);
-        let active = self.seen.active.as_ref().map(|it| &it.description.name);
         // The size is 0 if the rollback state shares the map of a stored machine.
         let size = (kept.bytes > 0).then(|| format!(" ({} bytes)", kept.bytes));
         let state = format!(
@@ -60,27 +59,19 @@ impl Target {
             shown(owner.unwrap_or(&kept.module).as_bytes()),
             size.unwrap_or_default()
         );
-        let way_back = self.way_back();
-        match kept.last_copy {
-            Some(true) => bail!(
-                "nothing was changed: this would drop the last copy of {state}. {way_back} brings it back and keeps the \
-                 present state in its place. To go on, run `rkv machine drop-previous {}` first, after which nodes of 0.4.0 or \
-                 newer keep a backup for a week. --force drops it",
-                self.name
-            ),
-            // Older nodes do not report `last_copy`. If the module's name has changed, assume that the state was reset.
-            None if owner != active => {
-                eprintln!("warning: this drops {state}, which {way_back} would bring back");
-                ask_on_terminal("Drop it?", yes)
-            }
-            _ => Ok(()),
-        }
+        bail!(
+            "nothing was changed: this would drop the last copy of {state}. {} brings it back and keeps the present state \
+             in its place. To go on, run `rkv machine drop-previous {}` first, after which the nodes keep a backup for a \
+             week. --force drops it",
+            self.way_back(),
+            self.name
+        )
     }
 
     /// Fails unless the user accepts what the activation does to the current state and the rollback state.
     pub(super) fn confirm(&self, how: &Replace) -> anyhow::Result<()> {
         if !how.limits.force {
-            self.protect_last_copy(how.yes)?;
+            self.protect_last_copy()?;
         }
         if !how.reset {
             return Ok(());
@@ -122,14 +113,9 @@ impl Target {
     /// Activates the store that is bundled with the leader's rkvd, and keeps the current state.
     pub(crate) async fn take_bundled(&self, limits: &LimitFlags, yes: bool) -> anyhow::Result<()> {
         if !limits.force {
-            self.protect_last_copy(yes)?;
+            self.protect_last_copy()?;
         }
-        let module = self
-            .client
-            .upload_bundled()
-            .await
-            .map_err(older_node)?
-            .module;
+        let module = self.client.upload_bundled().await?.module;
         let active = self.seen.active.as_ref();
         if active.is_some_and(|it| it.module == module) && limits.options() == Options::default() {
             eprintln!("the bundled store is active already");
@@ -158,7 +144,7 @@ impl Target {
         for line in plan_lines(plan, kept) {
             eprintln!("{}", shown(line.as_bytes()));
         }
-        // Before log version 12: after a plain rollback, the rollback state is that of the module which was rolled back.
+        // A plain rollback from before log version 12 has left the rollback state of the module that it replaced.
         if let [.., earlier, _] = &self.seen.history[..]
             && let Some(active) = &self.seen.active
             && active.module == earlier.module
@@ -175,7 +161,7 @@ impl Target {
         if how.previous {
             self.review_return(how.yes).await?;
         } else if !how.force {
-            self.protect_last_copy(how.yes)?;
+            self.protect_last_copy()?;
         }
         let client = Advice::new(&self.name).attach(&self.client);
         let is_confirmed = match self.seen.earlier().filter(|_| !how.previous) {
@@ -203,14 +189,8 @@ fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {
     let (commands, effects, warnings) = match plan {
         Ok(plan) => (plan.dropped_commands, plan.effects, plan.warnings),
         Err(error) => {
-            let reason = match error {
-                Error::Refused { node, problem } if matches!(problem.status, 404 | 405) => {
-                    format!("{node} runs an older version of rkvd")
-                }
-                error => error.to_string(),
-            };
             let warning = format!(
-                "there is no full plan. In a service, timers may run again and messages may be delivered again: {reason}"
+                "there is no full plan. In a service, timers may run again and messages may be delivered again: {error}"
             );
             (kept.commands_since, Vec::new(), vec![warning])
         }
@@ -222,19 +202,6 @@ fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {
     lines.extend(effects.iter().map(|it| format!("  {it}")));
     lines.extend(warnings.iter().map(|it| format!("warning: {it}")));
     lines
-}
-
-/// Explains a 404 from a node that is too old to have the route.
-pub(crate) fn older_node(error: Error) -> anyhow::Error {
-    match error {
-        Error::Refused { node, problem }
-            if problem.code == "no_such_route"
-                || problem.status == 404 && problem.code.is_empty() =>
-        {
-            anyhow!("{node} runs an older version of rkvd: upgrade every node first")
-        }
-        error => error.into(),
-    }
 }
 
 /// Prints which module is active now, and the warnings of the cluster.

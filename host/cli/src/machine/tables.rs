@@ -51,3 +51,17 @@ mod tests {
         assert!(line.starts_with("job: build the index a\\n.b, 5 rows so far, waits for room"));
     }
 }
+
+/// The schema of a service that has nothing but the given fields.
+#[cfg(test)]
+pub(super) fn schema_with(fields: serde_json::Value) -> rkv_client::tables::Schema {
+    let mut schema = serde_json::json!({
+        "tables": {}, "commands": {}, "queries": {}, "events": {}, "types": {}, "columns": {}, "hidden_fields": {},
+        "unused_tables": [], "jobs": [], "set_aside": [], "backlogs": {}, "retries": {"count": 0, "next": []},
+    });
+    let serde_json::Value::Object(fields) = fields else {
+        panic!("the fields must be an object");
+    };
+    schema.as_object_mut().unwrap().extend(fields);
+    serde_json::from_value(schema).unwrap()
+}

@@ -72,10 +72,7 @@ pub(crate) async fn run(
         Module::Test { source } => return typescript::test(&source),
         Module::Wit { folder } => sdk::write_interfaces(&folder)
             .with_context(|| format!("cannot write into {}", folder.display()))?,
-        Module::Rm { module } => {
-            let module = uploads::full_id(client, &module).await?;
-            client.remove_module(&module).await?;
-        }
+        Module::Rm { module } => client.remove_module(&module).await?,
     }
     Ok(Outcome::Done)
 }

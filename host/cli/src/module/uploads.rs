@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use anyhow::bail;
 use rkv_client::machine::Module;
 use rkv_client::{Client, Error};
 
@@ -34,13 +33,7 @@ pub(crate) struct Uploaded {
 pub(crate) async fn send(client: &Client, file: &Path) -> anyhow::Result<(Module, bool)> {
     let request = client.upload_if_missing(read(file)?);
     let sent = during("uploading and compiling", request).await;
-    sent.map_err(|error| match error.to_string().contains("does not offer: wasi:random/random@0.2.0.") {
-        // That node's own advice is for modules that import WASI by accident.
-        true => anyhow::anyhow!(
-            "the leader runs an older rkvd, which has no random bytes for this module: update all nodes, and run `rkv upgrade finish`"
-        ),
-        false => advise_repeating(error),
-    })
+    sent.map_err(advise_repeating)
 }
 
 /// Awaits a request that may have to compile a module, and shows a long wait.
@@ -95,20 +88,4 @@ fn is_id(text: &str) -> bool {
 pub(crate) fn id_in(module: &Path) -> Option<&str> {
     let text = module.to_str().filter(|text| is_id(text))?;
     (text.len() == ID_DIGITS || !module.exists()).then_some(text)
-}
-
-/// Expands an abbreviated id, because older nodes accept only full ids.
-pub(crate) async fn full_id(client: &Client, id: &str) -> anyhow::Result<String> {
-    if !is_id(id) || id.len() == ID_DIGITS {
-        return Ok(id.to_owned());
-    }
-    let digits = id.to_ascii_lowercase();
-    let all = client.modules().await?.into_iter().map(|it| it.module);
-    let found: Vec<String> = all.filter(|it| it.starts_with(&digits)).collect();
-    match &found[..] {
-        // This node may not have applied the upload yet, so let the leader resolve the abbreviation.
-        [] => Ok(digits),
-        [module] => Ok(module.clone()),
-        _ => bail!("several modules begin with {id}: {}", found.join(", ")),
-    }
 }

@@ -35,10 +35,7 @@ pub(crate) async fn issuer(
                 })?;
                 settings = settings.jwks(set);
             }
-            let added = client
-                .add_issuer(&new.name, &settings)
-                .await
-                .map_err(of_older_node)?;
+            let added = client.add_issuer(&new.name, &settings).await?;
             output.print(&added, line)?;
             warn_of_mistakes(client, &added).await;
         }
@@ -47,22 +44,8 @@ pub(crate) async fn issuer(
     Ok(Outcome::Done)
 }
 
-/// Such a node answers with the error of its JSON parser.
-fn of_older_node(error: rkv_client::Error) -> anyhow::Error {
-    let text = error.to_string();
-    match ["unknown field", "invalid type: sequence"]
-        .iter()
-        .any(|it| text.contains(it))
-    {
-        true => anyhow::anyhow!(
-            "the node runs an older rkvd, which lacks one of these flags: update all nodes, and run `rkv upgrade finish`"
-        ),
-        false => error.into(),
-    }
-}
-
 async fn warn_of_mistakes(client: &Client, issuer: &end_users::Issuer) {
-    if audiences(issuer).iter().any(|it| it.contains(',')) {
+    if issuer.audiences.iter().any(|it| it.contains(',')) {
         eprintln!(
             "warning: --audience takes no list, so tokens need this whole text with its comma. Repeat --audience for each one"
         );
@@ -121,17 +104,12 @@ pub(crate) async fn warn_of_issuers(client: &Client, machine: &str) {
     }
 }
 
-fn audiences(issuer: &end_users::Issuer) -> &[String] {
-    let only = std::slice::from_ref(&issuer.audience);
-    issuer.audiences.as_deref().unwrap_or(only)
-}
-
 fn line(issuer: &end_users::Issuer) -> String {
     let source = match issuer.discovery {
         true => "discovered",
         false => "fixed",
     };
-    let subject = issuer.subject_claim.iter().filter(|it| *it != "sub");
+    let subject = Some(&issuer.subject_claim).filter(|claim| *claim != "sub");
     let unusual = subject.map(|it| format!(", subject claim: {it}"));
     let unusual: String = (issuer.jwks_url.iter().map(|it| format!(" from {it}")))
         .chain(unusual)
@@ -139,7 +117,7 @@ fn line(issuer: &end_users::Issuer) -> String {
     let fields = [
         issuer.name.clone(),
         issuer.issuer.clone(),
-        audiences(issuer).join(","),
+        issuer.audiences.join(","),
         issuer.machines.join(","),
         issuer.claims.join(","),
         format!("{source} keys: {}{unusual}", issuer.keys.len()),

@@ -23,8 +23,7 @@ struct RoleView {
     name: String,
     keys: Vec<Range>,
     rights: Vec<String>,
-    /// The machines that the role may call. Older nodes omit this field.
-    #[serde(default)]
+    /// The machines that the role may call.
     machines: Vec<String>,
     /// Single commands and queries, as `machine/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

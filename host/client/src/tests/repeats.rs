@@ -13,32 +13,38 @@ fn applied() -> Response {
 }
 
 fn overview(active: &str, before: &str) -> Response {
+    let activation = |module: &str, since: u64| {
+        serde_json::json!({
+            "module": module, "since": since, "name": "jobs", "version": "1", "schema": 1, "reads_schemas": [1],
+        })
+    };
     let body = serde_json::json!({
-        "active": { "module": active, "since": 9 },
-        "history": [{ "module": before, "since": 1 }],
-        "previous": { "module": before, "commands_since": 4 },
+        "active": activation(active, 9),
+        "history": [activation(before, 1)],
+        "previous": { "module": before, "bytes": 1, "commands_since": 4, "last_copy": false },
+        "nodes": [],
     });
     body.to_string().into_response()
 }
 
-/// A node whose module `new` has followed `old`. `answer` gets the number of a rollback, from 0, and its query. The first
+/// A node whose module `new` has followed `old`. `answer` gets the number of a rollback, from 0. The first
 /// one takes effect if `is_done`.
 async fn rolling_back(
     old: &'static str,
     is_done: bool,
-    answer: fn(usize, &str) -> Response,
+    answer: fn(usize) -> Response,
 ) -> (Client, Requests) {
     let requests = Requests::default();
     let seen = Arc::clone(&requests);
     let node = node(move |_, request| {
         let mut seen = seen.lock().unwrap();
         match request.uri().path() {
-            "/fsm" if is_done && !seen.is_empty() => overview(old, "new"),
-            "/fsm" => overview("new", old),
-            "/fsm/rollback" => {
+            "/machines/main" if is_done && !seen.is_empty() => overview(old, "new"),
+            "/machines/main" => overview("new", old),
+            "/machines/main/rollback" => {
                 let query = request.uri().query().unwrap_or_default();
                 seen.push(query.to_owned());
-                answer(seen.len() - 1, query)
+                answer(seen.len() - 1)
             }
             _ => StatusCode::NOT_FOUND.into_response(),
         }
@@ -46,7 +52,7 @@ async fn rolling_back(
     (client(&[&node.await]), requests)
 }
 
-fn lost_then_conflict(number: usize, _: &str) -> Response {
+fn lost_then_conflict(number: usize) -> Response {
     match number {
         0 => lost(),
         _ => problem(409, "\"code\":\"conflict\""),
@@ -74,22 +80,6 @@ async fn a_rollback_to_the_same_module_is_not_repeated() {
     let done = client.roll_back(true).await;
     assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
     assert_eq!(requests.lock().unwrap().len(), 1);
-}
-
-#[tokio::test]
-async fn an_older_node_gets_one_rollback_without_a_condition() {
-    let older = |_, query: &str| match query {
-        "" => lost(),
-        _ => {
-            let body = r#"{"status":400,"detail":"there is no parameter `expect` here"}"#;
-            let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
-            (StatusCode::BAD_REQUEST, content_type, body).into_response()
-        }
-    };
-    let (client, requests) = rolling_back("old", false, older).await;
-    let done = client.roll_back(false).await;
-    assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
-    assert_eq!(*requests.lock().unwrap(), ["expect=new", ""]);
 }
 
 #[tokio::test]

@@ -177,7 +177,7 @@ async fn a_dry_run_is_not_given_up_after_the_share_of_one_attempt() {
             let (mut stream, _) = listener.accept().await.unwrap();
             if read_request(&mut stream).await.contains("dry-run") {
                 tokio::time::sleep(Duration::from_millis(1_300)).await;
-                let body = r#"{"accepted":true,"state_bytes":1,"elapsed_ms":1}"#;
+                let body = r#"{"accepted":true,"state_bytes":1,"elapsed_ms":1,"state_changed":false,"stops":[]}"#;
                 let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}", body.len());
                 let answer = format!("{head}\r\nconnection: close\r\n\r\n{body}");
                 return stream.write_all(answer.as_bytes()).await;

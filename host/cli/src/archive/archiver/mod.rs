@@ -188,11 +188,7 @@ fn point_of(position: &Position) -> Point {
 
 impl Followed {
     async fn open(client: &Client, place: &Place) -> anyhow::Result<Self> {
-        let end = client
-            .log_after(None, 0)
-            .await
-            .map_err(crate::machine::switch::older_node)?
-            .end;
+        let end = client.log_after(None, 0).await?.end;
         let (origin, catalog) = (origin_of(&end), place.catalog().await?);
         catalog.expect_family(origin)?;
         let history = catalog.0.get(&origin);

@@ -19,7 +19,6 @@ use crate::common::connection::Connection;
 use crate::common::daemon::{Workspace, daemon, lines_of};
 use crate::common::input;
 use crate::common::output::Output;
-use crate::machine::switch::older_node;
 use crate::{Outcome, archive};
 use fields::Place;
 use source::Keys;
@@ -136,7 +135,7 @@ async fn from_cluster<'a>(client: &'a Client, args: &Export) -> anyhow::Result<K
             ),
             keys => Ok(keys?),
         },
-        (None, true) => Keys::of_previous(client, &args.prefix).await.map_err(older_node),
+        (None, true) => Ok(Keys::of_previous(client, &args.prefix).await?),
         (None, false) => Ok(Keys::of(client, &args.prefix).await?),
     }
 }

@@ -354,6 +354,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::tables::schema_with;
 
     #[test]
     fn only_a_service_with_an_outbox_gets_consumers_and_leaves_their_names() {
@@ -363,10 +364,10 @@ mod tests {
         let function = json!({"doc": "", "arguments": messages, "result": messages});
         let client = |outboxes: Value| {
             let schema = json!({
-                "tables": {}, "commands": {"pay_take": function, "pay_ack": function}, "queries": {}, "events": {},
-                "types": {"Rejected": {}}, "unused_tables": [], "jobs": [], "set_aside": [], "outboxes": outboxes,
+                "commands": {"pay_take": function, "pay_ack": function},
+                "types": {"Rejected": {}}, "outboxes": outboxes,
             });
-            generate("shop", &serde_json::from_value(schema).unwrap(), false)
+            generate("shop", &schema_with(schema), false)
         };
         let plain = client(json!({}));
         assert!(plain.contains("export type Rejected =") && !plain.contains("consume"));
@@ -378,10 +379,9 @@ mod tests {
     #[test]
     fn hooks_come_on_request_and_types_keep_the_names_of_earlier_clients() {
         let schema = json!({
-            "tables": {}, "commands": {}, "queries": {}, "events": {}, "unused_tables": [], "jobs": [], "set_aside": [],
             "types": {"Map": {}, "Set": {}, "Problem": {}, "RkvList": {}},
         });
-        let schema = serde_json::from_value(schema).unwrap();
+        let schema = schema_with(schema);
         let (plain, hooks) = (generate("a", &schema, false), generate("a", &schema, true));
         for name in ["Map", "Set", "Problem_", "RkvList_"] {
             assert!(plain.contains(&format!("export type {name} =")), "{name}");
@@ -397,10 +397,9 @@ mod tests {
         let row = json!({"type": "object", "description": "a */ evil() /*", "properties": {"a\"b": {"type": "integer", "format": "uint64"}}});
         let function = json!({"doc": "x\n*/", "arguments": {"type": "object"}, "result": {"$ref": "#/components/schemas/options"}});
         let schema = json!({
-            "tables": {}, "commands": {"new": function, "then": function}, "queries": {}, "events": {}, "types": {"options": row, "1 x": {}},
-            "unused_tables": [], "jobs": [], "set_aside": [],
+            "commands": {"new": function, "then": function}, "types": {"options": row, "1 x": {}},
         });
-        let text = generate("seats", &serde_json::from_value(schema).unwrap(), false);
+        let text = generate("seats", &schema_with(schema), false);
         for expected in [
             "/** a * / evil() /* */\nexport type Options_ = { \"a\\\"b\"?: bigint };",
             "export type T1X = unknown;",

@@ -14,7 +14,6 @@ use crate::archive::backup_for;
 use crate::args::data::{Export, Format};
 use crate::common::daemon::{Workspace, daemon, lines_of};
 use crate::common::output::shown;
-use crate::machine::switch::older_node;
 
 /// Prints the lines of an export in the format that the user has chosen.
 struct Printer {
@@ -95,10 +94,7 @@ pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow
         None => {
             let table = args.table.as_deref();
             let mut export = match args.previous {
-                true => client
-                    .export_previous_rows(table)
-                    .await
-                    .map_err(older_node)?,
+                true => client.export_previous_rows(table).await?,
                 false => client.export_rows(table).await?,
             };
             while let Some(line) = export.next().await? {

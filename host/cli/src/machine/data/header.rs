@@ -144,6 +144,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::machine::tables::schema_with;
 
     const EXPORT: &str = r#"{"rkv_export":1,"hidden":["items"],
         "columns":{"copy":[{"name":"memo","type":"string","nullable":false,"required":true}]},
@@ -154,10 +155,9 @@ mod tests {
         let columns =
             json!([{"name": field, "type": "string", "nullable": false, "required": true}]);
         let schema = json!({
-            "tables": {name: table}, "columns": {name: columns}, "commands": {}, "queries": {}, "events": {}, "types": {},
-            "jobs": [], "unused_tables": [], "set_aside": [],
+            "tables": {name: table}, "columns": {name: columns},
         });
-        serde_json::from_value(schema).unwrap()
+        schema_with(schema)
     }
 
     #[track_caller]

@@ -122,16 +122,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::machine::tables::schema_with;
 
     #[test]
     fn an_import_warns_of_replies_unless_it_replaces_their_outbox() {
-        let schema = serde_json::from_value(json!({
+        let schema = schema_with(json!({
             "tables": {"pay": {"row": {}, "key": [], "version": 1, "indexes": {}, "stored": "old"}},
             "outboxes": {"pay": {"attempts": 1, "replies": false, "ever_replies": true, "changes": []}},
             "backlogs": {"old": {"messages": 2, "dead": 0}},
-            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
         }));
-        let schema = schema.unwrap();
         for (table, replace, is_export, count) in [
             ("pay", false, true, 1),
             ("pay", true, true, 0),
@@ -146,11 +145,10 @@ mod tests {
 
     #[test]
     fn an_import_warns_of_an_outbox_that_the_active_version_lacks() {
-        let schema = serde_json::from_value(json!({
-            "tables": {}, "unused_tables": ["notes", "pay"], "backlogs": {"pay": {"messages": 2, "dead": 0}},
-            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "set_aside": [],
+        let schema = schema_with(json!({
+            "unused_tables": ["notes", "pay"], "backlogs": {"pay": {"messages": 2, "dead": 0}},
         }));
-        let warnings = kept_outboxes(&schema.unwrap(), &["accounts".to_owned()], false, false);
+        let warnings = kept_outboxes(&schema, &["accounts".to_owned()], false, false);
         assert!(
             matches!(&warnings[..], [it] if it.starts_with("2 messages wait in the outbox pay")),
             "{warnings:?}"
@@ -160,12 +158,11 @@ mod tests {
     #[test]
     fn only_timestamps_that_have_passed_are_overdue() {
         let timer = json!({"fields": ["due"], "unique": false, "timer": true});
-        let schema = serde_json::from_value(json!({
+        let schema = schema_with(json!({
             "tables": {"t": {"row": {}, "key": [], "version": 1, "indexes": {"due": timer}}},
             "columns": {"t": [{"name": "due", "type": "date-time", "nullable": true, "required": false}]},
-            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
         }));
-        let (schema, mut remarks) = (schema.unwrap(), Remarks::new());
+        let mut remarks = Remarks::new();
         for due in [
             Some("2001-01-01T00:00:00Z"),
             Some("9001-01-01T00:00:00Z"),

@@ -108,13 +108,9 @@ impl<'a> Source<'a> {
         }) {
             Format::Csv => {
                 let table = table()?;
-                let columns = schema
-                    .columns
-                    .get(&table)
-                    .context("the node runs an older version of rkvd: upgrade it")?;
                 let reader = csv::Reader::new(
                     &mut lines,
-                    columns,
+                    &schema.columns[&table],
                     &schema.tables[&table].key,
                     &args.ignore,
                 )?;
@@ -383,15 +379,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::machine::tables::schema_with;
 
     #[test]
     fn rows_get_the_version_of_the_start_and_a_misspelt_table_is_refused() {
-        let schema = serde_json::from_value(json!({
+        let schema = schema_with(json!({
             "tables": {"t": {"row": {}, "key": ["id"], "version": 3, "indexes": {}}},
             "columns": {"t": [{"name": "id", "type": "integer", "nullable": false, "required": true}]},
-            "commands": {}, "queries": {}, "events": {}, "types": {}, "jobs": [], "unused_tables": [], "set_aside": [],
         }));
-        let (schema, file) = (schema.unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let file = tempfile::NamedTempFile::new().unwrap();
         let words = ["import", file.path().to_str().unwrap(), "--table", "t"];
         let matches = Import::augment_args(clap::Command::new("import")).get_matches_from(words);
         let args = Import::from_arg_matches(&matches).unwrap();

@@ -4,27 +4,18 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-/// The name under which nodes count the commands of a machine that is no service.
-const COMMANDS: &str = "(commands)";
-
 /// A machine in the statistics of one node.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Deserialize)]
 pub(super) struct Reading {
     pub(super) module: Option<String>,
     /// The log index of the activation.
     pub(super) since: Option<u64>,
-    /// `None` from an older node.
+    /// `None` while the machine has no state on this node.
     pub(super) active_calls: Option<Calls>,
-    // These three count from the start of the process.
-    commands: u64,
-    queries: u64,
-    traps: u64,
 }
 
 /// The calls of one activation on one node.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Deserialize)]
 pub(super) struct Calls {
     calls: u64,
     wakes: u64,
@@ -49,27 +40,6 @@ impl Rate {
     }
 }
 
-impl Reading {
-    fn command_rate(&self, base: &Self) -> Rate {
-        Rate {
-            calls: self.commands.saturating_sub(base.commands),
-            failures: self.traps.saturating_sub(base.traps),
-        }
-    }
-
-    fn calls_after(&self, base: &Self) -> Calls {
-        self.active_calls.clone().unwrap_or_else(|| {
-            let rate = self.command_rate(base);
-            Calls {
-                // The node does not say which queries have trapped, so none counts as seen.
-                calls: rate.calls,
-                wakes: 0,
-                failing: BTreeMap::from([(COMMANDS.to_owned(), rate)]),
-            }
-        })
-    }
-}
-
 /// A function that fails more often than before.
 #[derive(Debug)]
 pub(super) struct Excess {
@@ -82,8 +52,6 @@ pub(super) struct Excess {
 pub(super) struct Counts {
     /// The failures of the old version, by function.
     old: BTreeMap<String, Rate>,
-    /// By node, the reading from which the counters of its process count for the new version.
-    bases: BTreeMap<u64, Reading>,
     /// The most calls that one node has reported. Each node runs every command, so a sum would be too high.
     pub(super) calls: u64,
     pub(super) wakes: u64,
@@ -91,36 +59,22 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// `readings` are from before the activation, by node.
-    pub(super) fn new(readings: &BTreeMap<u64, Reading>) -> Self {
+    /// `before` has the calls of the old version on each node.
+    pub(super) fn new<'a>(before: impl IntoIterator<Item = &'a Calls>) -> Self {
         let mut old: BTreeMap<String, Rate> = BTreeMap::new();
-        for reading in readings.values() {
-            for (function, rate) in reading.calls_after(&Reading::default()).failing {
-                let sum = old.entry(function).or_default();
-                sum.calls += rate.calls;
-                sum.failures += rate.failures;
-            }
+        for (function, rate) in before.into_iter().flat_map(|calls| &calls.failing) {
+            let sum = old.entry(function.clone()).or_default();
+            sum.calls += rate.calls;
+            sum.failures += rate.failures;
         }
         Self {
             old,
-            bases: readings.clone(),
             ..Self::default()
         }
     }
 
-    /// Takes the reading of a node that has not reached the activation, because it lags or replays its log.
-    pub(super) fn skip(&mut self, node: u64, reading: &Reading) {
-        self.bases.insert(node, reading.clone());
-    }
-
-    /// Takes the reading of a node that runs the new version.
-    pub(super) fn add(&mut self, node: u64, reading: &Reading) -> Option<Excess> {
-        let base = self.bases.entry(node).or_insert_with(|| reading.clone());
-        // The node has restarted, and may have counted traps of the old version again.
-        if reading.commands < base.commands || reading.queries < base.queries {
-            *base = reading.clone();
-        }
-        let new = reading.calls_after(base);
+    /// Takes the calls of the new version on one node.
+    pub(super) fn add(&mut self, node: u64, new: &Calls) -> Option<Excess> {
         self.calls = self.calls.max(new.calls);
         self.wakes = self.wakes.max(new.wakes);
         let failures: u64 = new.failing.values().map(|it| it.failures).sum();
@@ -144,40 +98,23 @@ impl Counts {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
-    fn service(function: &str, calls: u64, failures: u64) -> Reading {
-        let failing = json!({ function: { "calls": calls, "failures": failures } });
-        serde_json::from_value(json!({ "active_calls": { "calls": calls, "failing": failing } }))
-            .unwrap()
-    }
-
-    fn plain(commands: u64, traps: u64) -> Reading {
-        Reading {
-            commands,
-            traps,
-            ..Reading::default()
+    fn service(function: &str, calls: u64, failures: u64) -> Calls {
+        Calls {
+            calls,
+            wakes: 0,
+            failing: BTreeMap::from([(function.to_owned(), Rate { calls, failures })]),
         }
     }
 
     #[test]
     fn each_function_is_compared_with_its_own_past() {
-        let mut counts = Counts::new(&BTreeMap::from([(1, service("bid", 1_000, 100))]));
+        let mut counts = Counts::new([&service("bid", 1_000, 100)]);
         assert!(counts.add(1, &service("bid", 1, 1)).is_none());
         assert!(counts.add(1, &service("bid", 100, 14)).is_none());
         assert!(counts.add(1, &service("bid", 100, 30)).is_some());
         let excess = counts.add(2, &service("ask", 500, 1)).unwrap();
         assert!(excess.node == 2 && excess.text.starts_with("ask threw or trapped in 1 of 500"));
-    }
-
-    #[test]
-    fn traps_count_from_the_activation_and_from_a_restart() {
-        let mut counts = Counts::new(&BTreeMap::from([(1, plain(1_000, 5))]));
-        assert!(counts.add(1, &plain(1_010, 5)).is_none());
-        assert!(counts.add(1, &plain(20, 5)).is_none());
-        assert_eq!(counts.calls, 10);
-        assert!(counts.add(1, &plain(25, 10)).is_some());
     }
 }

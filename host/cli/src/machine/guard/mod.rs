@@ -10,7 +10,6 @@ use rkv_client::machines::MAIN;
 use rkv_client::switch::Options;
 use rkv_client::{Client, Error};
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::advice::Advice;
 use super::switch::Target;
@@ -41,16 +40,20 @@ struct Node {
     stats: Option<Stats>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[derive(Deserialize)]
 struct Stats {
     fsm: Reading,
+    #[serde(default)]
     machines: BTreeMap<String, Reading>,
+}
+
+#[derive(Deserialize)]
+struct Schema {
+    retries: Retries,
 }
 
 /// The timers that have failed. A service catches their exceptions itself, so the nodes do not count them.
 #[derive(Default, Deserialize)]
-#[serde(default)]
 struct Retries {
     count: u64,
     next: Vec<Retry>,
@@ -128,7 +131,7 @@ impl Guard {
                 guard.last_messages.insert(node, last);
             }
         }
-        guard.counts = Counts::new(&readings);
+        guard.counts = Counts::new(readings.values().flat_map(|reading| &reading.active_calls));
         Ok(guard)
     }
 
@@ -205,9 +208,8 @@ impl Guard {
         if client.service().await?.is_none() {
             return Ok(None);
         }
-        let schema: Value = client.schema().await?;
-        let retries = schema.get("retries").map(Retries::deserialize);
-        Ok(Some(retries.transpose()?.unwrap_or_default()))
+        let Schema { retries } = client.schema().await?;
+        Ok(Some(retries))
     }
 
     /// Returns whether a node has reported on the new version. Switches back and fails if that version is worse.
@@ -222,7 +224,6 @@ impl Guard {
         let mut current = Vec::new();
         for (&node, reading) in &readings {
             if reading.since <= self.old_since {
-                self.counts.skip(node, reading);
                 self.gaps.insert(unseen(node));
                 continue;
             }
@@ -230,10 +231,15 @@ impl Guard {
             if reading.since != self.since || reading.module.as_ref() != Some(&self.module) {
                 bail!("{}", self.replaced());
             }
-            current.push((node, reading));
+            match &reading.active_calls {
+                Some(calls) => current.push((node, calls)),
+                None => {
+                    self.gaps.insert(unseen(node));
+                }
+            }
         }
-        for &(node, reading) in &current {
-            if let Some(excess) = self.counts.add(node, reading) {
+        for &(node, calls) in &current {
+            if let Some(excess) = self.counts.add(node, calls) {
                 let stack = self.first_stack(excess.node).await;
                 return Err(self.switch_back(&excess.text, stack).await);
             }
@@ -241,10 +247,6 @@ impl Guard {
         let Some(&(node, _)) = current.first() else {
             return Ok(false);
         };
-        if current.iter().any(|(_, it)| it.active_calls.is_none()) {
-            let gap = "older nodes do not count exceptions, queries and timers, so the guard has seen only traps of their commands";
-            self.gaps.insert(gap.to_owned());
-        }
         match self.service_retries().await {
             Ok(None) => {}
             Ok(Some(retries)) => self.judge_timers(node, &retries).await?,

@@ -245,8 +245,7 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
                 "it takes over the state of {} bytes",
                 tried.dry_run.state_bytes
             );
-            let has_stops = tried.stops.as_ref().is_some_and(|it| !it.is_empty());
-            if has_stops || tried.has_differences() || tried.tables.is_some() {
+            if !tried.stops.is_empty() || tried.has_differences() || tried.tables.is_some() {
                 eprintln!("{}", dry_run::findings(&tried).join("\n"));
             }
             Start::State
@@ -261,8 +260,7 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
             Start::Empty
         }
     };
-    let effects = tried.tables.iter().flat_map(|it| &it.effects);
-    let options = Options::default().start(start).confirm(effects.count() > 0);
+    let options = Options::default().start(start).confirm(true);
     let active = client.activate_with(&module.module, options).await?;
     Ok(switch::report(output, &active)?)
 }
