@@ -65,11 +65,9 @@ type Role = {
 type Issuer = {
   name: string;
   issuer: string;
-  audience: string;
-  /** A node of 0.3 lacks this and the next two. */
-  audiences?: string[];
-  subject_claim?: string;
-  jwks_url?: string | null;
+  audiences: string[];
+  subject_claim: string;
+  jwks_url: string | null;
   machines: string[];
   claims: string[];
   discovery: boolean;
@@ -91,14 +89,13 @@ type Fsm = {
 
 type Traffic = { count: number; errors: number; within_us: [number, number][] };
 
-/** Older nodes lack the optional fields, and pass them on as null. */
 type Stats = {
   id: number;
   version: string;
   state: string;
   term: number;
   leader: number | null;
-  time_ms?: number;
+  time_ms: number;
   log_version: number;
   newest_log_version: number;
   committed_index: number | null;
@@ -107,10 +104,11 @@ type Stats = {
   fsm: Fsm;
   machines?: Record<string, Fsm>;
   warnings: string[];
-  checks?: Record<string, string | null>;
-  snapshot_bytes?: number | null;
-  resources?: { resident_bytes: number; disk_bytes: number; disk_free_bytes: number } | null;
-  server?: { requests: Traffic; warnings: string[] } | null;
+  checks: Record<string, string | null>;
+  snapshot_bytes: number | null;
+  resources: { resident_bytes: number; disk_bytes: number; disk_free_bytes: number };
+  /** Null until the HTTP server has started. */
+  server: { requests: Traffic; warnings: string[] } | null;
 };
 
 type NodeStats = { id: number; stats: Stats | null };
@@ -147,8 +145,8 @@ type Remedy = { reason: string; actions: string[] };
 
 type Outlook = {
   changes: string[];
-  effects?: { text: string; needs_confirmation: boolean }[];
-  way_back?: string[];
+  effects: { text: string; needs_confirmation: boolean }[];
+  way_back: string[];
   warnings: string[];
   jobs: Job[];
 };
@@ -170,7 +168,7 @@ type DryRun = {
   tables?: Outlook;
   elapsed_ms: number;
   /** The reasons not to activate the module. */
-  stops?: { kind: string; text: string }[];
+  stops: { kind: string; text: string }[];
   probes?: FunctionReport[];
   store?: {
     parts: { name: string; result: string; detail?: string }[];
@@ -182,7 +180,7 @@ type DryRun = {
   replay?: {
     commands: number;
     differences: number;
-    failures?: number;
+    failures: number;
     functions?: FunctionReport[];
     warnings?: string[];
     first: { index: number; what: string; old: string; new: string }[];
@@ -239,7 +237,7 @@ type Schema = {
   /** The times are in RFC 3339. */
   schedules?: Record<string, { cron: string; last: string | null; next: string | null; failing: boolean }>;
   /** By the stored name of the outbox. */
-  backlogs?: Record<string, { messages: number; dead: number; oldest_ms: number | null }>;
+  backlogs: Record<string, { messages: number; dead: number; oldest_ms: number | null }>;
   /** The two clocks at the last command. */
   steady_ms: number;
   time_ms: number;

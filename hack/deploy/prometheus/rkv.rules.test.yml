@@ -599,17 +599,13 @@ tests:
               summary: A message of an outbox has waited for more than 15 minutes.
               description: 'Cluster rkv: check the relay and the receiver of mail, and `rkv machine describe seats`.'
 
-  # A certificate for joins that expires beside a valid one for clients, and a node of an older release.
+  # A certificate for joins that expires beside a valid one for clients.
   - interval: 1m
     input_series:
       - series: 'rkv_tls_expiry_timestamp_seconds{job="rkv",instance="a",certificate="join"}'
         values: '87600+0x20'
       - series: 'rkv_tls_expiry_timestamp_seconds{job="rkv",instance="a",certificate="server"}'
         values: '9000000+0x20'
-      - series: 'rkv_tls_certificate_end_timestamp_seconds{job="rkv",instance="a"}'
-        values: '9000000+0x20'
-      - series: 'rkv_tls_certificate_end_timestamp_seconds{job="rkv",instance="b"}'
-        values: '87600+0x20'
     alert_rule_test:
       - eval_time: 20m
         alertname: RkvCertificateEnds
@@ -618,10 +614,6 @@ tests:
             exp_annotations:
               summary: A certificate or CA expires within 14 days, or has expired.
               description: 'Cluster rkv: `rkv status` names the certificate of a. Time left: 1d 0h 0m 0s.'
-          - exp_labels: { severity: warning, job: rkv, instance: b }
-            exp_annotations:
-              summary: A certificate or CA expires within 14 days, or has expired.
-              description: 'Cluster rkv: `rkv status` names the certificate of b. Time left: 1d 0h 0m 0s.'
 
   # The archiver moves from a to b, and stops after ten minutes. Then b restarts.
   - interval: 1m

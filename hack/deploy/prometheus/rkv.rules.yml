@@ -253,10 +253,7 @@ groups:
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} can be reached from other machines and has no users.'
 
       - alert: RkvCertificateEnds
-        # Nodes of 0.3 have only the second series.
-        expr: |
-          (rkv_tls_expiry_timestamp_seconds or on (job, instance) rkv_tls_certificate_end_timestamp_seconds)
-            - time() < 14 * 86400
+        expr: rkv_tls_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels:
           severity: warning

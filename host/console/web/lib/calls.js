@@ -470,13 +470,12 @@ export const issuers = () => call("GET", ["issuers"], {}, ["issuer", "ls"]);
 /**
  * With keys, it is shown as `rkv api`, because `--jwks` takes a file.
  * @param {string} name
- * @param {Pick<Issuer, "issuer" | "machines" | "claims" | "subject_claim" | "jwks_url"> & { audiences: string[], jwks?: unknown }} all
+ * @param {Pick<Issuer, "issuer" | "audiences" | "machines" | "claims"> & { subject_claim?: string, jwks_url?: string, jwks?: unknown }} all
  * @returns {Call}
  */
 export function addIssuer(name, { audiences, ...all }) {
   const { issuer, machines, claims, subject_claim, jwks_url, jwks } = all;
-  // A node of 0.3 takes no list.
-  const settings = { ...all, audience: audiences.length === 1 ? audiences[0] : audiences };
+  const settings = { ...all, audience: audiences };
   const words = [
     ...["issuer", "add", `--issuer=${issuer}`, `--machine=${machines}`],
     ...(audiences.length ? audiences.map((it) => `--audience=${it}`) : ["--no-audience"]),

@@ -28,12 +28,12 @@ const REMEDIES = {
 const [LOW_SHARE, LOW_BYTES] = [0.1, 2 ** 33];
 
 /** @param {Stats} stats */
-export const failedChecks = (stats) => Object.entries(stats.checks ?? {}).filter(([, reason]) => reason !== null);
+export const failedChecks = (stats) => Object.entries(stats.checks).filter(([, reason]) => reason !== null);
 
 /** The node that leads and has a majority. */
 export function leader() {
   if (monitor.outage) return undefined;
-  const leaders = answering().filter((it) => it.state === "Leader" && !it.checks?.quorum);
+  const leaders = answering().filter((it) => it.state === "Leader" && !it.checks.quorum);
   return leaders.sort((a, b) => b.term - a.term)[0];
 }
 
@@ -50,7 +50,7 @@ export function missingMajority() {
 
 /** @param {Stats} stats @returns {Omit<Finding, "nodes">[]} */
 function findingsOf(stats) {
-  const checks = failedChecks(stats).filter(([name]) => name !== "quorum" || !stats.checks?.leader);
+  const checks = failedChecks(stats).filter(([name]) => name !== "quorum" || !stats.checks.leader);
   /** @type {Omit<Finding, "nodes">[]} */
   const found = checks.map(([name, reason]) => ({
     tone: "bad",
@@ -68,7 +68,7 @@ function findingsOf(stats) {
         remedy: REMEDIES.digest,
       });
   }
-  const { disk_bytes: total = 0, disk_free_bytes: free = 0 } = stats.resources ?? {};
+  const { disk_bytes: total, disk_free_bytes: free } = stats.resources;
   if (free < Math.min(total * LOW_SHARE, LOW_BYTES)) {
     found.push({
       tone: "warn",
@@ -77,9 +77,9 @@ function findingsOf(stats) {
     });
   }
   const times = answering()
-    .flatMap((it) => it.time_ms ?? [])
+    .map((node) => node.time_ms)
     .sort((a, b) => a - b);
-  const skew = stats.time_ms ? (stats.time_ms - times[(times.length - 1) >> 1]) / 1000 : 0;
+  const skew = (stats.time_ms - times[(times.length - 1) >> 1]) / 1000;
   if (Math.abs(skew) >= 60) {
     const what = `Its clock is ${duration(Math.abs(skew))} ${skew > 0 ? "ahead" : "behind"}.`;
     found.push({ tone: "warn", what, remedy: "Set it: tokens and certificates expire by it." });

@@ -17,9 +17,6 @@ function keySet(text) {
   }
 }
 
-/** @param {Issuer} issuer */
-const audiencesOf = (issuer) => issuer.audiences ?? [issuer.audience];
-
 /**
  * The settings that can be changed later.
  * @param {Issuer} [old] @returns {Field[]}
@@ -28,7 +25,7 @@ const changeableFields = (old) => [
   {
     name: "audience",
     label: "Audiences",
-    value: old && audiencesOf(old).join(", "),
+    value: old?.audiences.join(", "),
     hint: "The aud or azp of the tokens, separated by commas. Without any, only tokens that have no aud are accepted.",
   },
   {
@@ -62,10 +59,10 @@ const changeableFields = (old) => [
 function callOf({ name, issuer, subject_claim, audience, machines, claims, jwks }, old) {
   const keys = /^https?:/.test(jwks.trim()) ? { jwks_url: jwks.trim() } : { jwks: keySet(jwks) };
   // An audience may contain a space or a comma.
-  const isKept = old && audience === audiencesOf(old).join(", ");
+  const isKept = old && audience === old.audiences.join(", ");
   return calls.addIssuer(name, {
     issuer,
-    audiences: isKept ? audiencesOf(old) : wordsOf(audience),
+    audiences: isKept ? old.audiences : wordsOf(audience),
     machines: wordsOf(machines),
     claims: wordsOf(claims),
     subject_claim: subject_claim && subject_claim !== "sub" ? subject_claim : undefined,
@@ -101,11 +98,11 @@ export async function issuersTab(done) {
       content: h(
         "p",
         "",
-        `Its URL stays ${old.issuer}, and its subject claim ${old.subject_claim ?? "sub"}. Open pages of its end users connect again.`,
+        `Its URL stays ${old.issuer}, and its subject claim ${old.subject_claim}. Open pages of its end users connect again.`,
       ),
       fields: changeableFields(old),
       calls: (values) => [
-        callOf({ ...values, name: old.name, issuer: old.issuer, subject_claim: old.subject_claim ?? "" }, old),
+        callOf({ ...values, name: old.name, issuer: old.issuer, subject_claim: old.subject_claim }, old),
       ],
       submit: "Save issuer",
       done: () => done(`The issuer ${old.name} is saved.`),
@@ -123,7 +120,7 @@ export async function issuersTab(done) {
   const rows = issuers.map((it) => [
     h("strong", "", it.name),
     it.issuer,
-    audiencesOf(it).join(", ") || "none",
+    it.audiences.join(", ") || "none",
     it.machines.join(", "),
     it.claims.join(", "),
     `${counted(it.keys.length, "key")}, ${it.discovery ? "discovered" : "fixed"}`,

@@ -23,7 +23,7 @@ function retry(machine, outbox) {
 export function outboxesTable(machine, schema, linkOf) {
   /** @param {string} name */
   const row = (name) => {
-    const { messages = 0, dead = 0, oldest_ms = null } = schema.backlogs?.[schema.tables[name]?.stored ?? name] ?? {};
+    const { messages = 0, dead = 0, oldest_ms = null } = schema.backlogs[schema.tables[name]?.stored ?? name] ?? {};
     const lacks = forFunction(machine, `${name}_retry`);
     return [
       h("code", "", name),

@@ -7,10 +7,10 @@ import { hasTables } from "../../lib/schema.js";
 import { badge, notice } from "../../ui/parts.js";
 
 /** @param {Outlook | undefined} tables */
-const hasHazards = (tables) => tables?.effects?.some((it) => it.needs_confirmation) ?? false;
+const hasHazards = (tables) => tables?.effects.some((it) => it.needs_confirmation) ?? false;
 
 /** @param {Outlook} tables */
-export function planView({ changes, effects = [], way_back: wayBack = [] }) {
+export function planView({ changes, effects, way_back: wayBack }) {
   /** @param {boolean} needsConfirmation */
   const texts = (needsConfirmation) =>
     effects.filter((it) => it.needs_confirmation === needsConfirmation).map((it) => it.text);
