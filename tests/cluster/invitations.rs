@@ -78,11 +78,7 @@ async fn neither_a_wrong_id_nor_a_lost_answer_uses_an_invitation_up() {
     assert!(refused.contains("new --id"), "{refused}");
     let answer = claim(2, 7).await.expect("the keys");
     assert_eq!(claim(2, 7).await.expect("the keys again"), answer);
-    for refused in [
-        claim(2, 8).await,
-        claim(3, 7).await,
-        client.accept_invitation(secret.to_owned()).await,
-    ] {
+    for refused in [claim(2, 8).await, claim(3, 7).await] {
         assert_eq!(refused.expect_err("it is used").code(), Some("invitation"));
     }
 }

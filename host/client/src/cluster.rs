@@ -115,18 +115,6 @@ impl Client {
         Ok(self.call(Call::get("/ca.crt"), Repeat::Read).await?.body)
     }
 
-    /// Redeems an invitation. Returns the data that the invited rkvd needs to join.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    #[doc(hidden)]
-    pub async fn accept_invitation(&self, secret: String) -> Result<Bytes, Error> {
-        let answer = self
-            .call(Call::post("/join", secret), Repeat::Unsafe)
-            .await?;
-        Ok(answer.body)
-    }
-
     /// Redeems an invitation, and binds it to this node id and data directory, so that the same node can retry.
     ///
     /// # Errors

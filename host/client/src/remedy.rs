@@ -37,8 +37,6 @@ pub enum Action {
     OmitQuota,
     /// Delete data. In the store, compact the history afterwards.
     DeleteData,
-    /// Call [`Client::finish_upgrade`].
-    FinishUpgrade,
     /// Activate with [`Start::Snapshot`](crate::machine::Start::Snapshot), which keeps every write.
     FromSnapshot,
     /// Roll back to the rollback state, which lacks the writes since the activation.

@@ -56,28 +56,28 @@ impl Advice {
             Action::LowerMemory => flag_of_activate("Lower --memory-mb, or give the node more"),
             Action::OmitQuota => "Leave out --quota-mb".to_owned(),
             Action::DeleteData => "Delete data; after deleting keys, run `rkv compact`".to_owned(),
-            Action::FinishUpgrade => {
-                "After `rkv upgrade finish`, a state gets more fuel and memory to be written and read".to_owned()
-            }
             Action::FromSnapshot => flag_of_activate("--from-snapshot keeps every write"),
             Action::RestoreRollbackState => format!(
                 "To keep the data, ship a corrected version that reads the present state. As a last resort, {} discards every \
                  write since the last activation, and can repeat timers and messages. It prints its plan first",
                 restore_rollback_state(machine)
             ),
-            Action::ResetState => {
-                flag_of_activate("--reset starts it with an empty state, and keeps the present one for a rollback")
-            }
+            Action::ResetState => flag_of_activate(
+                "--reset starts it with an empty state, and keeps the present one for a rollback",
+            ),
             Action::Force => "--force skips this check".to_owned(),
             Action::ForceLeaderSnapshot => {
-                "--force starts from the leader's snapshot, and the other nodes then take its state".to_owned()
+                "--force starts from the leader's snapshot, and the other nodes then take its state"
+                    .to_owned()
             }
             Action::ForceDiscardState => "--force gives the state up for good".to_owned(),
             Action::ForceResetState => {
                 flag_of_activate("--reset --force starts with an empty state and loses all writes")
             }
             Action::Activate => {
-                format!("`rkv machine ship {machine} SOURCE` replaces it, as does POST /machines/{machine}/activate")
+                format!(
+                    "`rkv machine ship {machine} SOURCE` replaces it, as does POST /machines/{machine}/activate"
+                )
             }
             Action::AddMachine => format!("`rkv machine add {machine} MODULE` adds it"),
             _ => return None,

@@ -7,7 +7,6 @@ const ADVICE = new Map([
   ["raise_memory", "To give it more memory, run rkv machine activate with a higher --memory-mb."],
   ["lower_memory", "Choose a lower memory limit, or give the node more memory."],
   ["delete_data", "Delete data. After deleting keys, run rkv compact."],
-  ["finish_upgrade", "Run rkv upgrade finish. Reading and writing a state then gets more fuel and memory."],
   ["from_snapshot", "To keep every write, activate it with the last snapshot and the commands since."],
   [
     "restore_rollback_state",

@@ -10,7 +10,7 @@ use super::{Access, AccessError, digest, new_secret};
 /// How long an invitation of a node is valid, in ms.
 const INVITATION_MS: u64 = 30 * 60 * 1_000;
 
-/// The node that uses an invitation. Older nodes do not identify themselves.
+/// The node that uses an invitation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Joiner {
     pub(crate) id: NodeId,
@@ -39,31 +39,26 @@ impl Access {
     pub(crate) async fn use_invitation(
         &self,
         secret: &str,
-        joiner: Option<Joiner>,
+        Joiner { id, instance }: Joiner,
         client: ClientCommand,
     ) -> Result<(), AccessError> {
         let digest = digest(secret);
         // A digest never contains a space, so no secret can hash to this key.
-        let claimed = joiner.map(|it| format!("{digest} {} {}", it.id, it.instance));
+        let claimed = format!("{digest} {id} {instance}");
         // Catch up first: another node may have just created the invitation.
         let auth = self.current().await;
         let is_valid = |key: &String| auth.invitations.get(key) > Some(&clock::now_ms());
-        if !claimed.iter().chain([&digest]).any(is_valid) {
+        if !is_valid(&claimed) && !is_valid(&digest) {
             return Err(AuthError::UnknownInvitation.into());
         }
         let node = &self.consensus.node;
-        if let Some(Joiner { id, .. }) = joiner
-            && (node.is_retired(id) || node.view().membership().get_node(&id).is_some())
-        {
+        if node.is_retired(id) || node.view().membership().get_node(&id).is_some() {
             return Err(ProposeError::Rejected(format!(
                 "node {id} is or was a member: start this one with a new --id and an empty --data-dir. The invitation \
                  is not used up by this attempt"
             )).into());
         }
-        let change = match claimed {
-            Some(claimed) => Kind::ClaimInvitation(Claim { digest, claimed }),
-            None => Kind::EndInvitation(digest),
-        };
+        let change = Kind::ClaimInvitation(Claim { digest, claimed });
         self.change(change, client).await
     }
 }

@@ -23,8 +23,6 @@ pub(crate) enum Action {
     OmitQuota,
     /// Delete data, and compact the history after deleting keys.
     DeleteData,
-    /// Finish the rolling upgrade.
-    FinishUpgrade,
     /// Activate with `from=snapshot`. Keeps every write.
     FromSnapshot,
     /// Roll back with `state=previous`. Loses the writes since the last activation.
@@ -47,14 +45,13 @@ pub(crate) enum Action {
 
 impl Action {
     /// Every action, for the OpenAPI document.
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::RaiseQuota,
         Self::RaiseFuel,
         Self::RaiseMemory,
         Self::LowerMemory,
         Self::OmitQuota,
         Self::DeleteData,
-        Self::FinishUpgrade,
         Self::FromSnapshot,
         Self::RestoreRollbackState,
         Self::ResetState,
@@ -74,7 +71,6 @@ const ADVICE: &[(&str, &[Action])] = &[
     (". A higher quota_mb=", &[Action::RaiseQuota]),
     (". A higher fuel=", &[Action::RaiseFuel]),
     (". A higher memory_mb=", &[Action::RaiseMemory]),
-    (". After `rkv upgrade finish`", &[Action::FinishUpgrade]),
     (". To keep the data, activate", &[Action::RestoreRollbackState]),
     (". state=reset starts", &[Action::ResetState]),
     // `ModuleCallError::Refused::failure`, if the active module traps while its state is read

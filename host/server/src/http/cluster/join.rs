@@ -41,19 +41,16 @@ pub(crate) async fn invite(
     Ok(Json(Invited { join, expires_ms }))
 }
 
-/// The joining node, from the header `Rkv-Node: ID/INSTANCE`. It is a header because older members reject unknown query
-/// parameters.
-fn joiner(headers: &HeaderMap) -> Result<Option<Joiner>, Problem> {
+/// The joining node, from the header `Rkv-Node: ID/INSTANCE`.
+fn joiner(headers: &HeaderMap) -> Result<Joiner, Problem> {
     let read = |text: &str| {
         let (id, instance) = text.split_once('/')?;
         let (id, instance) = (id.parse().ok()?, instance.parse().ok()?);
         Some(Joiner { id, instance })
     };
-    let wrong = || Problem::bad_request("the header Rkv-Node is not ID/INSTANCE");
     let given = headers.get("rkv-node");
-    given
-        .map(|value| value.to_str().ok().and_then(read).ok_or_else(wrong))
-        .transpose()
+    let joiner = given.and_then(|value| read(value.to_str().ok()?));
+    joiner.ok_or_else(|| Problem::bad_request("the header Rkv-Node must be ID/INSTANCE"))
 }
 
 pub(crate) async fn accept(
