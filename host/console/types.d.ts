@@ -106,7 +106,8 @@ type Stats = {
   warnings: string[];
   checks: Record<string, string | null>;
   snapshot_bytes: number | null;
-  resources: { resident_bytes: number; disk_bytes: number; disk_free_bytes: number };
+  /** Null if the volume has hung since the start of the node. */
+  resources: { resident_bytes: number; disk_bytes: number; disk_free_bytes: number } | null;
   /** Null until the HTTP server has started. */
   server: { requests: Traffic; warnings: string[] } | null;
 };

@@ -15,8 +15,8 @@ pub struct NodeHealth {
     pub checks: BTreeMap<String, Option<String>>,
     /// Problems that do not stop the node from serving requests.
     pub warnings: Vec<String>,
-    /// Its memory and its disk.
-    pub resources: Resources,
+    /// Its memory and its disk. `None` if its volume has hung since its start.
+    pub resources: Option<Resources>,
     /// Its HTTP server. `None` until that has started.
     pub server: Option<Server>,
 }

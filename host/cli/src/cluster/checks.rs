@@ -56,8 +56,7 @@ fn describe(health: &NodeHealth, modules: Option<&Compiled>) -> Vec<String> {
                 .map(|(it, why)| format!("cannot compile {it}: {why}")),
         );
     }
-    if let Some(server) = &health.server {
-        let resources = &health.resources;
+    if let (Some(resources), Some(server)) = (&health.resources, &health.server) {
         let [memory, free, disk] = [
             resources.resident_bytes,
             resources.disk_free_bytes,

@@ -68,7 +68,7 @@ function findingsOf(stats) {
         remedy: REMEDIES.digest,
       });
   }
-  const { disk_bytes: total, disk_free_bytes: free } = stats.resources;
+  const { disk_bytes: total = 0, disk_free_bytes: free = 0 } = stats.resources ?? {};
   if (free < Math.min(total * LOW_SHARE, LOW_BYTES)) {
     found.push({
       tone: "warn",
