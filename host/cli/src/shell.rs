@@ -69,11 +69,7 @@ pub(crate) fn run(runtime: &Runtime, args: &Args) -> anyhow::Result<()> {
             Ok(line) => {
                 editor.add_history_entry(&line)?;
                 if let Err(error) = execute(runtime, &flags, &line) {
-                    Output {
-                        json: false,
-                        ..args.output()
-                    }
-                    .error(&error);
+                    Output { json: false }.error(&error);
                 }
             }
             // Ctrl-C drops the line.

@@ -40,18 +40,6 @@ pub(super) fn job(job: &Job) -> String {
     shown(line.as_bytes())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_job_that_waits_says_what_for() {
-        let json = r#"{"kind":"build","table":"a\n","index":"b","state":"full","rows":5}"#;
-        let line = job(&serde_json::from_str(json).unwrap());
-        assert!(line.starts_with("job: build the index a\\n.b, 5 rows so far, waits for room"));
-    }
-}
-
 /// The schema of a service that has nothing but the given fields.
 #[cfg(test)]
 pub(super) fn schema_with(fields: serde_json::Value) -> rkv_client::tables::Schema {
@@ -64,4 +52,16 @@ pub(super) fn schema_with(fields: serde_json::Value) -> rkv_client::tables::Sche
     };
     schema.as_object_mut().unwrap().extend(fields);
     serde_json::from_value(schema).unwrap()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_that_waits_says_what_for() {
+        let json = r#"{"kind":"build","table":"a\n","index":"b","state":"full","rows":5}"#;
+        let line = job(&serde_json::from_str(json).unwrap());
+        assert!(line.starts_with("job: build the index a\\n.b, 5 rows so far, waits for room"));
+    }
 }
