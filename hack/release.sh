@@ -1,12 +1,19 @@
 #!/usr/bin/env bash
 # Builds all files of a release from a clean checkout.
-# Usage: hack/release.sh FOLDER [PROGRAMS]
+# Usage: hack/release.sh [--local-advisories] FOLDER [PROGRAMS]
 # FOLDER must be empty or missing. PROGRAMS is a folder with a static rkvd and rkv; without it, both are built with
 # optimisations. Needs Debian and rustup, and installs the tools of `hack/setup.sh --release`.
+# It first checks the dependencies against RustSec's advisories, which it downloads. Without a network, --local-advisories
+# uses the database in ~/.cargo/advisory-dbs: copy that folder from a machine that has run `hack/licences.sh --advisories`.
 set -euo pipefail
 
+advisories=(--advisories)
+if [[ ${1:-} == --local-advisories ]]; then
+    advisories+=(--disable-fetch)
+    shift
+fi
 if (($# < 1 || $# > 2)); then
-    echo "usage: hack/release.sh FOLDER [PROGRAMS]" >&2
+    echo "usage: hack/release.sh [--local-advisories] FOLDER [PROGRAMS]" >&2
     exit 2
 fi
 out=$(realpath -m "$1")
@@ -74,6 +81,8 @@ export SOURCE_DATE_EPOCH
 (($(grep -cxE "(version|appVersion): $version" hack/deploy/helm/rkv/Chart.yaml) == 2)) ||
     fail "hack/deploy/helm/rkv/Chart.yaml does not have the version $version"
 hack/setup.sh
+hack/licences.sh "${advisories[@]}" ||
+    fail "the check of advisories has failed. Without a network, copy ~/.cargo/advisory-dbs here and pass --local-advisories"
 hack/setup.sh --release
 [[ -d $PUBLIC_CAS ]] || fail "the image needs the public CAs: install ca-certificates"
 
