@@ -17,7 +17,7 @@ use crate::grpc_watcher;
 use crate::history::{History, Revisions};
 use crate::keys;
 use crate::run::Run;
-use crate::validate::validate;
+use crate::validate::{validate, validate_keys};
 use crate::watcher::watch;
 
 /// How long clients use the same keys. That is some thousands of operations.
@@ -61,7 +61,8 @@ pub(crate) async fn run_epochs(run: Arc<Run>, history: Arc<History>, seed: u64) 
             let revision = status.map_or(FIRST_REVISION, |status| status.revision);
             open.push_back(Open::new(&mut caller, revision));
         }
-        while let Some(first) = open.pop_front_if(|first| history.is_complete(first.epoch)) {
+        let is_due = |first: &mut Open| history.is_complete(first.epoch) && !run.has_failed();
+        while let Some(first) = open.pop_front_if(is_due) {
             let epoch = first.epoch;
             first.end(&mut caller).await;
             check_operations(&run, &history, epoch).await;
@@ -70,6 +71,20 @@ pub(crate) async fn run_epochs(run: Arc<Run>, history: Arc<History>, seed: u64) 
         }
         if open.is_empty() {
             return;
+        }
+    }
+    // Another check has stopped the run. Porcupine still judges what the clients saw until then.
+    for Open { epoch, watchers } in open {
+        drop(watchers);
+        let clients_have_left = async {
+            while !history.is_complete(epoch) {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        // A client that has panicked never leaves.
+        if timeout(TIMEOUT, clients_have_left).await.is_ok() {
+            let operations = history.of_epoch(epoch);
+            check(&run, epoch, move || validate_keys(&operations)).await;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use rkv_tests::Outcome;
 
-use crate::checker::{Changes, Count, Moment, Span, Timestamp, Value};
+use crate::checker::{Changes, Moment, Span, Timestamp, Value};
 use crate::run::lock;
 
 /// An operation and its result. Registers are keys that are overwritten; buckets are groups of keys
@@ -37,8 +37,9 @@ pub(crate) enum Action {
     Remove { bucket: u32, member: u32 },
     /// Listed the keys of a bucket.
     List { bucket: u32, seen: Vec<u32> },
-    /// Read or changed a counter. Additions are repeated until they are acknowledged.
-    Count { counter: u32, count: Count },
+    /// Added to a counter, or read it if `added` is 0. Additions are positive, and are repeated until they are
+    /// acknowledged.
+    Count { counter: u32, added: i64, sum: i64 },
     /// Read the total of all accounts, which transfers do not change.
     Total(i64),
 }

@@ -75,9 +75,11 @@ struct Flags {
     #[arg(long)]
     failpoints: Option<String>,
 
-    /// Enable one deliberate bug after the other, and fail if one is not found
-    #[arg(long, conflicts_with_all = ["minutes", "scenario", "fault", "failpoints"])]
-    mutations: bool,
+    /// Enable one deliberate bug after the other, and fail if one is not found. With TEXT, only those whose
+    /// description contains it
+    #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
+    #[arg(conflicts_with_all = ["minutes", "scenario", "fault", "failpoints"])]
+    mutations: Option<String>,
 }
 
 /// The state machine that clients use.
@@ -93,8 +95,8 @@ async fn main() -> ExitCode {
     let seed = flags.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
     println!("seed {seed}");
     let passes = async {
-        if flags.mutations {
-            mutations::find_all(seed, flags.clients).await
+        if let Some(chosen) = &flags.mutations {
+            mutations::find_all(chosen, seed, flags.clients).await
         } else {
             print_summary(run(&flags, seed).await, seed)
         }

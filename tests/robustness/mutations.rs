@@ -16,11 +16,12 @@ struct Mutation {
     violations: &'static [&'static [&'static str]],
 }
 
-/// A client has missed an acknowledged write: of a key, a counter or a lease, or by its revision.
+/// Porcupine has found no order for the operations on a register, or on a key of a bucket.
+const PORCUPINE: &[&str] = &["Porcupine rejects register", "Porcupine rejects key"];
+
+/// A client has missed an acknowledged write: of a counter or a lease, or by its revision.
 const MISSED_WRITE: &[&str] = &[
-    "is not linearizable",
-    "the sum should be",
-    "two additions made",
+    "Porcupine rejects counter",
     "was answered after",
     "the library has counted",
     ": Gone {",
@@ -28,24 +29,24 @@ const MISSED_WRITE: &[&str] = &[
 
 const MUTATIONS: [Mutation; 9] = [
     Mutation {
-        bug: "a leader reads without asking whether it still leads",
+        bug: "a stale read: a leader reads without asking whether it still leads",
         failpoints: "read-not-confirmed=return",
         fault: Fault::IsolateLeader,
-        violations: &[MISSED_WRITE],
+        violations: &[PORCUPINE],
     },
     Mutation {
-        bug: "entries are acknowledged before they are on disk (a slow one)",
+        bug: "a lost write: entries are acknowledged before they are on disk (a slow one)",
         // The disk must be slower than a request on a busy machine. Otherwise each entry is written before its response arrives.
         failpoints: "append-not-awaited=return;log-before-commit=sleep(200)",
         fault: Fault::KillAll,
-        violations: &[MISSED_WRITE],
+        violations: &[PORCUPINE],
     },
     Mutation {
         bug: "a leader acknowledges before a quorum has the entry",
         failpoints: "quorum-not-awaited=return",
         fault: Fault::IsolateLeader,
         // The isolated leader applies entries that the others never get, so the digests may differ before a client notices.
-        violations: &[MISSED_WRITE, &["has the digest"]],
+        violations: &[PORCUPINE, MISSED_WRITE, &["has the digest"]],
     },
     Mutation {
         bug: "votes are not saved",
@@ -86,7 +87,7 @@ const MUTATIONS: [Mutation; 9] = [
         bug: "an idempotency key answers another command, too",
         failpoints: "replays-for-another-body=return",
         fault: Fault::Reset,
-        violations: &[&["the sum should be", "two additions made"]],
+        violations: &[&["Porcupine rejects counter"]],
     },
 ];
 
@@ -112,7 +113,7 @@ impl Mutation {
             };
             let report = run_scenario(key_value::run(options, 0)).await;
             let mut violations = report.violations.iter();
-            if violations.any(|it| expected.iter().any(|text| it.what.contains(text))) {
+            if violations.any(|found| expected.iter().any(|text| found.what.contains(text))) {
                 return Some(started.elapsed());
             }
         }
@@ -120,10 +121,18 @@ impl Mutation {
     }
 }
 
-/// Looks for each bug. Returns whether each was found, by a violation that it should cause.
-pub(crate) async fn find_all(seed: u64, clients: u32) -> bool {
+/// Looks for each bug whose description contains `chosen`. Returns whether each was found, by a violation that it
+/// should cause.
+pub(crate) async fn find_all(chosen: &str, seed: u64, clients: u32) -> bool {
+    let is_chosen = |mutation: &&Mutation| mutation.bug.contains(chosen);
+    let mutations: Vec<_> = MUTATIONS.iter().filter(is_chosen).collect();
+    if mutations.is_empty() {
+        let bugs = MUTATIONS.map(|mutation| mutation.bug);
+        println!("no bug has '{chosen}' in its description: {bugs:#?}");
+        return false;
+    }
     let mut all_found = true;
-    for mutation in MUTATIONS {
+    for mutation in mutations {
         match mutation.find(seed, clients).await {
             Some(time) => println!("found within {time:.0?}: {}", mutation.bug),
             None => {

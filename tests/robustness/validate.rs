@@ -2,21 +2,50 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::checker::{Call, Count, Event, check, check_counter};
+use crate::checker::{Call, Event, check};
 use crate::history::{Action, Operation};
 
 /// Checks one epoch: every key is linearizable, additions take effect once, and the keys of a batch or
 /// transaction become visible together.
 pub(crate) fn validate(operations: &[Operation]) -> Result<(), String> {
+    validate_keys(operations)?;
+    let mut counters: BTreeMap<u32, Vec<Event>> = BTreeMap::new();
+    for operation in operations {
+        match operation.action {
+            Action::Kept {
+                expected, present, ..
+            } if expected == present => {
+                return Err(format!("not replaced without a reason: {operation:?}"));
+            }
+            Action::Count {
+                counter,
+                added,
+                sum,
+            } => {
+                let events = counters.entry(counter).or_default();
+                events.push(event(operation, counting(added, sum)));
+            }
+            Action::Total(total) if total != 0 => {
+                return Err(format!(
+                    "the total of all accounts is {total}, not 0: {operation:?}"
+                ));
+            }
+            _ => {}
+        }
+    }
+    for (counter, events) in &counters {
+        check(format_args!("counter {counter}"), events)?;
+    }
+    Ok(())
+}
+
+/// Checks the registers and buckets. Their history is complete even if the run was stopped, when a client gives up an
+/// addition without recording it.
+pub(crate) fn validate_keys(operations: &[Operation]) -> Result<(), String> {
     let mut registers: BTreeMap<u32, Vec<Event>> = BTreeMap::new();
     let mut buckets: BTreeMap<u32, Bucket> = BTreeMap::new();
-    let mut counters: BTreeMap<u32, Vec<Count>> = BTreeMap::new();
     for operation in operations {
-        let event = |call| Event {
-            invoked: operation.invoked,
-            returned: operation.returned,
-            call,
-        };
+        let event = |call| event(operation, call);
         let mut on_register = |register, call| {
             registers.entry(register).or_default().push(event(call));
         };
@@ -29,13 +58,6 @@ pub(crate) fn validate(operations: &[Operation]) -> Result<(), String> {
             } => {
                 let (expected, value) = (*expected, *value);
                 on_register(*register, Call::Swap { expected, value });
-            }
-            Action::Kept {
-                expected, present, ..
-            } => {
-                if expected == present {
-                    return Err(format!("not replaced without a reason: {operation:?}"));
-                }
             }
             Action::Delete { register } => on_register(*register, Call::Delete),
             Action::Get { register, seen } => on_register(*register, Call::Get(*seen)),
@@ -55,24 +77,13 @@ pub(crate) fn validate(operations: &[Operation]) -> Result<(), String> {
             Action::List { bucket, seen } => {
                 let bucket = buckets.entry(*bucket).or_default();
                 let seen = seen.iter().copied().collect();
-                bucket.listings.push((event(Call::Exists(true)), seen));
+                bucket.listings.push((event(Call::Get(None)), seen));
             }
-            Action::Count { counter, count } => {
-                counters.entry(*counter).or_default().push(*count);
-            }
-            Action::Total(0) => {}
-            Action::Total(total) => {
-                return Err(format!(
-                    "the total of all accounts is {total}, not 0: {operation:?}"
-                ));
-            }
+            Action::Kept { .. } | Action::Count { .. } | Action::Total(_) => {}
         }
     }
     for (register, events) in &registers {
-        check(events).map_err(|found| format!("register {register}: {found}"))?;
-    }
-    for (counter, history) in &counters {
-        check_counter(history).map_err(|found| format!("counter {counter}: {found}"))?;
+        check(format_args!("register {register}"), events)?;
     }
     for (number, bucket) in &buckets {
         bucket
@@ -80,6 +91,27 @@ pub(crate) fn validate(operations: &[Operation]) -> Result<(), String> {
             .map_err(|found| format!("bucket {number}: {found}"))?;
     }
     Ok(())
+}
+
+fn event(operation: &Operation, call: Call) -> Event {
+    Event {
+        invoked: operation.invoked,
+        returned: operation.returned,
+        call,
+    }
+}
+
+/// An addition replaces the previous sum with its own. A counter has no value before the first one.
+fn counting(added: i64, sum: i64) -> Call {
+    let stored = |sum: i64| (sum != 0).then_some(sum.cast_unsigned());
+    if added == 0 {
+        Call::Get(stored(sum))
+    } else {
+        Call::Swap {
+            expected: stored(sum - added),
+            value: sum.cast_unsigned(),
+        }
+    }
 }
 
 /// Keys that are listed together. Each is written once and deleted at most once.
@@ -112,11 +144,11 @@ impl Bucket {
         }
         for (member, writes) in &self.writes {
             let sightings = self.listings.iter().map(|(listing, seen)| Event {
-                call: Call::Exists(seen.contains(member)),
+                call: Call::Get(seen.contains(member).then_some(u64::from(*member))),
                 ..*listing
             });
             let events: Vec<_> = writes.iter().copied().chain(sightings).collect();
-            check(&events).map_err(|found| format!("key {member}: {found}"))?;
+            check(format_args!("key {member}"), &events)?;
         }
         Ok(())
     }
@@ -195,6 +227,27 @@ mod tests {
         };
         assert_eq!(validate(&[done(0, kept(6))]), Ok(()));
         assert!(found(&[done(0, kept(5))]).contains("without a reason"));
+    }
+
+    #[test]
+    fn each_addition_counts_once() {
+        let count = |at, added, sum| {
+            done(
+                at,
+                Action::Count {
+                    counter: 1,
+                    added,
+                    sum,
+                },
+            )
+        };
+        let history = [count(0, 0, 0), count(2, 3, 7), count(2, 4, 4)];
+        let followed_by = |added, sum| [&history[..], &[count(9, added, sum)]].concat();
+        assert_eq!(validate(&followed_by(0, 7)), Ok(()));
+        // An addition was repeated, was lost, or got the answer to another one.
+        for (added, sum) in [(0, 10), (1, 11), (0, 4), (5, 7)] {
+            assert!(found(&followed_by(added, sum)).contains("rejects counter 1"));
+        }
     }
 
     #[test]

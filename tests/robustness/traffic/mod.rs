@@ -22,6 +22,9 @@ pub(crate) use registers::{REGISTERS, register_path, register_read};
 /// The longest pause between two requests.
 const MAX_PAUSE_MS: u64 = 20;
 
+/// How many registers and buckets a client reads after a violation.
+const LAST_READS: usize = 2;
+
 /// Sends requests until the run is over.
 pub(crate) async fn client(run: Arc<Run>, history: Arc<History>, number: u32, seed: u64) {
     let mut client = TrafficClient {
@@ -35,6 +38,13 @@ pub(crate) async fn client(run: Arc<Run>, history: Arc<History>, number: u32, se
         client.step().await;
         let pause = client.caller.random.u64(0..MAX_PAUSE_MS);
         sleep(Duration::from_millis(pause)).await;
+    }
+    if run.has_failed() {
+        // Other checks notice a lost write sooner. These reads show Porcupine whether keys were lost too.
+        for _ in 0..LAST_READS {
+            client.get().await;
+            client.list().await;
+        }
     }
     history.enter(number, u64::MAX);
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::TrafficClient;
 use crate::caller::Reply;
-use crate::checker::{Changes, Count, Moment};
+use crate::checker::{Changes, Moment};
 use crate::history::Action;
 use crate::keys;
 
@@ -67,14 +67,11 @@ pub(crate) fn counted(counter: u32, added: i64, reply: &Reply) -> Option<Action>
         404 => 0,
         _ => answer.text().parse().expect("a number"),
     };
-    let moment = Moment {
-        invoked: reply.invoked,
-        returned: reply.returned,
-        revision: reply.revision().unwrap_or_default(),
-        is_write: added != 0,
-    };
-    let count = Count { moment, added, sum };
-    Some(Action::Count { counter, count })
+    Some(Action::Count {
+        counter,
+        added,
+        sum,
+    })
 }
 
 impl TrafficClient {
@@ -110,10 +107,10 @@ impl TrafficClient {
         let Some(action) = counted(counter, added, reply) else {
             return;
         };
-        if let Action::Count { count, .. } = &action {
+        if let Action::Count { sum, .. } = action {
             let key = keys::counter(self.epoch, counter);
-            let changes = Changes::from([(key, Some(count.sum.to_string()))]);
-            self.record_write(reply, count.moment.revision, changes);
+            let changes = Changes::from([(key, Some(sum.to_string()))]);
+            self.record_write(reply, reply.revision().unwrap_or_default(), changes);
         }
         self.record(reply, action);
     }

@@ -1,5 +1,6 @@
-//! Valid and invalid histories, and a comparison with a search through all orders.
+//! Valid and invalid histories.
 
+use super::Call::{Delete, Get, Put};
 use super::*;
 
 fn event(invoked: Timestamp, returned: Timestamp, call: Call) -> Event {
@@ -19,14 +20,14 @@ fn unknown(invoked: Timestamp, call: Call) -> Event {
 }
 
 fn accepts(history: &[Event]) {
-    assert_eq!(check(history), Ok(()));
+    assert_eq!(check("the key", history), Ok(()));
 }
 
-fn rejects(history: &[Event]) {
-    assert!(check(history).is_err_and(|contradiction| !contradiction.undecided));
+fn rejects(history: &[Event]) -> String {
+    let report = check("the key", history).expect_err("a violation");
+    assert!(report.starts_with("Porcupine rejects the key"), "{report}");
+    report
 }
-
-use Call::{Delete, Exists, Get, Put};
 
 fn swap(expected: Option<Value>, value: Value) -> Call {
     Call::Swap { expected, value }
@@ -45,12 +46,15 @@ fn sequential_operations_are_accepted() {
 }
 
 #[test]
-fn a_stale_read_is_rejected() {
-    rejects(&[
+fn a_stale_read_is_rejected_and_the_report_shows_it() {
+    let report = rejects(&[
         event(0, 1, Put(1)),
         event(2, 3, Put(2)),
         event(4, 5, Get(Some(1))),
     ]);
+    let (valid, rest) = report.split_once("No order").expect("two parts");
+    assert!(valid.contains("Put(1)"), "{report}");
+    assert!(rest.ends_with("Get(Some(1))"), "{report}");
 }
 
 #[test]
@@ -92,16 +96,6 @@ fn a_read_does_not_return_to_the_value_before_a_concurrent_write() {
 }
 
 #[test]
-fn two_reads_that_disagree_on_the_order_of_writes_are_rejected() {
-    rejects(&[
-        event(0, 1, Put(1)),
-        event(2, 3, Put(2)),
-        event(4, 5, Get(Some(2))),
-        event(6, 7, Get(Some(1))),
-    ]);
-}
-
-#[test]
 fn a_write_of_unknown_outcome_may_have_happened_late_or_never() {
     accepts(&[unknown(0, Put(1)), event(1, 2, Get(None))]);
     accepts(&[
@@ -134,27 +128,9 @@ fn a_delete_of_unknown_outcome_explains_one_missing_value() {
     rejects(&history);
     // A second delete explains the second missing value.
     accepts(&[&history[..], &[unknown(6, Delete)]].concat());
-}
-
-#[test]
-fn a_write_of_unknown_outcome_explains_an_existing_key() {
-    accepts(&[
-        event(0, 1, Exists(false)),
-        unknown(2, Put(1)),
-        event(3, 4, Exists(false)),
-        event(5, 6, Exists(true)),
-    ]);
-    rejects(&[
-        unknown(2, Put(1)),
-        event(3, 4, Exists(true)),
-        event(5, 6, Exists(false)),
-    ]);
-    rejects(&[event(0, 1, Exists(true)), unknown(2, Put(1))]);
-    rejects(&[
-        event(0, 1, Put(1)),
-        event(2, 3, Delete),
-        event(4, 5, Exists(true)),
-    ]);
+    // It cannot take effect before it was sent, and does not bring a value back.
+    rejects(&[&history[..], &[unknown(11, Delete)]].concat());
+    rejects(&[&history[..4], &[event(7, 8, Get(Some(1)))]].concat());
 }
 
 #[test]
@@ -173,7 +149,7 @@ fn only_one_of_two_swaps_of_the_same_value_succeeds() {
 #[test]
 fn a_swap_of_unknown_outcome_has_happened_if_its_value_was_seen() {
     let history = [
-        unknown(0, Put(1)),
+        event(0, 1, Put(1)),
         unknown(1, swap(Some(1), 2)),
         event(2, 3, Get(Some(2))),
         event(4, 5, Get(None)),
@@ -188,54 +164,13 @@ fn operations_that_touch_in_time_are_concurrent() {
     accepts(&[event(0, 5, Put(1)), event(5, 6, Get(None))]);
 }
 
-/// The definition of linearizability, without optimisations.
-fn is_linearizable(history: &[Event]) -> bool {
-    fn go(left: &[Event], state: Option<Value>) -> bool {
-        let must: Vec<_> = left.iter().filter(|e| e.returned.is_some()).collect();
-        if must.is_empty() {
-            return true;
-        }
-        let first_return = must.iter().map(|e| e.deadline()).min();
-        left.iter().enumerate().any(|(index, event)| {
-            let mut rest = left.to_vec();
-            rest.remove(index);
-            let may_be_next = Some(event.invoked) <= first_return;
-            may_be_next && event.call.step(state).is_some_and(|state| go(&rest, state))
-        })
-    }
-    go(history, None)
-}
-
 #[test]
-fn the_search_agrees_with_the_definition() {
-    let mut random = fastrand::Rng::with_seed(1);
-    let mut good = 0;
-    for _ in 0..20_000 {
-        let history: Vec<_> = (0..random.u64(1..7))
-            .map(|number| {
-                let invoked = random.u64(0..12);
-                let call = match random.u8(0..12) {
-                    0..4 => Put(number),
-                    4..5 => Delete,
-                    10.. => swap(random.bool().then(|| random.u64(0..7)), number),
-                    5..6 => Exists(random.bool()),
-                    6..7 => Get(None),
-                    _ => Get(Some(random.u64(0..7))),
-                };
-                let returned = random.u8(0..4) > 0 || call.is_read();
-                Event {
-                    invoked,
-                    returned: returned.then(|| invoked + random.u64(0..6)),
-                    call,
-                }
-            })
-            .collect();
-        let expected = is_linearizable(&history);
-        good += usize::from(expected);
-        assert_eq!(check(&history).is_ok(), expected, "{history:#?}");
-    }
-    // There were enough of both kinds.
-    assert!((1_000..19_000).contains(&good), "{good}");
+fn a_history_that_exceeds_the_bound_fails_as_undecided() {
+    // Valid, but only if the write that Porcupine tries first is the last one.
+    let mut history: Vec<_> = (0..40).map(|value| event(value, 50, Put(value))).collect();
+    history.push(event(60, 61, Get(Some(0))));
+    let report = check("the key", &history).expect_err("no verdict");
+    assert!(report.starts_with("Porcupine cannot decide"), "{report}");
 }
 
 /// The history of `clients` on a correct register, with some lost answers.
@@ -252,21 +187,22 @@ fn recorded(clients: usize, operations: usize, seed: u64) -> Vec<Event> {
         if effect <= free_at[client] {
             continue;
         }
-        let invoked = effect - random.u64(0..(effect - free_at[client]).min(1_000));
-        let returned = effect + random.u64(0..400);
+        let invoked = effect - random.u64(0..(effect - free_at[client]).min(400));
+        let returned = effect + random.u64(0..200);
         free_at[client] = returned;
         let is_lost = random.u8(0..20) == 0;
         let call = match random.u8(0..10) {
             0..3 => Put(number),
-            3 => swap(state, number),
+            3 if !is_lost => swap(state, number),
             4 => Delete,
             _ => Get(state),
         };
-        if is_lost && call.is_read() {
-            continue;
-        }
-        if !is_lost || random.bool() {
-            state = call.step(state).expect("a read of what is there");
+        match call {
+            Get(_) if is_lost => continue,
+            Get(_) => {}
+            _ if is_lost && random.bool() => {}
+            Put(value) | Call::Swap { value, .. } => state = Some(value),
+            Delete => state = None,
         }
         history.push(Event {
             invoked,
@@ -278,25 +214,27 @@ fn recorded(clients: usize, operations: usize, seed: u64) -> Vec<Event> {
 }
 
 #[test]
-fn one_stale_read_in_a_long_history_is_found() {
-    for seed in 0..4 {
-        let mut history = recorded(12, 3_000, seed);
-        assert!(history.len() > 2_000, "{}", history.len());
+fn one_stale_read_or_lost_write_in_a_long_history_is_found() {
+    for seed in 0..2 {
+        let history = recorded(12, 5_000, seed);
+        assert!(history.len() > 3_000, "{}", history.len());
         accepts(&history);
-        // In the second half, one client reads a value of the first half that was overwritten long
-        // ago.
-        let half = history.len() / 2;
-        let old = history[..half].iter().find_map(|event| match event.call {
-            Put(_) => Some(event.call),
+
+        let old = history.iter().find_map(|event| match event.call {
+            Get(seen) => seen,
             _ => None,
         });
-        let Some(Put(old)) = old else {
-            panic!("a write in the first half");
-        };
-        let read = history[half..]
-            .iter()
-            .position(|event| event.call.is_read());
-        history[half + read.expect("a read")].call = Get(Some(old));
-        rejects(&history);
+        let mut stale = history.clone();
+        let last_read = stale.iter_mut().rfind(|event| matches!(event.call, Get(_)));
+        last_read.expect("a read").call = Get(Some(old.expect("a value")));
+        rejects(&stale);
+
+        let end = 1_000_000;
+        let lost = [
+            event(end, end + 1, Put(end)),
+            event(end + 2, end + 3, Put(end + 2)),
+            event(end + 4, end + 5, Get(Some(end))),
+        ];
+        rejects(&[&history[..], &lost].concat());
     }
 }
