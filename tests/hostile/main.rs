@@ -7,6 +7,7 @@ mod floods;
 mod health;
 mod join_targets;
 mod memory;
+mod nesting;
 mod raft_port;
 mod requests;
 mod slow_clients;

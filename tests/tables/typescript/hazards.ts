@@ -96,6 +96,8 @@ export default service({
       tx.insert(rows, row);
       return row;
     }),
+    /** Returns its argument, which is sent as a text so that the module's own parser does not refuse it. */
+    echo: command({ json: t.string }, (_, { json }) => JSON.parse(json)),
   },
   queries: {
     get: query({ id: t.u64 }, t.optional(rows.row), (db, { id }) => db.get(rows, id)),
