@@ -36,7 +36,6 @@ async fn purge_log_beyond(cluster: &mut Cluster, stopped: u64, last: Option<u64>
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_follower_killed_while_receiving_a_snapshot_gets_it_after_a_restart() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let stopped = cluster.follower().await;
@@ -56,7 +55,6 @@ async fn a_follower_killed_while_receiving_a_snapshot_gets_it_after_a_restart() 
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_leader_killed_while_sending_a_snapshot_sends_it_after_a_restart() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let stopped = cluster.follower().await;

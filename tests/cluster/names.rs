@@ -45,7 +45,6 @@ async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_wiped_first_node_replaces_its_former_self() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;

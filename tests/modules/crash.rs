@@ -96,6 +96,21 @@ async fn kill_during((failpoint, skipped): (&str, u32), victim_leads: bool) {
 }
 
 #[tokio::test]
+async fn a_follower_killed_in_an_upload_an_activation_or_a_snapshot_runs_the_same_module() {
+    let failpoints = [
+        "module-before-store",
+        "activate-with-state",
+        "snapshot-before-publish",
+    ];
+    for step in STEPS
+        .into_iter()
+        .filter(|(failpoint, _)| failpoints.contains(failpoint))
+    {
+        kill_during(step, false).await;
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs much time"]
 async fn a_follower_killed_at_any_step_runs_the_same_module_afterwards() {
     for step in STEPS {

@@ -125,7 +125,6 @@ async fn a_command_that_makes_the_system_kill_every_node_is_skipped() {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_command_that_crashes_every_node_is_skipped() {
     let mut cluster = Cluster::empty(&["--checkpoint-interval-ms", "200"]);
     cluster.set_failpoints(Some(POISON.to_owned()));

@@ -56,7 +56,6 @@ async fn a_follower_with_a_wrong_state_is_repaired() {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_leader_with_a_wrong_state_steps_down_and_is_repaired() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let diverged = cluster.follower().await;

@@ -43,7 +43,6 @@ async fn a_rollback_to_the_previous_state_reports_the_dropped_commands() {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn the_previous_state_survives_snapshots_and_restarts() {
     let mut cluster =
         Cluster::start_with(3, &["--snapshot-entries", "50", "--keep-entries", "5"]).await;

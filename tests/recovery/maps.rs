@@ -107,7 +107,6 @@ async fn snapshots_stay_small_and_the_tools_read_the_map() {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     cluster.client(1).put("needle", "a value to damage").await;
@@ -139,7 +138,6 @@ async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() {
     let mut cluster = Cluster::start_with(2, &FLAGS).await;
     fill(&cluster.client(1), "before", 1_000).await;

@@ -32,7 +32,6 @@ async fn expect_warning(client: &Client, begin: Option<&str>) {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
     let (mut cluster, client) =
         start(1, &["--snapshot-entries", "20", "--keep-entries", "2"]).await;

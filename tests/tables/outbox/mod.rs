@@ -159,7 +159,6 @@ async fn deliver_with_faults(count: u64) {
 }
 
 #[tokio::test]
-#[ignore = "needs much time"]
 async fn messages_arrive_in_order_while_nodes_and_relays_are_killed() {
     deliver_with_faults(1_000).await;
 }
