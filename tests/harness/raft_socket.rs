@@ -47,7 +47,7 @@ impl RaftHello {
     /// A handshake from an unknown node of an unknown cluster.
     pub fn to(node: u64) -> Self {
         Self {
-            version: 2,
+            version: 3,
             cluster: [0; 16],
             from: 77,
             from_instance: [7; 16],

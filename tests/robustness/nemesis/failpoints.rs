@@ -72,7 +72,9 @@ mod tests {
     const UPLOADING: [&str; 3] = ["module-chunk", "module-before-store", "module-after-store"];
 
     /// Tested by `recovery/`: reached by tools that run while the node is stopped.
-    const RECOVERING: [&str; 8] = [
+    const RECOVERING: [&str; 10] = [
+        "migrate-after-replay",
+        "migrate-before-replay",
         "recover-after-log",
         "recover-before-log",
         "recover-before-purge",

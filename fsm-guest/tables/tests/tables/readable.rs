@@ -55,7 +55,7 @@ fn a_row_that_could_not_be_read_back_is_refused() {
                 any: json!({"$serde_json::private::RawValue": "1"}),
                 ..plain()
             },
-            "any would be read as 1",
+            r#""any":1"#,
         ),
         (
             odd::Item {
