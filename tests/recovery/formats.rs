@@ -129,18 +129,20 @@ async fn expect_kept_backup(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn a_migration_takes_the_kept_backups_along() {
+async fn a_migration_takes_the_kept_backups_and_the_folder_for_credentials_along() {
     let mut cluster = unstarted();
     let [old, other] = ["old", "other"].map(|name| cluster.folder().join(name));
     // The smallest sample needs the least time.
     unpack("1", &old).await;
     unpack("7", &other).await;
     copy(&other.join("kept"), &old.join("kept"));
+    fs::create_dir(old.join("client")).expect("a folder");
     assert_exit(
         &migrate(&[&old], &cluster.data_dir(1), None).await,
         0,
         &["next"],
     );
+    assert!(cluster.data_dir(1).join("client").is_dir());
     cluster.restart(1).await;
     expect_kept_backup(&cluster).await;
 }

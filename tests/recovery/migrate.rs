@@ -10,7 +10,7 @@ use rkv_tests::{Cluster, assert_exit};
 
 use crate::formats::expect_refusal;
 use crate::samples::{expect_answers, unpack, unstarted};
-use crate::tools::{contents, copy, flip, migrate, recover, run};
+use crate::tools::{contents, copy, flip, migrate, recover, recover_with, run};
 
 const SAMPLE: &str = "killed-0.2.0";
 
@@ -68,8 +68,9 @@ async fn directories_that_may_lack_acknowledged_writes_are_refused() {
     let (new, foreign) = (cluster.data_dir(1), cluster.folder().join("foreign"));
     unpack("2", &foreign).await;
     flip(&follower.join("log.wal"), 10_000);
-    let cases: [(&[&Path], &str); 4] = [
+    let cases: [(&[&Path], &str); 5] = [
         (&[&leader], "no majority"),
+        (&[&leader, &leader], "each directory once"),
         (&[&behind, &foreign], "of one cluster"),
         (&[&behind, &follower], "without this one"),
         (&[&behind, cluster.folder()], "not the data directory"),
@@ -87,6 +88,8 @@ async fn directories_that_may_lack_acknowledged_writes_are_refused() {
 #[tokio::test]
 async fn a_single_survivor_is_recovered_at_a_log_version_that_a_node_runs() {
     let (mut cluster, [_, leader, _]) = with_old_nodes().await;
+    let keeping = recover_with(&leader, &["--yes", "--keep-log"], None).await;
+    assert_exit(&keeping, 2, &["log version 10", "0.4.0"]);
     assert_exit(&recover(&leader, true, None).await, 0, &["next"]);
     cluster.prepare();
     copy(&leader, &cluster.data_dir(2));

@@ -73,7 +73,12 @@ impl DataDir {
         let path = path.as_ref();
         let has = |name| path.join(name).is_file();
         if ![LOCK, "node.redb", "log.wal"].into_iter().any(has) {
-            return Err(StorageError::NoNode { dir: path.into() });
+            return Err(match path.read_dir() {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    StorageError::io("open", path)(error)
+                }
+                _ => StorageError::NoNode { dir: path.into() },
+            });
         }
         let mut options = OpenOptions::new();
         Ok(Self {

@@ -12,6 +12,9 @@ use rkv_net::authority::{Contents, Purpose, issue, now, renew};
 
 use super::secure::SecureError;
 
+/// The name of the folder.
+pub(crate) const CLIENT: &str = "client";
+
 const CA: &str = "ca.crt";
 const CERTIFICATE: &str = "root.crt";
 const KEY: &str = "root.key";
@@ -27,7 +30,7 @@ pub(super) struct ClientFiles {
 impl ClientFiles {
     pub(super) fn of(data_dir: &Path, http_addr: &str) -> Self {
         Self {
-            folder: data_dir.join("client"),
+            folder: data_dir.join(CLIENT),
             endpoint: format!("https://{http_addr}"),
         }
     }

@@ -31,7 +31,9 @@ mod store_flags;
 mod upkeep;
 mod warnings;
 
+pub(crate) use client_files::CLIENT;
 pub use error::{Failed, JoinError, StartError};
+pub(crate) use old_data::old_version;
 pub(crate) use open::stores;
 pub use running::Node;
 pub use runtime::runtime;

@@ -14,13 +14,21 @@ pub(super) fn refuse(dir: &Path) -> Result<(), StartError> {
         Err(StorageError::NoNode { .. }) => return Ok(()),
         opened => opened?,
     };
-    if inspection.may_have_old_log()
-        && let Some(found @ ..OLDEST_LOG) = log_version(&inspection)?
-    {
-        let dir = dir.display().to_string();
-        return Err(StartError::OldData { dir, found });
+    match old_version(&inspection)? {
+        Some(found) => {
+            let dir = dir.display().to_string();
+            Err(StartError::OldData { dir, found })
+        }
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// The log version of a directory, if this release does not run that version.
+pub(crate) fn old_version(inspection: &Inspection) -> Result<Option<u32>, StorageError> {
+    if !inspection.may_have_old_log() {
+        return Ok(None);
+    }
+    Ok(log_version(inspection)?.filter(|version| *version < OLDEST_LOG))
 }
 
 /// The log version at the end of the log. `None` if the node has no state yet, because its founding or join was interrupted.

@@ -8,6 +8,7 @@ use rkv_machine::{BackupError, Mismatch};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wasm::EngineError;
+use rkv_wire::versions::PREVIOUS_RELEASE;
 
 /// Why a tool failed. Nothing was changed, unless the error says so.
 #[derive(Debug, thiserror::Error)]
@@ -158,17 +159,21 @@ pub enum RecoveryError {
          but then log indexes, event ids and fencing tokens may be used a second time"
     )]
     State(String),
-    /// A data directory cannot take part in a migration.
+    /// `--keep-log` would leave a log that this release does not run.
     #[error(
-        "cannot use {}: {reason}; no old directory was changed. If the other directories are a majority of the voters, repeat \
-         the command without this one",
-        dir.display()
+        "--keep-log cannot raise log version {0}, which this rkvd does not run; nothing was changed: repeat the command without \
+         that flag, or with rkvd {PREVIOUS_RELEASE}"
     )]
+    OldLog(u32),
+    /// A data directory cannot take part in a migration.
+    #[error("cannot use {}: {reason}; no old directory was changed: {advice}", dir.display())]
     Source {
         /// The directory.
         dir: PathBuf,
         /// The cause.
         reason: String,
+        /// The way out.
+        advice: &'static str,
     },
     /// The data directories of a migration may lack acknowledged writes.
     #[error(transparent)]

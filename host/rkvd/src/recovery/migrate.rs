@@ -7,6 +7,7 @@
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::Outcome;
 use super::error::RecoveryError;
@@ -16,6 +17,7 @@ use super::plan::Plan;
 use super::replica::Replica;
 use super::report::line;
 use super::restore::{create, print_next_step};
+use crate::node::CLIENT;
 use crate::progress::Progress;
 use rkv_machine::Backup;
 use rkv_storage::{DataDir, Inspection, KeptBackups, Restoration, SnapshotFile, StorageError};
@@ -28,7 +30,7 @@ const SCRATCH: &str = "migration.tmp";
 /// Options of `rkvd migrate`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct MigrateOptions {
-    /// Data directories of a majority of the voters, or copies of them. All nodes must be stopped
+    /// Data directories of a majority of the voters, or copies that were taken after all nodes had stopped
     #[arg(value_name = "OLD", required = true)]
     pub sources: Vec<PathBuf>,
 
@@ -48,8 +50,8 @@ pub struct MigrateOptions {
 pub fn migrate(options: &MigrateOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_majority(options, out))?;
     let outcome = print_next_step(&options.data_dir, options.id, out)?;
-    let then = "start the other nodes with empty data directories, and with --join or their --name. Keep the old \
-                nodes stopped";
+    let then = "start the other nodes with empty data directories: with --join, with an invitation of `rkv node invite`, or with \
+                their --name. Keep the old nodes stopped";
     line(out, "then", then)?;
     Ok(outcome)
 }
@@ -58,16 +60,20 @@ fn from_majority(options: &MigrateOptions, out: &mut impl Write) -> Result<(), R
     // The directories stay locked until the end, so that no old node starts meanwhile.
     let (mut sources, mut members) = (Vec::new(), Vec::new());
     for dir in &options.sources {
-        let (source, member) = inspect(dir).map_err(|error| unusable(dir, error))?;
-        let end = |last: LogId| (last.index, **last.committed_leader_id());
-        let (id, (index, term)) = (member.id, member.last.map(end).unwrap_or_default());
-        let found = format!(
-            "{}: node {id}, up to entry {index} of term {term}",
-            dir.display()
-        );
-        line(out, "old", found)?;
+        let (source, plan) = inspect(dir).map_err(|error| unusable(dir, error))?;
+        line(
+            out,
+            "old",
+            format_args!("{}: {}", dir.display(), summary(&plan)),
+        )?;
+        members.push(Member {
+            id: plan.id,
+            cluster: plan.cluster,
+            instance: plan.instance,
+            last: plan.last(),
+            membership: plan.membership,
+        });
         sources.push(source);
-        members.push(member);
     }
     let chosen = most_up_to_date(&members)?;
     let reason = "whose log has every acknowledged write";
@@ -87,10 +93,15 @@ fn from_majority(options: &MigrateOptions, out: &mut impl Write) -> Result<(), R
             kept.add(&name, &SnapshotFile::open(&file)?)?;
         }
     }
-    create(cluster, backup, Progress::bytes("writing", size), out)
+    create(cluster, backup, Progress::bytes("writing", size), out)?;
+    // The node fills an empty folder with credentials for its new address.
+    if options.sources.iter().any(|dir| dir.join(CLIENT).is_dir()) {
+        fs::create_dir(options.data_dir.join(CLIENT))?;
+    }
+    Ok(())
 }
 
-fn inspect(dir: &Path) -> Result<(Inspection, Member), RecoveryError> {
+fn inspect(dir: &Path) -> Result<(Inspection, Plan), RecoveryError> {
     let inspection = Inspection::open(dir)?;
     let (plan, recorded) = (Plan::of(&inspection)?, inspection.recorded()?);
     let is_set_back = plan.ahead.is_some() || recorded.set_back_in(Some(plan.cluster)).is_some();
@@ -98,14 +109,15 @@ fn inspect(dir: &Path) -> Result<(Inspection, Member), RecoveryError> {
         let reason = "the node has lost entries that it had acknowledged";
         return Err(StorageError::Refused(reason.to_owned()).into());
     }
-    let member = Member {
-        id: plan.id,
-        cluster: plan.cluster,
-        instance: plan.instance,
-        last: plan.last(),
-        membership: plan.membership,
-    };
-    Ok((inspection, member))
+    Ok((inspection, plan))
+}
+
+/// The node and the end of its log. The time shows an operator which copy is outdated, which no file can tell.
+fn summary(plan: &Plan) -> String {
+    let end = |last: LogId| (last.index, **last.committed_leader_id());
+    let (id, (index, term)) = (plan.id, plan.last().map(end).unwrap_or_default());
+    let time = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(plan.written_ms));
+    format!("node {id}, up to entry {index} of term {term}, last command at {time}")
 }
 
 /// Computes the state at the end of the log of `source`, on a copy in the directory `new`.
@@ -134,21 +146,40 @@ fn replay(source: &Inspection, new: &Path) -> Result<Backup, RecoveryError> {
     backup
 }
 
+/// Words the error of one old directory. The texts of most errors end with advice for other commands.
 fn unusable(dir: &Path, error: RecoveryError) -> RecoveryError {
-    // The texts of these errors end with advice for `rkvd recover`.
-    let reason = match error {
-        RecoveryError::State(reason) => {
-            format!("cannot compute the state at the end of its log: {reason}")
+    const LEAVE_OUT: &str = "if the other directories are a majority of the voters, repeat the command without this one";
+    let (reason, advice) = match error {
+        RecoveryError::Storage(StorageError::Locked { .. }) => (
+            "it is in use".to_owned(),
+            "stop all nodes, and name each directory once",
+        ),
+        RecoveryError::Storage(StorageError::NoNode { .. }) => (
+            "it is not the data directory of a node".to_owned(),
+            "name the folders that have a file `log.wal`. For a backup, use `rkvd restore`",
+        ),
+        RecoveryError::Storage(error @ StorageError::Io { .. }) => {
+            (error.to_string(), "fix the cause, and repeat the command")
         }
-        RecoveryError::NoCluster { .. } | RecoveryError::NotMember { .. } => {
-            "its node is not a member of a cluster".to_owned()
-        }
-        RecoveryError::Uncovered { purged } => {
-            format!("no valid snapshot has the entries up to {purged}")
-        }
-        RecoveryError::Files(mismatch) => mismatch.to_string(),
-        error => error.to_string(),
+        RecoveryError::State(reason) => (
+            format!("cannot compute the state at the end of its log: {reason}"),
+            LEAVE_OUT,
+        ),
+        RecoveryError::NoCluster { .. } | RecoveryError::NotMember { .. } => (
+            "its node is not a member of a cluster".to_owned(),
+            LEAVE_OUT,
+        ),
+        RecoveryError::Uncovered { purged } => (
+            format!("no valid snapshot has the entries up to {purged}"),
+            LEAVE_OUT,
+        ),
+        RecoveryError::Files(mismatch) => (mismatch.to_string(), LEAVE_OUT),
+        error => (error.to_string(), LEAVE_OUT),
     };
     let dir = dir.to_owned();
-    RecoveryError::Source { dir, reason }
+    RecoveryError::Source {
+        dir,
+        reason,
+        advice,
+    }
 }

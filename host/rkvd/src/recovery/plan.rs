@@ -32,7 +32,7 @@ pub(super) struct Plan {
     /// The last entry that another file covers, if the log is older than that file.
     pub(super) ahead: Option<LogId>,
     /// Time of the latest command, in ms since 1970.
-    written_ms: u64,
+    pub(super) written_ms: u64,
 }
 
 impl Plan {

@@ -8,6 +8,7 @@ use super::error::RecoveryError;
 use super::plan::Plan;
 use super::replica::Replica;
 use super::report::line;
+use crate::node::old_version;
 use rkv_storage::{DataDir, Inspection, StorageError, force_new_cluster};
 use rkv_types::clock::now_ms;
 use rkv_types::{ClusterId, LogIndex};
@@ -48,6 +49,11 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
     if options.keep_log && (plan.has_gap() || plan.has_lost_commit()) {
         let refusal = "--keep-log needs a complete log; nothing was changed: repeat the command without that flag";
         return Err(StorageError::Refused(refusal.to_owned()).into());
+    }
+    if options.keep_log
+        && let Some(found) = old_version(&inspection)?
+    {
+        return Err(RecoveryError::OldLog(found));
     }
     if !options.confirmed {
         let would = "make the node the only member of a new cluster; the other members cannot come back, and \
