@@ -45,7 +45,11 @@ pub(crate) async fn issuer(
 }
 
 async fn warn_of_mistakes(client: &Client, issuer: &end_users::Issuer) {
-    if issuer.audiences.iter().any(|it| it.contains(',')) {
+    if issuer
+        .audiences
+        .iter()
+        .any(|audience| audience.contains(','))
+    {
         eprintln!(
             "warning: --audience takes no list, so tokens need this whole text with its comma. Repeat --audience for each one"
         );

@@ -55,9 +55,10 @@ impl Rehearsal {
     ) -> Result<Self, Stop> {
         let active = start.meta.active.as_ref().map(|active| active.module);
         // A stored machine that is not the active module has not seen this map, so it must `adopt` the map first.
-        let opening = match setup.module.description().stored && active != Some(setup.module.id()) {
-            true => Opening::Activation(Rules::of(start.reader.log_version()), start.meta.now()),
-            false => Opening::Resumption,
+        let opening = if setup.module.description().stored && active != Some(setup.module.id()) {
+            Opening::Activation(Rules::of(start.reader.log_version()), start.meta.now())
+        } else {
+            Opening::Resumption
         };
         Ok(Self {
             at: start.clone(),

@@ -95,9 +95,10 @@ pub fn read_portable(
     saved: &Saved,
     mut visit: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<(), StateError> {
-    match saved.description().stored {
-        true => read_map(saved, Rules::NEWEST, |chunk| Ok(visit(&chunk)?)),
-        false => Ok(saved.chunks().try_for_each(|chunk| visit(&chunk?))?),
+    if saved.description().stored {
+        read_map(saved, Rules::NEWEST, |chunk| Ok(visit(&chunk)?))
+    } else {
+        Ok(saved.chunks().try_for_each(|chunk| visit(&chunk?))?)
     }
 }
 

@@ -93,9 +93,10 @@ pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow
         }
         None => {
             let table = args.table.as_deref();
-            let mut export = match args.previous {
-                true => client.export_previous_rows(table).await?,
-                false => client.export_rows(table).await?,
+            let mut export = if args.previous {
+                client.export_previous_rows(table).await?
+            } else {
+                client.export_rows(table).await?
             };
             while let Some(line) = export.next().await? {
                 printer.take(&line)?;
