@@ -8,7 +8,7 @@ use rkv_auth::Auth;
 use rkv_state::{Saved, read_portable};
 use rkv_storage::SnapshotFile;
 
-use super::backup::Provenance;
+use super::Provenance;
 use super::plan::Purpose;
 use crate::apply::FrozenMachine;
 use crate::catalog::{Contents, Kind};

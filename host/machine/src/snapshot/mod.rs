@@ -19,14 +19,16 @@ mod main_state;
 mod part;
 mod plan;
 mod policy;
+mod provenance;
 mod space;
 mod upkeep;
 mod write;
 
-pub use backup::{Backup, BackupError, Provenance};
+pub use backup::{Backup, BackupError};
 pub use backup_rows::BackupPairs;
 pub use first::FirstSnapshot;
 pub use main_state::MainState;
 pub use plan::Purpose;
 pub use policy::{Actions, Observed, Policy};
+pub use provenance::Provenance;
 pub use write::{Progress, SnapshotJob};

@@ -1,6 +1,6 @@
 //! Decides what a snapshot file contains for one state machine. The writer only executes the plan.
 
-use super::backup::Provenance;
+use super::Provenance;
 
 /// What a snapshot is written for.
 #[derive(Debug, Clone)]
