@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wire::{LogId, StoredMembership};
 
-/// What one data directory has.
+/// The identity of a stopped node, and the end of its log.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
     pub(super) id: NodeId,

@@ -4,6 +4,7 @@
 //! replayed there. The result is a backup, from which the new directory is restored. So an interrupted migration leaves an
 //! unfinished restore, from which no node starts, and can be repeated.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -49,11 +50,11 @@ pub struct MigrateOptions {
 /// If the old directories are no majority or cannot be read, or if the new directory cannot be used.
 pub fn migrate(options: &MigrateOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_majority(options, out))?;
-    let outcome = print_next_step(&options.data_dir, options.id, out)?;
+    print_next_step(&options.data_dir, options.id, out)?;
     let then = "start the other nodes with empty data directories: with --join, with an invitation of `rkv node invite`, or with \
                 their --name. Keep the old nodes stopped";
     line(out, "then", then)?;
-    Ok(outcome)
+    Ok(Outcome::Good)
 }
 
 fn from_majority(options: &MigrateOptions, out: &mut impl Write) -> Result<(), RecoveryError> {
@@ -86,17 +87,27 @@ fn from_majority(options: &MigrateOptions, out: &mut impl Write) -> Result<(), R
     let backup = replay(&sources[chosen], &options.data_dir)?;
     let size = backup.file().size();
     let cluster = NewCluster::begin(&options.data_dir, options.id, size)?;
-    let kept = KeptBackups::of(cluster.restoration.dir());
-    for source in &sources {
-        for file in source.kept_backups()? {
-            let name = file.file_name().unwrap_or_default().to_string_lossy();
-            kept.add(&name, &SnapshotFile::open(&file)?)?;
-        }
-    }
+    copy_kept_backups(&sources, cluster.restoration.dir())?;
     create(cluster, backup, Progress::bytes("writing", size), out)?;
     // The node fills an empty folder with credentials for its new address.
     if options.sources.iter().any(|dir| dir.join(CLIENT).is_dir()) {
         fs::create_dir(options.data_dir.join(CLIENT))?;
+    }
+    Ok(())
+}
+
+/// Most backups are on every node, under the same name. Each is copied once.
+fn copy_kept_backups(sources: &[Inspection], new: &DataDir) -> Result<(), StorageError> {
+    let mut by_name = BTreeMap::new();
+    for source in sources {
+        for file in source.kept_backups()? {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            by_name.insert(name.into_owned(), file);
+        }
+    }
+    let kept = KeptBackups::of(new);
+    for (name, file) in by_name {
+        kept.add(&name, &SnapshotFile::open(&file)?)?;
     }
     Ok(())
 }

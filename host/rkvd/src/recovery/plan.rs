@@ -24,8 +24,6 @@ pub(super) struct Plan {
     /// The newest membership that the node knows of.
     pub(super) membership: StoredMembership,
     info: NodeInfo,
-    is_voter: bool,
-    members: Vec<NodeId>,
     log: LogSummary,
     /// The last entry that the newest valid snapshot covers.
     covered: Option<LogId>,
@@ -78,10 +76,9 @@ impl Plan {
         let info = membership.membership().get_node(&id);
         let known = [InstanceId::default(), identity.instance];
         let info = info.filter(|node| known.contains(&node.instance));
-        let info = info.cloned().ok_or_else(|| RecoveryError::NotMember {
-            id,
-            members: members.clone(),
-        })?;
+        let info = info
+            .cloned()
+            .ok_or(RecoveryError::NotMember { id, members })?;
         let ahead = match compare_files(inspection, snapshot.as_ref().map(Backup::file)) {
             Ok(()) => None,
             Err(Mismatch::LogBehind { reached, .. }) => Some(reached),
@@ -93,20 +90,26 @@ impl Plan {
             instance: identity.instance,
             info,
             ahead,
-            is_voter: membership.voter_ids().any(|voter| voter == id),
-            membership: membership.clone(),
-            members,
+            membership,
             log,
             covered,
             written_ms,
         })
     }
 
+    fn members(&self) -> Vec<NodeId> {
+        self.membership.nodes().map(|(id, _)| *id).collect()
+    }
+
+    fn is_voter(&self) -> bool {
+        self.membership.voter_ids().any(|voter| voter == self.id)
+    }
+
     /// Whether the node is the only member already, and its log is complete.
     pub(super) fn is_alone(&self) -> bool {
         let is_complete =
             self.log.last >= self.covered && self.ahead.is_none() && !self.log.has_lost_commit;
-        self.is_voter && self.members == [self.id] && is_complete
+        self.is_voter() && self.members() == [self.id] && is_complete
     }
 
     /// The last entry that the node has, in its log or in a snapshot.
@@ -169,12 +172,12 @@ impl Plan {
     }
 
     pub(super) fn print(&self, out: &mut impl Write) -> io::Result<()> {
-        let role = if self.is_voter {
+        let role = if self.is_voter() {
             "a voter"
         } else {
             "a LEARNER"
         };
-        let (id, cluster, members) = (self.id, &self.cluster, &self.members);
+        let (id, cluster, members) = (self.id, &self.cluster, self.members());
         line(
             out,
             "node",
@@ -215,10 +218,10 @@ impl Plan {
                         members still work, replace this node instead";
             line(out, "loses", lost)?;
         }
-        if self.is_voter && self.members == [self.id] {
+        if self.is_voter() && self.members() == [self.id] {
             return Ok(());
         }
-        let lost = if self.is_voter {
+        let lost = if self.is_voter() {
             "writes that other members acknowledged and this one never received; this node cannot know \
              whether there are any"
         } else {

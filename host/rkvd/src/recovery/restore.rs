@@ -41,16 +41,17 @@ pub struct RestoreOptions {
 /// If the backup is damaged, or the directory cannot be used.
 pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_file(options, out))?;
-    Ok(print_next_step(&options.data_dir, options.id, out)?)
+    print_next_step(&options.data_dir, options.id, out)?;
+    Ok(Outcome::Good)
 }
 
 /// Tells how to start the node of a new cluster.
-pub(super) fn print_next_step(dir: &Path, id: NodeId, out: &mut impl Write) -> io::Result<Outcome> {
+pub(super) fn print_next_step(dir: &Path, id: NodeId, out: &mut impl Write) -> io::Result<()> {
     let dir = dir.display();
     let next = format!(
         "rkvd --id {id} --data-dir {dir}, with its other flags (or --name instead of --id)"
     );
-    line(out, "next", next).map(|()| Outcome::Good)
+    line(out, "next", next)
 }
 
 fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), RecoveryError> {
