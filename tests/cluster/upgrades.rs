@@ -91,13 +91,17 @@ async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     for _ in 0..5 {
         clients.progress().await;
     }
-    wait_for_log_version(&mut cluster, 12).await;
+    let current = cluster.client(old).stats().await.newest_log_version;
+    wait_for_log_version(&mut cluster, current).await;
     cluster.client(old).get("/health").await.expect(200);
 
     cluster.node_mut(old).stop().await;
     next_build_with_its_entries(cluster.node_mut(old).spec_mut());
     cluster.restart(old).await;
     clients.progress().await;
+    // An entry that needs the next version is refused, and does not raise the version by itself.
+    wait_for_log_version(&mut cluster, current).await;
+    cluster.insist(Method::POST, "/upgrade", &[200]).await;
     let next = cluster.client(old).stats().await.newest_log_version;
     wait_for_log_version(&mut cluster, next).await;
 
@@ -129,6 +133,7 @@ async fn a_build_that_is_too_old_cannot_join() {
     next_build_with_its_entries(cluster.node_mut(founder).spec_mut());
     cluster.restart(founder).await;
     cluster.client(founder).put("key", "value").await;
+    cluster.insist(Method::POST, "/upgrade", &[200]).await;
     let next = cluster.client(founder).stats().await.newest_log_version;
     wait_for_log_version(&mut cluster, next).await;
     let newcomer = cluster.prepare();

@@ -64,7 +64,7 @@ impl RaftHello {
         // Oldest and newest protocol version, newest log version.
         body.extend(number(1, self.version));
         body.extend(number(2, self.version));
-        body.extend(number(3, 12));
+        body.extend(number(3, 13));
         body.extend(sixteen(4, self.cluster));
         body.extend(number(5, self.from));
         body.extend(sixteen(6, self.from_instance));

@@ -220,7 +220,7 @@ impl From<ProposeError> for Problem {
             ProposeError::Trapped(_) => trapped(detail),
             ProposeError::NoModule => no_module(detail),
             ProposeError::OtherProtocol(_) => not_kv(detail),
-            ProposeError::Rejected(_) => conflict(detail),
+            ProposeError::Rejected(_) | ProposeError::UnfinishedUpgrade { .. } => conflict(detail),
         };
         problem.not_applied()
     }

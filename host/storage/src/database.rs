@@ -14,7 +14,7 @@ use super::identity::random_bytes;
 use super::new_database::NewDatabase;
 use super::schema::{
     AUTHORITIES, FIRST_SCHEMA, HOST_ADDRESSES, IDENTITY, LOG, LOG_VERSION, META, NEW_PASSWORD,
-    SCHEMA, SCHEMA_VERSION, TERM_CHANGES, decode_value, encode_value,
+    PREVIOUS_SCHEMA, SCHEMA, SCHEMA_VERSION, TERM_CHANGES, decode_value, encode_value,
 };
 use super::waiting_file::DatabaseFile;
 use super::{DataDir, HostAddresses, Identity, Origin, StorageError, TermChanges};
@@ -120,7 +120,7 @@ impl Database {
                     Err(StorageError::NewerFormat { what, found, known })
                 }
                 Some(found) => Err(StorageError::BeforeFirstRelease { what, found }),
-                None => put_versions(meta),
+                None => put_versions(meta, OLDEST_LOG),
             }
         })?;
         Ok(database)
@@ -129,17 +129,27 @@ impl Database {
     /// Whether this release has created the database, or has called [`Self::mark_current`]. The node's cluster then has a log
     /// version that this release runs, even if the node has received only earlier entries so far.
     pub fn is_current(&self) -> Result<bool, StorageError> {
-        let damaged = |_| StorageError::damaged("the stored log version", "it is not 4 bytes");
-        let version = self.read_bytes(LOG_VERSION, |bytes| bytes.try_into().map_err(damaged))?;
-        Ok(version.map(u32::from_le_bytes) >= Some(OLDEST_LOG))
+        Ok(self.log_version()? >= Some(OLDEST_LOG))
     }
 
     /// Records that the node's cluster has a log version that this release runs. Durable on return.
     pub fn mark_current(&self) -> Result<(), StorageError> {
-        if self.is_current()? {
+        self.note_log_version(OLDEST_LOG)
+    }
+
+    /// Records that the node's cluster has reached `version`. If the previous release does not run that version, it refuses
+    /// the data directory from now on. Durable on return.
+    pub fn note_log_version(&self, version: u32) -> Result<(), StorageError> {
+        if version < OLDEST_LOG || self.log_version()? >= Some(version) {
             return Ok(());
         }
-        self.change_meta("commit the schema", put_versions)
+        self.change_meta("commit the schema", |meta| put_versions(meta, version))
+    }
+
+    fn log_version(&self) -> Result<Option<u32>, StorageError> {
+        let damaged = |_| StorageError::damaged("the stored log version", "it is not 4 bytes");
+        let version = self.read_bytes(LOG_VERSION, |bytes| bytes.try_into().map_err(damaged))?;
+        Ok(version.map(u32::from_le_bytes))
     }
 
     /// The identity of the node. `None` if the database is new.
@@ -368,9 +378,14 @@ fn put_meta(meta: &mut MetaTable<'_>, key: &str, value: &impl Wire) -> Result<()
     put_bytes(meta, key, &encode_value(value))
 }
 
-fn put_versions(meta: &mut MetaTable<'_>) -> Result<(), StorageError> {
-    put_bytes(meta, SCHEMA, &SCHEMA_VERSION.to_le_bytes())?;
-    put_bytes(meta, LOG_VERSION, &OLDEST_LOG.to_le_bytes())
+fn put_versions(meta: &mut MetaTable<'_>, log_version: u32) -> Result<(), StorageError> {
+    let schema = if log_version > OLDEST_LOG {
+        SCHEMA_VERSION
+    } else {
+        PREVIOUS_SCHEMA
+    };
+    put_bytes(meta, SCHEMA, &schema.to_le_bytes())?;
+    put_bytes(meta, LOG_VERSION, &log_version.to_le_bytes())
 }
 
 fn put_bytes(meta: &mut MetaTable<'_>, key: &str, bytes: &[u8]) -> Result<(), StorageError> {

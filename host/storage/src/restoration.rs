@@ -82,6 +82,7 @@ impl Restoration {
         }
         dir.create_folders()?;
         let (new_database, database) = NewDatabase::create(&*files, &dir.database())?;
+        database.note_log_version(rkv_wire::versions::FOUNDING_LOG)?;
         database.create_identity(node_id, Origin::Bootstrap)?;
         let identity = database.adopt_cluster(ClusterId(random_bytes()?))?;
         drop(database);

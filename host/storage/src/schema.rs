@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! table  key                   value
-//! meta   "schema"              SCHEMA_VERSION, 4 bytes, little-endian
+//! meta   "schema"              PREVIOUS_SCHEMA or SCHEMA_VERSION, 4 bytes, little-endian
 //!        "log_version"         a log version that the node's cluster has reached, 4 bytes, little-endian
 //!        "identity"            Identity
 //!        "log"                 the id of the log's file, 16 bytes
@@ -34,9 +34,12 @@ pub(super) const HOST_ADDRESSES: &str = "host_addresses";
 /// The schema version of format 1. No release used an earlier one.
 pub(super) const FIRST_SCHEMA: u32 = 4;
 
-/// The schema version of format 7. All formats have the same tables, and the version only keeps earlier releases out of a
+/// The schema version of format 7, which the previous release opens. A database has it until its cluster finishes the upgrade.
+pub(super) const PREVIOUS_SCHEMA: u32 = 8;
+
+/// The schema version of format 8. All formats have the same tables, and the version only keeps earlier releases out of a
 /// directory whose other files they would misread. New fields of a value do not change it: see [`rkv_wire`].
-pub(super) const SCHEMA_VERSION: u32 = 8;
+pub(super) const SCHEMA_VERSION: u32 = 9;
 
 const VALUE_FORMAT: u8 = 2;
 

@@ -35,7 +35,7 @@ pub const OLDEST_LOG: u32 = 12;
 pub const PREVIOUS_RELEASE: &str = "0.4.0";
 
 /// The log version of a new cluster.
-pub const FOUNDING_LOG: u32 = 12;
+pub const FOUNDING_LOG: u32 = 13;
 
 /// The newest supported protocol version.
 pub fn newest_protocol() -> u32 {
@@ -53,16 +53,16 @@ pub fn is_next() -> bool {
     failpoint::is_armed("next-version")
 }
 
-/// The next entry that takes a cluster from the log version `from` towards `to`. `secret` must be random.
-pub fn raising(from: u32, to: u32, secret: Secret) -> Proposal {
-    if from < SECRET_LOG && to >= SECRET_LOG {
-        Proposal::Secret(secret)
-    } else {
-        Proposal::RaiseVersion(to)
-    }
+/// The entries that take a cluster from the log version `from` to `to`. `secret` must be random.
+pub fn raising(from: u32, to: u32, secret: Secret) -> impl Iterator<Item = Proposal> {
+    let needs_secret = from < SECRET_LOG && to >= SECRET_LOG;
+    let reached = if needs_secret { SECRET_LOG } else { from };
+    let first = needs_secret.then_some(Proposal::Secret(secret));
+    let second = (reached < to).then_some(Proposal::RaiseVersion(to));
+    first.into_iter().chain(second)
 }
 
-/// The log version that `proposal` needs.
+/// The log version that `proposal` needs. A leader refuses it while the cluster has an earlier one.
 pub fn log_version_of(proposal: &Proposal) -> u32 {
     match proposal {
         Proposal::Unknown => newest_log(),

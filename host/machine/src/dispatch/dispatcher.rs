@@ -134,7 +134,11 @@ impl Machines {
             _ => None,
         };
         let machines = Arc::clone(&dispatch.router.cluster.machines);
+        let log_version = dispatch.router.cluster.log_version;
         let asks_for_snapshot = self.route(dispatch, unsent, applicable)?;
+        if log_version != dispatch.router.cluster.log_version {
+            self.note_log_version(dispatch)?;
+        }
         if let Some(module) = removed {
             self.0.catalog.stores.registry.forget(module);
         }
@@ -187,6 +191,11 @@ impl Machines {
             Arc::make_mut(&mut dispatch.router.cluster.modules).remove(&module);
             block_in_place(|| self.0.catalog.stores.registry.forget(module));
         }
+    }
+
+    fn note_log_version(&self, dispatch: &Dispatch) -> Result<(), StorageError> {
+        let database = &self.0.catalog.stores.database;
+        database.note_log_version(dispatch.router.cluster.log_version)
     }
 
     fn unpin_snapshots(&self, dispatch: &Dispatch) {
@@ -288,6 +297,7 @@ impl Machines {
             catalog.discard_unreachable(&contents)?;
             contents.store_modules(&catalog.stores.registry)?;
             dispatch.router.cluster = contents.cluster()?;
+            self.note_log_version(dispatch)?;
             dispatch.due = None;
             self.unpin_snapshots(dispatch);
             self.follow_machines(dispatch, &mut BTreeMap::new())?;

@@ -79,8 +79,9 @@ impl World<'_> {
 
     pub(crate) fn raise_version(&mut self) {
         self.model.state.has_new_rules = true;
-        let raise = versions::raising(0, versions::newest_log(), crate::store::SECRET);
-        self.propose("raise", "to the newest log version", raise, Expected::DONE);
+        for raise in versions::raising(0, versions::newest_log(), crate::store::SECRET) {
+            self.propose("raise", "to the newest log version", raise, Expected::DONE);
+        }
     }
 
     pub(crate) fn change_rights(&mut self) {

@@ -136,7 +136,9 @@ impl From<ProposeError> for ChangeError {
                 Declined::NoLeader
             }
             ProposeError::Unknown(_) => Declined::Unknown,
-            ProposeError::Rejected(_) => Declined::Conflict,
+            ProposeError::Rejected(_) | ProposeError::UnfinishedUpgrade { .. } => {
+                Declined::Conflict
+            }
             _ => Declined::Later,
         };
         kind.because(error)

@@ -81,6 +81,15 @@ pub enum ProposeError {
     /// Users or roles have changed since the rights of the caller were checked. The command had no effect.
     #[error("users or roles have changed since the rights of the caller were checked")]
     RightsChanged,
+    /// The entry needs a later log version than the cluster has. Nothing was proposed.
+    #[error(
+        "this needs log version {needed}, and the cluster's upgrade is not finished: update all nodes, then run \
+         `rkv upgrade finish`"
+    )]
+    UnfinishedUpgrade {
+        /// The log version that the entry needs.
+        needed: u32,
+    },
     /// The host rejected the entry. Every node gets the same result.
     #[error("{0}")]
     Rejected(String),

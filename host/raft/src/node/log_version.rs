@@ -14,6 +14,14 @@ impl RaftNode {
         self.cluster().log_version
     }
 
+    /// Fails unless the cluster has reached the log version `needed`.
+    pub fn expect_log_version(&self, needed: u32) -> Result<(), ProposeError> {
+        if self.log_version() < needed {
+            return Err(ProposeError::UnfinishedUpgrade { needed });
+        }
+        Ok(())
+    }
+
     /// Raises the log version to the newest that this build knows, and returns the version now in
     /// use.
     pub async fn finish_upgrade(&self) -> Result<u32, ProposeError> {
@@ -47,14 +55,11 @@ impl RaftNode {
             )));
         }
         let secret = random_secret().map_err(|error| ProposeError::Rejected(error.to_string()))?;
-        let mut reached = self.log_version();
-        while reached < version {
-            let raise = versions::raising(reached, version, secret).into();
-            let (_, reply) = self.write(raise, self.request_timeout).await?;
-            if reply != Reply::Done || self.log_version() == reached {
+        for raise in versions::raising(self.log_version(), version, secret) {
+            let (_, reply) = self.write(raise.into(), self.request_timeout).await?;
+            if reply != Reply::Done {
                 return Err(ProposeError::Unknown(format!("{reply:?}")));
             }
-            reached = self.log_version();
         }
         tracing::info!(version, "raised the log version of the cluster");
         Ok(())

@@ -28,11 +28,7 @@ impl RaftNode {
         timeout: Duration,
     ) -> Result<(LogIndex, Reply), ProposeError> {
         let content = content.into();
-        let version = log_version_of(content.proposal());
-        if version > self.log_version() {
-            // Boxed, so that this large future does not enlarge the future of every write.
-            Box::pin(self.raise_log_version(version)).await?;
-        }
+        self.expect_log_version(log_version_of(content.proposal()))?;
         let proposed = self.write(content, timeout).await;
         // The caller may try again after these errors, so it counts the failure when it gives up.
         if let Err(error) = &proposed

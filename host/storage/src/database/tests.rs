@@ -103,6 +103,9 @@ fn a_database_of_an_earlier_format_stays_as_it_is_until_it_is_marked() {
     };
     assert_eq!(versions(), (FIRST_SCHEMA, false));
     database.mark_current().unwrap();
+    assert_eq!(versions(), (PREVIOUS_SCHEMA, true));
+    database.note_log_version(OLDEST_LOG + 1).unwrap();
+    database.mark_current().unwrap();
     assert_eq!(versions(), (SCHEMA_VERSION, true));
 }
 
@@ -122,8 +125,8 @@ fn a_database_of_a_newer_release_is_refused() {
         matches!(
             error,
             StorageError::NewerFormat {
-                found: 9,
-                known: 8,
+                found: 10,
+                known: 9,
                 ..
             }
         ),

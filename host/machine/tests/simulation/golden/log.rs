@@ -97,8 +97,7 @@ impl Log {
         let members = Membership::from(BTreeMap::from([(1, NodeInfo::default())]));
         self.apply(EntryPayload::Membership(members))?;
         self.apply(EntryPayload::Blank)?;
-        if self.version > 1 {
-            let raise = versions::raising(1, self.version, Secret([7; 32]));
+        for raise in versions::raising(1, self.version, Secret([7; 32])) {
             self.pin(MAIN, "version", raise)?;
         }
         self.send(MAIN, Op::Note)?;

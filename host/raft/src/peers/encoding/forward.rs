@@ -130,6 +130,10 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::TooManyKeys) => Outcome::TooManyKeys(Nothing {}),
             Err(ProposeError::NoModule | ProposeError::Loading) => Outcome::NoModule(Nothing {}),
             Err(ProposeError::NoRoom(reason)) => Outcome::NoRoom(reason.clone()),
+            // The peer may be of the previous release, which knows no outcome for this error.
+            Err(error @ ProposeError::UnfinishedUpgrade { .. }) => {
+                Outcome::Rejected(error.to_string())
+            }
             Err(ProposeError::Rejected(reason)) => Outcome::Rejected(reason.clone()),
             Err(ProposeError::OtherProtocol(protocol)) => Outcome::OtherProtocol(protocol.clone()),
             Err(ProposeError::AlreadyApplied { index }) => Outcome::AlreadyApplied(*index),
