@@ -4,8 +4,7 @@
 //! raft_state_machine   openraft's traits
 //! snapshot/            when a snapshot is taken and what it contains; backups
 //! consistency          checks at startup that the files of a node belong together
-//! dry_run/             tries a module on a copy of the state
-//! rollback_plan        compares the state with the rollback state
+//! copies/              copies of a machine's present, earlier and rollback states, for `rkv-trial`
 //! dispatch/            gives each state machine its entries
 //! handle/              a state machine as the node uses it: its queue, its published view, its status
 //! live/                queries that run again when their keys are written
@@ -23,8 +22,8 @@ mod apply;
 mod catalog;
 mod cluster;
 mod consistency;
+mod copies;
 mod dispatch;
-mod dry_run;
 mod error;
 mod events;
 #[doc(hidden)]
@@ -34,19 +33,14 @@ mod live;
 mod meta;
 mod raft_state_machine;
 mod registry;
-mod rollback_plan;
-mod rollback_reader;
 mod snapshot;
 
 pub use apply::{Answers, LAST_COPY, Quarantine, QueryError, meta_of_map};
 pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};
+pub use copies::{Earlier, MachineCopy, NoEarlier, RollbackCopy};
 pub use dispatch::{Cluster, Machines, Pace};
-pub use dry_run::{
-    Candidate, Comparison, Difference, Differing, DryRun, ExistingKeys, Extent, FunctionReport,
-    Ground, Objection, PartReport, PartResult, StoreReport, StoreTrial, WayBackReport,
-};
 pub use error::MachineError;
 pub use events::{
     EmittedEvent, EventId, EventNews, EventReader, Events, EventsGone, InvalidEventId, KeyRange,
@@ -56,11 +50,11 @@ pub use handle::{
     Divergence, MachineHandle, MachineStatus, MapStatus, Pairs, Responder, Subject, View,
 };
 pub use live::{LiveError, LiveQuery, LiveResult, LiveTotals, MAX_LIVE_BYTES, Source};
-pub use meta::{ActiveModule, Fate, Header, MAX_KEYS, MachineMeta, Previous, WayBack};
+pub use meta::{
+    ActiveModule, Fate, Handled, Header, MAX_KEYS, MachineMeta, Previous, WayBack, reply_of,
+};
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
-pub use rollback_plan::RollbackPlan;
-pub use rollback_reader::RollbackReader;
 pub use snapshot::{
     Actions, Backup, BackupError, BackupPairs, FirstSnapshot, MainState, Observed, Policy,
     Progress, Provenance, Purpose, SnapshotJob,

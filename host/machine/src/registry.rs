@@ -68,6 +68,11 @@ impl Registry {
         }
     }
 
+    /// The same module, whose messages no machine's log shows.
+    pub fn with_own_messages(&self, module: &Module) -> Module {
+        module.logging_with(&self.engine.with_own_messages())
+    }
+
     /// Identifies everything in this node's engine that results depend on.
     pub fn fingerprint(&self) -> [u8; 32] {
         if failpoint::is_armed("other-results") {

@@ -55,9 +55,8 @@ pub use serve::serve;
 pub use status::{Check, Condition, Outage, ServerReport, Status};
 
 pub use rkv_machine::{
-    Accounts, ActiveModule, CallTotals, Cluster, DryRun, EmittedEvent, EventId, EventNews,
-    EventReader, Events, EventsGone, Extent, Ground, KeyRange, LiveError, LiveQuery, LiveResult,
-    MAX_KEYS, MAX_LIVE_BYTES, MachineHandle, MapStatus, MapView, Message, Previous, RangeMap,
-    Source, Subscription,
+    Accounts, ActiveModule, CallTotals, Cluster, EmittedEvent, EventId, EventNews, EventReader,
+    Events, EventsGone, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS, MAX_LIVE_BYTES,
+    MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Source, Subscription,
 };
-pub use rkv_machine::{RollbackPlan, RollbackReader};
+pub use rkv_trial::{DryRun, Ground, RollbackPlan, RollbackReader};

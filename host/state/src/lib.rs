@@ -5,7 +5,6 @@
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
 //! stored/   State for modules that keep it in a map of the host, where each call is a transaction
 //! rules     what the log versions decide differently
-//! sandbox   made-up calls on a copy of a state, for dry runs and checks
 //! saved     a saved state, independent of where its bytes are stored
 //! spool     temporary storage for bytes
 //! ```
@@ -16,7 +15,6 @@ mod active_calls;
 mod error;
 mod memory;
 mod rules;
-mod sandbox;
 mod saved;
 mod spool;
 mod stored;
@@ -37,7 +35,6 @@ pub use error::{Refusal, StateError};
 pub use memory::{Memory, Proof};
 pub use rkv_schema::EXCEPTION;
 pub use rules::Rules;
-pub use sandbox::Sandbox;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
     Accounts, Call, CallTotals, Calls, Effects, Keeps, ROLLBACK_MS, Recording, Step, Stored,

@@ -29,7 +29,7 @@ pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;
 pub use queries::{Answers, QueryError};
-pub(crate) use recent_queries::{RecentQueries, RecentQuery};
+pub(crate) use recent_queries::RecentQueries;
 pub(crate) use rollback_state::rollback_state;
 
 use crate::catalog::SnapshotCatalog;

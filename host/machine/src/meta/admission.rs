@@ -33,13 +33,17 @@ impl Executor for Box<dyn State> {
 
 /// The result of handling a command.
 #[derive(Debug)]
-pub(crate) struct Handled {
-    pub(crate) context: Context,
-    pub(crate) reply: Reply,
-    pub(crate) events: Vec<Event>,
+pub struct Handled {
+    /// The context that the command had.
+    pub context: Context,
+    /// The reply for the client.
+    pub reply: Reply,
+    /// The events for listeners.
+    pub events: Vec<Event>,
     /// Whether the command reached the module.
-    pub(crate) was_executed: bool,
-    pub(crate) is_tick: bool,
+    pub was_executed: bool,
+    /// Whether the command is empty.
+    pub is_tick: bool,
 }
 
 /// A command before the module is called.
@@ -205,7 +209,8 @@ fn key_of(command: &rkv_wire::Command) -> Option<Cow<'_, str>> {
     })
 }
 
-pub(crate) fn reply_of(response: rkv_state::Response) -> Reply {
+/// The reply that a client gets for a module's response.
+pub fn reply_of(response: rkv_state::Response) -> Reply {
     match response {
         Ok(response) => Reply::Response(response.into()),
         Err(Failed::Refused(failure)) => Reply::Refused(failure),

@@ -195,7 +195,7 @@ impl MachineMeta {
     }
 
     /// The context for an activation in a dry run.
-    pub(crate) fn now(&self) -> Context {
+    pub fn now(&self) -> Context {
         let id = self.applied.unwrap_or(LogId::new_term_index(0, 0));
         self.context(id, self.time, 0)
     }

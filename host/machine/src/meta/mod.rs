@@ -9,7 +9,8 @@ mod machine_meta;
 mod replies;
 mod way_back;
 
-pub(crate) use admission::{Executor, Handled, reply_of};
+pub(crate) use admission::Executor;
+pub use admission::{Handled, reply_of};
 pub use encoding::Header;
 pub use machine_meta::{ActiveModule, MachineMeta, Previous};
 pub(crate) use replies::KnownReplies;

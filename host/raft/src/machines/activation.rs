@@ -13,7 +13,8 @@ use crate::base::{NodeStatus, ProposeError};
 use crate::node::{Checkpoints, RaftNode};
 use crate::safekeeping::{KeptCopy, Safekeeping};
 use crate::status::Status;
-use rkv_machine::{Candidate, LAST_COPY, MachineHandle};
+use rkv_machine::{LAST_COPY, MachineHandle};
+use rkv_trial::{Candidate, Cause, Extent, Options, try_switch};
 use rkv_types::clock;
 use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
 use rkv_wire::{Activation, Proposal, StateSource};
@@ -343,14 +344,15 @@ impl Activations {
             log_version: self.node.log_version(),
             secret: self.handle.active().and_then(|it| it.secret),
         };
-        let tried = match request.start {
-            StartWith::State => self.handle.dry_run(candidate).await,
-            StartWith::Nothing | StartWith::First => self.handle.dry_run_empty(candidate).await,
+        let mut options = Options::new(Extent::Takeover, std::time::Duration::from_secs(600));
+        options.starts_empty = match request.start {
+            StartWith::State => false,
+            StartWith::Nothing | StartWith::First => true,
             // There is no dry run for these states. The next snapshot reveals the problem.
             StartWith::Previous | StartWith::Snapshot => return Ok(()),
         };
-        match tried {
-            Ok(tried) if tried.cannot_read_itself => {
+        match try_switch(&self.handle, candidate, options).await {
+            Ok(tried) if tried.cause == Some(Cause::CannotReadItself) => {
                 let reason = tried.reason.unwrap_or_default();
                 Err(ModuleCallError::Conflict(reason))
             }

@@ -10,7 +10,8 @@ use tokio::sync::RwLock;
 use super::activation::ActivateRequest;
 use crate::base::ProposeError;
 use crate::node::RaftNode;
-use rkv_machine::{Candidate, DryRun, Extent, MachineError, MachineHandle, Operation};
+use rkv_machine::{MachineError, MachineHandle, Operation};
+use rkv_trial::{Candidate, DryRun, Options, TryError, try_switch};
 use rkv_types::{Description, Failure, Limits, ModuleId, NodeId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 
@@ -139,7 +140,7 @@ impl Modules {
         &self,
         module: ModuleId,
         request: Option<ActivateRequest>,
-        extent: Extent,
+        options: Options,
     ) -> Result<DryRun, ModuleCallError> {
         self.expect_uploaded(module)?;
         let active = self.handle.active();
@@ -171,7 +172,13 @@ impl Modules {
             log_version: self.node.log_version(),
             secret: self.handle.active().and_then(|it| it.secret),
         };
-        Ok(self.handle.full_dry_run(candidate, extent).await?)
+        let tried = try_switch(&self.handle, candidate, options).await;
+        tried.map_err(|error| match error {
+            TryError::Machine(error) => error.into(),
+            error => {
+                ModuleCallError::Conflict(format!("{error}: try again when the node is less busy"))
+            }
+        })
     }
 
     /// Removes a module from every node.

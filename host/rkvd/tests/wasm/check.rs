@@ -1,8 +1,8 @@
 //! Modules that keep to the rules: the check finds nothing.
 
 use fastrand::Rng;
+use rkv_trial::check::{AnswerKind, Baseline, Cut, Finding, Scenario, history};
 use rkv_types::{Limits, TrapKind};
-use rkvd::check::{AnswerKind, Baseline, Cut, Finding, Scenario, history};
 
 use crate::guests;
 use crate::histories::{self, Subject};
@@ -25,7 +25,8 @@ fn holds_in_every_way(subject: &Subject) {
     let module = load(&subject.wasm);
     let entries = subject.history(module.description(), 1);
     on_guest_stack(|| {
-        let baseline = Baseline::run(&module, &LIMITS, &entries).expect("runs");
+        let checked = rkv_trial::check::Subject::new(&module, &LIMITS);
+        let baseline = Baseline::run(&checked, &entries).expect("runs");
         for kind in [AnswerKind::Accepted, AnswerKind::Refused] {
             let count = count_answers(&baseline, kind);
             assert!(count > 20, "{}: {count} {kind:?}", subject.name);
@@ -74,7 +75,8 @@ fn check_history(
     let module = load(wasm);
     let entries = history(commands, &mut Rng::with_seed(1));
     on_guest_stack(|| {
-        let baseline = Baseline::run(&module, limits, &entries).expect("runs");
+        let checked = rkv_trial::check::Subject::new(&module, limits);
+        let baseline = Baseline::run(&checked, &entries).expect("runs");
         verify(&baseline);
         for scenario in Scenario::ALL {
             assert_eq!(baseline.compare(scenario, seed), Ok(()), "{scenario}");
@@ -165,7 +167,8 @@ fn memory_that_a_restart_gives_back_fails_no_command() {
 fn a_history_of_nothing_is_compared_too() {
     let module = load(&counter(&[]));
     on_guest_stack(|| {
-        let baseline = Baseline::run(&module, &LIMITS, &[]).expect("runs");
+        let checked = rkv_trial::check::Subject::new(&module, &LIMITS);
+        let baseline = Baseline::run(&checked, &[]).expect("runs");
         let compared: Result<(), Finding> = Scenario::ALL
             .into_iter()
             .try_for_each(|scenario| baseline.compare(scenario, 1));

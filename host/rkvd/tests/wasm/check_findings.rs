@@ -1,9 +1,9 @@
 //! Modules that break one rule each: the check names it.
 
 use fastrand::Rng;
+use rkv_trial::check::{Baseline, Finding, Scenario, history};
 use rkv_types::{Limits, TrapKind};
 use rkv_wasm::Fault;
-use rkvd::check::{Baseline, Finding, Scenario, history};
 
 use crate::check::{LIMITS, commands, text};
 use crate::guests;
@@ -14,7 +14,8 @@ fn find(wasm: &[u8], commands: Vec<Vec<u8>>) -> (Option<Scenario>, Finding) {
     let module = load(wasm);
     let entries = history(commands, &mut Rng::with_seed(1));
     on_guest_stack(|| {
-        let baseline = match Baseline::run(&module, &LIMITS, &entries) {
+        let checked = rkv_trial::check::Subject::new(&module, &LIMITS);
+        let baseline = match Baseline::run(&checked, &entries) {
             Ok(baseline) => baseline,
             Err(finding) => return (None, finding),
         };
@@ -241,7 +242,8 @@ fn a_check_gives_up_what_takes_too_long() {
         ..LIMITS
     };
     let entries = history(commands(3), &mut Rng::with_seed(1));
-    let finding = on_guest_stack(|| Baseline::run(&module, &limits, &entries).unwrap_err());
+    let checked = rkv_trial::check::Subject::new(&module, &limits);
+    let finding = on_guest_stack(|| Baseline::run(&checked, &entries).unwrap_err());
     assert_eq!(finding, Finding::TooSlow { limit: 200_000 });
 }
 

@@ -1,8 +1,8 @@
 //! Commands that the guests of this workspace understand, for the most part.
 
 use fastrand::Rng;
+use rkv_trial::check::{Entry, commands_for, history, random_bytes};
 use rkv_types::Description;
-use rkvd::check::{Entry, commands_for, history, random_bytes};
 
 use crate::guests;
 

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use rkv_trial::check::{self, Baseline};
 use rkv_wasm::{Engine, MAX_MODULE_BYTES, Module};
-use rkvd::check::Baseline;
 
 use crate::check::LIMITS;
 use crate::histories::{self, Subject};
@@ -26,15 +26,16 @@ fn agree(subject: &Subject, mut compare: impl FnMut(&Baseline<'_>, &Baseline<'_>
     let [compiled, interpreted] = engines().map(|engine| load(&engine, &subject.wasm));
     assert_eq!(compiled.description(), interpreted.description());
     let history = |seed| subject.history(compiled.description(), seed);
+    let subjects = [&compiled, &interpreted].map(|module| check::Subject::new(module, &LIMITS));
     on_guest_stack(|| {
         for seed in 0..SEEDS {
             let entries = history(seed);
-            let run = |module| {
+            let run = |subject| {
                 let started = Instant::now();
-                let baseline = Baseline::run(module, &LIMITS, &entries).expect("runs");
+                let baseline = Baseline::run(subject, &entries).expect("runs");
                 (baseline, started.elapsed())
             };
-            let ((compiled, fast), (interpreted, slow)) = (run(&compiled), run(&interpreted));
+            let ((compiled, fast), (interpreted, slow)) = (run(&subjects[0]), run(&subjects[1]));
             eprintln!("{} compiled {fast:?}, interpreted {slow:?}", subject.name);
             let place = format!("{}, seed {seed}", subject.name);
             for (number, (one, other)) in

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
 use rkv_raft::{
-    ActivateRequest, BackupError, BackupFile, ChangeError, Consensus, DryRun, Extent, Leadership,
+    ActivateRequest, BackupError, BackupFile, ChangeError, Consensus, DryRun, Leadership,
     MemberChange, ProposeError, RaftMachine,
 };
 use rkv_types::{ModuleId, NodeId};
@@ -123,7 +123,7 @@ impl Service {
         &self,
         machine: &RaftMachine,
         (module, request): (ModuleId, Option<ActivateRequest>),
-        extent: Extent,
+        options: rkv_trial::Options,
         patience: Duration,
     ) -> Result<DryRun, Error> {
         let waited =
@@ -135,7 +135,7 @@ impl Service {
         let modules = machine.modules.clone();
         let work = async move {
             let _permit = permit;
-            modules.dry_run(module, request, extent).await
+            modules.dry_run(module, request, options).await
         };
         self.finish("dry-run", work).await
     }

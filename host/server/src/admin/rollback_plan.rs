@@ -17,7 +17,7 @@ impl Service {
         let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
         let work = async move {
             let _permit = permit;
-            handle.rollback_plan().await.ok_or_else(none_kept)
+            RollbackPlan::of(&handle).await.ok_or_else(none_kept)
         };
         self.finish("rollback-plan", work).await
     }
@@ -29,7 +29,7 @@ impl Service {
     ) -> Result<(RollbackReader, OwnedSemaphorePermit), Error> {
         let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
         let work = async move {
-            let reader = handle.read_rollback_state().await?.ok_or_else(none_kept)?;
+            let reader = RollbackReader::open(&handle).await?.ok_or_else(none_kept)?;
             Ok::<_, ModuleCallError>((reader, permit))
         };
         self.finish("rollback-state", work).await

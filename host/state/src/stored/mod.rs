@@ -125,7 +125,7 @@ impl Stored {
     }
 
     /// How `wake` has trapped last.
-    pub(crate) fn timer_trap(&self) -> Option<TrapKind> {
+    pub fn timer_trap(&self) -> Option<TrapKind> {
         self.timer_trap
     }
 

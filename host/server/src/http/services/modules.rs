@@ -19,9 +19,10 @@ use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{CATCH_UP_TIMEOUT, Id, Target};
 use crate::request::{Problem, Remedy};
 use rkv_raft::{
-    ActivateRequest, ActiveModule, ClusterStatus, DryRun, Extent, KeptCopy, LogError, MapStatus,
+    ActivateRequest, ActiveModule, ClusterStatus, DryRun, KeptCopy, LogError, MapStatus,
     ModuleCallError, ModuleInfo, Previous, RaftMachine,
 };
+use rkv_trial::{Cause, Extent, Options};
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
 const WASM: &str = "application/wasm";
@@ -111,7 +112,7 @@ impl DryRunView {
         let reason = result
             .reason
             .as_deref()
-            .filter(|_| !result.cannot_read_itself);
+            .filter(|_| result.cause != Some(Cause::CannotReadItself));
         let remedy =
             reason.and_then(|it| Remedy::of_dry_run(it, !machine.handle.is_next_version(module)));
         Self { result, remedy }
@@ -331,9 +332,12 @@ pub(crate) async fn try_now(
         };
         let _ = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, refresh)).await;
     }
-    let caller = api.caller().name().map(str::to_owned);
-    let extent = Extent { commands, caller };
-    Ok(api.admin.dry_run(machine, module, extent, patience).await?)
+    let mut options = Options::new(Extent::Full { commands }, Duration::from_secs(600));
+    options.caller = api.caller().name().map(str::to_owned);
+    Ok(api
+        .admin
+        .dry_run(machine, module, options, patience)
+        .await?)
 }
 
 /// Like [`find_module`], but catches up with the log if this node does not know the module yet.

@@ -1,0 +1,289 @@
+//! Tries a module as a key-value store.
+//!
+//! ```text
+//! active module --handover--> new module: scenes --handover--> new module again, and the active module
+//! ```
+//!
+//! One run starts from an empty state, and one from a copy of the present state. The answers are compared with a script
+//! and not with the active module, so that a version which repairs the active module passes. If a part does not work, the
+//! active module gets the same run: a miss that both modules share is no reason to keep the active one.
+
+mod existing;
+mod handover;
+mod requests;
+mod scenes;
+mod session;
+mod words;
+
+use std::time::Duration;
+
+use rkv_state::{Saved, Setup};
+use serde::Serialize;
+
+use crate::sandbox::{Position, Sandbox};
+use crate::stop::Deadline;
+pub use existing::ExistingKeys;
+use handover::Handover;
+use session::{Miss, Session, Tried};
+
+/// The time limit of one run. A call in progress is not interrupted.
+const LONGEST: Duration = Duration::from_secs(20);
+
+const PREFIX: &[u8] = b"rkv-trial/";
+
+/// A longer key of the state is not used as a prefix.
+const MAX_BORROWED_BYTES: usize = 256;
+
+const MAX_SNAPSHOT_BYTES: u64 = 64 << 20;
+
+const TAKEOVER: &str = "takeover";
+pub(crate) const ROLLBACK: &str = "rollback";
+
+/// The results of the trial of a store.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct StoreReport {
+    /// Each part of the store, in the order of the trial.
+    pub parts: Vec<PartReport>,
+    /// The keys of the present state that were tried.
+    pub existing: ExistingKeys,
+    /// Why the trial on the present state has ended early.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The first error that the module has logged, if a part has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logged: Option<String>,
+}
+
+/// The result for one part of the store.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PartReport {
+    /// The part, such as `watch`.
+    pub name: &'static str,
+    /// How the part has done.
+    pub result: PartResult,
+    /// The request that has not worked, and its answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+}
+
+/// How a part of the store has done. Of the results on two states, the later one in this list counts. So a full quota in
+/// the present state is no fault, if the part works on an empty state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PartResult {
+    /// The trial had ended before, for its time limit or after several traps.
+    Untried,
+    /// The part does not work in the active module either.
+    Unchanged,
+    /// The module refuses a request that the part needs.
+    Refuses,
+    /// All answers are as expected.
+    Works,
+    /// An answer or an event is not that of the store.
+    Differs,
+    /// The module traps, loses keys, or keeps them beyond their time.
+    Fails,
+}
+
+impl PartResult {
+    /// Whether the module may have disabled the part.
+    pub fn stops(self) -> bool {
+        !matches!(self, Self::Works | Self::Unchanged)
+    }
+}
+
+/// A module that is to be tried as a store.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoreTrial<'a> {
+    /// The module.
+    pub(crate) new: &'a Setup,
+    /// The store that the module would replace.
+    pub(crate) active: Option<&'a Setup>,
+    /// The rules and the context of the activation.
+    pub(crate) position: Position,
+    /// The user who sends the commands.
+    pub(crate) caller: Option<&'a str>,
+}
+
+type Results = Vec<(&'static str, Tried)>;
+
+impl StoreTrial<'_> {
+    /// Tries the module on an empty state, and on a copy of `present`. Needs a thread with a guest stack.
+    pub(crate) fn run(self, present: Option<&Saved>) -> StoreReport {
+        let mut report = StoreReport {
+            parts: self.judge(None, &mut ExistingKeys::default()),
+            ..StoreReport::default()
+        };
+        let is_bad = |it: &PartReport| it.result > PartResult::Works;
+        if present.is_none() || report.parts.iter().any(is_bad) {
+            return report;
+        }
+        let on_copy = self.judge(present, &mut report.existing);
+        if on_copy.iter().any(|it| it.result == PartResult::Untried) {
+            let seconds = LONGEST.as_secs();
+            report.reason = Some(format!(
+                "on the present state, the trial of the store took longer than {seconds} s or trapped too often"
+            ));
+        }
+        for part in on_copy {
+            match report.parts.iter_mut().find(|it| it.name == part.name) {
+                Some(known) if known.result < part.result => *known = part,
+                Some(_) => {}
+                None => report.parts.push(part),
+            }
+        }
+        report
+    }
+
+    /// How a put or a get fails on a copy of `present`, unless the active module fails too.
+    pub(crate) fn breaks_puts(self, present: &Saved) -> Option<String> {
+        let deadline = Deadline::after(LONGEST);
+        let (run, start) = (
+            Run {
+                trial: self,
+                deadline,
+            },
+            Handover::untouched(Some(present.clone()), self.position),
+        );
+        let failure = |setup| match run.arrive(setup, start.clone(), PREFIX) {
+            Err(Miss::Fails(text)) => Some(text),
+            _ => None,
+        };
+        failure(self.new).filter(|_| self.active.and_then(failure).is_none())
+    }
+
+    fn judge(self, start: Option<&Saved>, existing: &mut ExistingKeys) -> Vec<PartReport> {
+        let results = self.play(start, existing);
+        let has_miss = results.iter().any(|it| it.1.is_err());
+        let of_active = (self.active.filter(|_| has_miss)).map_or_else(Vec::new, |new| {
+            Self { new, ..self }.play(start, &mut ExistingKeys::default())
+        });
+        let report = |(name, tried): (&'static str, Tried)| {
+            // The active module makes the calls after a rollback, so any of its own misses shows there.
+            let is_shared = of_active.iter().any(|(other, theirs)| {
+                *other == name && (*theirs == tried || name == ROLLBACK && theirs.is_err())
+            });
+            let (result, detail) = match tried {
+                Ok(()) => (PartResult::Works, None),
+                Err(Miss::Untried) => (PartResult::Untried, None),
+                Err(Miss::Fails(text) | Miss::Differs(text) | Miss::Refuses(text)) if is_shared => {
+                    (PartResult::Unchanged, Some(text))
+                }
+                Err(Miss::Fails(text)) => (PartResult::Fails, Some(text)),
+                Err(Miss::Differs(text)) => (PartResult::Differs, Some(text)),
+                Err(Miss::Refuses(text)) => (PartResult::Refuses, Some(text)),
+            };
+            PartReport {
+                name,
+                result,
+                detail,
+            }
+        };
+        results.into_iter().map(report).collect()
+    }
+
+    /// One run. Only one instance exists at a time.
+    fn play(self, start: Option<&Saved>, existing: &mut ExistingKeys) -> Results {
+        let run = Run {
+            trial: self,
+            deadline: Deadline::after(LONGEST),
+        };
+        let first = run.left_by_active(start);
+        let mut store = match run.open(self.new, &first) {
+            Ok(store) => store,
+            Err(miss) => return vec![(TAKEOVER, Err(miss))],
+        };
+        let mut results = vec![(TAKEOVER, first.find(&mut store))];
+        let prefix = accepted_prefix(&mut store, &first);
+        for (number, (name, scene)) in scenes::SCENES.into_iter().enumerate() {
+            store.prefix = [&prefix[..], format!("{number}/").as_bytes()].concat();
+            results.push((name, scene(&mut store)));
+        }
+        store.prefix = [&prefix[..], b"none/"].concat();
+        results.push((
+            "existing keys",
+            existing::change(&mut store, &first.pairs, existing),
+        ));
+        // A large state may have work left, and its snapshot would take too long.
+        let is_small = start.is_none();
+        if is_small {
+            results.push(("rest of the timer", scenes::rest(&mut store)));
+        }
+        store.prefix = [&prefix[..], b"last/"].concat();
+        let last = Handover::leave(&mut store);
+        let snapshot = is_small.then(|| as_snapshot(&mut store, last.clone()?));
+        drop(store);
+        let arrive = |setup, from: &Tried<Handover>| run.arrive(setup, from.clone()?, &prefix);
+        results.push(("restart", arrive(self.new, &last)));
+        results.extend(snapshot.map(|it| ("snapshot", arrive(self.new, &it))));
+        results.extend(self.active.map(|it| (ROLLBACK, arrive(it, &last))));
+        results
+    }
+}
+
+struct Run<'a> {
+    trial: StoreTrial<'a>,
+    deadline: Deadline,
+}
+
+impl Run<'_> {
+    fn session(&self, sandbox: Sandbox) -> Session {
+        Session::new(sandbox, self.trial.caller, self.deadline)
+    }
+
+    fn open(&self, setup: &Setup, from: &Handover) -> Tried<Session> {
+        let sandbox = Sandbox::activate(setup, from.saved.clone(), from.position)?;
+        Ok(self.session(sandbox))
+    }
+
+    /// The state with some keys of the active module, so that an empty cluster also shows what a takeover loses.
+    fn left_by_active(&self, start: Option<&Saved>) -> Handover {
+        let position = self.trial.position;
+        let left = self.trial.active.and_then(|active| {
+            let sandbox = match start {
+                Some(saved) => Sandbox::resume(active, Some(saved.clone()), position),
+                None => Sandbox::activate(active, None, position),
+            };
+            let mut store = self.session(sandbox.ok()?);
+            store.prefix = [PREFIX, b"first/"].concat();
+            Handover::leave(&mut store).ok()
+        });
+        // A broken store must be replaceable.
+        left.unwrap_or_else(|| Handover::untouched(start.cloned(), position))
+    }
+
+    fn arrive(&self, setup: &Setup, from: Handover, prefix: &[u8]) -> Tried {
+        let mut store = self.open(setup, &from)?;
+        from.find(&mut store)?;
+        store.prefix = [prefix, b"after/"].concat();
+        match store.put("a", "1") {
+            Err(Miss::Refuses(_)) => Ok(()),
+            put => put.and_then(|_| store.get("a", "[a=1]")),
+        }
+    }
+}
+
+/// A rule may allow only certain prefixes. Then the trial writes below a key that exists.
+fn accepted_prefix(store: &mut Session, first: &Handover) -> Vec<u8> {
+    let existing = first.pairs.iter().map(|it| &it.key);
+    let existing = existing.filter(|it| it.len() <= MAX_BORROWED_BYTES && !it.starts_with(PREFIX));
+    let mut prefixes = std::iter::once(PREFIX.to_vec())
+        .chain(existing.map(|key| [key, &b"/"[..], PREFIX].concat()));
+    let accepted = prefixes.find(|prefix| {
+        store.prefix.clone_from(prefix);
+        !matches!(store.put("a", "1"), Err(Miss::Refuses(_)))
+    });
+    accepted.unwrap_or_else(|| PREFIX.to_vec())
+}
+
+/// The same state in the format that a backup for etcd, and a store in memory, are made from.
+fn as_snapshot(store: &mut Session, mut last: Handover) -> Tried<Handover> {
+    last.saved = store.call(|it| it.save_portable(MAX_SNAPSHOT_BYTES))?;
+    match last.saved {
+        Some(_) => Ok(last),
+        None => Err(Miss::Refuses(
+            "the module does not export rkv:stored/transfer, which a backup for etcd needs: use `export_portable!`"
+                .to_owned(),
+        )),
+    }
+}

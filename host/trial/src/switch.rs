@@ -1,0 +1,276 @@
+//! Tries a switch in a node, while the machine goes on applying commands.
+
+use std::collections::VecDeque;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rkv_machine::{MachineError, MachineHandle, Registry};
+use rkv_state::{Rules, Setup};
+use rkv_types::{Limits, ModuleId, Secret, TrapKind};
+use sha2::{Digest, Sha256};
+use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
+
+use crate::check::{self, Check, Checked, Style, Subject};
+use crate::dry_run::{DryRun, Live, Trial};
+use crate::stop::{is_abandoned, on_own_thread};
+
+/// The least memory that a try needs, unless the module's limit is lower.
+const MIN_MEMORY_BYTES: u64 = 8 << 20;
+
+/// How often a try looks whether others have freed their memory.
+const MEMORY_POLL: Duration = Duration::from_millis(20);
+
+/// The fuel that a check in a node plans with. It takes some tenths of a second.
+const CHECK_FUEL: u64 = 1_000_000_000;
+
+const MAX_REMEMBERED_CHECKS: usize = 32;
+
+/// A module as it would be activated.
+#[derive(Debug, Clone)]
+pub struct Candidate {
+    /// The module.
+    pub module: ModuleId,
+    /// The limits that the module would run under. A quota of 0 means no limit.
+    pub limits: Limits,
+    /// The cluster's log version, which selects the rules.
+    pub log_version: u32,
+    /// The secret of the active module, so that both modules draw the same random bytes.
+    pub secret: Option<Secret>,
+}
+
+/// What to try, and until when.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The end of the whole try.
+    pub deadline: Instant,
+    /// Whether the module starts with an empty state, as after a reset. The machine is then not called, so any machine can
+    /// stand in for one that does not exist yet.
+    pub starts_empty: bool,
+    /// How far the dry run goes.
+    pub extent: Extent,
+    /// The check, if it is to run. The bundled store is never checked.
+    pub check: Option<Check>,
+    /// The user who sends the commands that are made up for a store.
+    pub caller: Option<String>,
+    /// The linear memory of all live machines of this node, in bytes.
+    pub live_bytes: u64,
+}
+
+impl Options {
+    /// A dry run on the present state, without the check.
+    pub fn new(extent: Extent, timeout: Duration) -> Self {
+        Self {
+            deadline: Instant::now() + timeout,
+            starts_empty: false,
+            extent,
+            check: None,
+            caller: None,
+            live_bytes: 0,
+        }
+    }
+}
+
+/// How far a dry run goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    /// The module takes over the state, and reads its own snapshot of it.
+    Takeover,
+    /// For the active module with other limits: whether it can still apply any command. Runs nothing unless the fuel or the
+    /// memory is lowered.
+    Limits,
+    /// The takeover, a replay, the trial of a store, and a plain rollback.
+    Full {
+        /// The number of recent commands to replay. With 0, only a store gets calls.
+        commands: u32,
+    },
+}
+
+/// Why a try has no result. What the module does is never an error, but a part of the report.
+#[derive(Debug, thiserror::Error)]
+pub enum TryError {
+    /// The deadline has passed.
+    #[error("the module could not be tried in time")]
+    Deadline,
+    /// The node has no memory for another instance.
+    #[error(
+        "trying the module needs at least {} MiB of memory, and this node has {} MiB free for modules",
+        needed_bytes.div_ceil(1 << 20), free_bytes >> 20
+    )]
+    NoMemory {
+        /// A lower bound.
+        needed_bytes: u64,
+        /// What the live machines leave.
+        free_bytes: u64,
+    },
+    /// This node cannot run the module, or has no state that it can use.
+    #[error(transparent)]
+    Machine(#[from] MachineError),
+}
+
+/// Tries `candidate` on copies of this node's state of `machine`, which need not have a module. The reasons not to switch are
+/// in [`DryRun::stops`].
+///
+/// When the deadline passes or the future is dropped, the work ends after the module's present call, which its fuel bounds.
+///
+/// # Errors
+/// If the try cannot finish.
+pub async fn try_switch(
+    machine: &MachineHandle,
+    candidate: Candidate,
+    options: Options,
+) -> Result<DryRun, TryError> {
+    let deadline = options.deadline.into();
+    let tried = tokio::time::timeout_at(deadline, try_now(machine, candidate, options));
+    tried.await.unwrap_or(Err(TryError::Deadline))
+}
+
+async fn try_now(
+    machine: &MachineHandle,
+    candidate: Candidate,
+    options: Options,
+) -> Result<DryRun, TryError> {
+    let (limits, rules) = (candidate.limits.clone(), Rules::of(candidate.log_version));
+    let is_lowered = machine.active().is_none_or(|active| {
+        limits.fuel_per_entry < active.limits.fuel_per_entry
+            || limits.memory_bytes < active.limits.memory_bytes
+    });
+    if options.extent == Extent::Limits && !is_lowered {
+        return Ok(DryRun::of_nothing());
+    }
+    // Compiling can take long, so no memory is reserved meanwhile.
+    let handle = machine.clone();
+    let load = move || handle.setup(candidate.module, &candidate.limits, candidate.secret);
+    let mut new = on_own_thread(load).await?;
+    let reservation = Reservation::wait(machine, &limits, &options).await?;
+    let reserved_bytes = reservation.0;
+    new.limits.memory_bytes = reserved_bytes;
+    if new.limits.quota_bytes == 0 {
+        new.limits.quota_bytes = u64::MAX;
+    }
+    let copy = if options.starts_empty {
+        None
+    } else {
+        machine.copy().await?
+    };
+    let registry = machine.registry().clone();
+    let work = move || {
+        let _reservation = reservation;
+        // The modules log their messages of past commands again. `rkv module dev` hides those by this name.
+        let _span = tracing::error_span!(target: "rkv::module", "replay").entered();
+        let live = copy.map(Live::read).transpose()?;
+        run(Trial::new(new, rules, live), &options, &registry)
+    };
+    let tried = on_own_thread(work).await?;
+    if reserved_bytes < limits.memory_bytes && tried.trap() == Some(TrapKind::OutOfMemory) {
+        return Err(TryError::NoMemory {
+            needed_bytes: reserved_bytes + 1,
+            free_bytes: reserved_bytes,
+        });
+    }
+    Ok(tried)
+}
+
+fn run(mut trial: Trial, options: &Options, registry: &Registry) -> Result<DryRun, MachineError> {
+    static BUNDLED: LazyLock<ModuleId> =
+        LazyLock::new(|| ModuleId(Sha256::digest(rkv_bundled::KV).into()));
+    let mut tried = trial.run(options)?;
+    let is_due = tried.accepted && trial.new.module.id() != *BUNDLED;
+    let Some(mut check) = options.check.clone().filter(|_| is_due) else {
+        return Ok(tried);
+    };
+    check.examples = trial.examples(check.examples);
+    let checked = |setup: &Setup| {
+        let mut limits = setup.limits.clone();
+        limits.memory_bytes = (limits.memory_bytes.min(trial.new.limits.memory_bytes))
+            .min(check::MAX_BYTES.max(2 * tried.memory_bytes));
+        let subject = Subject::new(&registry.with_own_messages(&setup.module), &limits);
+        remembered_check(&subject.planning_with(CHECK_FUEL), &check)
+    };
+    let mut found = checked(&trial.new);
+    match &trial.live {
+        // A function that fails in the active version too probably dislikes made-up arguments.
+        Some(live) if !found.throwing.is_empty() => {
+            let before = checked(&live.copy.setup).throwing;
+            (found.throwing).retain(|name, _| !before.contains_key(name));
+        }
+        // A correct module may trap on all random bytes.
+        None if found.is_blind => found.throwing.clear(),
+        _ => {}
+    }
+    tried.add_check(found);
+    Ok(tried)
+}
+
+/// A check depends only on its inputs, and clients often try a module before they activate it.
+fn remembered_check(subject: &Subject, check: &Check) -> Checked {
+    type Inputs = (ModuleId, Limits, [u8; 32]);
+    static REMEMBERED: Mutex<VecDeque<(Inputs, Checked)>> = Mutex::new(VecDeque::new());
+    // The traps and messages of made-up calls would look like incidents in the node's log.
+    static NO_LOG: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
+
+    let setup = &subject.setup;
+    let inputs = (setup.module.id(), setup.limits.clone(), check.digest());
+    if let Some((_, known)) = REMEMBERED.lock().iter().find(|(of, _)| *of == inputs) {
+        return known.clone();
+    }
+    let style = Style {
+        source: (!check.examples.is_empty()).then_some("the given and the recent calls"),
+        allows_exceptions: true,
+        tries_store: false,
+    };
+    let run = || check::run(subject, check, style, &mut |_| ());
+    let checked = tracing::dispatcher::with_default(&NO_LOG, run);
+    if !is_abandoned() {
+        let mut remembered = REMEMBERED.lock();
+        remembered.truncate(MAX_REMEMBERED_CHECKS - 1);
+        remembered.push_front((inputs, checked.clone()));
+    }
+    checked
+}
+
+/// The bytes that all tries of this process have reserved.
+static RESERVED: Mutex<u64> = Mutex::new(0);
+
+/// The memory limit of the candidate during a try: its own limit, or less if the live machines leave less.
+struct Reservation(u64);
+
+impl Reservation {
+    /// Waits for other tries that have the memory. The caller's deadline bounds that.
+    async fn wait(
+        machine: &MachineHandle,
+        limits: &Limits,
+        options: &Options,
+    ) -> Result<Self, TryError> {
+        let free_bytes = (machine.registry().memory().total).saturating_sub(options.live_bytes);
+        let bytes = limits.memory_bytes.min(free_bytes);
+        let needed_bytes = MIN_MEMORY_BYTES.min(limits.memory_bytes);
+        if bytes < needed_bytes {
+            return Err(TryError::NoMemory {
+                needed_bytes,
+                free_bytes,
+            });
+        }
+        loop {
+            if let Some(reservation) = Self::take(bytes, free_bytes) {
+                return Ok(reservation);
+            }
+            tokio::time::sleep(MEMORY_POLL).await;
+        }
+    }
+
+    fn take(bytes: u64, free_bytes: u64) -> Option<Self> {
+        let mut reserved = RESERVED.lock();
+        *reserved = reserved
+            .checked_add(bytes)
+            .filter(|sum| *sum <= free_bytes)?;
+        Some(Self(bytes))
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        *RESERVED.lock() -= self.0;
+    }
+}
