@@ -155,6 +155,10 @@ async fn assert_reports_removal(cluster: &Cluster, id: u64) {
     node.get("/livez").await.expect(200);
     let stats: serde_json::Value = node.get("/stats").await.expect(200).json();
     assert_eq!(stats["removed"], problem.detail.as_str(), "{stats}");
+    cluster
+        .node(id)
+        .wait_for_log("was removed from its cluster")
+        .await;
     let log = cluster.node(id).log();
     assert_eq!(
         log.matches("was removed from its cluster").count(),

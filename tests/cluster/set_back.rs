@@ -76,7 +76,7 @@ async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
     put_back(&mut cluster, id, &copy).await;
     expect_refusal(&mut cluster, id).await;
     let problem = format!("node {id} was set back");
-    assert!(cluster.node(leader).log().contains(&problem));
+    cluster.node(leader).wait_for_log(&problem).await;
     let status = said(&addresses(&cluster), &["status"], 0).await;
     assert_eq!(status.matches(&problem).count(), 1, "{status}");
 

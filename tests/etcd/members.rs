@@ -176,7 +176,7 @@ async fn a_node_runs_with_the_flags_that_kubeadm_gives_to_etcd() {
         probes.passes("/readyz").await.map_err(|_| process.log())
     })
     .await;
-    assert_contains!(process.log(), "--snapshot-count");
+    process.wait_for_log("--snapshot-count", TIMEOUT).await;
     let page = probes.get("/metrics").await.expect(200);
     assert!(page.text().contains("etcd_server_has_leader 1"));
     assert_eq!(

@@ -41,7 +41,7 @@ async fn assert_repaired(cluster: &mut Cluster, id: u64) {
     })
     .await;
     cluster.client(id).get("/health").await.expect(200);
-    assert!(cluster.node(id).log().contains("quarantined"));
+    cluster.node(id).wait_for_log("quarantined").await;
     cluster.assert_equal_digests().await;
     cluster.assert_same_state().await;
 }

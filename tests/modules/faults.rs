@@ -87,11 +87,15 @@ async fn traps_on_the_thread_of_a_request_do_not_affect_the_state() {
     }
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
-        let log = cluster.node(id).log();
-        assert!(log.contains("commands failed in place"), "node {id}: {log}");
+        cluster
+            .node(id)
+            .wait_for_log("commands failed in place")
+            .await;
     }
-    let log = cluster.node(leader).log();
-    assert!(log.contains("queries failed in place"), "{log}");
+    cluster
+        .node(leader)
+        .wait_for_log("queries failed in place")
+        .await;
 }
 
 #[tokio::test]

@@ -203,6 +203,7 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
             "{ready}"
         );
     }
+    cluster.node(1).wait_for_log("has halted").await;
     let log = cluster.node(1).log();
     let halted = log.lines().find(|line| line.contains("has halted"));
     assert!(

@@ -16,6 +16,15 @@ fn lines(cluster: &Cluster, id: u64, wanted: impl Fn(&Value) -> bool) -> Vec<Val
     parsed.filter(wanted).collect()
 }
 
+/// Waits for the first line for which `wanted` returns true. A node writes its log after it has answered.
+async fn first_line(cluster: &Cluster, id: u64, wanted: impl Fn(&Value) -> bool) -> Value {
+    until("the line is in the log", TIMEOUT, async || {
+        let first = lines(cluster, id, &wanted).into_iter().next();
+        first.ok_or_else(|| cluster.node(id).log())
+    })
+    .await
+}
+
 fn http() -> reqwest::Client {
     reqwest::Client::builder()
         .no_proxy()
@@ -52,11 +61,12 @@ async fn a_request_id_from_the_client_is_logged_on_every_node() {
         })
         .await;
     }
-    let answered = lines(&cluster, leader, |line| {
+    let answered = first_line(&cluster, leader, |line| {
         line["request_id"] == "order-66" && line["message"] == "answered"
-    });
-    assert_eq!(answered[0]["route"], "/keys/{key}", "{answered:?}");
-    assert_eq!(answered[0]["status"], 200, "{answered:?}");
+    })
+    .await;
+    assert_eq!(answered["route"], "/keys/{key}", "{answered:?}");
+    assert_eq!(answered["status"], 200, "{answered:?}");
     // Keys must not be logged.
     assert!(!cluster.node(leader).log().contains("/keys/followed"));
 }
@@ -71,10 +81,11 @@ async fn a_request_without_an_id_gets_one_and_its_log_index_is_logged() {
         .await
         .expect(200);
     let generated = answer.header("x-request-id").to_owned();
-    let proposed = lines(&cluster, leader, |line| {
+    let proposed = first_line(&cluster, leader, |line| {
         line["request_id"] == generated && line["index"].is_u64()
-    });
-    let index = proposed[0]["index"].clone();
+    })
+    .await;
+    let index = proposed["index"].clone();
     for id in cluster.ids() {
         until("the command is in the log", TIMEOUT, async || {
             let applied = lines(&cluster, id, |line| {
@@ -111,12 +122,15 @@ async fn an_error_contains_the_request_id_and_invalid_ids_are_replaced() {
 #[tokio::test]
 async fn logs_in_a_file_are_json_by_default() {
     let json = Cluster::start(1).await;
+    json.node(1).wait_for_log("\"ready\"").await;
     let log = json.node(1).log();
     let lines = log.lines().map(serde_json::from_str::<Value>);
     assert!(lines.clone().count() > 0);
     assert!(lines.into_iter().all(|line| line.is_ok()), "{log}");
     let human = Cluster::start_with(1, &["--log-format", "human"]).await;
-    let log = human.node(1).log();
-    assert!(log.contains(" INFO rkvd::node::running: ready"), "{log}");
+    human
+        .node(1)
+        .wait_for_log(" INFO rkvd::node::running: ready")
+        .await;
     assert!(!log.contains('\u{1b}'), "{log}");
 }

@@ -195,7 +195,10 @@ async fn a_running_node_writes_a_deleted_map_again_and_warns_of_a_deleted_log() 
         check(map.exists(), String::new)
     })
     .await;
-    assert!(cluster.node(1).log().contains("was deleted or replaced"));
+    cluster
+        .node(1)
+        .wait_for_log("was deleted or replaced")
+        .await;
     cluster.restart_with(1, None).await;
     assert_eq!(cluster.client(1).value("kept").await.expect("kept"), "x");
 
