@@ -35,7 +35,7 @@ mod raft_state_machine;
 mod registry;
 mod snapshot;
 
-pub use apply::{Answers, LAST_COPY, Quarantine, QueryError, meta_of_map};
+pub use apply::{Answers, LAST_COPY, Quarantine, QueryError, Rejection, meta_of_map};
 pub use catalog::{MapName, Stores, maps_of};
 pub use cluster::ClusterState;
 pub use consistency::{Mismatch, NodeFiles};

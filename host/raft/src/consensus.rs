@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::backup::Backups;
-use crate::machines::{
-    ActivateRequest, ModuleCallError, RaftMachine, Shared, StartWith, Switched, carry_out,
-};
+use crate::machines::{RaftMachine, Shared};
 use crate::members::{Elections, LeadershipTransfer, Members};
 use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
 use crate::safekeeping::Safekeeping;
@@ -15,7 +13,6 @@ use crate::status::Status;
 use parking_lot::Mutex;
 use rkv_auth::Auth;
 use rkv_types::MachineName;
-use rkv_wire::Proposal;
 
 /// Everything that the rest of a node does with Raft and its state machine.
 #[derive(Debug)]
@@ -37,8 +34,7 @@ pub struct Consensus {
     shared: Shared,
     catch_up: CatchUp,
     machines: Mutex<BTreeMap<MachineName, Arc<RaftMachine>>>,
-    /// Locked while a state machine is added.
-    adding: tokio::sync::Mutex<()>,
+    safekeeping: Safekeeping,
 }
 
 impl Consensus {
@@ -71,14 +67,11 @@ impl Consensus {
         node.tasks
             .spawn("expiring states", safekeeping.clone().keep_expiring());
         let shared = Shared {
-            safekeeping,
             node: node.clone(),
             status: status.clone(),
             leadership: leadership.clone(),
             forward_pool: Arc::default(),
             snapshot_deadline,
-            uploads: Arc::default(),
-            removals: Arc::default(),
         };
         let main = Arc::new(RaftMachine::new(&shared, node.machines.main().clone()));
         let members = Members {
@@ -101,7 +94,7 @@ impl Consensus {
             main,
             shared,
             catch_up,
-            adding: tokio::sync::Mutex::default(),
+            safekeeping,
         }
     }
 
@@ -140,59 +133,9 @@ impl Consensus {
             .collect()
     }
 
-    /// Adds a state machine with a module and an empty state, unless a machine with this name and
-    /// module exists. Also returns whether the machine is new. If the activation fails, the machine
-    /// is removed again.
-    pub async fn add_machine(
-        &self,
-        name: &MachineName,
-        request: ActivateRequest,
-    ) -> Result<(Switched, bool), ModuleCallError> {
-        // Two concurrent requests for the same machine would both activate the module, and the
-        // second activation would discard the writes in between.
-        let _turn = self.adding.lock().await;
-        self.node.expect_leader()?;
-        let (machine, module) = (name.clone(), request.module);
-        carry_out(&self.node, Proposal::AddMachine { machine }).await?;
-        let machine = self.machine(name).ok_or_else(|| {
-            ModuleCallError::Conflict(format!("the state machine {name} was removed"))
-        })?;
-        // Otherwise "no module" could mean that the machine has not applied its activation yet.
-        self.node.wait_for_machine(&machine.handle).await?;
-        match machine.handle.active() {
-            None => {
-                let request = ActivateRequest {
-                    start: StartWith::First,
-                    ..request
-                };
-                let activated = machine.activations.activate(request).await;
-                if activated.is_err()
-                    && !name.is_main()
-                    && let Err(error) = machine.activations.remove_if_empty().await
-                {
-                    tracing::warn!(machine = %name, %error, "a machine without a module may be left: add it again, or remove it");
-                }
-                Ok((activated?, true))
-            }
-            Some(active) if active.module == module => {
-                let switched = Switched {
-                    module,
-                    index: Some(active.since),
-                    dropped_commands: 0,
-                    backup: None,
-                    warnings: Vec::new(),
-                };
-                Ok((switched, false))
-            }
-            Some(active) => Err(ModuleCallError::Conflict(format!(
-                "the state machine {name} has the module {}: POST /machines/{name}/activate replaces it",
-                active.module
-            ))),
-        }
-    }
-
-    pub(crate) fn safekeeping(&self) -> &Safekeeping {
-        &self.shared.safekeeping
+    /// Writes kept backups.
+    pub fn safekeeping(&self) -> &Safekeeping {
+        &self.safekeeping
     }
 
     /// The state machines of this node whose state is wrong or missing.

@@ -5,7 +5,7 @@
 //! ```text
 //! serve/      answers other nodes
 //! consensus   the assembled parts; with backup, committed and module_log
-//! machines/   what each state machine has: commands, reads, modules, activations, repairs
+//! machines/   what each state machine has: commands, reads, repairs
 //! status/     status, health and metrics
 //! joining/    how a node with a name founds or joins its cluster
 //! members/    adding and removing members, elections, leadership, certificates
@@ -32,31 +32,29 @@ mod status;
 
 pub use backup::{BackupError, BackupFile, Backups};
 pub use base::{
-    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
-    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Role, Security,
-    ServerStatus, Serving, SetBack, serve_in_rounds,
+    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, Endangered, KeptStatus,
+    Leadership, Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError,
+    Role, Security, ServerStatus, Serving, SetBack, serve_in_rounds,
 };
 pub use committed::{LogPage, PageError, Position};
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};
-pub use machines::{
-    ActivateRequest, Activations, Commands, DigestChecker, ModuleCallError, ModuleInfo, Modules,
-    QUOTA_FLAG, RaftMachine, Reads, RollbackRequest, StartWith, Switched, largest_quota,
-    quota_for_memory,
-};
+pub use machines::{Commands, DigestChecker, RaftMachine, Reads};
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
 pub use module_log::LogError;
-pub use node::{Checkpoints, NodeParts, RaftNode, ReadError, start};
+pub use node::{
+    Checkpoints, EARLIER_DISK_SHARE, NodeParts, RaftNode, ReadError, SnapshotTurn, start,
+};
 #[doc(hidden)]
 pub use peers::fuzz;
 pub use peers::{History, Network};
-pub use safekeeping::KeptCopy;
+pub use safekeeping::{KeptCopy, Safekeeping};
 pub use serve::serve;
 pub use status::{Check, Condition, Outage, ServerReport, Status};
 
 pub use rkv_machine::{
     Accounts, ActiveModule, CallTotals, Cluster, EmittedEvent, EventId, EventNews, EventReader,
     Events, EventsGone, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS, MAX_LIVE_BYTES,
-    MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Source, Subscription,
+    MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Rejection, Source,
+    Subscription,
 };
-pub use rkv_trial::{DryRun, Ground, RollbackPlan, RollbackReader};

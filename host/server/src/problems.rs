@@ -3,16 +3,14 @@
 //! The matches have no wildcards, so a new error variant does not compile until it has a status.
 
 use axum::http::StatusCode;
+use rkv_switch::SwitchError;
 
 use crate::access::{AccessError, Refused};
-use crate::request::{Problem, Remedy};
+use crate::request::{Action, Problem, Remedy};
 use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
-use rkv_raft::{
-    BackupError, LiveError, MAX_LIVE_BYTES, MembershipError, ModuleCallError, ProposeError,
-    ReadError,
-};
+use rkv_raft::{BackupError, LiveError, MAX_LIVE_BYTES, MembershipError, ProposeError, ReadError};
 use rkv_types::Failure;
 
 impl From<kv::Error> for Problem {
@@ -187,14 +185,12 @@ impl From<ProposeError> for Problem {
             ProposeError::Overloaded { limit } => Self::overloaded(detail, limit),
             ProposeError::TooManyKeys => Self::overloaded(detail, rkv_raft::MAX_KEYS),
             ProposeError::Loading => loading(detail),
-            ProposeError::Full { limit, .. } => {
-                let status = StatusCode::INSUFFICIENT_STORAGE;
-                Self::new(status, "full", "The state machine is full", detail).limit(limit)
-            }
-            ProposeError::NoRoom(_) => {
-                let status = StatusCode::INSUFFICIENT_STORAGE;
-                Self::new(status, "full", "The state machine is full", detail).remedy_from_detail()
-            }
+            ProposeError::Full { limit, .. } => full(detail).limit(limit),
+            ProposeError::NoRoom(_) => full(detail),
+            ProposeError::OverQuota { reason, .. } => full(detail).remedy(Remedy::new(
+                reason,
+                &[Action::DeleteData, Action::RaiseQuota],
+            )),
             ProposeError::Unknown(_) => {
                 let status = StatusCode::GATEWAY_TIMEOUT;
                 let title = "The outcome is unknown";
@@ -275,8 +271,8 @@ impl From<MembershipError> for Problem {
             }
             MembershipError::CostsQuorum { .. } => {
                 let title = "The removal would cost the quorum";
-                Self::new(StatusCode::CONFLICT, "costs_quorum", title, detail)
-                    .remedy_from_detail()
+                Self::new(StatusCode::CONFLICT, "costs_quorum", title, detail.clone())
+                    .explain(Remedy::new(detail, &[Action::Force]))
                     .not_applied()
             }
             MembershipError::CatchingUp(_) => {
@@ -287,31 +283,36 @@ impl From<MembershipError> for Problem {
     }
 }
 
-impl From<ModuleCallError> for Problem {
-    fn from(error: ModuleCallError) -> Self {
+impl From<SwitchError> for Problem {
+    fn from(error: SwitchError) -> Self {
         let detail = error.to_string();
         match error {
-            ModuleCallError::Invalid(_) => {
+            SwitchError::Invalid(_) => {
                 let status = StatusCode::UNPROCESSABLE_ENTITY;
                 Self::new(status, "invalid_module", "Not a usable module", detail)
             }
-            ModuleCallError::Unknown(_) | ModuleCallError::UnknownPrefix(_) => {
+            SwitchError::Unknown(_) | SwitchError::UnknownPrefix(_) => {
                 let status = StatusCode::NOT_FOUND;
                 Self::new(status, "no_such_module", "No such module", detail)
             }
-            ModuleCallError::NotReady(_) => {
+            SwitchError::NotReady(_) => {
                 let title = "Not every voter has the module ready";
                 Self::new(StatusCode::CONFLICT, "not_ready", title, detail).retryable()
             }
-            ModuleCallError::Conflict(_) => conflict(detail).remedy_from_detail(),
-            ModuleCallError::Refused { failure, advice } => {
-                let remedy = Remedy::of_refusal(&detail, &failure, advice);
-                refused(detail, failure).remedy(remedy)
+            SwitchError::Conflict(cause) => conflict(detail).explain(Remedy::of_conflict(&cause)),
+            SwitchError::Refused(cause) => {
+                let remedy = Remedy::of_refusal(&cause);
+                refused(detail, cause.failure).explain(remedy)
             }
-            ModuleCallError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
-            ModuleCallError::Propose(error) => error.into(),
+            SwitchError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
+            SwitchError::Propose(error) => error.into(),
         }
     }
+}
+
+fn full(detail: String) -> Problem {
+    let status = StatusCode::INSUFFICIENT_STORAGE;
+    Problem::new(status, "full", "The state machine is full", detail)
 }
 
 fn refused_by_store(refusal: Refusal, detail: String) -> Problem {

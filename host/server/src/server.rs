@@ -15,6 +15,7 @@ use hyper::{Request, Version, header};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use rkv_switch::Switches;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -34,7 +35,6 @@ use rkv_metrics::HttpMetrics;
 use rkv_net::limiter::{ConnectionLimiter, Slot};
 use rkv_net::stream::{NetStream, socket};
 use rkv_net::tls::Certificate;
-use rkv_raft::Consensus;
 
 /// The maximum size of a request's head. It fits a percent-encoded key of 4 KiB and a value in the query.
 const MAX_HEAD_BYTES: u32 = 64 << 10;
@@ -68,7 +68,8 @@ pub struct Server {
 
 impl Server {
     /// The HTTP interface of `consensus`.
-    pub fn new(consensus: Arc<Consensus>, settings: Settings) -> Self {
+    pub fn new(switches: &Switches, settings: Settings) -> Self {
+        let consensus = Arc::clone(&switches.consensus);
         let stop = CancellationToken::new();
         let stop_streams = stop.child_token();
         let metrics = HttpMetrics::default();
@@ -76,7 +77,7 @@ impl Server {
         let (head_timeout, body_timeout) = (limits.head_timeout, limits.body_timeout);
         let max_connections = settings.max_connections;
         let certificate = settings.certificate.clone();
-        let services = Services::start(&consensus, &settings, stop_streams.clone());
+        let services = Services::start(switches, &settings, stop_streams.clone());
         let access = Arc::clone(&services.access);
         let etcd = Etcd::new(
             services.clone(),

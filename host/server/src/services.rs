@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rkv_raft::Consensus;
+use rkv_switch::Switches;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::Access;
@@ -29,14 +29,15 @@ pub(crate) struct Services {
 impl Services {
     /// Also starts the services' background tasks. Cancelling `stop_streams` ends all watches and event streams.
     pub(crate) fn start(
-        consensus: &Arc<Consensus>,
+        switches: &Switches,
         settings: &Settings,
         stop_streams: CancellationToken,
     ) -> Self {
+        let consensus = &switches.consensus;
         let (limits, audit) = (&settings.limits, settings.audit.clone());
         let listeners = Listeners::new(limits.max_event_listeners);
         let admin = Arc::new(admin::Service::new(
-            Arc::clone(consensus),
+            switches.clone(),
             limits.body_timeout,
             settings.has_etcd_health,
         ));

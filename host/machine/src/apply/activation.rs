@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use rkv_map::Map;
-use rkv_state::{Keeps, Opening, Rules, Saved, Setup, State, StateError, Switch};
+use rkv_state::{Keeps, Opening, Refusal, Rules, Saved, Setup, State, StateError, Switch};
 use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
-use rkv_wasm::Context;
+use rkv_wasm::{Context, Fault};
 use rkv_wire::{Activation, Reply, StateSource};
 
 use super::{Machine, rollback_state};
@@ -15,6 +15,20 @@ use crate::meta::{ActiveModule, Fate, KnownReplies};
 
 /// The rejection of an activation with [`Activation::spares_last_copy`].
 pub const LAST_COPY: &str = "the activation would discard the last copy of a state";
+
+/// The cause for which an activation was refused. The reply has only a text, which is part of the digest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Rejection {
+    /// The new module has returned an error, or the host has refused it.
+    #[default]
+    Error,
+    /// The new module has trapped.
+    Trap(TrapKind),
+    /// The active module has trapped while it wrote its state for the new one.
+    Unreadable(TrapKind),
+    /// The active module has trapped while it wrote the state that was to be kept.
+    NotKept(TrapKind),
+}
 
 /// A state that is ready to become the active one.
 #[derive(Default)]
@@ -32,7 +46,7 @@ pub(super) struct Next {
 /// Why an activation leaves the old module active.
 pub(super) enum NoSwitch {
     /// The activation is refused, with the same failure on every node.
-    Refused(Failure),
+    Refused(Failure, Rejection),
     /// An error that is specific to this node.
     Node(MachineError),
 }
@@ -46,8 +60,17 @@ impl From<MachineError> for NoSwitch {
 impl From<StateError> for NoSwitch {
     fn from(error: StateError) -> Self {
         match error {
-            StateError::Unreadable(refusal) => Self::Refused(refusal.failure()),
-            StateError::Unwritable(kind) => Self::Refused(unreadable(kind)),
+            StateError::Unreadable(refusal) => {
+                let cause = match refusal {
+                    Refusal::Fault(Fault::Trap(kind)) => Rejection::Trap(kind),
+                    Refusal::Fault(Fault::Memory) => Rejection::Trap(TrapKind::OutOfMemory),
+                    _ => Rejection::Error,
+                };
+                Self::Refused(refusal.failure(), cause)
+            }
+            StateError::Unwritable(kind) => {
+                Self::Refused(unreadable(kind), Rejection::Unreadable(kind))
+            }
             error => Self::Node(error.into()),
         }
     }
@@ -71,6 +94,7 @@ impl Machine {
         entry: &MachineEntry,
     ) -> Result<Reply, MachineError> {
         let index = entry.index();
+        self.rejection = Rejection::default();
         match &entry.cluster_reply {
             Some(Reply::Trapped(_)) => return Ok(Reply::Refused(crashed())),
             _ if self.is_left_out(index) => return Ok(Reply::Refused(crashed())),
@@ -90,7 +114,10 @@ impl Machine {
         let fate = self.meta.way_back().fate(activation, entry.rules());
         let next = match self.prepare((activation, fate), entry, setup) {
             Ok(next) => next,
-            Err(NoSwitch::Refused(failure)) => return Ok(Reply::Refused(failure)),
+            Err(NoSwitch::Refused(failure, cause)) => {
+                self.rejection = cause;
+                return Ok(Reply::Refused(failure));
+            }
             Err(NoSwitch::Node(error)) => return Err(error),
         };
         failpoint::crash_at("activate-with-state");
@@ -194,7 +221,7 @@ impl Machine {
             (Fate::Stays | Fate::Dropped, _) => None,
         };
         match next.previous.as_ref().and_then(Saved::trap) {
-            Some(kind) => Err(NoSwitch::Refused(not_kept(kind))),
+            Some(kind) => Err(NoSwitch::Refused(not_kept(kind), Rejection::NotKept(kind))),
             None => Ok(next),
         }
     }

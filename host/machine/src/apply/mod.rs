@@ -21,7 +21,7 @@ use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
-pub use activation::LAST_COPY;
+pub use activation::{LAST_COPY, Rejection};
 pub use flush_points::meta_of_map;
 pub(crate) use flush_points::{FlushPoints, meta_for_map};
 pub(crate) use from_snapshot::left_out_after;
@@ -137,6 +137,8 @@ pub(crate) struct Machine {
     crashes: CrashRecord,
     seeds: Seeds,
     pub(crate) recent_queries: RecentQueries,
+    /// Why the last activation was refused, if it was.
+    pub(crate) rejection: Rejection,
 }
 
 impl Machine {
@@ -151,6 +153,7 @@ impl Machine {
             resumed_at: None,
             halt: None,
             loads: 0,
+            rejection: Rejection::default(),
             recent_queries: RecentQueries::default(),
             leader_digests: Vec::new(),
             traps: TrapLedger::open(stores.database.clone())?,

@@ -8,7 +8,7 @@ use rkv_schema::{CATALOG_KEY, OUTBOXES_KEY, Status, TIMERS_KEY};
 use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
-use crate::apply::{Machine, Quarantine};
+use crate::apply::{Machine, Quarantine, Rejection};
 use crate::meta::{ActiveModule, Previous, WayBack};
 
 /// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
@@ -49,6 +49,8 @@ pub struct View {
     pub previous: Option<Arc<Previous>>,
     /// Whether this node has the data of the rollback state.
     pub has_previous: bool,
+    /// Why the last activation was refused, if it was.
+    pub rejection: Rejection,
     /// The last activation that did not migrate the state.
     pub state_since: LogIndex,
     /// The last rollback, reset or restore.
@@ -118,6 +120,7 @@ impl View {
             history: Arc::clone(&meta.history),
             previous: meta.previous.clone(),
             has_previous: machine.has_previous(),
+            rejection: machine.rejection,
             state_since: meta.state_since,
             set_back_at: meta.set_back_at,
             commands: meta.commands,

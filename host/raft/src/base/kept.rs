@@ -6,17 +6,18 @@ use serde::{Deserialize, Serialize};
 
 /// A state that is about to be destroyed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Endangered {
-    pub(crate) machine: MachineName,
+pub struct Endangered {
+    /// The machine.
+    pub machine: MachineName,
     /// Identifies the state, so that a repeated request finds its backup.
-    pub(crate) index: LogIndex,
+    pub index: LogIndex,
     /// Whether the state is the rollback state that the activation at `index` has kept. Otherwise it is the present state.
-    pub(crate) is_rollback_state: bool,
+    pub is_rollback_state: bool,
 }
 
 impl Endangered {
     /// The rollback state of a machine, if that state is the last copy of its data.
-    pub(crate) fn last_copy(machine: &MachineName, view: &View) -> Option<Self> {
+    pub fn last_copy(machine: &MachineName, view: &View) -> Option<Self> {
         let kept = view.previous.as_ref()?;
         view.way_back().is_last_copy().then(|| Self {
             machine: machine.clone(),

@@ -26,8 +26,7 @@ pub enum MembershipError {
     /// Without the node too few voters would answer. Nothing was changed.
     #[error(
         "without node {id} the cluster could not commit anything: of the remaining voters, {silent:?} do \
-         not answer. Start or remove them first, or remove node {id} with force=true; nothing is \
-         committed then until enough voters answer"
+         not answer. Start or remove them first"
     )]
     CostsQuorum {
         /// The node to remove.

@@ -150,7 +150,7 @@ pub struct Serving {
 
 impl NodeStatus {
     /// The space on the disk that contains the data directory.
-    pub(crate) fn disk(&self) -> Option<Space> {
+    pub fn disk(&self) -> Option<Space> {
         let resources = self.resources.as_ref().filter(|it| it.disk_bytes > 0)?;
         Some(Space {
             total: resources.disk_bytes,

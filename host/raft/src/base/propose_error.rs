@@ -37,7 +37,15 @@ pub enum ProposeError {
         /// Bytes above which commands are refused.
         limit: u64,
     },
-    /// A stored machine is at its quota, or a disk is nearly full. The command had no effect.
+    /// A stored machine is at its quota. The command had no effect.
+    #[error("{reason}: {advice}")]
+    OverQuota {
+        /// What is full.
+        reason: String,
+        /// The commands that make room.
+        advice: String,
+    },
+    /// A disk is nearly full. The command had no effect.
     #[error("{0}")]
     NoRoom(String),
     /// The command may have been applied, or may be applied later.

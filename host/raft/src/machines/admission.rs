@@ -69,7 +69,7 @@ pub(super) enum Verdict {
     /// Wait for these in order, and ask again.
     Wait(&'static [Wait]),
     Refuse(ProposeError),
-    /// Refuse, with a reason that ends with the advice to raise the quota.
+    /// Refuse for this reason, with the advice to raise the quota.
     OverQuota(String),
 }
 
@@ -100,8 +100,7 @@ pub(super) fn decide(class: Class, room: Option<&Room>) -> Verdict {
         // Even deletes grow the store's history at first. Other stored machines enforce their quota as they apply a command.
         (Class::Growing, _) if used > limit => {
             return Verdict::OverQuota(format!(
-                "the store has {used} bytes, more than 90 % of its quota: delete keys and run `rkv compact`, or raise \
-                 the quota"
+                "the store has {used} bytes, more than 90 % of its quota"
             ));
         }
         (_, None) => return Verdict::Admit,

@@ -190,7 +190,9 @@ impl Commands {
             (Reply::Trapped(TrapKind::OverQuota), Some(room)) if self.is_within_quota(room) => {
                 Err(self.node.no_room_for_growth(room))
             }
-            (Reply::Trapped(TrapKind::OverQuota), _) => Err(self.over_quota(quota_advice())),
+            (Reply::Trapped(TrapKind::OverQuota), _) => {
+                Err(self.over_quota(TrapKind::OverQuota.to_string()))
+            }
             (reply, _) => response(reply),
         }
     }
@@ -212,7 +214,7 @@ impl Commands {
             let waits = match decide(class, room.as_ref()) {
                 Verdict::Admit => return Ok((gate, in_flight)),
                 Verdict::Refuse(error) => return Err(error),
-                Verdict::OverQuota(advice) => return Err(self.over_quota(advice)),
+                Verdict::OverQuota(reason) => return Err(self.over_quota(reason)),
                 Verdict::Wait(waits) => waits,
             };
             for wait in waits {
@@ -280,21 +282,20 @@ impl Commands {
     }
 
     /// Waits for the commands that this leader has proposed, and proposes no more until the guard is dropped.
-    pub(super) async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
+    pub async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
         Arc::clone(&self.gate).write_owned().await
     }
 
-    /// Completes the advice to raise the quota with a command that doubles the quota, or the size if that is more.
-    fn over_quota(&self, advice: String) -> ProposeError {
-        let Some(active) = self.handle.active() else {
-            return ProposeError::NoRoom(advice);
-        };
-        let (name, module) = (self.handle.name(), active.module);
-        let (used, quota) = self.handle.view().room();
-        let mb = 2 * quota.max(used).div_ceil(1 << 20);
-        ProposeError::NoRoom(format!(
-            "{advice} with `rkv machine activate {name} {module} --quota-mb {mb}`"
-        ))
+    /// The advice has a command that doubles the quota, or the size if that is more.
+    fn over_quota(&self, reason: String) -> ProposeError {
+        let mut advice = QUOTA_ADVICE.to_owned();
+        if let Some(active) = self.handle.active() {
+            let (name, module) = (self.handle.name(), active.module);
+            let (used, quota) = self.handle.view().room();
+            let mb = 2 * quota.max(used).div_ceil(1 << 20);
+            advice += &format!(" with `rkv machine activate {name} {module} --quota-mb {mb}`");
+        }
+        ProposeError::OverQuota { reason, advice }
     }
 
     /// Whether the state can grow by so many bytes without exceeding its quota.
@@ -348,17 +349,17 @@ fn expect_usable(view: &View, command: &ClientCommand) -> Result<(), ProposeErro
 }
 
 /// The advice for a command that was undone because it exceeded the quota.
-fn quota_advice() -> String {
-    let kind = TrapKind::OverQuota;
-    format!("{kind}: delete data (for keys, then run `rkv compact`), or raise the quota")
-}
+const QUOTA_ADVICE: &str = "delete data (for keys, then run `rkv compact`), or raise the quota";
 
 /// The module's response to a command.
 fn response(reply: Reply) -> Result<Bytes, ProposeError> {
     match reply {
         Reply::Response(response) => Ok(response),
         Reply::Refused(failure) => Err(ProposeError::Refused(failure)),
-        Reply::Trapped(TrapKind::OverQuota) => Err(ProposeError::NoRoom(quota_advice())),
+        Reply::Trapped(kind @ TrapKind::OverQuota) => Err(ProposeError::OverQuota {
+            reason: kind.to_string(),
+            advice: QUOTA_ADVICE.to_owned(),
+        }),
         Reply::Trapped(kind) => Err(ProposeError::Trapped(kind)),
         Reply::NoModule => Err(ProposeError::NoModule),
         Reply::Rejected(reason) => Err(ProposeError::Rejected(reason)),

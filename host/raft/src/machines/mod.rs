@@ -1,20 +1,14 @@
 //! What a node does for one state machine.
 
-mod activation;
-mod activation_limits;
-mod activation_voters;
 mod admission;
 mod commands;
 mod digest_checker;
 mod divergence_count;
-mod from_snapshot;
-mod modules;
 mod reads;
 mod repairs;
 mod steady_clock;
 mod ticks;
 mod trap_throttle;
-mod way_back;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,20 +16,13 @@ use std::time::Duration;
 use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode, ReadError};
 use crate::peers::ForwardPool;
-use crate::safekeeping::Safekeeping;
 use crate::status::Status;
 use rkv_machine::MachineHandle;
-use tokio::sync::{Mutex, RwLock};
 
-pub use activation::{ActivateRequest, Activations, StartWith, Switched};
-pub use activation_limits::{QUOTA_FLAG, largest_quota, quota_for_memory};
 pub use commands::Commands;
 pub use digest_checker::DigestChecker;
-pub(crate) use modules::carry_out;
-pub use modules::{ModuleCallError, ModuleInfo, Modules};
 pub use reads::Reads;
 use repairs::Repairs;
-pub use way_back::RollbackRequest;
 
 /// A state machine, with the components that exist once per machine.
 #[derive(Debug)]
@@ -46,10 +33,7 @@ pub struct RaftMachine {
     pub commands: Commands,
     /// Answers queries.
     pub reads: Reads,
-    /// Uploads and removes modules.
-    pub modules: Modules,
-    /// Activates modules.
-    pub activations: Activations,
+
     /// Proposes checkpoints.
     pub checkpoints: Checkpoints,
     /// Finds wrong state.
@@ -64,15 +48,11 @@ pub struct RaftMachine {
 pub(crate) struct Shared {
     pub(crate) node: Arc<RaftNode>,
     pub(crate) status: Status,
-    pub(crate) safekeeping: Safekeeping,
+
     pub(crate) leadership: LeadershipTransfer,
     pub(crate) forward_pool: Arc<ForwardPool>,
     /// How long the receiver of a snapshot may make no progress.
     pub(crate) snapshot_deadline: Duration,
-    /// Locked during an upload, so that the chunks of two uploads do not interleave.
-    pub(crate) uploads: Arc<Mutex<()>>,
-    /// Locked while a module is removed.
-    pub(crate) removals: Arc<RwLock<()>>,
 }
 
 impl RaftMachine {
@@ -102,25 +82,11 @@ impl RaftMachine {
         };
         let reads = Reads::start(node, handle.clone());
         Self {
-            commands: commands.clone(),
+            commands,
             node: node.clone(),
-            modules: Modules {
-                node: node.clone(),
-                handle: handle.clone(),
-                uploads: shared.uploads.clone(),
-                removals: shared.removals.clone(),
-            },
+
             reads,
-            activations: Activations {
-                node: node.clone(),
-                handle: handle.clone(),
-                status: status.clone(),
-                commands,
-                safekeeping: shared.safekeeping.clone(),
-                turn: Arc::default(),
-                checkpoints: checkpoints.clone(),
-                removals: shared.removals.clone(),
-            },
+
             digest_checker: DigestChecker {
                 node: node.clone(),
                 handle: handle.clone(),

@@ -7,7 +7,7 @@ use tokio::sync::MutexGuard;
 use super::RaftNode;
 use crate::base::ProposeError;
 use rkv_machine::MachineHandle;
-use rkv_types::failpoint;
+use rkv_types::{LogIndex, failpoint};
 use rkv_wire::versions;
 use rkv_wire::{Checkpoint, Proposal};
 
@@ -20,14 +20,26 @@ pub struct Checkpoints {
 
 /// The exclusive right on this node to request snapshots. It is exclusive because such a request
 /// also releases a pin.
-pub(crate) struct SnapshotTurn<'a> {
-    pub(crate) checkpoints: &'a Checkpoints,
+#[derive(Debug)]
+pub struct SnapshotTurn<'a> {
+    checkpoints: &'a Checkpoints,
     _turn: MutexGuard<'a, ()>,
 }
 
 impl SnapshotTurn<'_> {
+    /// Makes every node pin the snapshots that it has at the returned index.
+    pub async fn pin(&self) -> Result<LogIndex, ProposeError> {
+        let node = &self.checkpoints.node;
+        let pin = Proposal::Checkpoint(Checkpoint {
+            hold: true,
+            ..Checkpoint::default()
+        });
+        let (index, _) = node.propose_within(pin, node.request_timeout).await?;
+        Ok(index)
+    }
+
     /// Has every node take a snapshot at the same entry.
-    pub(crate) async fn ask(&self) -> Result<(), ProposeError> {
+    pub async fn ask(&self) -> Result<(), ProposeError> {
         self.checkpoints.append(true).await
     }
 }
@@ -42,7 +54,8 @@ impl Checkpoints {
         }
     }
 
-    pub(crate) async fn snapshot_turn(&self) -> SnapshotTurn<'_> {
+    /// Waits until no other task of this node is requesting or pinning snapshots.
+    pub async fn snapshot_turn(&self) -> SnapshotTurn<'_> {
         SnapshotTurn {
             checkpoints: self,
             _turn: self.node.snapshot_turn.lock().await,

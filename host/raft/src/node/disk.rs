@@ -8,7 +8,7 @@ use crate::base::NodeStatus;
 
 /// Earlier releases gave a new stored machine a quota of the smallest disk's size divided by this
 /// number.
-pub(crate) const EARLIER_DISK_SHARE: u64 = 4;
+pub const EARLIER_DISK_SHARE: u64 = 4;
 
 /// The disk of one member.
 #[derive(Debug, Clone, Copy)]

@@ -174,7 +174,7 @@ impl RaftNode {
     }
 
     /// Fails unless this leader and a majority of the voters have room for an operation that all nodes will carry out.
-    pub(crate) async fn expect_room(&self, operation: Operation) -> Result<(), ProposeError> {
+    pub async fn expect_room(&self, operation: Operation) -> Result<(), ProposeError> {
         self.estimate_snapshots();
         let own = self.measure_disk();
         let limiting = self.limiting_disk(own, &self.ask_for_disks().await, 0);
@@ -242,7 +242,7 @@ impl RaftNode {
     }
 
     /// Waits until the log has room for so many bytes. On a small disk, this slows clients down to the pace of snapshots.
-    pub(crate) async fn wait_for_log_room(
+    pub async fn wait_for_log_room(
         &self,
         bytes: usize,
         timeout: impl FnOnce() -> Duration,

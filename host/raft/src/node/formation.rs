@@ -85,7 +85,7 @@ impl RaftNode {
     }
 
     /// Waits on the leader until the cluster accepts writes. Leaves a quarter of `timeout` for the write or the refusal.
-    pub(crate) async fn wait_formed(&self, timeout: Duration) -> Result<(), ProposeError> {
+    pub async fn wait_formed(&self, timeout: Duration) -> Result<(), ProposeError> {
         if !self.is_forming() || FOUNDER.try_with(|_| ()).is_ok() {
             return Ok(());
         }

@@ -47,8 +47,9 @@ use absence::Absences;
 pub(crate) use absence::follow_absences;
 pub(crate) use catch_up::CatchUp;
 pub use checkpoints::Checkpoints;
-pub(crate) use checkpoints::SnapshotTurn;
-pub(crate) use disk::{Disk, EARLIER_DISK_SHARE};
+pub use checkpoints::SnapshotTurn;
+pub(crate) use disk::Disk;
+pub use disk::EARLIER_DISK_SHARE;
 use disk_space::Disks;
 pub(crate) use disk_space::Shortage;
 pub(crate) use flush_room::{InFlight, Queueing};
@@ -114,7 +115,8 @@ pub struct RaftNode {
     pub tasks: Tasks,
     /// Counts elections and failed proposals.
     pub recorder: ConsensusMetrics,
-    pub(crate) request_timeout: Duration,
+    /// How long a request may wait for the cluster.
+    pub request_timeout: Duration,
     /// A leader that has not heard from a majority for this long refuses proposals.
     pub(crate) quorum_deadline: Duration,
     /// Whether so many voters have refused this node that it counts as removed: see
@@ -221,10 +223,7 @@ impl RaftNode {
 
     /// Waits until the machine `handle` has applied every entry that is now in this leader's log.
     /// Decisions can then be based on the machine's view.
-    pub(crate) async fn wait_for_machine(
-        &self,
-        handle: &MachineHandle,
-    ) -> Result<(), ProposeError> {
+    pub async fn wait_for_machine(&self, handle: &MachineHandle) -> Result<(), ProposeError> {
         let applied = async {
             self.wait_for_own_term().await;
             let last = self.raft.metrics().borrow_watched().last_log_index;

@@ -13,7 +13,7 @@ use crate::base::ProposeError;
 
 impl RaftNode {
     /// Proposes an entry and waits until it is applied on this node.
-    pub(crate) async fn propose(&self, content: impl Into<Content>) -> Result<Reply, ProposeError> {
+    pub async fn propose(&self, content: impl Into<Content>) -> Result<Reply, ProposeError> {
         let proposed = self.propose_within(content, self.request_timeout).await;
         if matches!(proposed, Err(ProposeError::NoQuorum)) {
             self.recorder.failed_proposals.inc();
@@ -58,11 +58,7 @@ impl RaftNode {
     }
 
     /// Proposes an entry that is appended only if this node has led without interruption since `term`.
-    pub(crate) async fn propose_in_term(
-        &self,
-        proposal: Proposal,
-        term: u64,
-    ) -> Result<(), ProposeError> {
+    pub async fn propose_in_term(&self, proposal: Proposal, term: u64) -> Result<(), ProposeError> {
         let proposed = self.proposer.propose_in_term(proposal.into(), term);
         self.outcome(proposed, self.request_timeout).await.map(drop)
     }

@@ -29,7 +29,7 @@ fn expiring(machine: &MachineName, view: &View) -> Option<Endangered> {
 
 impl Safekeeping {
     /// Begins the backup at once, if the machine has a last copy that can expire.
-    pub(crate) fn begin_if_expiring(&self, machine: &MachineName, view: &View) {
+    pub fn begin_if_expiring(&self, machine: &MachineName, view: &View) {
         if let Some(state) = expiring(machine, view) {
             // `keep_expiring` repeats the question, and reports a failure.
             let _ = self.poll(&state);

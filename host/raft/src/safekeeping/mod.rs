@@ -47,7 +47,7 @@ pub struct KeptCopy {
 
 /// Writes kept backups.
 #[derive(Debug, Clone)]
-pub(crate) struct Safekeeping {
+pub struct Safekeeping {
     backups: Backups,
     /// For each machine, the backup that was last asked for, and its outcome once it has one.
     jobs: Arc<Mutex<BTreeMap<MachineName, Job>>>,
@@ -99,7 +99,7 @@ impl Safekeeping {
     }
 
     /// Has every member that answers write the backup. Fails with the reasons if none has.
-    pub(crate) async fn keep(&self, state: &Endangered) -> Result<KeptCopy, String> {
+    pub async fn keep(&self, state: &Endangered) -> Result<KeptCopy, String> {
         let until_ms = clock::now_ms() + KEPT_FOR.as_millis() as u64;
         let view = self.backups.node.view();
         let members = view.membership().nodes();

@@ -1,15 +1,16 @@
 //! Creates a cluster: its membership, then its first module.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{InitializeError, RaftError};
+use rkv_switch::Switches;
+use rkv_switch::{ActivateRequest, StartWith, SwitchError};
 
 use super::error::StartError;
 use super::secure::{Founder, SecureError};
-use rkv_raft::{ActivateRequest, Consensus, ModuleCallError, RaftNode, ReadError, StartWith};
+use rkv_raft::{Consensus, RaftNode, ReadError};
 use rkv_types::config::Config;
 use rkv_types::{NodeInfo, failpoint};
 use rkv_wire::versions;
@@ -23,13 +24,14 @@ const ERROR_PAUSE: Duration = Duration::from_secs(1);
 /// Founds the cluster, as far as an earlier run has not. The first module is activated in the background.
 pub(super) async fn found(
     config: &Config,
-    consensus: &Arc<Consensus>,
+    switches: &Switches,
     root_password: Option<String>,
 ) -> Result<(), StartError> {
-    let module = first_module(config, consensus).await?;
+    let consensus = &switches.consensus;
+    let module = first_module(config, switches).await?;
     initialize(consensus).await?;
     let founder = Founder::of(config, consensus, root_password);
-    let activate = activate_first(Arc::clone(consensus), module, founder);
+    let activate = activate_first(switches.clone(), module, founder);
     let activate = RaftNode::as_founder(activate);
     consensus.node.tasks.spawn("first-module", activate);
     Ok(())
@@ -55,7 +57,7 @@ async fn initialize(consensus: &Consensus) -> Result<(), StartError> {
 }
 
 /// The first module of a new cluster: the file given with `--fsm`, or the bundled key-value store.
-async fn first_module(config: &Config, consensus: &Consensus) -> Result<Bytes, StartError> {
+async fn first_module(config: &Config, switches: &Switches) -> Result<Bytes, StartError> {
     let Some(path) = &config.fsm else {
         return Ok(Bytes::from_static(rkv_bundled::KV));
     };
@@ -67,7 +69,7 @@ async fn first_module(config: &Config, consensus: &Consensus) -> Result<Bytes, S
         .await
         .map_err(|error| failed(error.to_string()))?;
     let bytes = Bytes::from(bytes);
-    let checked = consensus.main.modules.check(bytes.clone()).await;
+    let checked = switches.modules.check(bytes.clone()).await;
     checked.map_err(|error| failed(error.to_string()))?;
     Ok(bytes)
 }
@@ -78,14 +80,15 @@ enum FoundError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
-    Module(#[from] ModuleCallError),
+    Module(#[from] SwitchError),
     #[error(transparent)]
     Secure(#[from] SecureError),
 }
 
 /// Uploads and activates the first module, unless the cluster has one. No other node can join before
 /// that, so this node stays the leader.
-async fn activate_first(consensus: Arc<Consensus>, module: Bytes, mut founder: Option<Founder>) {
+async fn activate_first(switches: Switches, module: Bytes, mut founder: Option<Founder>) {
+    let consensus = &switches.consensus;
     if failpoint::is_armed("no-first-module") {
         return;
     }
@@ -94,16 +97,16 @@ async fn activate_first(consensus: Arc<Consensus>, module: Bytes, mut founder: O
         if !consensus.node.view().is_leader() {
             continue;
         }
-        match try_activate(&consensus, &module, founder.as_mut()).await {
+        match try_activate(&switches, &module, founder.as_mut()).await {
             Ok(false) => return,
             Ok(true) => {
                 if let Some(founder) = &founder {
-                    founder.explain(&consensus).await;
+                    founder.explain(consensus).await;
                 }
                 return;
             }
             // The module is still being compiled.
-            Err(FoundError::Module(ModuleCallError::NotReady(_))) => {}
+            Err(FoundError::Module(SwitchError::NotReady(_))) => {}
             Err(error) => {
                 tracing::warn!(%error, "the cluster has no module yet");
                 tokio::time::sleep(ERROR_PAUSE).await;
@@ -114,22 +117,23 @@ async fn activate_first(consensus: Arc<Consensus>, module: Bytes, mut founder: O
 
 /// Returns whether there was no module before.
 async fn try_activate(
-    consensus: &Consensus,
+    switches: &Switches,
     bytes: &Bytes,
     founder: Option<&mut Founder>,
 ) -> Result<bool, FoundError> {
+    let consensus = &switches.consensus;
     // The local state must be current to tell whether a module is active.
     consensus.main.reads.catch_up().await?;
     if consensus.main.handle.active().is_some() {
         return Ok(false);
     }
     let raised = consensus.node.raise_log_version(versions::FOUNDING_LOG);
-    raised.await.map_err(ModuleCallError::from)?;
+    raised.await.map_err(SwitchError::from)?;
     if let Some(founder) = founder {
         // First, so that nobody can use the store before it has users.
         founder.found(consensus).await?;
     }
-    let (info, _) = consensus.main.modules.upload(bytes.clone()).await?;
+    let (info, _) = switches.modules.upload(bytes.clone()).await?;
     let request = ActivateRequest {
         module: info.module,
         expect: None,
@@ -141,6 +145,6 @@ async fn try_activate(
         force: false,
         user: None,
     };
-    consensus.main.activations.activate(request).await?;
+    switches.of(&consensus.main).activate(request).await?;
     Ok(true)
 }

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rkv_switch::Switches;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -117,11 +118,12 @@ impl Node {
             );
         }
         let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
+        let switches = Switches::new(Arc::clone(consensus));
         // Before the node joins, because the leader calls it before it answers.
-        self.http = Some(serve(config, consensus, addresses, settings, markers, &fail).await?);
+        self.http = Some(serve(config, &switches, addresses, settings, markers, &fail).await?);
 
         if plan.founds {
-            found::found(config, consensus, secrets.root_password).await?;
+            found::found(config, &switches, secrets.root_password).await?;
         }
         consensus.elections.elect_if_alone().await;
         if let Some(joining) = plan.joining {

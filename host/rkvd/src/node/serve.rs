@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rkv_switch::Switches;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,7 @@ use super::identity::Addresses;
 use super::secure::{self, Keeper};
 use super::{descriptors, stay_out, store_flags, upkeep};
 use rkv_net::tls::{Certificate, TlsError};
-use rkv_raft::{Consensus, watch_for_removal, watch_for_rivals};
+use rkv_raft::{watch_for_removal, watch_for_rivals};
 use rkv_server::{Audit, Server, Settings};
 use rkv_storage::Markers;
 use rkv_types::clock;
@@ -53,12 +54,13 @@ pub(super) fn certificate(config: &Config) -> Result<Arc<Certificate>, TlsError>
 /// and its task. Sending to `fail` fails only during a shutdown.
 pub(super) async fn serve(
     config: &Config,
-    consensus: &Arc<Consensus>,
+    switches: &Switches,
     addresses: Addresses,
     settings: Settings,
     markers: Markers,
     fail: &UnboundedSender<Failed>,
 ) -> Result<(CancellationToken, JoinHandle<()>), StartError> {
+    let consensus = &switches.consensus;
     let (node, tasks) = (&consensus.node, &consensus.node.tasks);
     let shared = || Arc::clone(consensus);
     let mut keeper = Keeper::new(config, consensus, settings.certificate.clone());
@@ -79,7 +81,7 @@ pub(super) async fn serve(
     }
     tasks.spawn("certificates", keeper.run());
 
-    let server = Server::new(shared(), settings);
+    let server = Server::new(switches, settings);
     let stop_http = server.stop();
     let (stop_streams, stopping) = (server.stop_streams(), Arc::clone(node));
     tasks.spawn("event-streams", async move {
@@ -97,7 +99,10 @@ pub(super) async fn serve(
     tasks.spawn("snapshots", snapshots);
     tasks.spawn("maps", upkeep::delete_unused_maps(shared()));
     store_flags::check_request_size(&config.limits);
-    tasks.spawn("store-flags", store_flags::apply(shared(), clock::now_ms()));
+    tasks.spawn(
+        "store-flags",
+        store_flags::apply(switches.clone(), clock::now_ms()),
+    );
     let machines = shared().follow_machines(config.checkpoint_interval);
     tasks.spawn("machines", machines);
     let timeouts = config.timing.election_timeout_min..config.timing.election_timeout_max;

@@ -1,4 +1,5 @@
-use rkv_raft::{BackupError, MembershipError, ModuleCallError, ProposeError, ReadError};
+use rkv_raft::{BackupError, MembershipError, ProposeError, ReadError};
+use rkv_switch::SwitchError;
 
 /// Why an administrative call failed.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +13,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Membership(#[from] MembershipError),
     #[error(transparent)]
-    Module(#[from] ModuleCallError),
+    Module(#[from] SwitchError),
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(transparent)]

@@ -10,12 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use rkv_switch::ActivateRequest;
+use rkv_switch::Switches;
+use rkv_trial::DryRun;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
 use rkv_raft::{
-    ActivateRequest, BackupError, BackupFile, ChangeError, Consensus, DryRun, Leadership,
-    MemberChange, ProposeError, RaftMachine,
+    BackupError, BackupFile, ChangeError, Consensus, Leadership, MemberChange, ProposeError,
+    RaftMachine,
 };
 use rkv_types::{ModuleId, NodeId};
 
@@ -43,6 +46,7 @@ const OWN_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Service {
     consensus: Arc<Consensus>,
+    pub(crate) switches: Switches,
     backups: Arc<Semaphore>,
     waiting_backups: Semaphore,
     dry_runs: Arc<Semaphore>,
@@ -55,13 +59,10 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(
-        consensus: Arc<Consensus>,
-        body_timeout: Duration,
-        has_etcd_health: bool,
-    ) -> Self {
+    pub(crate) fn new(switches: Switches, body_timeout: Duration, has_etcd_health: bool) -> Self {
         Self {
-            consensus,
+            consensus: Arc::clone(&switches.consensus),
+            switches,
             archived_ms: AtomicU64::new(0),
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             waiting_backups: Semaphore::new(MAX_WAITING_BACKUPS),
@@ -132,7 +133,7 @@ impl Service {
             Ok(Ok(permit)) => permit,
             _ => permit(&self.dry_runs, "another dry run is under way on this node")?,
         };
-        let modules = machine.modules.clone();
+        let modules = self.switches.of(machine);
         let work = async move {
             let _permit = permit;
             modules.dry_run(module, request, options).await

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rkv_raft::{ModuleCallError, RaftMachine, RollbackPlan, RollbackReader};
+use rkv_raft::RaftMachine;
+use rkv_switch::SwitchError;
+use rkv_trial::{RollbackPlan, RollbackReader};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Error, Service, permit};
@@ -30,7 +32,7 @@ impl Service {
         let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
         let work = async move {
             let reader = RollbackReader::open(&handle).await?.ok_or_else(none_kept)?;
-            Ok::<_, ModuleCallError>((reader, permit))
+            Ok::<_, SwitchError>((reader, permit))
         };
         self.finish("rollback-state", work).await
     }
@@ -44,6 +46,6 @@ impl Service {
     }
 }
 
-fn none_kept() -> ModuleCallError {
-    ModuleCallError::no_way_back("no state was kept from before the last activation")
+fn none_kept() -> SwitchError {
+    rkv_switch::Conflict::NoRollbackState.into()
 }

@@ -159,7 +159,9 @@ fn write(error: ProposeError) -> Status {
         ProposeError::Overloaded { .. } | ProposeError::TooManyKeys => {
             Status::resource_exhausted(TOO_MANY_REQUESTS)
         }
-        ProposeError::Full { .. } | ProposeError::NoRoom(_) => Status::resource_exhausted(NO_SPACE),
+        ProposeError::Full { .. } | ProposeError::NoRoom(_) | ProposeError::OverQuota { .. } => {
+            Status::resource_exhausted(NO_SPACE)
+        }
         ProposeError::Stopped(_) => Status::unavailable(SERVER_STOPPED),
         ProposeError::Quarantined(_) | ProposeError::NoModule | ProposeError::Loading => {
             Status::unavailable(UNHEALTHY)

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use rkv_kv_api::etcd::{KeyValue, LeaseTimeToLiveRequest};
 use rkv_kv_api::{Message, Query, answer, query};
-use rkv_raft::{ReadError, RollbackReader};
+use rkv_raft::ReadError;
+use rkv_trial::RollbackReader;
 
 use super::{Error, Page, Range, decode, limited};
 

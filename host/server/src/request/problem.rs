@@ -227,9 +227,11 @@ impl Problem {
         self
     }
 
-    /// Adds the remedy that the detail describes, if any. Only for details that the host wrote.
-    pub(crate) fn remedy_from_detail(self) -> Self {
-        let remedy = Remedy::of_message(self.detail());
+    /// Adds a remedy, and makes it the detail.
+    pub(crate) fn explain(mut self, remedy: Option<Remedy>) -> Self {
+        if let Some(remedy) = &remedy {
+            self.0.detail = remedy.detail();
+        }
         self.remedy(remedy)
     }
 

@@ -1,10 +1,8 @@
 //! The `remedy` field of an error: what the client can do about it, as identifiers that each front end words itself.
-//!
-//! The consensus and machine layers give their advice as part of a message. Some of those messages are hashed into
-//! digests and cannot change, so [`ADVICE`] recognizes them here, in the same binary. When you reword such advice,
-//! update the table: `tests/api/remedies.rs` only provokes the common errors.
 
-use rkv_types::{Failure, TrapKind};
+use rkv_raft::Rejection;
+use rkv_switch::{Conflict, Refused, Relation};
+use rkv_types::TrapKind;
 use serde::Serialize;
 
 /// A way out of an error. The names are part of the API.
@@ -62,41 +60,48 @@ impl Action {
         Self::Activate,
         Self::AddMachine,
     ];
+
+    /// The action that can prevent a trap, if a limit has caused the trap.
+    fn against(trap: TrapKind) -> Option<Self> {
+        match trap {
+            TrapKind::OverQuota => Some(Self::RaiseQuota),
+            TrapKind::OutOfFuel => Some(Self::RaiseFuel),
+            TrapKind::OutOfMemory => Some(Self::RaiseMemory),
+            _ => None,
+        }
+    }
+
+    /// The action in the terms of the HTTP API.
+    fn sentence(self) -> &'static str {
+        match self {
+            Self::RaiseQuota => "A higher quota_mb= gives it more room",
+            Self::RaiseFuel => "A higher fuel= gives it more time",
+            Self::RaiseMemory => "A higher memory_mb= gives it more room",
+            Self::LowerMemory => "Lower memory_mb, or give the node more",
+            Self::OmitQuota => "Leave out quota_mb",
+            Self::DeleteData => "Delete data; after deleting keys, run `rkv compact`",
+            Self::FromSnapshot => "An activation with from=snapshot keeps every write",
+            Self::RestoreRollbackState => {
+                "To keep the data, activate a corrected module that reads the present state. A rollback with state=previous \
+                 sets aside every write since the last activation, and can repeat timers and messages. \
+                 docs/operating/undo.md shows how to repair rows"
+            }
+            Self::ResetState => {
+                "state=reset starts it with an empty state, and keeps the present one for a rollback"
+            }
+            Self::Force => "force=true skips this check",
+            Self::ForceLeaderSnapshot => {
+                "force=true starts from the leader's snapshot, and the other nodes then take its state"
+            }
+            Self::ForceDiscardState => "force=true gives the state up for good",
+            Self::ForceResetState => {
+                "state=reset&force=true starts with an empty state and loses all writes"
+            }
+            Self::Activate => "POST /machines/{machine}/activate replaces it",
+            Self::AddMachine => "PUT /machines/{machine}?module=SHA256 adds it",
+        }
+    }
 }
-
-/// The words with which a piece of advice begins, and the actions that it describes.
-#[rustfmt::skip]
-const ADVICE: &[(&str, &[Action])] = &[
-    // `ModuleCallError::Refused::advice`
-    (". A higher quota_mb=", &[Action::RaiseQuota]),
-    (". A higher fuel=", &[Action::RaiseFuel]),
-    (". A higher memory_mb=", &[Action::RaiseMemory]),
-    (". To keep the data, activate", &[Action::RestoreRollbackState]),
-    (". state=reset starts", &[Action::ResetState]),
-    // `ModuleCallError::Refused::failure`, if the active module traps while its state is read
-    (": activate with from=snapshot, which does not", &[Action::FromSnapshot]),
-    (": from=snapshot keeps every write", &[Action::FromSnapshot, Action::ForceDiscardState]),
-    // `ModuleCallError::Conflict`
-    (": activate with from=snapshot, which keeps", &[Action::FromSnapshot, Action::ResetState]),
-    (". force=true gives the state up", &[Action::ForceDiscardState]),
-    (". force=true starts from", &[Action::ForceLeaderSnapshot]),
-    (". state=reset&force=true", &[Action::ForceResetState]),
-    (": lower memory_mb", &[Action::LowerMemory, Action::Force]),
-    ("quota_mb is for stored machines, and ", &[Action::OmitQuota]),
-    (": POST /machines/", &[Action::Activate]),
-    // `ProposeError::NoRoom`
-    (": delete keys and run `rkv compact`, or raise", &[Action::DeleteData, Action::RaiseQuota]),
-    (": delete data (for keys", &[Action::DeleteData, Action::RaiseQuota]),
-    // `MembershipError::CostsQuorum`
-    (", or remove node ", &[Action::Force]),
-];
-
-/// The traps that a higher limit can prevent.
-const LIMITS: [(TrapKind, Action); 3] = [
-    (TrapKind::OverQuota, Action::RaiseQuota),
-    (TrapKind::OutOfFuel, Action::RaiseFuel),
-    (TrapKind::OutOfMemory, Action::RaiseMemory),
-];
 
 /// What went wrong, and what the client can do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -108,97 +113,112 @@ pub(crate) struct Remedy {
 }
 
 impl Remedy {
-    pub(crate) fn new(reason: String, action: Action) -> Self {
-        let actions = vec![action];
-        Self { reason, actions }
-    }
-
-    /// The remedy in a message of the host. Never pass a module's own message.
-    pub(crate) fn of_message(message: &str) -> Option<Self> {
-        // The advice comes last, and the text before it may quote another message.
-        let found = ADVICE.iter().filter_map(|(start, actions)| {
-            let (before, after) = message.rsplit_once(start)?;
-            Some((before, after, actions))
-        });
-        let (before, after, actions) = found.max_by_key(|(before, ..)| before.len())?;
-        let reason = if before.is_empty() { after } else { before };
-        Some(Self {
-            reason: reason.to_owned(),
-            actions: actions.to_vec(),
-        })
-    }
-
-    /// The remedy for a refused activation. `detail` is the whole message: it quotes `failure` and ends with `advice`.
-    pub(crate) fn of_refusal(detail: &str, failure: &Failure, advice: &str) -> Option<Self> {
-        let mut reason = detail.strip_suffix(advice)?.to_owned();
-        let mut actions = Self::of_message(advice).map_or_else(Vec::new, |it| it.actions);
-        // The host's own failures have code 0.
-        if failure.code == 0
-            && let Some(inner) = Self::of_message(&failure.message)
-        {
-            reason = reason.replacen(&failure.message, &inner.reason, 1);
-            actions.extend(inner.actions);
-        }
+    /// `None` without an action.
+    pub(crate) fn new(reason: String, actions: &[Action]) -> Option<Self> {
+        let actions = actions.to_vec();
         (!actions.is_empty()).then_some(Self { reason, actions })
+    }
+
+    /// The reason, followed by the actions in the terms of the HTTP API.
+    pub(crate) fn detail(&self) -> String {
+        let sentences = self.actions.iter().map(|action| action.sentence());
+        let all: Vec<&str> = [&*self.reason].into_iter().chain(sentences).collect();
+        all.join(". ")
+    }
+
+    pub(crate) fn of_conflict(conflict: &Conflict) -> Option<Self> {
+        let actions: &[Action] = match conflict {
+            Conflict::Exists { .. } => &[Action::Activate],
+            Conflict::Quarantined(_) => &[Action::FromSnapshot, Action::ResetState],
+            Conflict::OnlyPeerHasState { .. }
+            | Conflict::Loading(_)
+            | Conflict::NoBackup { .. } => &[Action::ForceDiscardState],
+            Conflict::TooMuchMemory { .. } => &[Action::LowerMemory, Action::Force],
+            Conflict::QuotaOfMemoryMachine => &[Action::OmitQuota],
+            Conflict::NoCommonSnapshot {
+                has_leader_one: true,
+                ..
+            } => &[Action::ForceLeaderSnapshot],
+            Conflict::NoCommonSnapshot { .. } => &[Action::ForceResetState],
+            Conflict::NoEarlierModule {
+                has_rollback_state: true,
+            } => &[Action::RestoreRollbackState],
+            _ => &[],
+        };
+        Self::new(conflict.to_string(), actions)
+    }
+
+    pub(crate) fn of_refusal(refused: &Refused) -> Option<Self> {
+        let unsaved =
+            |kind| format!("the active module failed when it was asked for its state ({kind})");
+        let limit = match refused.cause {
+            Rejection::Unreadable(kind) => {
+                return Self::new(unsaved(kind), &[Action::FromSnapshot]);
+            }
+            Rejection::NotKept(kind) => {
+                return Self::new(
+                    unsaved(kind),
+                    &[Action::FromSnapshot, Action::ForceDiscardState],
+                );
+            }
+            Rejection::Trap(kind) => Action::against(kind),
+            Rejection::Error => None,
+        };
+        let otherwise = match refused.relation {
+            Relation::OwnsRollbackState => Some(Action::RestoreRollbackState),
+            Relation::Stranger => Some(Action::ResetState),
+            // The message of a service names the ways to keep the rows.
+            Relation::NextVersion | Relation::None => None,
+        };
+        Self::new(refused.to_string(), limit.or(otherwise).as_slice())
     }
 
     /// The remedy for a dry run in which the module could not take over the state. `offers_reset` is false for a new
     /// version of a service, whose message names the ways to keep the rows.
     pub(crate) fn of_dry_run(reason: &str, offers_reset: bool) -> Option<Self> {
-        let mut limits = LIMITS.iter();
-        let limit = limits.find(|(trap, _)| reason.contains(&trap.to_string()));
+        let limits = [
+            TrapKind::OverQuota,
+            TrapKind::OutOfFuel,
+            TrapKind::OutOfMemory,
+        ];
+        let limit = limits
+            .into_iter()
+            .find(|trap| reason.contains(&trap.to_string()));
         let action = limit
-            .map(|it| it.1)
+            .and_then(Action::against)
             .or(offers_reset.then_some(Action::ResetState));
-        action.map(|action| Self::new(reason.to_owned(), action))
+        Self::new(reason.to_owned(), action.as_slice())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rkv_types::Failure;
+
     use super::*;
 
     #[test]
-    fn advice_in_a_quoted_message_is_ignored() {
-        let reason =
-            "the leader's state is quarantined (it trapped: from=snapshot keeps every write)";
-        let message = format!("{reason}. force=true gives the state up for good");
-        let expected = Remedy::new(reason.to_owned(), Action::ForceDiscardState);
-        assert_eq!(Remedy::of_message(&message), Some(expected));
-        assert_eq!(Remedy::of_message("no module was active"), None);
-    }
-
-    #[test]
-    fn only_failures_of_the_host_contribute_actions() {
-        let message = "it trapped: from=snapshot keeps every write, and force=true";
-        let advice = ". A higher fuel= gives it more time";
-        let remedy = |code| {
-            let detail = format!("refused: {message} (code {code}){advice}");
-            let message = message.to_owned();
-            Remedy::of_refusal(&detail, &Failure { code, message }, advice).unwrap()
+    fn the_cause_of_a_refusal_decides_the_remedy_and_its_text_does_not() {
+        let actions = |cause, relation| {
+            let failure = Failure {
+                code: 0,
+                message: TrapKind::OutOfFuel.to_string(),
+            };
+            let refused = Refused {
+                failure,
+                cause,
+                relation,
+            };
+            Remedy::of_refusal(&refused).map(|remedy| remedy.actions)
         };
-        assert_eq!(remedy(0).reason, "refused: it trapped (code 0)");
+        assert_eq!(actions(Rejection::Error, Relation::NextVersion), None);
         assert_eq!(
-            remedy(0).actions,
-            [
-                Action::RaiseFuel,
-                Action::FromSnapshot,
-                Action::ForceDiscardState
-            ]
+            actions(Rejection::Error, Relation::Stranger),
+            Some(vec![Action::ResetState])
         );
-        assert_eq!(remedy(7).reason, format!("refused: {message} (code 7)"));
-        assert_eq!(remedy(7).actions, [Action::RaiseFuel]);
-    }
-
-    #[test]
-    fn the_word_memory_in_a_refusal_does_not_suggest_more_memory() {
-        let remedy = Remedy::of_dry_run("no table `memory` (code 3)", true).unwrap();
-        assert_eq!(remedy.actions, [Action::ResetState]);
-    }
-
-    #[test]
-    fn every_action_is_documented() {
-        let mut actions = ADVICE.iter().flat_map(|(_, actions)| *actions);
-        assert!(actions.all(|action| Action::ALL.contains(action)));
+        assert_eq!(
+            actions(Rejection::Trap(TrapKind::OutOfMemory), Relation::Stranger),
+            Some(vec![Action::RaiseMemory])
+        );
     }
 }

@@ -36,6 +36,9 @@ struct OutcomeMessage {
     /// The text of `ProposeError::Forming`. The outcome is then `NoQuorum`.
     #[prost(string, optional, tag = "21")]
     forming: Option<String>,
+    /// With `Outcome::NoRoom`: the reason and the advice of an exceeded quota.
+    #[prost(string, repeated, tag = "22")]
+    over_quota: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -104,6 +107,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::Forming(reason)) => Some(reason.clone()),
             _ => None,
         };
+        let mut over_quota = Vec::new();
         let outcome = match &outcome.0 {
             Ok(response) => Outcome::Response(response.clone()),
             Err(ProposeError::Refused(failure)) => Outcome::Refused(FailureMessage {
@@ -129,6 +133,10 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::Quarantined(reason)) => Outcome::Quarantined(reason.clone()),
             Err(ProposeError::TooManyKeys) => Outcome::TooManyKeys(Nothing {}),
             Err(ProposeError::NoModule | ProposeError::Loading) => Outcome::NoModule(Nothing {}),
+            Err(error @ ProposeError::OverQuota { reason, advice }) => {
+                over_quota = vec![reason.clone(), advice.clone()];
+                Outcome::NoRoom(error.to_string())
+            }
             Err(ProposeError::NoRoom(reason)) => Outcome::NoRoom(reason.clone()),
             // The peer may be of the previous release, which knows no outcome for this error.
             Err(error @ ProposeError::UnfinishedUpgrade { .. }) => {
@@ -144,6 +152,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             outcome: Some(outcome),
             is_loading,
             forming,
+            over_quota,
         }
     }
 }
@@ -180,7 +189,10 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
             Outcome::TooManyKeys(Nothing {}) => ProposeError::TooManyKeys,
             Outcome::NoModule(Nothing {}) if message.is_loading => ProposeError::Loading,
             Outcome::NoModule(Nothing {}) => ProposeError::NoModule,
-            Outcome::NoRoom(reason) => ProposeError::NoRoom(reason),
+            Outcome::NoRoom(reason) => match <[String; 2]>::try_from(message.over_quota) {
+                Ok([reason, advice]) => ProposeError::OverQuota { reason, advice },
+                Err(_) => ProposeError::NoRoom(reason),
+            },
             Outcome::Rejected(reason) => ProposeError::Rejected(reason),
             Outcome::OtherProtocol(protocol) => ProposeError::OtherProtocol(protocol),
             Outcome::AlreadyApplied(index) => ProposeError::AlreadyApplied { index },
@@ -212,7 +224,11 @@ mod tests {
             ProposeError::Forming(text()),
             ProposeError::Overloaded { limit: 7 },
             ProposeError::Full { used: 2, limit: 1 },
-            ProposeError::NoRoom("quota".to_owned()),
+            ProposeError::NoRoom("disk".to_owned()),
+            ProposeError::OverQuota {
+                reason: "full".to_owned(),
+                advice: "delete".to_owned(),
+            },
             ProposeError::Unknown(text()),
             ProposeError::Stopped(text()),
             ProposeError::Quarantined(text()),

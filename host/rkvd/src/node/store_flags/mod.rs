@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rkv_raft::{Consensus, NodeStatus};
+use rkv_switch::Switches;
 use rkv_types::NodeId;
 use rkv_types::config::{MAX_BODY_BYTES, RequestLimits, StoreFlags};
 
@@ -59,7 +60,8 @@ pub(super) fn check_request_size(limits: &RequestLimits) {
 }
 
 /// Runs until the node's tasks end. `started_ms` is the wall clock at the start of this node.
-pub(super) async fn apply(consensus: Arc<Consensus>, started_ms: u64) {
+pub(super) async fn apply(switches: Switches, started_ms: u64) {
+    let consensus = Arc::clone(&switches.consensus);
     let node = &consensus.node;
     let has_flags = node.store_flags != StoreFlags::default();
     let (mut history, mut warnings) = (History::new(started_ms), Warnings::default());
@@ -95,7 +97,7 @@ pub(super) async fn apply(consensus: Arc<Consensus>, started_ms: u64) {
         if !is_leader {
             continue;
         }
-        quota::apply(&consensus, answers, &mut warnings).await;
+        quota::apply(&switches, answers, &mut warnings).await;
         let complete = (!lacks_voter(&consensus, &known)).then_some(&retentions[..]);
         history
             .apply(&consensus, seen.as_ref(), complete, &mut warnings)

@@ -3,10 +3,9 @@
 //! Such an activation has [`QUOTA_FLAG`] as its user. So the cluster remembers which value it has applied, and can tell a
 //! changed flag from a flag that an earlier release ignored, or that `--quota-mb` has overridden.
 
-use rkv_raft::{
-    ActivateRequest, ActiveModule, Consensus, NodeStatus, QUOTA_FLAG, StartWith, largest_quota,
-    quota_for_memory,
-};
+use rkv_raft::{ActiveModule, NodeStatus};
+use rkv_switch::Switches;
+use rkv_switch::{ActivateRequest, QUOTA_FLAG, StartWith, largest_quota, quota_for_memory};
 
 use super::Warnings;
 
@@ -54,10 +53,11 @@ pub(super) fn is_tight(used: u64, quota: u64) -> bool {
 
 /// Changes the quota if the flags ask for that. `answers` has the status of each member that answers.
 pub(super) async fn apply(
-    consensus: &Consensus,
+    switches: &Switches,
     answers: Vec<Option<NodeStatus>>,
     warnings: &mut Warnings,
 ) {
+    let consensus = &switches.consensus;
     let count = answers.len();
     let members: Vec<NodeStatus> = answers.into_iter().flatten().collect();
     let flags = members.iter().filter_map(|it| it.store_flags?.quota_bytes);
@@ -117,7 +117,7 @@ pub(super) async fn apply(
         force: false,
         user: Some(QUOTA_FLAG.to_owned()),
     };
-    if let Err(error) = consensus.main.activations.activate(request).await {
+    if let Err(error) = switches.of(&consensus.main).activate(request).await {
         warnings.log(format!("{FLAG} is not applied yet: {error}"));
         return;
     }

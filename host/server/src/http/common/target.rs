@@ -101,6 +101,6 @@ pub(crate) async fn find(api: &Api, name: &str) -> Result<Arc<RaftMachine>, Prob
         let detail = format!("{reason}: PUT /machines/{name}?module=SHA256 adds it");
         let status = StatusCode::NOT_FOUND;
         Problem::new(status, "no_such_machine", "No such state machine", detail)
-            .remedy(Some(Remedy::new(reason, Action::AddMachine)))
+            .remedy(Remedy::new(reason, &[Action::AddMachine]))
     })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::http::StatusCode;
+use rkv_switch::{ActivateRequest, RollbackRequest, StartWith, Switched};
 
 use super::check::{self, Checked};
 use super::modules::{find_module, try_now};
@@ -12,7 +13,7 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::Target;
 use crate::request::{Problem, Remedy};
-use rkv_raft::{ActivateRequest, RaftMachine, RollbackRequest, StartWith, Switched};
+use rkv_raft::RaftMachine;
 use rkv_types::{Limits, ModuleId};
 
 /// How long a dry run before an activation waits for another dry run to end.
@@ -28,7 +29,8 @@ pub(crate) async fn activate(
     catch_up(&machine).await;
     let dry_run = check::if_asked(&api, &machine, &mut request, &parameters).await?;
     expect_confirmed(&api, &machine, (request.module, request.start), &parameters).await?;
-    let work = async move { machine.activations.activate(request).await };
+    let switches = api.admin.switches.of(&machine);
+    let work = async move { switches.activate(request).await };
     let done = api.admin.finish("activate", work).await?;
     Ok(Json(Checked { done, dry_run }))
 }
@@ -61,7 +63,8 @@ pub(crate) async fn roll_back(
         force,
         user: api.caller().name().map(str::to_owned),
     };
-    let work = async move { machine.activations.roll_back(request).await };
+    let switches = api.admin.switches.of(&machine);
+    let work = async move { switches.roll_back(request).await };
     Ok(Json(api.admin.finish("rollback", work).await?))
 }
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use rkv_switch::{ActivateRequest, StartWith};
+use rkv_trial::Ground;
 use serde::Serialize;
 
 use super::activation::DRY_RUN_PATIENCE;
@@ -10,7 +12,7 @@ use super::modules::{DryRunView, REPLAYED_COMMANDS, try_now};
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::Problem;
-use rkv_raft::{ActivateRequest, Ground, RaftMachine, StartWith};
+use rkv_raft::RaftMachine;
 
 /// A response, with the report of the dry run that has allowed it.
 #[derive(Serialize)]

@@ -1,12 +1,11 @@
 //! `/machines`: lists, adds and removes machines. The routes under `/fsm` refer to the machine `main`.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use rkv_raft::{MapStatus, RaftMachine, Switched};
+use rkv_raft::{MapStatus, RaftMachine};
+use rkv_switch::Switched;
 use rkv_types::{LogIndex, ModuleId};
 use serde::Serialize;
 
@@ -87,9 +86,9 @@ pub(crate) async fn add(
     let name = machine_name(&name)?;
     let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
     request.user = api.caller().name().map(str::to_owned);
-    api.consensus.main.modules.find(request.module)?;
-    let consensus = Arc::clone(&api.consensus);
-    let work = async move { consensus.add_machine(&name, request).await };
+    api.admin.switches.modules.find(request.module)?;
+    let switches = api.admin.switches.clone();
+    let work = async move { switches.add_machine(&name, request).await };
     let (switched, is_new) = api.admin.finish("add-machine", work).await?;
     let status = match is_new {
         true => StatusCode::CREATED,
@@ -105,6 +104,7 @@ pub(crate) async fn remove(
 ) -> Result<Response, Problem> {
     let (name, force) = (machine_name(&name)?, parameters.force()?);
     let machine = find(&api, name.as_str()).await?;
-    let work = async move { machine.activations.remove(force).await };
+    let switches = api.admin.switches.of(&machine);
+    let work = async move { switches.remove(force).await };
     Ok(discarded(api.admin.finish("remove-machine", work).await?))
 }

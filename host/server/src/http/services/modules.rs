@@ -11,6 +11,8 @@ use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use rkv_switch::{ActivateRequest, ModuleInfo, SwitchError};
+use rkv_trial::DryRun;
 use serde::Serialize;
 
 use crate::access::Needs;
@@ -18,10 +20,7 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{CATCH_UP_TIMEOUT, Id, Target};
 use crate::request::{Problem, Remedy};
-use rkv_raft::{
-    ActivateRequest, ActiveModule, ClusterStatus, DryRun, KeptCopy, LogError, MapStatus,
-    ModuleCallError, ModuleInfo, Previous, RaftMachine,
-};
+use rkv_raft::{ActiveModule, ClusterStatus, KeptCopy, LogError, MapStatus, Previous, RaftMachine};
 use rkv_trial::{Cause, Extent, Options};
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
@@ -229,7 +228,7 @@ pub(crate) async fn log(
 }
 
 pub(crate) async fn list(api: Api) -> Json<Vec<ModuleInfo>> {
-    Json(api.consensus.main.modules.list())
+    Json(api.admin.switches.modules.list())
 }
 
 pub(crate) async fn upload(
@@ -246,7 +245,7 @@ pub(crate) async fn upload_bundled(api: Api) -> Result<(StatusCode, Json<ModuleI
 }
 
 async fn distribute(api: &Api, bytes: Bytes) -> Result<(StatusCode, Json<ModuleInfo>), Problem> {
-    let modules = api.consensus.main.modules.clone();
+    let modules = api.admin.switches.modules.clone();
     let work = async move { modules.upload(component_of(bytes).await?).await };
     let (info, is_new) = api.admin.finish("upload", work).await?;
     let status = if is_new {
@@ -258,14 +257,14 @@ async fn distribute(api: &Api, bytes: Bytes) -> Result<(StatusCode, Json<ModuleI
 }
 
 /// Converts a core module, which is what cargo builds, to a component. Other input is left for the engine to validate.
-async fn component_of(bytes: Bytes) -> Result<Bytes, ModuleCallError> {
+async fn component_of(bytes: Bytes) -> Result<Bytes, SwitchError> {
     if !rkv_guest_build::is_core_module(&bytes) {
         return Ok(bytes);
     }
     let wrapped = tokio::task::spawn_blocking(move || rkv_guest_build::wrap(&bytes)).await;
     let wrapped = wrapped.unwrap_or_else(|panic| Err(panic.to_string()));
     wrapped.map(Bytes::from).map_err(|reason| {
-        ModuleCallError::Invalid(format!(
+        SwitchError::Invalid(format!(
             "a core module that cannot be made a component: {reason}"
         ))
     })
@@ -278,7 +277,7 @@ pub(crate) async fn inspect(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let module = find_uploaded(&api, &id).await?;
-    let modules = &api.consensus.main.modules;
+    let modules = &api.admin.switches.modules;
     if headers
         .get(header::ACCEPT)
         .is_some_and(|accept| accept == WASM)
@@ -290,7 +289,7 @@ pub(crate) async fn inspect(
 }
 
 pub(crate) async fn remove(api: Api, Path(id): Path<String>) -> Result<(), Problem> {
-    let modules = &api.consensus.main.modules;
+    let modules = &api.admin.switches.modules;
     Ok(modules.remove(find_module(&api, &id)?).await?)
 }
 
@@ -342,7 +341,7 @@ pub(crate) async fn try_now(
 
 /// Like [`find_module`], but catches up with the log if this node does not know the module yet.
 async fn find_uploaded(api: &Api, text: &str) -> Result<ModuleId, Problem> {
-    let is_known = |module| api.consensus.main.modules.find(module).is_ok();
+    let is_known = |module| api.admin.switches.modules.find(module).is_ok();
     if !find_module(api, text).is_ok_and(is_known) {
         // Without a leader, fall back to the local state.
         let _ = api.consensus.catch_up().await;
@@ -357,8 +356,8 @@ pub(crate) fn find_module(api: &Api, text: &str) -> Result<ModuleId, Problem> {
         return module_id(text);
     }
     let digits = text.to_ascii_lowercase();
-    match api.consensus.main.modules.beginning_with(&digits)[..] {
-        [] => Err(ModuleCallError::UnknownPrefix(digits).into()),
+    match api.admin.switches.modules.beginning_with(&digits)[..] {
+        [] => Err(SwitchError::UnknownPrefix(digits).into()),
         [module] => Ok(module),
         _ => Err(Problem::bad_request(format!(
             "the ids of several modules begin with {digits}: give more digits"

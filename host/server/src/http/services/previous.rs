@@ -5,8 +5,9 @@ use std::io::{self, Write};
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rkv_raft::{KeptCopy, RaftMachine, RollbackPlan, RollbackReader};
+use rkv_raft::{KeptCopy, RaftMachine};
 use rkv_schema::Service;
+use rkv_trial::{RollbackPlan, RollbackReader};
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
@@ -33,7 +34,8 @@ pub(crate) async fn discard(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let force = parameters.force()?;
-    let work = async move { machine.activations.drop_previous(force).await };
+    let switches = api.admin.switches.of(&machine);
+    let work = async move { switches.drop_previous(force).await };
     Ok(discarded(api.admin.finish("drop-previous", work).await?))
 }
 

@@ -4,12 +4,10 @@ use std::iter::once;
 use std::sync::Arc;
 
 use rkv_machine::Space;
+use rkv_raft::{EARLIER_DISK_SHARE, NodeStatus};
 use rkv_types::Limits;
 
-use super::activation::{ActivateRequest, Activations, StartWith};
-use super::modules::ModuleCallError;
-use crate::base::NodeStatus;
-use crate::node::EARLIER_DISK_SHARE;
+use crate::{ActivateRequest, Activations, Conflict, StartWith, SwitchError};
 
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
@@ -23,7 +21,7 @@ pub const QUOTA_FLAG: &str = "--quota-bytes";
 
 impl Activations {
     /// This node's `--quota-bytes`, if the request is for the first module of a new cluster.
-    pub(super) fn first_quota(&self, request: &ActivateRequest) -> Option<u64> {
+    pub(crate) fn first_quota(&self, request: &ActivateRequest) -> Option<u64> {
         let is_first = request.start == StartWith::First && self.handle.name().is_main();
         let flag = self.node.store_flags.quota_bytes;
         flag.filter(|_| is_first && request.quota_bytes.is_none())
@@ -32,10 +30,10 @@ impl Activations {
     /// The limits for an activation. Unless forced, the memory limit is at most what every member
     /// can provide. A machine other than `main` starts with an eighth of that, so that several
     /// machines fit on a node.
-    pub(super) async fn limits_for(
+    pub(crate) async fn limits_for(
         &self,
         request: &ActivateRequest,
-    ) -> Result<Limits, ModuleCallError> {
+    ) -> Result<Limits, SwitchError> {
         let active = self.handle.active().map(|active| active.limits.clone());
         let known = request.limits.clone().or(active);
         let is_beside = known.is_none() && !self.handle.name().is_main();
@@ -53,12 +51,12 @@ impl Activations {
         let (available, smallest) = available.unwrap_or((u64::MAX, self.node.local.id));
         match request.memory_bytes {
             Some(wanted) if wanted > available && !request.force => {
-                return Err(ModuleCallError::Conflict(format!(
-                    "node {smallest} can give a module {} MiB of memory, and {} MiB were requested: lower \
-                     memory_mb, give the node more, or use force=true",
-                    available >> 20,
-                    wanted >> 20
-                )));
+                return Err(Conflict::TooMuchMemory {
+                    node: smallest,
+                    available,
+                    wanted,
+                }
+                .into());
             }
             Some(wanted) => limits.memory_bytes = wanted,
             None if is_beside => limits.memory_bytes = limits.memory_bytes.min(available / 8),
@@ -73,9 +71,9 @@ impl Activations {
         request: &ActivateRequest,
         known: &Limits,
         members: &[NodeStatus],
-    ) -> Result<u64, ModuleCallError> {
+    ) -> Result<u64, SwitchError> {
         let description = self.handle.registry().description(request.module);
-        let not_ready = || ModuleCallError::NotReady(vec![self.node.local.id]);
+        let not_ready = || SwitchError::NotReady(vec![self.node.local.id]);
         // A memory machine has no quota, so use that of the newest activation that had one.
         let history = Arc::clone(&self.handle.view().history);
         let earlier = history.iter().rev().map(|it| &it.limits);
@@ -84,11 +82,7 @@ impl Activations {
         let description = description.ok_or_else(not_ready)?;
         match (description.stored, request.quota_bytes) {
             (false, None) => Ok(0),
-            (false, Some(_)) => {
-                let reason =
-                    "quota_mb is for stored machines, and this module keeps its state in memory";
-                Err(ModuleCallError::Conflict(reason.to_owned()))
-            }
+            (false, Some(_)) => Err(Conflict::QuotaOfMemoryMachine.into()),
             (true, Some(wanted)) => Ok(wanted),
             (true, None) => {
                 let in_memory = self.handle.view().usage.memory_bytes;

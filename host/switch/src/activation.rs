@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
+use rkv_machine::{LAST_COPY, MachineHandle};
+use rkv_raft::{
+    Checkpoints, Commands, KeptCopy, NodeStatus, ProposeError, RaftNode, Safekeeping, Status,
+};
+use rkv_trial::{Candidate, Cause, DryRun, Extent, Options, TryError, try_switch};
+use rkv_types::{Limits, LogIndex, ModuleId, clock};
+use rkv_wire::{Activation, Proposal, StateSource};
 use serde::Serialize;
 use tokio::sync::{Mutex, RwLock};
 
-use super::activation_limits::QUOTA_FLAG;
-use super::commands::Commands;
-use super::modules::{ModuleCallError, carry_out};
-use super::way_back::Rollback;
-use crate::base::{NodeStatus, ProposeError};
-use crate::node::{Checkpoints, RaftNode};
-use crate::safekeeping::{KeptCopy, Safekeeping};
-use crate::status::Status;
-use rkv_machine::{LAST_COPY, MachineHandle};
-use rkv_trial::{Candidate, Cause, Extent, Options, try_switch};
-use rkv_types::clock;
-use rkv_types::{Failure, Limits, LogIndex, ModuleId, TrapKind};
-use rkv_wire::{Activation, Proposal, StateSource};
+use crate::limits::QUOTA_FLAG;
+use crate::modules::carry_out;
+use crate::way_back::Rollback;
+use crate::{Conflict, Refused, Relation, SwitchError};
 
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,29 +76,29 @@ pub struct Switched {
 /// Activates modules of one state machine.
 #[derive(Debug, Clone)]
 pub struct Activations {
-    pub(super) node: Arc<RaftNode>,
-    pub(super) handle: MachineHandle,
-    pub(super) status: Status,
-    pub(super) commands: Commands,
-    pub(super) checkpoints: Checkpoints,
-    pub(super) safekeeping: Safekeeping,
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) handle: MachineHandle,
+    pub(crate) status: Status,
+    pub(crate) commands: Commands,
+    pub(crate) checkpoints: Checkpoints,
+    pub(crate) safekeeping: Safekeeping,
     /// Locked from the decision whether a backup is needed until the entry is applied.
-    pub(super) turn: Arc<Mutex<()>>,
+    pub(crate) turn: Arc<Mutex<()>>,
     /// Locked while a module or an empty machine is removed.
-    pub(super) removals: Arc<RwLock<()>>,
+    pub(crate) removals: Arc<RwLock<()>>,
 }
 
 impl Activations {
     /// Makes a module the machine's active module, on every node at the same log index.
-    pub async fn activate(&self, request: ActivateRequest) -> Result<Switched, ModuleCallError> {
+    pub async fn activate(&self, request: ActivateRequest) -> Result<Switched, SwitchError> {
         self.switch(request, None).await
     }
 
-    pub(super) async fn switch(
+    pub(crate) async fn switch(
         &self,
         mut request: ActivateRequest,
         rollback: Option<Rollback>,
-    ) -> Result<Switched, ModuleCallError> {
+    ) -> Result<Switched, SwitchError> {
         let (voters, limits) = self.prepare(&mut request).await?;
         let _turn = self.turn.lock().await;
         self.node.wait_for_machine(&self.handle).await?;
@@ -112,17 +110,19 @@ impl Activations {
         let mut backup = self.keep(endangered.filter(|_| !request.force)).await?;
         activation.spares_last_copy = backup.is_none() && !request.force;
         let mut activated = self.commit(&request, activation.clone()).await;
-        if matches!(&activated, Err(ModuleCallError::Conflict(reason)) if reason == LAST_COPY) {
+        if matches!(&activated, Err(SwitchError::Conflict(Conflict::Rejected(reason))) if reason == LAST_COPY)
+        {
             self.node.wait_for_machine(&self.handle).await?;
             backup = self.keep(self.last_copy()).await?;
             activation.spares_last_copy = false;
             activated = self.commit(&request, activation).await;
         }
         let dropped_commands = activated.map_err(|error| match error {
-            ModuleCallError::Refused { failure, .. } => {
-                let advice = self.advice(&request, &failure);
-                ModuleCallError::Refused { failure, advice }
-            }
+            SwitchError::Refused(refused) => SwitchError::Refused(Refused {
+                cause: self.handle.view().rejection,
+                relation: self.relation(&request),
+                ..refused
+            }),
             error => error,
         })?;
         self.safekeeping
@@ -149,12 +149,12 @@ impl Activations {
     async fn prepare(
         &self,
         request: &mut ActivateRequest,
-    ) -> Result<(Vec<NodeStatus>, Limits), ModuleCallError> {
+    ) -> Result<(Vec<NodeStatus>, Limits), SwitchError> {
         self.node.expect_leader()?;
         let module = request.module;
         let handle = &self.handle;
         if !self.node.cluster().modules.contains_key(&module) {
-            return Err(ModuleCallError::Unknown(module));
+            return Err(SwitchError::Unknown(module));
         }
         self.node.wait_for_machine(handle).await?;
         if request.start == StartWith::Snapshot && handle.view().is_stored() {
@@ -168,11 +168,7 @@ impl Activations {
         }
         let needs_state = matches!(request.start, StartWith::State | StartWith::Previous);
         if needs_state && let Some(quarantine) = handle.quarantine() {
-            return Err(ModuleCallError::Conflict(format!(
-                "the leader's state is quarantined ({}): activate with from=snapshot, which keeps every \
-                 write, or with state=reset, which starts with an empty state",
-                quarantine.reason
-            )));
+            return Err(Conflict::Quarantined(quarantine.reason).into());
         }
         let fingerprint = handle.registry().fingerprint();
         let voters = self.voters_ready_for(request, fingerprint).await?;
@@ -226,7 +222,7 @@ impl Activations {
         &self,
         request: &ActivateRequest,
         mut activation: Activation,
-    ) -> Result<u64, ModuleCallError> {
+    ) -> Result<u64, SwitchError> {
         let (mut turn, mut paused) = (None, None);
         if request.start == StartWith::Snapshot {
             let turn = turn.insert(self.checkpoints.snapshot_turn().await);
@@ -244,7 +240,9 @@ impl Activations {
             self.activate_without_keeping(activation).await
         } else {
             match self.propose(activation.clone()).await {
-                Err(ModuleCallError::Refused { failure, .. }) if request.force && can_give_up => {
+                Err(SwitchError::Refused(Refused { failure, .. }))
+                    if request.force && can_give_up =>
+                {
                     tracing::warn!(reason = failure.message, "activating a module by force");
                     is_kept = false;
                     self.activate_without_keeping(activation).await
@@ -271,7 +269,7 @@ impl Activations {
         &self,
         request: &ActivateRequest,
         voters: &[NodeStatus],
-    ) -> Result<(), ModuleCallError> {
+    ) -> Result<(), SwitchError> {
         let is_reset = request.start == StartWith::Nothing && !request.force;
         let Some(quarantine) = self.handle.quarantine().filter(|_| is_reset) else {
             return Ok(());
@@ -282,49 +280,33 @@ impl Activations {
         };
         match voters.iter().find(has_state) {
             None => Ok(()),
-            Some(sound) => Err(ModuleCallError::Conflict(format!(
-                "the leader's state is quarantined ({}), so it cannot be kept for a rollback. Node {} has the \
-                 state: wait for the repair or let that node lead. force=true gives the state up for good",
-                quarantine.reason, sound.id
-            ))),
+            Some(sound) => Err(Conflict::OnlyPeerHasState {
+                reason: quarantine.reason,
+                sound: sound.id,
+            }
+            .into()),
         }
     }
 
-    /// Advice to append to a refusal. If a limit was hit, suggests raising the limit instead of
-    /// giving up the state.
-    fn advice(&self, request: &ActivateRequest, failure: &Failure) -> &'static str {
-        let is_due_to =
-            |kind: TrapKind| failure.code == 0 && failure.message.contains(&kind.to_string());
+    fn relation(&self, request: &ActivateRequest) -> Relation {
         let view = self.handle.view();
-        let is_kept = view
-            .previous
-            .as_ref()
-            .is_some_and(|it| it.active.module == request.module);
-        match request.start {
-            _ if is_due_to(TrapKind::OverQuota) => ". A higher quota_mb= gives it more room",
-            _ if is_due_to(TrapKind::OutOfFuel) => ". A higher fuel= gives it more time",
-            _ if is_due_to(TrapKind::OutOfMemory) => ". A higher memory_mb= gives it more room",
-            // These messages already contain advice.
-            _ if failure.code == 0 && failure.message.contains("from=snapshot") => "",
-            StartWith::State if is_kept => {
-                ". To keep the data, activate a corrected module that reads the present state. A rollback with state=previous \
-                 discards every write since the last activation, and can repeat timers and messages. docs/operating/undo.md \
-                 shows how to repair rows"
-            }
-            // The message of a service names the ways to keep the rows.
-            StartWith::State if self.handle.is_next_version(request.module) => "",
-            StartWith::State => {
-                ". state=reset starts it with an empty state, and keeps the present one for a rollback"
-            }
-            _ => "",
+        let owner = view.previous.as_ref().map(|kept| kept.active.module);
+        if request.start != StartWith::State {
+            Relation::None
+        } else if owner == Some(request.module) {
+            Relation::OwnsRollbackState
+        } else if self.handle.is_next_version(request.module) {
+            Relation::NextVersion
+        } else {
+            Relation::Stranger
         }
     }
 
     /// Proposes an activation, unless its module has been removed in the meantime.
-    async fn propose(&self, activation: Activation) -> Result<u64, ModuleCallError> {
+    async fn propose(&self, activation: Activation) -> Result<u64, SwitchError> {
         let _uploaded = self.removals.read().await;
         if !self.node.cluster().modules.contains_key(&activation.module) {
-            return Err(ModuleCallError::Unknown(activation.module));
+            return Err(SwitchError::Unknown(activation.module));
         }
         let proposal = self.handle.addressed(Proposal::Activate(activation));
         carry_out(&self.node, proposal).await
@@ -336,7 +318,7 @@ impl Activations {
         &self,
         request: &ActivateRequest,
         limits: &Limits,
-    ) -> Result<(), ModuleCallError> {
+    ) -> Result<(), SwitchError> {
         let module = request.module;
         let candidate = Candidate {
             module,
@@ -354,7 +336,7 @@ impl Activations {
         match try_switch(&self.handle, candidate, options).await {
             Ok(tried) if tried.cause == Some(Cause::CannotReadItself) => {
                 let reason = tried.reason.unwrap_or_default();
-                Err(ModuleCallError::Conflict(reason))
+                Err(Conflict::Rejected(reason).into())
             }
             // Whether the module accepts the state is decided at the activation, on every node.
             Ok(_) => Ok(()),
@@ -370,20 +352,65 @@ impl Activations {
     async fn activate_without_keeping(
         &self,
         mut activation: Activation,
-    ) -> Result<u64, ModuleCallError> {
+    ) -> Result<u64, SwitchError> {
         activation.keep_previous = false;
         let starts_empty = activation.state == StateSource::Reset;
         if starts_empty && let Some(expected) = activation.expect.take() {
             // Checked here: a node without a state may not know which module is active.
             let active = self.handle.active().map(|active| active.module);
             if active != Some(expected) {
-                let found = active.map_or("none".to_owned(), |active| active.to_string());
-                return Err(ModuleCallError::Conflict(format!(
-                    "module {expected} was expected to be active, and it is {found}"
-                )));
+                return Err(Conflict::Unexpected { expected, active }.into());
             }
         }
         self.propose(activation).await
+    }
+
+    /// Tries a module on a copy of this node's state, with the limits of `request` if there is one.
+    pub async fn dry_run(
+        &self,
+        module: ModuleId,
+        request: Option<ActivateRequest>,
+        options: Options,
+    ) -> Result<DryRun, SwitchError> {
+        if !self.node.cluster().modules.contains_key(&module) {
+            return Err(SwitchError::Unknown(module));
+        }
+        let active = self.handle.active();
+        let mut limits = active.map_or(Limits::DEFAULT, |active| active.limits.clone());
+        // A rollback returns to the limits that its module had.
+        if let Some(before) = self
+            .handle
+            .view()
+            .way_back()
+            .earlier_module()
+            .filter(|it| it.module == module)
+        {
+            limits.fuel_per_entry = limits.fuel_per_entry.max(before.limits.fuel_per_entry);
+            limits.memory_bytes = limits.memory_bytes.max(before.limits.memory_bytes);
+            if limits.quota_bytes > 0 {
+                limits.quota_bytes = limits.quota_bytes.max(before.limits.quota_bytes);
+            }
+        }
+        if let Some(request) = request {
+            let available = self.handle.registry().memory().each;
+            let memory_bytes = request.memory_bytes.map(|bytes| bytes.min(available));
+            limits.memory_bytes = memory_bytes.unwrap_or(limits.memory_bytes);
+            limits.fuel_per_entry = request.fuel_per_entry.unwrap_or(limits.fuel_per_entry);
+            limits.quota_bytes = request.quota_bytes.unwrap_or(limits.quota_bytes);
+        }
+        let candidate = Candidate {
+            module,
+            limits,
+            log_version: self.node.log_version(),
+            secret: self.handle.active().and_then(|it| it.secret),
+        };
+        let tried = try_switch(&self.handle, candidate, options).await;
+        tried.map_err(|error| match error {
+            TryError::Machine(error) => error.into(),
+            error => {
+                Conflict::Rejected(format!("{error}: try again when the node is less busy")).into()
+            }
+        })
     }
 
     /// Removes the machine unless it has a module. No activation can get between the check and the removal.

@@ -5,41 +5,25 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use rkv_raft::{NodeStatus, ProposeError, SnapshotTurn};
 use rkv_types::{LogIndex, NodeId};
-use rkv_wire::{Checkpoint, Proposal};
 
-use crate::base::{NodeStatus, ProposeError};
-use crate::machines::activation::{ActivateRequest, Activations};
-use crate::machines::activation_voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
-use crate::machines::modules::ModuleCallError;
-use crate::node::SnapshotTurn;
+use crate::voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
+use crate::{ActivateRequest, Activations, Conflict, SwitchError};
 
 /// The most commands that an activation can skip, because a message has a limited number of fields.
 const MAX_SKIPPED: usize = 200_000;
-
-impl SnapshotTurn<'_> {
-    /// Makes every node pin the snapshots that it has at the returned index.
-    async fn pin(&self) -> Result<LogIndex, ProposeError> {
-        let node = &self.checkpoints.node;
-        let pin = Proposal::Checkpoint(Checkpoint {
-            hold: true,
-            ..Checkpoint::default()
-        });
-        let (index, _) = node.propose_within(pin, node.request_timeout).await?;
-        Ok(index)
-    }
-}
 
 impl Activations {
     /// The snapshot to start from: the newest that every voter has. The voters pin it for as long
     /// as `turn` lives. If there is none, they are asked to take one, as the module may have failed
     /// to write one at the last checkpoint.
-    pub(super) async fn base(
+    pub(crate) async fn base(
         &self,
         request: &ActivateRequest,
         fingerprint: [u8; 32],
         turn: &SnapshotTurn<'_>,
-    ) -> Result<LogIndex, ModuleCallError> {
+    ) -> Result<LogIndex, SwitchError> {
         let ask_voters = || self.voters_ready_for(request, fingerprint);
         let mut voters = ask_voters().await?;
         if self.common_snapshot(&voters).is_none() {
@@ -66,7 +50,7 @@ impl Activations {
                 return self.choose(request, &ask_voters().await?).await;
             }
             if Instant::now() >= deadline {
-                return Err(ModuleCallError::NotReady(behind));
+                return Err(SwitchError::NotReady(behind));
             }
             tokio::time::sleep(READY_POLL_INTERVAL).await;
         }
@@ -83,7 +67,7 @@ impl Activations {
         &self,
         request: &ActivateRequest,
         voters: &[NodeStatus],
-    ) -> Result<LogIndex, ModuleCallError> {
+    ) -> Result<LogIndex, SwitchError> {
         match self.common_snapshot(voters) {
             Some(common) => Ok(common),
             None if self.can_replay_all(voters).await => Ok(self.state_begin()),
@@ -122,20 +106,17 @@ impl Activations {
 
     /// The leader's own snapshot, which needs `force`. Nodes that lack it halt at the activation,
     /// and copy the leader's state.
-    fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, ModuleCallError> {
+    fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, SwitchError> {
         let (since, own) = (self.state_begin(), self.handle.snapshots().pop());
         let own = own.filter(|own| *own >= since);
-        let way_out = match own {
-            Some(own) if request.force => return Ok(own),
-            Some(_) => {
-                "force=true starts from that of the leader, and the other nodes then take its state"
+        match own {
+            Some(own) if request.force => Ok(own),
+            _ => Err(Conflict::NoCommonSnapshot {
+                since,
+                has_leader_one: own.is_some(),
             }
-            None => "state=reset&force=true starts with an empty state and loses all writes",
-        };
-        Err(ModuleCallError::Conflict(format!(
-            "every voter must have a snapshot since log index {since}, where the current state began. There is none, \
-             and none could be taken now. {way_out}"
-        )))
+            .into()),
+        }
     }
 
     /// The index at which the current state began. Earlier commands do not belong to this state.
@@ -147,10 +128,10 @@ impl Activations {
 
     /// The commands since `base` that had no effect. The caller must keep further commands from
     /// being proposed until it has proposed the activation.
-    pub(super) async fn left_out_after(
+    pub(crate) async fn left_out_after(
         &self,
         base: LogIndex,
-    ) -> Result<Vec<LogIndex>, ModuleCallError> {
+    ) -> Result<Vec<LogIndex>, SwitchError> {
         let term = self.node.term();
         // The checkpoint is applied after every command in the log, even one whose client has
         // stopped waiting.
@@ -161,9 +142,11 @@ impl Activations {
             return Err(ProposeError::NoLeader.into());
         }
         if skip.len() > MAX_SKIPPED {
-            return Err(ModuleCallError::Conflict(format!(
-                "more than {MAX_SKIPPED} commands have failed since the snapshot at log index {base}"
-            )));
+            return Err(Conflict::TooManyFailures {
+                limit: MAX_SKIPPED,
+                base,
+            }
+            .into());
         }
         Ok(skip)
     }

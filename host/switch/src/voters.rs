@@ -5,19 +5,19 @@
 
 use std::time::{Duration, Instant};
 
-use super::activation::{ActivateRequest, Activations, StartWith};
-use super::modules::ModuleCallError;
-use crate::base::NodeStatus;
+use rkv_raft::NodeStatus;
 use rkv_types::{LogIndex, ModuleId, NodeId};
 
+use crate::{ActivateRequest, Activations, Conflict, StartWith, SwitchError};
+
 /// How long an activation waits for voters that answer but are behind.
-pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long an activation waits for voters that are still compiling the module. A Python module
 /// takes 20 s on a fast processor.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(super) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether a voter is ready for an activation, or why not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,11 +58,11 @@ fn decide(voters: &[Readiness], needs: usize, waited: Duration) -> Decision {
 impl Activations {
     /// Waits until enough voters, including this node, are ready for the activation. Returns the
     /// status of the ready voters.
-    pub(super) async fn voters_ready_for(
+    pub(crate) async fn voters_ready_for(
         &self,
         request: &ActivateRequest,
         fingerprint: [u8; 32],
-    ) -> Result<Vec<NodeStatus>, ModuleCallError> {
+    ) -> Result<Vec<NodeStatus>, SwitchError> {
         let previous = match request.start {
             StartWith::Previous => Some(self.previous_until()?),
             _ => None,
@@ -105,7 +105,7 @@ impl Activations {
             match decide(&all, needs, started.elapsed()) {
                 Decision::Activate if !missing.contains(&self.node.local.id) => return Ok(ready),
                 Decision::Wait => tokio::time::sleep(READY_POLL_INTERVAL).await,
-                _ => return Err(ModuleCallError::NotReady(missing)),
+                _ => return Err(SwitchError::NotReady(missing)),
             }
         }
     }
@@ -122,7 +122,7 @@ impl Activations {
     }
 
     /// A warning about the voters that an activation has not waited for.
-    pub(super) fn warning_of_missing(&self, ready: &[NodeStatus]) -> Option<String> {
+    pub(crate) fn warning_of_missing(&self, ready: &[NodeStatus]) -> Option<String> {
         let mut missing: Vec<NodeId> = self.node.view().voters();
         missing.retain(|id| ready.iter().all(|node| node.id != *id));
         (!missing.is_empty()).then(|| {
@@ -133,10 +133,13 @@ impl Activations {
         })
     }
 
-    fn previous_until(&self) -> Result<LogIndex, ModuleCallError> {
-        let previous = self.handle.view().previous.clone().ok_or_else(|| {
-            ModuleCallError::no_way_back("no state was kept from before the last activation")
-        })?;
+    fn previous_until(&self) -> Result<LogIndex, SwitchError> {
+        let previous = self
+            .handle
+            .view()
+            .previous
+            .clone()
+            .ok_or(Conflict::NoRollbackState)?;
         Ok(previous.until)
     }
 }

@@ -1,13 +1,12 @@
 //! Rollbacks, and the requests that would destroy the last copy of a state. [`rkv_machine::WayBack`] has the rules.
 
 use rkv_machine::{Fate, Rules};
+use rkv_raft::{Endangered, KeptCopy, ProposeError};
 use rkv_types::ModuleId;
 use rkv_wire::{Activation, Proposal, StateSource};
 
-use super::activation::{ActivateRequest, Activations, StartWith, Switched};
-use super::modules::{ModuleCallError, carry_out};
-use crate::base::{Endangered, ProposeError};
-use crate::safekeeping::KeptCopy;
+use crate::modules::carry_out;
+use crate::{ActivateRequest, Activations, Conflict, StartWith, SwitchError, Switched};
 
 /// A request to roll back.
 #[derive(Debug, Clone)]
@@ -26,23 +25,14 @@ pub struct RollbackRequest {
 
 /// What distinguishes a rollback from another activation.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rollback {
-    pub(super) may_delete: bool,
-}
-
-impl ModuleCallError {
-    /// The refusal of a rollback for which there is no module or no state.
-    pub fn no_way_back(reason: &str) -> Self {
-        Self::Conflict(format!(
-            "{reason}. docs/operating/undo.md shows other ways to undo a mistake"
-        ))
-    }
+pub(crate) struct Rollback {
+    pub(crate) may_delete: bool,
 }
 
 impl Activations {
     /// Activates the earlier module with the present state, which that module must be able to read, or returns to the
     /// rollback state with its module.
-    pub async fn roll_back(&self, request: RollbackRequest) -> Result<Switched, ModuleCallError> {
+    pub async fn roll_back(&self, request: RollbackRequest) -> Result<Switched, SwitchError> {
         self.node.expect_leader()?;
         self.node.wait_for_machine(&self.handle).await?;
         let view = self.handle.view();
@@ -50,22 +40,23 @@ impl Activations {
         if let (Some(expected), Some(active)) = (request.expect, active)
             && expected != active
         {
-            return Err(ModuleCallError::Conflict(format!(
-                "module {expected} was expected to be active, but {active} is"
-            )));
+            return Err(Conflict::Unexpected {
+                expected,
+                active: Some(active),
+            }
+            .into());
         }
         let kept = view.previous.as_deref().map(|it| &it.active);
         let before = match (request.start, view.way_back().earlier_module()) {
             (StartWith::Previous, _) if !view.history.is_empty() => {
-                kept.ok_or("no state was kept from before the last activation")
+                kept.ok_or(Conflict::NoRollbackState)
             }
             (_, Some(earlier)) => Ok(earlier),
-            _ if kept.is_some() => Err(
-                "no other module was active before this one. state=previous returns to the rollback state",
-            ),
-            _ => Err("no module was active before this one"),
+            _ => Err(Conflict::NoEarlierModule {
+                has_rollback_state: kept.is_some(),
+            }),
         };
-        let before = before.map_err(ModuleCallError::no_way_back)?;
+        let before = before?;
         let may_delete = request.may_delete;
         let request = ActivateRequest {
             module: before.module,
@@ -82,7 +73,7 @@ impl Activations {
     }
 
     /// Deletes the rollback state on every node.
-    pub async fn drop_previous(&self, force: bool) -> Result<Option<KeptCopy>, ModuleCallError> {
+    pub async fn drop_previous(&self, force: bool) -> Result<Option<KeptCopy>, SwitchError> {
         self.node.expect_leader()?;
         let _turn = self.turn.lock().await;
         let mut copy = None;
@@ -95,7 +86,7 @@ impl Activations {
     }
 
     /// Removes the machine with its state.
-    pub async fn remove(&self, force: bool) -> Result<Option<KeptCopy>, ModuleCallError> {
+    pub async fn remove(&self, force: bool) -> Result<Option<KeptCopy>, SwitchError> {
         self.node.expect_leader()?;
         let mut copy = None;
         if !force {
@@ -108,19 +99,15 @@ impl Activations {
         Ok(copy)
     }
 
-    async fn catch_up_to_keep(&self) -> Result<(), ModuleCallError> {
+    async fn catch_up_to_keep(&self) -> Result<(), SwitchError> {
         match self.node.wait_for_machine(&self.handle).await {
-            Err(ProposeError::Loading) => Err(ModuleCallError::Conflict(format!(
-                "nothing was changed, because {} is loading or behind, so no backup of it can be kept: try again later. \
-                 force=true gives the state up for good",
-                self.handle.name()
-            ))),
+            Err(ProposeError::Loading) => Err(Conflict::Loading(self.handle.name().clone()).into()),
             waited => Ok(waited?),
         }
     }
 
     /// The state of which `activation` would destroy the last copy.
-    pub(super) fn endangered_by(
+    pub(crate) fn endangered_by(
         &self,
         activation: &Activation,
         rollback: Option<Rollback>,
@@ -141,7 +128,7 @@ impl Activations {
         }
     }
 
-    pub(super) fn last_copy(&self) -> Option<Endangered> {
+    pub(crate) fn last_copy(&self) -> Option<Endangered> {
         Endangered::last_copy(self.handle.name(), &self.handle.view())
     }
 
@@ -154,10 +141,10 @@ impl Activations {
     }
 
     /// Has the nodes write a backup, if a state is endangered.
-    pub(super) async fn keep(
+    pub(crate) async fn keep(
         &self,
         state: Option<Endangered>,
-    ) -> Result<Option<KeptCopy>, ModuleCallError> {
+    ) -> Result<Option<KeptCopy>, SwitchError> {
         let Some(state) = state else {
             return Ok(None);
         };
@@ -168,11 +155,11 @@ impl Activations {
                 tracing::warn!(reasons, "discarding a quarantined state without a backup");
                 Ok(None)
             }
-            Err(reasons) => Err(ModuleCallError::Conflict(format!(
-                "nothing was changed, because this discards the last copy of a state of {}, and no node can keep a backup \
-                 of it ({reasons}). force=true gives the state up for good",
-                state.machine
-            ))),
+            Err(reasons) => Err(Conflict::NoBackup {
+                machine: state.machine,
+                reasons,
+            }
+            .into()),
         }
     }
 }

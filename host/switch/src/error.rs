@@ -1,0 +1,146 @@
+//! Why a switch, or another request about modules, has failed. The texts give no advice that names parameters: each
+//! front end words the way out itself.
+
+use rkv_machine::{MachineError, Rejection};
+use rkv_raft::ProposeError;
+use rkv_types::{Failure, LogIndex, MachineName, ModuleId, NodeId};
+
+const WHICH_ID: &str = "Use the id from the response to the upload, or from GET /fsm/modules: a core module is wrapped into a \
+                        component, so its id is not the sha256sum of its file";
+
+/// Why a request failed. Nothing was changed, unless the outcome is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum SwitchError {
+    /// The bytes are not a valid module.
+    #[error("{0}")]
+    Invalid(String),
+    /// No module has an id that begins like this.
+    #[error("no module was uploaded whose id begins with {0}. {WHICH_ID}")]
+    UnknownPrefix(String),
+    /// No such module.
+    #[error("module {0} was not uploaded. {WHICH_ID}")]
+    Unknown(ModuleId),
+    /// Too few voters are ready for the module, or one cannot run it.
+    #[error(
+        "nodes {0:?} are not ready for it: they are down, behind, still compiling, or cannot run it (see `rkv status`). Start a \
+         node that is down, and update or stop one that cannot run the module"
+    )]
+    NotReady(Vec<NodeId>),
+    /// The change contradicts the state of the cluster.
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
+    /// The new module has not got its state. The old module stays active on every node.
+    #[error(transparent)]
+    Refused(Refused),
+    /// This node failed, for example its disk.
+    #[error(transparent)]
+    Node(#[from] MachineError),
+    /// The change could not be proposed, or its outcome is unknown.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+/// An activation that every node has refused.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("the module refuses the state: {} (code {})", .failure.message, .failure.code)]
+pub struct Refused {
+    /// The error from the module or the host.
+    pub failure: Failure,
+    /// The cause of `failure`.
+    pub cause: Rejection,
+    /// What the new module is to the present state.
+    pub relation: Relation,
+}
+
+/// What a module is to the present state of a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Relation {
+    /// The module was not given the present state.
+    None,
+    /// The rollback state belongs to the module.
+    OwnsRollbackState,
+    /// The module is another version of the active service.
+    NextVersion,
+    /// Any other module.
+    Stranger,
+}
+
+/// The ways in which a request can contradict the state of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Conflict {
+    #[error("module {expected} was expected to be active, but {} is", named(*.active))]
+    Unexpected {
+        expected: ModuleId,
+        active: Option<ModuleId>,
+    },
+    #[error("the state machine {machine} has the module {module}")]
+    Exists {
+        machine: MachineName,
+        module: ModuleId,
+    },
+    #[error("the state machine {0} was removed")]
+    Removed(MachineName),
+    #[error("the leader's state is quarantined ({0})")]
+    Quarantined(String),
+    #[error(
+        "the leader's state is quarantined ({reason}), so it cannot be kept. Node {sound} has the state: wait for the repair \
+         or let that node lead"
+    )]
+    OnlyPeerHasState { reason: String, sound: NodeId },
+    #[error("node {node} can give a module {} MiB of memory, and {} MiB were requested", .available >> 20, .wanted >> 20)]
+    TooMuchMemory {
+        node: NodeId,
+        available: u64,
+        wanted: u64,
+    },
+    #[error("this module keeps its state in memory, and only a stored machine has a quota")]
+    QuotaOfMemoryMachine,
+    #[error(
+        "every voter must have a snapshot since log index {since}, where the current state began. There is none, and none \
+         could be taken now"
+    )]
+    NoCommonSnapshot {
+        since: LogIndex,
+        has_leader_one: bool,
+    },
+    #[error("more than {limit} commands have failed since the snapshot at log index {base}")]
+    TooManyFailures { limit: usize, base: LogIndex },
+    #[error("no module was active before this one. {UNDO}")]
+    NoEarlierModule { has_rollback_state: bool },
+    #[error("no state was kept from before the last activation. {UNDO}")]
+    NoRollbackState,
+    #[error(
+        "nothing was changed, because {0} is loading or behind, so no backup of it can be kept: try again later"
+    )]
+    Loading(MachineName),
+    #[error(
+        "nothing was changed, because this discards the last copy of a state of {machine}, and no node can keep a backup of \
+         it ({reasons})"
+    )]
+    NoBackup {
+        machine: MachineName,
+        reasons: String,
+    },
+    #[error("module {module} is active, or needed for a rollback, in the state machine {machine}")]
+    ModuleInUse {
+        module: ModuleId,
+        machine: MachineName,
+    },
+    #[error(
+        "the state machine {machine} is quarantined on the leader, which cannot tell whether it needs module {module}"
+    )]
+    ModuleMayBeInUse {
+        module: ModuleId,
+        machine: MachineName,
+    },
+    /// The reason is a text of the log's rules, or of a dry run.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+const UNDO: &str = "docs/operating/undo.md shows other ways to undo a mistake";
+
+fn named(module: Option<ModuleId>) -> String {
+    module.map_or_else(|| "no module".to_owned(), |module| module.to_string())
+}
