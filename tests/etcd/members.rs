@@ -5,8 +5,7 @@ use std::fs;
 use rkv_tests::command_line::said;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{
-    Answer, Ca, Client, Cluster, Credentials, Loopback, NamedNodes, NodeSpec, Process,
-    assert_contains, node_files,
+    Answer, Ca, Client, Cluster, Credentials, Loopback, NamedNodes, NodeSpec, Process, node_files,
 };
 use serde_json::{Value, json};
 

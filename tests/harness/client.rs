@@ -31,6 +31,8 @@ pub struct Client {
     http: reqwest::Client,
     transport: Transport,
     base: String,
+    /// See [`Self::with_trials`].
+    has_trials: bool,
 }
 
 /// The path of a key. Every byte that is not a letter or digit is percent-encoded.
@@ -75,7 +77,27 @@ impl Client {
             http,
             transport: Transport::Plain,
             base: format!("http://{host_port}"),
+            has_trials: false,
         }
+    }
+
+    /// A client whose activations get the node's default trial. Other clients add `check=false` unless the path has
+    /// `check=`, because most tests need a faulty module to become active, and a trial takes time.
+    #[must_use]
+    pub fn with_trials(&self) -> Self {
+        Self {
+            has_trials: true,
+            ..self.clone()
+        }
+    }
+
+    fn url(&self, path: &str) -> String {
+        let skips_trial = !self.has_trials && path.contains("module=") && !path.contains("check=");
+        format!(
+            "{}{path}{}",
+            self.base,
+            if skips_trial { "&check=false" } else { "" }
+        )
     }
 
     /// A client of another node with the same settings.
@@ -84,6 +106,7 @@ impl Client {
             http: self.http.clone(),
             transport: self.transport.clone(),
             base: format!("{}://{address}", self.transport.scheme()),
+            has_trials: self.has_trials,
         }
     }
 
@@ -94,6 +117,7 @@ impl Client {
             http: self.http.clone(),
             transport: Transport::tls(credentials),
             base: self.base.replacen("http://", "https://", 1),
+            has_trials: self.has_trials,
         }
     }
 
@@ -125,8 +149,7 @@ impl Client {
         path: &str,
         body: impl Into<Bytes>,
     ) -> Result<Answer, Unreachable> {
-        self.exchange(method, format!("{}{path}", self.base), body.into())
-            .await
+        self.exchange(method, self.url(path), body.into()).await
     }
 
     /// Like [`Self::try_send`], and follows redirects.
@@ -168,7 +191,7 @@ impl Client {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Result<Answer, Unreachable> {
-        let url = format!("{}{path}", self.base);
+        let url = self.url(path);
         let request = format!("{method} {url} with {headers:?}");
         let mut sent = self.http.request(method, url).body(body.into());
         for (name, value) in headers {

@@ -4,7 +4,7 @@ mod backup;
 mod end_users;
 mod files;
 mod formats;
-mod last_copy;
+mod kept;
 mod machines;
 mod maps;
 mod migrate;

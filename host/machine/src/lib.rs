@@ -35,9 +35,9 @@ mod raft_state_machine;
 mod registry;
 mod snapshot;
 
-pub use apply::{Answers, LAST_COPY, Quarantine, QueryError, Rejection, meta_of_map};
+pub use apply::{Answers, Quarantine, QueryError, Rejection, meta_of_map};
 pub use catalog::{MapName, Stores, maps_of};
-pub use cluster::ClusterState;
+pub use cluster::{ClusterState, MAX_MACHINES, MAX_REMOVED_MACHINES};
 pub use consistency::{Mismatch, NodeFiles};
 pub use copies::{Earlier, MachineCopy, NoEarlier, RollbackCopy};
 pub use dispatch::{Cluster, Machines, Pace};
@@ -51,7 +51,8 @@ pub use handle::{
 };
 pub use live::{LiveError, LiveQuery, LiveResult, LiveTotals, MAX_LIVE_BYTES, Source};
 pub use meta::{
-    ActiveModule, Fate, Handled, Header, MAX_KEYS, MachineMeta, Previous, WayBack, reply_of,
+    ActiveModule, Cause, Fate, Handled, Header, KEPT_FOR_MS, KeptState, MAX_KEYS, MachineMeta,
+    Place, WayBack, reply_of,
 };
 pub use raft_state_machine::StateMachine;
 pub use registry::{NodeMemory, Registry};
@@ -62,5 +63,5 @@ pub use snapshot::{
 
 pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView, blocking};
 pub use rkv_schema::Backlog;
-pub use rkv_state::{Accounts, CallTotals, Rules};
+pub use rkv_state::{Accounts, CallTotals, ROLLBACK_MS, Rules};
 pub use rkv_wasm::Message;

@@ -98,8 +98,13 @@ pub enum Operation {
     },
     /// Keeping the state of a memory machine for a rollback. Every snapshot contains that state.
     KeepState {
-        /// The size of the state, less the size of the rollback state that it replaces.
+        /// The size of the state.
         growth: u64,
+    },
+    /// Returning a stored machine to a kept state.
+    Return {
+        /// The data that is written.
+        size: u64,
     },
     /// Creating a data directory from a backup, and starting a node on it.
     Restore {
@@ -114,9 +119,9 @@ impl Operation {
         // Sizes can come from a peer.
         let with_maps = |size: u64| size.saturating_mul(1 + FILL_FACTOR);
         match self {
-            Self::Flush { unflushed: data } | Self::Shrink { data } => {
-                data.saturating_mul(FILL_FACTOR)
-            }
+            Self::Flush { unflushed: data }
+            | Self::Shrink { data }
+            | Self::Return { size: data } => data.saturating_mul(FILL_FACTOR),
             Self::Backup { size } | Self::Send { size } => size,
             Self::Receive {
                 size,
@@ -158,6 +163,7 @@ impl fmt::Display for Operation {
             Self::Receive { .. } => "receiving a snapshot",
             Self::Upload { .. } => "storing this module",
             Self::KeepState { .. } => "keeping the present state for a rollback",
+            Self::Return { .. } => "returning to that state",
             Self::Restore { .. } => "restoring this backup",
         })
     }

@@ -105,7 +105,7 @@ impl MapFile {
         let view = View {
             tree: Some(Arc::new(reader)),
             layers: Vec::new(),
-            stats,
+            stats: stats.clone(),
         };
         Ok(Arc::new(Self {
             home,
@@ -278,7 +278,7 @@ impl MapFile {
             let is_slow = self.is_slow_to_replay(queue);
             queue.usage.waiting_bytes += layer.bytes;
             self.set_unfrozen(&Layer::default());
-            queue.metas.push_back((meta, stats));
+            queue.metas.push_back((meta, stats.clone()));
             let view = Arc::make_mut(&mut queue.view);
             view.layers.push(Arc::new(layer));
             view.stats = stats;
@@ -345,14 +345,14 @@ impl MapFile {
         view.layers.truncate(fitting.count().max(1));
         let meta = {
             let (meta, stats) = &mut self.queue.lock().metas[view.layers.len() - 1];
-            view.stats = *stats;
+            view.stats.clone_from(stats);
             meta.take()
         };
         let meta = meta.map(|meta| meta()).transpose()?;
         let writes = || {
             let layers = view.layers.iter().map(|layer| &**layer);
             // Pairs of a discarded rollback state would only take disk space, which may be why it was discarded.
-            let mut stats = view.stats;
+            let mut stats = view.stats.clone();
             merged(layers, (Unbounded, Unbounded), false)
                 .map(move |(key, value)| (key, value.filter(|_| stats.tally_of(key).is_some())))
         };
@@ -363,11 +363,9 @@ impl MapFile {
             writer.write_all(writes())?;
             writer.set_meta(meta.as_deref().map(|meta| (&view.stats, meta)))
         })?;
-        let since = |stats: &Stats| stats.rollback.map(|rollback| rollback.since);
         // A rollback state may also have been created and discarded between two flushes.
-        writing.may_have_garbage |=
-            since(&writing.stats) != since(&view.stats) || view.stats.rollback.is_none();
-        writing.stats = view.stats;
+        writing.may_have_garbage = true;
+        writing.stats.clone_from(&view.stats);
         self.publish(writing, view.layers.len())?;
         Ok(true)
     }
@@ -381,7 +379,7 @@ impl MapFile {
             let view = View {
                 tree,
                 layers: queue.view.layers[layers..].to_vec(),
-                stats: queue.view.stats,
+                stats: queue.view.stats.clone(),
             };
             queue.usage.waiting_bytes = view.layers.iter().map(|layer| layer.bytes).sum();
             queue.usage.flushes += u64::from(layers > 0);

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! maps      the maps of a node
-//! map       a writable map: transactions, flush points, and the rollback state
+//! map       a writable map: transactions, flush points, and recording old values
+//! rollback  the earlier states of a map
 //! changes   the difference between two states
 //! stream    a map as bytes, for backups and other nodes
 //! file      writes flush points to the file, in the background
@@ -41,6 +42,7 @@ mod map;
 mod maps;
 mod own_files;
 mod pages;
+mod rollback;
 mod room_wait;
 mod stats;
 mod stream;
@@ -58,10 +60,11 @@ pub use error::MapError;
 pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile, Turn};
 pub use folder::{Folder, OsFolder, Space};
 pub use home::MapId;
-pub use map::{Count, Map, Mark};
+pub use map::{Count, Map, Mark, Retired};
 pub use maps::{Flushing, Maps, inspect};
+pub use rollback::{MAX_ROLLBACK_BYTES, Past, RollbackState};
 pub use room_wait::{RoomWait, is_out_of_space};
-pub use stats::{MAX_ROLLBACK_BYTES, PAIR_BYTES, RollbackState, Stats, Tally};
+pub use stats::{PAIR_BYTES, Stats, Tally};
 pub use stream::{Export, Import, ImportCheck};
 pub use tree::is_catching_panics;
 pub use undo::Undo;

@@ -4,11 +4,12 @@ mod counts;
 mod ends;
 mod gaps;
 mod journal;
+mod old_values;
+mod retired;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
-use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,15 +18,13 @@ use counts::Counts;
 use ends::Ends;
 use gaps::Gaps;
 use journal::Journal;
+pub use retired::Retired;
 
 use crate::key::Key;
-use crate::stats::{
-    LIVE, MAX_ROLLBACK_BYTES, MAX_ROLLBACK_PAIRS, ROLLBACK, live_key, rollback_key,
-};
+use crate::stats::{LIVE, live_key};
 use crate::view::{Layer, memory_of};
 use crate::{
-    Change, Changes, Data, EncodeMeta, FlushPoint, MapError, MapFile, RollbackState, Span, Stats,
-    Undo, View,
+    Change, Changes, Data, EncodeMeta, FlushPoint, MapError, MapFile, Span, Stats, Undo, View,
 };
 
 /// A flush point is due after this many bytes of writes. Results depend on where flush points are,
@@ -60,7 +59,7 @@ pub struct Map {
     last_read: Option<Note>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Below {
     File(Arc<MapFile>),
     Fixed(Arc<View>),
@@ -83,7 +82,7 @@ impl fmt::Debug for Note {
 }
 
 /// The beginning of a transaction.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct Mark {
     notes: usize,
     stats: Stats,
@@ -92,21 +91,21 @@ pub struct Mark {
 impl From<View> for Map {
     /// Creates an independent in-memory map that starts with the view's state.
     fn from(view: View) -> Self {
-        Self::above(view.stats, Below::Fixed(Arc::new(view)))
+        Self::above(view.stats.clone(), Below::Fixed(Arc::new(view)))
     }
 }
 
 impl Map {
     /// Continues from the last flush point of `file`. No other map may write to that file.
     pub(crate) fn of(file: Arc<MapFile>) -> Self {
-        Self::above(file.view().stats, Below::File(file))
+        Self::above(file.view().stats.clone(), Below::File(file))
     }
 
     fn above(stats: Stats, below: Below) -> Self {
         Self {
             below,
+            undo: Undo::after(stats.clone()),
             stats,
-            undo: Undo::after(stats),
             ..Self::default()
         }
     }
@@ -236,23 +235,8 @@ impl Map {
             let (old, new) = (old.clone(), value.map(Data::from));
             watched.add(key, Change { old, new });
         }
-        if let Some(rollback) = self.stats.rollback.filter(|_| old.as_deref() != value) {
-            let key = rollback_key(rollback.since, key);
-            let first = self.read(&key)?;
-            self.replaced_bytes += first.as_ref().map_or(0, |first| first.len() as u64);
-            match &first {
-                None => self.write(&key, Some(&tagged(old.as_deref())))?,
-                // The key has its original value again. Dropping the record means that short-lived
-                // keys, such as those of a queue, cost nothing.
-                Some(first) if untagged(first) == value => self.write(&key, None)?,
-                Some(_) => None,
-            };
-            // Compare with `==`: a rollback state that exceeded the limit before the map became
-            // bounded is kept.
-            let is_one_too_many =
-                self.is_bounded && first.is_none() && rollback.tally.pairs == MAX_ROLLBACK_PAIRS;
-            let is_large = |it: &mut RollbackState| it.tally.used_bytes() > MAX_ROLLBACK_BYTES;
-            (self.stats.rollback).take_if(|it| is_one_too_many || is_large(it));
+        if !self.stats.rollbacks.is_empty() && old.as_deref() != value {
+            self.record(key, old.as_deref(), value)?;
         }
         Ok(old)
     }
@@ -329,7 +313,7 @@ impl Map {
         self.journal = Some(Journal::default());
         Mark {
             notes: self.undo.count(),
-            stats: self.stats,
+            stats: self.stats.clone(),
         }
     }
 
@@ -357,45 +341,7 @@ impl Map {
         }
         self.gaps.clear();
         self.counts = Counts::default();
-        self.stats = undo.before;
-    }
-
-    /// Makes the current state the rollback state, for the activation at log index `since`.
-    pub fn keep_rollback_state(&mut self, since: u64) {
-        self.stats.rollback = Some(RollbackState {
-            since,
-            wake_ms: self.stats.wake_ms,
-            ..RollbackState::default()
-        });
-    }
-
-    /// Discards the rollback state once `max_ms` have passed since the first call for that state.
-    pub fn age_rollback_state(&mut self, steady_ms: u64, max_ms: u64) {
-        self.stats.rollback.take_if(|rollback| {
-            let first_ms = *rollback.steady_ms.get_or_insert(steady_ms);
-            steady_ms.saturating_sub(first_ms) >= max_ms
-        });
-    }
-
-    /// Discards the rollback state. Its pairs are deleted from the file in the background.
-    pub fn drop_rollback_state(&mut self) {
-        self.stats.rollback = None;
-    }
-
-    /// Restores `rollback`, which must have been this map's rollback state until just now.
-    pub fn go_back(&mut self, rollback: RollbackState) -> Result<(), MapError> {
-        let (start, mut result) = (rollback_key(rollback.since, &[]), Ok(None));
-        let end = match rollback.since.checked_add(1) {
-            Some(next) => rollback_key(next, &[]),
-            None => Key::from(&[ROLLBACK + 1][..]),
-        };
-        let bounds = (Included(&start[..]), Excluded(&end[..]));
-        self.view().scan_file(None, bounds, false, |key, first| {
-            result = self.set(&key[start.len()..], untagged(first));
-            result.is_ok()
-        })?;
-        self.stats.wake_ms = rollback.wake_ms;
-        result.map(drop)
+        self.stats.clone_from(&undo.before);
     }
 
     /// The current state. Copies the writes since the last flush point.
@@ -404,7 +350,7 @@ impl Map {
         if !self.top.writes.is_empty() {
             view.layers.push(Arc::new(self.top.clone()));
         }
-        view.stats = self.stats;
+        view.stats.clone_from(&self.stats);
         view
     }
 
@@ -420,22 +366,13 @@ impl Map {
     /// Returns the undo record of the writes, unless the old values were too large to keep in
     /// memory.
     pub fn add_flush_point(&mut self, meta: Option<EncodeMeta>) -> Result<Option<Undo>, MapError> {
-        let undo = std::mem::replace(&mut self.undo, Undo::after(self.stats));
+        let undo = std::mem::replace(&mut self.undo, Undo::after(self.stats.clone()));
         (self.written_bytes, self.journal) = (0, None);
         self.gaps.clear();
         (self.ends, self.last_read) = (Ends::default(), None);
         if let Below::File(file) = &self.below {
-            file.add(std::mem::take(&mut self.top), self.stats, meta)?;
+            file.add(std::mem::take(&mut self.top), self.stats.clone(), meta)?;
         }
         Ok(undo.is_complete().then_some(undo))
     }
-}
-
-/// Encodes an optional value: 0 for `None`, or 1 followed by the value.
-fn tagged(value: Option<&[u8]>) -> Vec<u8> {
-    value.map_or(vec![0], |value| [&[1], value].concat())
-}
-
-fn untagged(tagged: &[u8]) -> Option<&[u8]> {
-    tagged.strip_prefix(&[1])
 }

@@ -15,7 +15,7 @@ use crate::room_wait::{RoomWait, is_out_of_space};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
 use crate::{
-    Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, Turn, View, blocking,
+    Budget, Export, Folder, Map, MapError, MapFile, MapId, MapSizes, Retired, Turn, View, blocking,
 };
 
 /// How the flush points of maps are flushed.
@@ -130,6 +130,11 @@ impl Maps {
         self.start(id, false)?.settled()
     }
 
+    /// Opens a map that is no longer written.
+    pub fn retired(&self, id: MapId) -> Result<Retired, MapError> {
+        Ok(Map::of(self.start(id, false)?).retire())
+    }
+
     /// Waits for disk space outside of the lock, which the readers of the maps' sizes need.
     fn start(&self, id: MapId, is_new: bool) -> Result<Arc<MapFile>, MapError> {
         let is_full =
@@ -239,7 +244,7 @@ fn missing(id: MapId) -> impl Fn(io::Error) -> MapError {
 fn check_pairs(tree: &Tree) -> Result<(), MapError> {
     let (view, _) = view_of(tree.read()?)?;
     scrub(&tree.read()?, &view.stats)?;
-    if view.stats.rollback.is_some() {
+    if !view.stats.rollbacks.is_empty() {
         let mut export = Export::new(view);
         while export.read(1 << 20)?.is_some() {}
     }

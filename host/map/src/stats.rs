@@ -8,19 +8,13 @@
 use twox_hash::XxHash3_128;
 
 use crate::key::Key;
+use crate::{MAX_ROLLBACK_BYTES, MapError, RollbackState};
 
 pub(crate) const LIVE: u8 = 0;
 pub(crate) const ROLLBACK: u8 = 1;
 
 /// The bytes that a pair counts towards the quota in addition to its key and its value.
 pub const PAIR_BYTES: u64 = 32;
-
-/// The size above which a map discards its rollback state, in bytes.
-pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;
-
-/// The number of changed keys above which a bounded map discards its rollback state. A rollback
-/// keeps all of them in memory.
-pub(crate) const MAX_ROLLBACK_PAIRS: u64 = 1_000_000;
 
 /// The file key for a key of the module.
 pub(crate) fn live_key(key: &[u8]) -> Key {
@@ -80,20 +74,8 @@ impl Tally {
     }
 }
 
-/// The state from before an activation, kept as the first old value of each key that has changed since.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RollbackState {
-    /// The log index of that activation.
-    pub since: u64,
-    /// The steady time of the first command after the activation, in ms.
-    pub(crate) steady_ms: Option<u64>,
-    pub(crate) wake_ms: Option<u64>,
-    /// The tally of the saved old values.
-    pub tally: Tally,
-}
-
 /// A map's state apart from its pairs. It is written, undone and copied together with the pairs.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stats {
     /// The tally of the module's pairs.
     pub live: Tally,
@@ -101,42 +83,84 @@ pub struct Stats {
     pub wake_ms: Option<u64>,
     /// The steady time at which the module's clock is paused.
     pub paused_ms: Option<u64>,
-    /// The rollback state, if one is kept.
-    pub rollback: Option<RollbackState>,
+    /// The rollback states, the oldest first.
+    pub rollbacks: Vec<RollbackState>,
 }
 
+/// The first byte of stats with at most one rollback state, which is ordinary and has the default limit.
+const SHORT_FORM: u8 = 1;
+
+/// The first byte of all other stats, from format 8 on.
+const LONG_FORM: u8 = 2;
+
+/// The words before the rollback states. An optional number takes two words, and a tally four.
+const HEAD_WORDS: usize = 9;
+
+/// The words of a rollback state in the short form. The long form adds its protection and its limit.
+const STATE_WORDS: usize = 9;
+
+/// More rollback states than a machine ever has.
+const MAX_STATES: u64 = 1 << 10;
+
 impl Stats {
-    pub(crate) const BYTES: usize = 18 * 8;
-
-    /// The tallies of everything that an export contains: the pairs and the rollback state.
-    pub(crate) fn tallies(&self) -> [Tally; 2] {
-        [self.live, self.rollback.unwrap_or_default().tally]
+    /// The tallies of everything that an export contains: the pairs and the rollback states.
+    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        let states = self.rollbacks.iter().map(|state| &state.tally);
+        [&self.live].into_iter().chain(states)
     }
 
-    /// The size of the pairs and of the rollback state, as a quota would count it.
+    /// The size of the pairs and of the rollback states, as a quota would count it.
     pub(crate) fn data_bytes(&self) -> u64 {
-        self.tallies().iter().map(Tally::used_bytes).sum()
+        self.tallies().map(Tally::used_bytes).sum()
     }
 
-    /// Little-endian words. An optional number takes two.
+    /// The byte that names the form, then little-endian words.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let tally = |it: Tally| [it.pairs, it.bytes, it.hash as u64, (it.hash >> 64) as u64];
-        let option = |it: Option<u64>| [it.is_some().into(), it.unwrap_or_default()];
-        let rollback = self.rollback.unwrap_or_default();
-        let words = [
+        let tally = |tally: Tally| {
+            [
+                tally.pairs,
+                tally.bytes,
+                tally.hash as u64,
+                (tally.hash >> 64) as u64,
+            ]
+        };
+        let option = |number: Option<u64>| [number.is_some().into(), number.unwrap_or_default()];
+        let is_plain =
+            |state: &RollbackState| !state.is_protected && state.max_bytes == MAX_ROLLBACK_BYTES;
+        let is_short = self.rollbacks.len() <= 1 && self.rollbacks.iter().all(is_plain);
+        let mut words = [
             &tally(self.live)[..],
             &option(self.wake_ms),
             &option(self.paused_ms),
-            &option(self.rollback.map(|it| it.since)),
-            &option(rollback.steady_ms),
-            &option(rollback.wake_ms),
-            &tally(rollback.tally),
-        ];
-        let words = words.concat().into_iter();
-        words.flat_map(u64::to_le_bytes).collect()
+        ]
+        .concat();
+        words.push(self.rollbacks.len() as u64);
+        for state in &self.rollbacks {
+            words.push(state.since);
+            words.extend(
+                [state.steady_ms, state.wake_ms]
+                    .into_iter()
+                    .flat_map(option),
+            );
+            words.extend(tally(state.tally));
+            words.extend([state.is_protected.into(), state.max_bytes]);
+        }
+        if is_short {
+            words.resize(HEAD_WORDS + STATE_WORDS, 0);
+        }
+        let form = if is_short { SHORT_FORM } else { LONG_FORM };
+        let bytes = words.into_iter().flat_map(u64::to_le_bytes);
+        [form].into_iter().chain(bytes).collect()
     }
 
-    pub(crate) fn decode(bytes: &[u8; Self::BYTES]) -> Self {
+    /// The stats at the start of `bytes`, and the rest. `None` if the bytes end before the stats do.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Self, &[u8])>, MapError> {
+        let Some((form, bytes)) = bytes
+            .split_first()
+            .filter(|(_, rest)| rest.len() >= 8 * HEAD_WORDS)
+        else {
+            return Ok(None);
+        };
         let word = |at: usize| u64::from_le_bytes(bytes.as_chunks().0[at]);
         let option = |at: usize| (word(at) != 0).then(|| word(at + 1));
         let tally = |at: usize| Tally {
@@ -144,17 +168,35 @@ impl Stats {
             bytes: word(at + 1),
             hash: u128::from(word(at + 2)) | u128::from(word(at + 3)) << 64,
         };
-        Self {
+        let (count, is_long) = (word(HEAD_WORDS - 1), *form == LONG_FORM);
+        let words = match (*form, count) {
+            (SHORT_FORM, 0..=1) => STATE_WORDS,
+            (LONG_FORM, 1..=MAX_STATES) => count as usize * (STATE_WORDS + 2),
+            _ => return Err(MapError::damaged("its format is unknown")),
+        };
+        let Some(rest) = bytes.get(8 * (HEAD_WORDS + words)..) else {
+            return Ok(None);
+        };
+        let starts = (HEAD_WORDS..).step_by(STATE_WORDS + 2).take(count as usize);
+        let state = |at: usize| RollbackState {
+            since: word(at),
+            steady_ms: option(at + 1),
+            wake_ms: option(at + 3),
+            tally: tally(at + 5),
+            is_protected: is_long && word(at + 9) != 0,
+            max_bytes: if is_long {
+                word(at + 10)
+            } else {
+                MAX_ROLLBACK_BYTES
+            },
+        };
+        let stats = Self {
             live: tally(0),
             wake_ms: option(4),
             paused_ms: option(6),
-            rollback: option(8).map(|since| RollbackState {
-                since,
-                steady_ms: option(10),
-                wake_ms: option(12),
-                tally: tally(14),
-            }),
-        }
+            rollbacks: starts.map(state).collect(),
+        };
+        Ok(Some((stats, rest)))
     }
 
     /// The tally to which a file key belongs. `None` for leftovers of a discarded rollback state.
@@ -162,9 +204,12 @@ impl Stats {
         match key.split_first()? {
             (&LIVE, _) => Some(&mut self.live),
             (&ROLLBACK, rest) => {
-                let rollback = self.rollback.as_mut()?;
-                let is_its = rest.starts_with(&rollback.since.to_be_bytes());
-                is_its.then_some(&mut rollback.tally)
+                let since = u64::from_be_bytes(*rest.first_chunk()?);
+                let state = self
+                    .rollbacks
+                    .iter_mut()
+                    .rfind(|state| state.since == since);
+                state.map(|state| &mut state.tally)
             }
             _ => None,
         }

@@ -1,29 +1,25 @@
 //! A map as bytes, for backups and other nodes. Equal maps have equal bytes.
 //!
 //! ```text
-//! FORMAT, the stats
+//! the stats
 //! for each pair, in the order of the keys: the sizes of key and value as little-endian u32, the key, the value
 //! ```
 
 use std::ops::Bound::{Included, Unbounded};
 
 use crate::stats::{LIVE, PAIR_BYTES, ROLLBACK, rollback_key};
-use crate::{Map, MapError, RollbackState, Stats, Tally, View};
+use crate::{Map, MapError, Stats, Tally, View};
 
-const FORMAT: u8 = 1;
-const HEADER_BYTES: usize = 1 + Stats::BYTES;
 const SIZES_BYTES: usize = 8;
 
 /// The same stats with empty tallies.
-fn without_pairs(stats: Stats) -> Stats {
-    let tally = Tally::default();
-    Stats {
-        live: tally,
-        rollback: stats
-            .rollback
-            .map(|rollback| RollbackState { tally, ..rollback }),
-        ..stats
+fn without_pairs(stats: &Stats) -> Stats {
+    let mut stats = stats.clone();
+    stats.live = Tally::default();
+    for state in &mut stats.rollbacks {
+        state.tally = Tally::default();
     }
+    stats
 }
 
 fn compare(found: &Stats, written: &Stats) -> Result<(), MapError> {
@@ -50,9 +46,9 @@ impl Export {
     /// Begins at the first byte.
     pub fn new(view: View) -> Self {
         Self {
-            unread: [&[FORMAT], &view.stats.encode()[..]].concat(),
+            unread: view.stats.encode(),
             next: Some(Vec::new()),
-            found: without_pairs(view.stats),
+            found: without_pairs(&view.stats),
             view,
         }
     }
@@ -65,7 +61,7 @@ impl Export {
     /// The size of the export of a map with these stats, in bytes.
     pub fn bytes_of(stats: &Stats) -> u64 {
         let bytes = |tally: &Tally| tally.bytes + SIZES_BYTES as u64 * tally.pairs;
-        HEADER_BYTES as u64 + stats.tallies().iter().map(bytes).sum::<u64>()
+        stats.encode().len() as u64 + stats.tallies().map(bytes).sum::<u64>()
     }
 
     /// The exported size of `pairs` pairs that count as `used_bytes` towards a quota.
@@ -98,16 +94,16 @@ impl Export {
     }
 
     fn read_from(&mut self, start: &[u8], max_bytes: usize) -> Result<(), MapError> {
-        let rollback = self
-            .found
-            .rollback
-            .map(|it| rollback_key(it.since, &[]).to_vec());
+        let states = self.found.rollbacks.iter();
+        let starts: Vec<_> = states
+            .map(|state| rollback_key(state.since, &[]).to_vec())
+            .collect();
         let bounds = (Included(start), Unbounded);
         self.view.scan_file(None, bounds, false, |key, value| {
             let Some(tally) = self.found.tally_of(key) else {
                 // Skip the leftovers of discarded rollback states.
-                let is_ahead = |first: &Vec<u8>| key.starts_with(&[ROLLBACK]) && key < &first[..];
-                self.next = rollback.clone().filter(is_ahead);
+                let is_ahead = |first: &&Vec<u8>| key.starts_with(&[ROLLBACK]) && key < &first[..];
+                self.next = starts.iter().find(is_ahead).cloned();
                 return false;
             };
             if self.unread.len() >= max_bytes {
@@ -150,16 +146,11 @@ impl Parser {
         self.unread.extend_from_slice(chunk);
         let mut rest = &self.unread[..];
         if self.written.is_none() {
-            let Some(([format, stats @ ..], pairs)) = rest.split_first_chunk::<HEADER_BYTES>()
-            else {
+            let Some((written, pairs)) = Stats::decode(rest)? else {
                 return Ok(());
             };
-            if *format != FORMAT {
-                return Err(MapError::damaged("a copy has an unknown format"));
-            }
-            let written = *self.written.insert(Stats::decode(stats));
-            take(Item::Start(without_pairs(written)))?;
-            rest = pairs;
+            take(Item::Start(without_pairs(&written)))?;
+            (self.written, rest) = (Some(written), pairs);
         }
         while let Some((key, value, later)) = first_pair(rest) {
             if *key <= *self.last_key {

@@ -106,11 +106,12 @@ fn a_map_behaves_as_a_btree_map_through_undos_flush_points_flushes_scrubs_and_re
                     let probed = key(rng);
                     let peeked = map.peek(&probed).unwrap();
                     assert_eq!(peeked.as_deref(), model.get(&probed).map(|it| &it[..]));
-                    let (mark, stats, mut undone) = (map.mark(), *map.stats(), model.clone());
+                    let (mark, stats, mut undone) =
+                        (map.mark(), map.stats().clone(), model.clone());
                     (0..5).for_each(|_| write(rng, &mut map, &mut undone));
                     map.wake_at(Some(step));
                     map.undo(mark);
-                    assert_eq!(*map.stats(), stats);
+                    assert_eq!(map.stats().clone(), stats);
                 }
                 78..86 => drop(map.add_flush_point(meta(0)).unwrap()),
                 86..93 => {
@@ -118,15 +119,25 @@ fn a_map_behaves_as_a_btree_map_through_undos_flush_points_flushes_scrubs_and_re
                     map.file().unwrap().work().unwrap();
                 }
                 93..95 => {
-                    map.keep_rollback_state(step);
+                    map.keep_rollback_state(crate::RollbackState::new(
+                        step,
+                        false,
+                        crate::MAX_ROLLBACK_BYTES,
+                    ));
                     rollback = Some(model.clone());
                 }
                 95..97 => {
-                    let Some(kept) = map.stats().rollback else {
+                    let newest = map.stats().rollbacks.last().map(|state| state.since);
+                    let Some(past) = newest.and_then(|since| map.view().past(since)) else {
                         continue;
                     };
-                    map.keep_rollback_state(step);
-                    map.go_back(kept).unwrap();
+                    map.drop_ordinary_states();
+                    map.keep_rollback_state(crate::RollbackState::new(
+                        step,
+                        false,
+                        crate::MAX_ROLLBACK_BYTES,
+                    ));
+                    map.go_back(&past).unwrap();
                     model = rollback.replace(model).unwrap();
                 }
                 97..99 => {
@@ -175,7 +186,11 @@ fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::ByHand);
     let mut map = maps.create().unwrap();
-    map.keep_rollback_state(7);
+    map.keep_rollback_state(crate::RollbackState::new(
+        7,
+        false,
+        crate::MAX_ROLLBACK_BYTES,
+    ));
     map.set(b"key", Some(b"new")).unwrap();
     flush(&mut map);
     let keys_in_file = |map: &Map| {
@@ -189,22 +204,26 @@ fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
             .unwrap();
         keys
     };
-    map.age_rollback_state(5_000, 100);
-    map.age_rollback_state(5_099, 100);
+    map.age_rollback_states(5_000, 100);
+    map.age_rollback_states(5_099, 100);
     while maps.work() {}
     assert_eq!(
-        (map.stats().rollback.is_some(), keys_in_file(&map)),
+        (!map.stats().rollbacks.is_empty(), keys_in_file(&map)),
         (true, 2)
     );
-    map.age_rollback_state(5_100, 100);
+    map.age_rollback_states(5_100, 100);
     flush(&mut map);
     while maps.work() {}
-    assert_eq!((map.stats().rollback, keys_in_file(&map)), (None, 1));
+    assert_eq!((map.stats().rollbacks.len(), keys_in_file(&map)), (0, 1));
 
     // A rollback state that is discarded before its flush never reaches the file.
-    map.keep_rollback_state(8);
+    map.keep_rollback_state(crate::RollbackState::new(
+        8,
+        false,
+        crate::MAX_ROLLBACK_BYTES,
+    ));
     map.set(b"key", Some(b"newer")).unwrap();
-    map.drop_rollback_state();
+    map.drop_rollback_state(8);
     flush(&mut map);
     assert_eq!(keys_in_file(&map), 1);
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! table  key              value
 //! pairs  see `stats`      the value, then 4 bytes of the hash of the pair
-//! head   0, 1, 2...       pieces of: FORMAT, the stats, the metadata, then 4 bytes of their hash
+//! head   0, 1, 2...       pieces of: the stats, the metadata, then 4 bytes of their hash
 //! name   0                the id of the map. Earlier releases ignore this table, and do not write it
 //! ```
 //!
@@ -40,8 +40,6 @@ const PAIRS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("pairs");
 const META: TableDefinition<'_, u32, Bytes> = TableDefinition::new("head");
 
 const NAME: TableDefinition<'_, u8, u64> = TableDefinition::new("name");
-
-const FORMAT: u8 = 1;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
 /// A long read fills the cache, which must leave room within the 64 MiB that a `RangeStream` may add to a node.
@@ -302,10 +300,9 @@ impl Reader {
         if stored.is_empty() {
             return Ok(None);
         }
-        let whole = checked(&[], &stored)?.strip_prefix(&[FORMAT]);
-        let parts = whole.and_then(<[u8]>::split_first_chunk);
-        let (stats, meta) = parts.ok_or_else(|| MapError::damaged("its format is unknown"))?;
-        Ok(Some((Stats::decode(stats), meta.to_vec())))
+        let parts = Stats::decode(checked(&[], &stored)?)?;
+        let (stats, meta) = parts.ok_or_else(|| MapError::damaged("its head is cut short"))?;
+        Ok(Some((stats, meta.to_vec())))
     }
 }
 

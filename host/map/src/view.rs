@@ -110,10 +110,10 @@ impl View {
         &self.stats
     }
 
-    /// The same view without the rollback state.
+    /// The same view without the rollback states.
     #[must_use]
-    pub fn without_rollback_state(mut self) -> Self {
-        self.stats.rollback = None;
+    pub fn without_rollback_states(mut self) -> Self {
+        self.stats.rollbacks.clear();
         self
     }
 

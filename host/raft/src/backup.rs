@@ -108,12 +108,6 @@ impl Backups {
         }
     }
 
-    /// As [`Self::write`], for a backup that stays on this node.
-    pub(crate) async fn snapshot(&self) -> Result<SnapshotFile, BackupError> {
-        let written = self.after_other_work(|| self.try_write(false)).await;
-        written.map(|(file, _)| file)
-    }
-
     async fn try_write(&self, is_stale: bool) -> Result<(SnapshotFile, ClusterId), BackupError> {
         if !is_stale {
             self.catch_up.wait().await?;
@@ -125,13 +119,25 @@ impl Backups {
         Ok((file, cluster))
     }
 
-    /// The name of the newest backup that this node keeps because of `machine`.
-    pub fn newest_kept(&self, machine: &str) -> Option<String> {
-        let mut all = self.node.kept.list().into_iter();
-        all.rfind(|it| it.machine == machine).map(|it| it.name)
+    /// Writes a backup that shows the kept state `id`: see [`Machines::write_backup_of_kept`](rkv_machine::Machines::write_backup_of_kept).
+    ///
+    /// # Errors
+    /// Why no backup was written.
+    pub async fn write_of_kept(&self, id: LogIndex) -> Result<BackupFile, BackupError> {
+        let provenance = self.provenance()?;
+        let cluster = provenance.cluster;
+        let file = self
+            .node
+            .machines
+            .write_backup_of_kept(id, provenance)
+            .await?;
+        Ok(BackupFile::of(
+            file.ok_or(MachineError::NoPrevious(id))?,
+            cluster,
+        ))
     }
 
-    /// Opens a backup that this node has kept. `None` if it has none of that name.
+    /// Opens a backup that 0.4.0 has kept on this node. `None` if there is none of that name.
     ///
     /// # Errors
     /// If the file cannot be read.

@@ -8,7 +8,6 @@ use super::backup::Backups;
 use crate::machines::{RaftMachine, Shared};
 use crate::members::{Elections, LeadershipTransfer, Members};
 use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
-use crate::safekeeping::Safekeeping;
 use crate::status::Status;
 use parking_lot::Mutex;
 use rkv_auth::Auth;
@@ -34,7 +33,6 @@ pub struct Consensus {
     shared: Shared,
     catch_up: CatchUp,
     machines: Mutex<BTreeMap<MachineName, Arc<RaftMachine>>>,
-    safekeeping: Safekeeping,
 }
 
 impl Consensus {
@@ -61,11 +59,7 @@ impl Consensus {
             node: node.clone(),
             catch_up: catch_up.clone(),
         };
-        let safekeeping = Safekeeping::new(backups.clone());
-        node.tasks
-            .spawn("kept backups", safekeeping.clone().sweep());
-        node.tasks
-            .spawn("expiring states", safekeeping.clone().keep_expiring());
+
         let shared = Shared {
             node: node.clone(),
             status: status.clone(),
@@ -94,7 +88,6 @@ impl Consensus {
             main,
             shared,
             catch_up,
-            safekeeping,
         }
     }
 
@@ -128,19 +121,21 @@ impl Consensus {
 
     /// All state machines, the main one first.
     pub fn machines(&self) -> Vec<Arc<RaftMachine>> {
+        let mut all = self.machines_with_removed();
+        all.retain(|machine| !machine.handle.view().is_removed());
+        all
+    }
+
+    /// Like [`Self::machines`], with the removed machines that still have kept states.
+    pub fn machines_with_removed(&self) -> Vec<Arc<RaftMachine>> {
         let all = self.node.machines.all().into_iter();
         all.filter_map(|handle| self.machine(handle.name()))
             .collect()
     }
 
-    /// Writes kept backups.
-    pub fn safekeeping(&self) -> &Safekeeping {
-        &self.safekeeping
-    }
-
     /// The state machines of this node whose state is wrong or missing.
     pub(crate) fn damaged(&self) -> Vec<Arc<RaftMachine>> {
-        let mut all = self.machines();
+        let mut all = self.machines_with_removed();
         all.retain(|machine| machine.handle.quarantine().is_some());
         all
     }

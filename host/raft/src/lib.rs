@@ -26,15 +26,14 @@ mod members;
 mod module_log;
 mod node;
 mod peers;
-mod safekeeping;
 mod serve;
 mod status;
 
 pub use backup::{BackupError, BackupFile, Backups};
 pub use base::{
-    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, Endangered, KeptStatus,
-    Leadership, Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError,
-    Role, Security, ServerStatus, Serving, SetBack, serve_in_rounds,
+    ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
+    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Role, Security,
+    ServerStatus, Serving, SetBack, serve_in_rounds,
 };
 pub use committed::{LogPage, PageError, Position};
 pub use consensus::Consensus;
@@ -48,13 +47,12 @@ pub use node::{
 #[doc(hidden)]
 pub use peers::fuzz;
 pub use peers::{History, Network};
-pub use safekeeping::{KeptCopy, Safekeeping};
 pub use serve::serve;
 pub use status::{Check, Condition, Outage, ServerReport, Status};
 
 pub use rkv_machine::{
     Accounts, ActiveModule, CallTotals, Cluster, EmittedEvent, EventId, EventNews, EventReader,
-    Events, EventsGone, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS, MAX_LIVE_BYTES,
-    MachineHandle, MapStatus, MapView, Message, Previous, RangeMap, Rejection, Source,
+    Events, EventsGone, KeptState, KeyRange, LiveError, LiveQuery, LiveResult, MAX_KEYS,
+    MAX_LIVE_BYTES, MachineHandle, MapStatus, MapView, Message, RangeMap, Rejection, Source,
     Subscription,
 };

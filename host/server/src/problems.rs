@@ -3,10 +3,10 @@
 //! The matches have no wildcards, so a new error variant does not compile until it has a status.
 
 use axum::http::StatusCode;
-use rkv_switch::SwitchError;
+use rkv_switch::{Objected, SwitchError};
 
 use crate::access::{AccessError, Refused};
-use crate::request::{Action, Problem, Remedy};
+use crate::request::{Action, DryRunView, Problem, Remedy};
 use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
@@ -295,6 +295,24 @@ impl From<SwitchError> for Problem {
                 let status = StatusCode::NOT_FOUND;
                 Self::new(status, "no_such_module", "No such module", detail)
             }
+            SwitchError::NoSuchKept(_) => Self::new(
+                StatusCode::NOT_FOUND,
+                "no_such_state",
+                "No such kept state",
+                detail,
+            ),
+            SwitchError::Objected(findings) => objected(findings, Asked::Check),
+            SwitchError::Untried(_) => {
+                let remedy = Remedy::new(detail.clone(), &[Action::SkipTrial]);
+                Self::new(
+                    StatusCode::CONFLICT,
+                    "untried",
+                    "The switch could not be tried",
+                    detail,
+                )
+                .explain(remedy)
+                .not_applied()
+            }
             SwitchError::NotReady(_) => {
                 let title = "Not every voter has the module ready";
                 Self::new(StatusCode::CONFLICT, "not_ready", title, detail).retryable()
@@ -308,6 +326,41 @@ impl From<SwitchError> for Problem {
             SwitchError::Propose(error) => error.into(),
         }
     }
+}
+
+/// What a client has asked for, as far as the response to an objection depends on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Asked {
+    Activation,
+    /// An activation with `check=true`.
+    Check,
+    Rollback,
+}
+
+/// The response to a switch that its trial has stopped. A module that refuses the state gets the same code as without a trial.
+pub(crate) fn objected(findings: Objected, asked: Asked) -> Problem {
+    let (detail, remedy) = (findings.to_string(), Remedy::of_objection(&findings));
+    let failure = findings.report.failure.clone();
+    let problem = match (asked, failure) {
+        (Asked::Rollback, _) => Problem::new(
+            StatusCode::CONFLICT,
+            "needs_confirmation",
+            "The change needs confirmation",
+            detail,
+        ),
+        (Asked::Activation, Some(failure)) => refused(detail, failure),
+        _ => Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "check_failed",
+            "The dry run objects",
+            detail,
+        ),
+    };
+    let report = DryRunView::new(*findings.report, findings.relation);
+    problem
+        .explain(remedy)
+        .dry_run(serde_json::json!(report))
+        .not_applied()
 }
 
 fn full(detail: String) -> Problem {

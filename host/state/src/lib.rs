@@ -37,8 +37,8 @@ pub use rkv_schema::EXCEPTION;
 pub use rules::Rules;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};
 pub use stored::{
-    Accounts, Call, CallTotals, Calls, Effects, Keeps, ROLLBACK_MS, Recording, Step, Stored,
-    Switch, frozen_map, function_of, read_portable,
+    Accounts, Call, CallTotals, Calls, Effects, ROLLBACK_MS, Recording, Step, Stored, Switch,
+    frozen_map, function_of, read_portable,
 };
 
 /// A module with its state. Must not be used after a method has returned an error.
@@ -231,6 +231,6 @@ pub struct MapUsage {
     pub pairs: u64,
     /// The bytes that count towards the quota.
     pub used_bytes: u64,
-    /// The size of the rollback state in bytes, if the map contains one.
+    /// The size of the rollback states in bytes, if the map contains any.
     pub rollback_bytes: Option<u64>,
 }

@@ -33,6 +33,9 @@ pub struct Rules {
     /// Some activations leave the rollback state alone, and a machine knows whether its state is empty. Otherwise every
     /// activation replaces the rollback state.
     pub spares_rollback_state: bool,
+    /// A switch sets aside the state that it replaces, and a machine keeps several states. Otherwise a machine has only its
+    /// rollback state.
+    pub keeps_states: bool,
 }
 
 impl Rules {
@@ -54,6 +57,7 @@ impl Rules {
             discards_abandoned_uploads: log_version >= 10,
             has_full_history: log_version >= 10,
             spares_rollback_state: log_version >= 12,
+            keeps_states: log_version >= 13,
         }
     }
 }

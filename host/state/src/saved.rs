@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rkv_map::{Export, View};
+use rkv_map::{Export, Import, Map, View};
 use rkv_types::{Description, TrapKind};
 
 use crate::spool::Spool;
@@ -52,7 +52,7 @@ impl Saved {
 
     /// The pairs of a map, which the module of `writer` has written.
     pub fn of_map(view: View, writer: Setup) -> Self {
-        let view = view.without_rollback_state();
+        let view = view.without_rollback_states();
         let (bytes, source) = (Export::bytes_of(view.stats()), view.clone());
         let saved = Self::new(writer.module.description().clone(), bytes, move || {
             let mut export = Export::new(source.clone());
@@ -122,6 +122,15 @@ impl Saved {
     pub fn chunks(&self) -> Chunks {
         let source = Arc::clone(&self.0.source.lock());
         source()
+    }
+
+    /// Fills an empty map with the pairs of a stored machine.
+    pub fn fill(&self, map: Map) -> Result<Map, StateError> {
+        let mut import = Import::new(map);
+        for chunk in self.chunks() {
+            import.write(&chunk?)?;
+        }
+        Ok(import.finish()?)
     }
 
     /// Reads the chunks from `copy` from now on, so that the original file can be deleted. `copy` must have the same

@@ -1,6 +1,6 @@
-//! The folder `kept`: backups that a node has written because a request was about to destroy the last copy of a state.
+//! The folder `kept`: backups that 0.4.0 has written because a request was about to destroy the last copy of a state.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -66,19 +66,6 @@ impl KeptBackups {
         let is_listed = self.listed.lock().iter().any(|it| it.name == name);
         let opened = is_listed.then(|| SnapshotFile::open(&self.folder.join(name)));
         opened.transpose()
-    }
-
-    /// Begins the week of an existing backup again. Returns whether the backup exists.
-    pub fn renew(&self, name: &str) -> Result<bool, StorageError> {
-        let (_turn, path) = (self.turn.lock(), self.folder.join(name));
-        let Ok(file) = File::open(&path) else {
-            return Ok(false);
-        };
-        let renewed = file.set_modified(UNIX_EPOCH + Duration::from_millis(clock::now_ms()));
-        renewed.map_err(StorageError::io("touch", &path))?;
-        // An earlier process may have ended between the rename and this sync.
-        sync_parent(&*self.files, &path)?;
-        self.scan(clock::now_ms()).map(|()| true)
     }
 
     /// Copies a backup into the folder, durably.
@@ -153,7 +140,7 @@ mod tests {
         let writer = store.begin_temporary(SnapshotMeta::default(), b"head".to_vec());
         let backup = writer.unwrap().finish().unwrap();
         let name = KeptBackups::name_of(&"a-b.c".parse().unwrap(), 7);
-        assert!(!KeptBackups::of(&dir).renew(&name).unwrap());
+
         KeptBackups::of(&dir).add(&name, &backup).unwrap();
         for other in ["8-main.tmp", "mine.rkv"] {
             fs::write(dir.kept().join(other), "x").unwrap();

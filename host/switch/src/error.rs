@@ -1,8 +1,9 @@
 //! Why a switch, or another request about modules, has failed. The texts give no advice that names parameters: each
 //! front end words the way out itself.
 
-use rkv_machine::{MachineError, Rejection};
+use rkv_machine::{MAX_MACHINES, MachineError, MachineHandle, Rejection};
 use rkv_raft::ProposeError;
+use rkv_trial::{DryRun, Objection, TryError};
 use rkv_types::{Failure, LogIndex, MachineName, ModuleId, NodeId};
 
 const WHICH_ID: &str = "Use the id from the response to the upload, or from GET /fsm/modules: a core module is wrapped into a \
@@ -20,6 +21,15 @@ pub enum SwitchError {
     /// No such module.
     #[error("module {0} was not uploaded. {WHICH_ID}")]
     Unknown(ModuleId),
+    /// No kept state has this id, and no machine this name.
+    #[error("there is no kept state `{0}`: `rkv kept ls` and GET /kept list them")]
+    NoSuchKept(String),
+    /// The trial has found reasons not to switch.
+    #[error(transparent)]
+    Objected(Objected),
+    /// The trial could not finish.
+    #[error("nothing was changed, because the switch could not be tried: {0}")]
+    Untried(#[from] TryError),
     /// Too few voters are ready for the module, or one cannot run it.
     #[error(
         "nodes {0:?} are not ready for it: they are down, behind, still compiling, or cannot run it (see `rkv status`). Start a \
@@ -52,6 +62,24 @@ pub struct Refused {
     pub relation: Relation,
 }
 
+/// The findings that have stopped a switch.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("nothing was changed, because {}", clauses(.stops))]
+pub struct Objected {
+    /// The findings that the request has not accepted.
+    pub stops: Vec<Objection>,
+
+    /// What the new module is to the present state.
+    pub relation: Relation,
+    /// The whole report.
+    pub report: Box<DryRun>,
+}
+
+fn clauses(stops: &[Objection]) -> String {
+    let texts: Vec<&str> = stops.iter().map(|stop| &*stop.text).collect();
+    texts.join(", and ")
+}
+
 /// What a module is to the present state of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Relation {
@@ -63,6 +91,24 @@ pub enum Relation {
     NextVersion,
     /// Any other module.
     Stranger,
+}
+
+impl Relation {
+    /// What `module` is to the present state of `machine`.
+    pub fn of(module: ModuleId, machine: &MachineHandle) -> Self {
+        if machine
+            .view()
+            .previous
+            .as_ref()
+            .is_some_and(|kept| kept.active.module == module)
+        {
+            Self::OwnsRollbackState
+        } else if machine.is_next_version(module) {
+            Self::NextVersion
+        } else {
+            Self::Stranger
+        }
+    }
 }
 
 /// The ways in which a request can contradict the state of the cluster.
@@ -110,17 +156,48 @@ pub enum Conflict {
     NoEarlierModule { has_rollback_state: bool },
     #[error("no state was kept from before the last activation. {UNDO}")]
     NoRollbackState,
+    #[error("that state has ended, or the machine has none: `rkv kept ls` lists the kept states")]
+    Ended,
+    #[error("{machine} has several kept states, so name one by its id. The newest is {newest}")]
+    SeveralKept {
+        machine: MachineName,
+        newest: LogIndex,
+    },
     #[error(
-        "nothing was changed, because {0} is loading or behind, so no backup of it can be kept: try again later"
+        "nothing was changed, because {0} is loading or behind, so its state cannot be kept: try again later"
     )]
     Loading(MachineName),
     #[error(
-        "nothing was changed, because this discards the last copy of a state of {machine}, and no node can keep a backup of \
-         it ({reasons})"
+        "nothing was changed, because the leader has no state that it could keep ({0}): wait for the repair"
     )]
-    NoBackup {
+    NoStateToKeep(String),
+    #[error(
+        "nothing was changed, because there is no room for the state that this would replace: {0}. `rkv kept rm` deletes kept states"
+    )]
+    NoRoomToKeep(String),
+    #[error(
+        "nothing was changed, because this discards a state, and the cluster keeps such states only after `rkv upgrade finish`"
+    )]
+    UpgradeUnfinished,
+    #[error(
+        "nothing was changed, because the rollback state has writes that the present state lacks"
+    )]
+    OnlyCopy,
+    #[error("nothing was changed, because other switches of {0} keep coming in between: try again")]
+    Overtaken(MachineName),
+    #[error(
+        "nothing was changed, because no release has bundled the active module {name} {version}, and the bundled store lacks its rules: build it again with the new SDK, and ship it"
+    )]
+    OwnStore { name: String, version: String },
+    #[error("a cluster has at most {MAX_MACHINES} state machines beside the main one")]
+    TooManyMachines,
+    #[error(
+        "module {module} is needed by the kept state {id} of {machine}: `rkv kept rm {id}` deletes that state"
+    )]
+    ModuleIsKept {
+        module: ModuleId,
         machine: MachineName,
-        reasons: String,
+        id: LogIndex,
     },
     #[error("module {module} is active, or needed for a rollback, in the state machine {machine}")]
     ModuleInUse {

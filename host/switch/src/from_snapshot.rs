@@ -8,23 +8,25 @@ use std::time::Instant;
 use rkv_raft::{NodeStatus, ProposeError, SnapshotTurn};
 use rkv_types::{LogIndex, NodeId};
 
+use crate::plan::Aim;
+use crate::switches::Target;
 use crate::voters::{READY_POLL_INTERVAL, READY_TIMEOUT};
-use crate::{ActivateRequest, Activations, Conflict, SwitchError};
+use crate::{Conflict, SwitchError};
 
 /// The most commands that an activation can skip, because a message has a limited number of fields.
 const MAX_SKIPPED: usize = 200_000;
 
-impl Activations {
+impl Target<'_> {
     /// The snapshot to start from: the newest that every voter has. The voters pin it for as long
     /// as `turn` lives. If there is none, they are asked to take one, as the module may have failed
     /// to write one at the last checkpoint.
     pub(crate) async fn base(
         &self,
-        request: &ActivateRequest,
-        fingerprint: [u8; 32],
+        aim: &Aim,
+        force: bool,
         turn: &SnapshotTurn<'_>,
     ) -> Result<LogIndex, SwitchError> {
-        let ask_voters = || self.voters_ready_for(request, fingerprint);
+        let ask_voters = || self.voters_ready_for(aim, force);
         let mut voters = ask_voters().await?;
         if self.common_snapshot(&voters).is_none() {
             turn.ask().await?;
@@ -36,7 +38,7 @@ impl Activations {
         }
         // Fail before pinning: a pin aborts snapshots that are being written, and the next request
         // may need them.
-        self.choose(request, &voters).await?;
+        self.choose(force, &voters).await?;
 
         let pinned_at = Some(turn.pin().await?);
         let deadline = Instant::now() + self.node.request_timeout;
@@ -47,7 +49,7 @@ impl Activations {
             if behind.is_empty() {
                 // Ask again: the fields of a status are not read atomically, so the list of
                 // snapshots may predate the pin.
-                return self.choose(request, &ask_voters().await?).await;
+                return self.choose(force, &ask_voters().await?).await;
             }
             if Instant::now() >= deadline {
                 return Err(SwitchError::NotReady(behind));
@@ -63,15 +65,11 @@ impl Activations {
         common.is_some() && common == own && due <= self.node.snapshots.indexes().pop()
     }
 
-    async fn choose(
-        &self,
-        request: &ActivateRequest,
-        voters: &[NodeStatus],
-    ) -> Result<LogIndex, SwitchError> {
+    async fn choose(&self, force: bool, voters: &[NodeStatus]) -> Result<LogIndex, SwitchError> {
         match self.common_snapshot(voters) {
             Some(common) => Ok(common),
             None if self.can_replay_all(voters).await => Ok(self.state_begin()),
-            None => self.own_snapshot(request),
+            None => self.own_snapshot(force),
         }
     }
 
@@ -106,11 +104,11 @@ impl Activations {
 
     /// The leader's own snapshot, which needs `force`. Nodes that lack it halt at the activation,
     /// and copy the leader's state.
-    fn own_snapshot(&self, request: &ActivateRequest) -> Result<LogIndex, SwitchError> {
+    fn own_snapshot(&self, force: bool) -> Result<LogIndex, SwitchError> {
         let (since, own) = (self.state_begin(), self.handle.snapshots().pop());
         let own = own.filter(|own| *own >= since);
         match own {
-            Some(own) if request.force => Ok(own),
+            Some(own) if force => Ok(own),
             _ => Err(Conflict::NoCommonSnapshot {
                 since,
                 has_leader_one: own.is_some(),
@@ -135,7 +133,7 @@ impl Activations {
         let term = self.node.term();
         // The checkpoint is applied after every command in the log, even one whose client has
         // stopped waiting.
-        self.checkpoints.propose(false).await?;
+        self.machine.checkpoints.propose(false).await?;
         let skip = self.handle.left_out_after(base).await?;
         if self.node.term() != term {
             // Another leader may have added commands.

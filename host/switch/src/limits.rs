@@ -1,13 +1,14 @@
 //! The limits with which the leader activates a module.
 
 use std::iter::once;
-use std::sync::Arc;
 
 use rkv_machine::Space;
 use rkv_raft::{EARLIER_DISK_SHARE, NodeStatus};
-use rkv_types::Limits;
+use rkv_types::{Description, Limits};
 
-use crate::{ActivateRequest, Activations, Conflict, StartWith, SwitchError};
+use crate::plan::Aim;
+use crate::switches::Target;
+use crate::{Conflict, Request, Switch, SwitchError, WantedLimits};
 
 /// The quota if no node knows its disk, in bytes.
 const FALLBACK_QUOTA_BYTES: u64 = 8 << 30;
@@ -19,12 +20,12 @@ const MAP_MEMORY_BYTES: u64 = 256 << 20;
 /// Stands for the user in an activation whose quota comes from that flag.
 pub const QUOTA_FLAG: &str = "--quota-bytes";
 
-impl Activations {
+impl Target<'_> {
     /// This node's `--quota-bytes`, if the request is for the first module of a new cluster.
-    pub(crate) fn first_quota(&self, request: &ActivateRequest) -> Option<u64> {
-        let is_first = request.start == StartWith::First && self.handle.name().is_main();
+    pub(crate) fn first_quota(&self, request: &Request) -> Option<u64> {
+        let is_first = matches!(request.switch, Switch::Add(_)) && self.handle.name().is_main();
         let flag = self.node.store_flags.quota_bytes;
-        flag.filter(|_| is_first && request.quota_bytes.is_none())
+        flag.filter(|_| is_first && request.limits.quota_bytes.is_none())
     }
 
     /// The limits for an activation. Unless forced, the memory limit is at most what every member
@@ -32,24 +33,34 @@ impl Activations {
     /// machines fit on a node.
     pub(crate) async fn limits_for(
         &self,
-        request: &ActivateRequest,
+        aim: &Aim,
+        description: &Description,
+        request: &Request,
     ) -> Result<Limits, SwitchError> {
         let active = self.handle.active().map(|active| active.limits.clone());
-        let known = request.limits.clone().or(active);
+        let known = aim.earlier_limits.clone().or(active);
         let is_beside = known.is_none() && !self.handle.name().is_main();
         let mut limits = known.unwrap_or(Limits::DEFAULT);
-        if let Some(fuel) = request.fuel_per_entry {
-            limits.fuel_per_entry = fuel;
-        }
-        let members = self.status.cluster().await.into_iter();
+        let WantedLimits {
+            memory_bytes,
+            fuel_per_entry,
+            ..
+        } = request.limits;
+        limits.fuel_per_entry = fuel_per_entry.unwrap_or(limits.fuel_per_entry);
+        let members = self.switches.consensus.status.cluster().await.into_iter();
         let members: Vec<NodeStatus> = members.filter_map(|node| node.stats).collect();
-        limits.quota_bytes = self.quota_for(request, &limits, &members)?;
+        limits.quota_bytes = match (description.stored, request.limits.quota_bytes) {
+            (true, Some(wanted)) => wanted,
+            (true, None) => self.usual_quota(request, &limits, &members),
+            (false, Some(_)) => return Err(Conflict::QuotaOfMemoryMachine.into()),
+            (false, None) => 0,
+        };
         let available = members
             .iter()
-            .map(|it| (it.fsm.memory_available_bytes, it.id))
+            .map(|member| (member.fsm.memory_available_bytes, member.id))
             .min();
         let (available, smallest) = available.unwrap_or((u64::MAX, self.node.local.id));
-        match request.memory_bytes {
+        match memory_bytes {
             Some(wanted) if wanted > available && !request.force => {
                 return Err(Conflict::TooMuchMemory {
                     node: smallest,
@@ -65,32 +76,17 @@ impl Activations {
         Ok(limits)
     }
 
-    /// The quota of a stored machine, or 0 for a memory machine. This node must have compiled the module.
-    fn quota_for(
-        &self,
-        request: &ActivateRequest,
-        known: &Limits,
-        members: &[NodeStatus],
-    ) -> Result<u64, SwitchError> {
-        let description = self.handle.registry().description(request.module);
-        let not_ready = || SwitchError::NotReady(vec![self.node.local.id]);
+    /// The quota of a stored machine if the request names none.
+    fn usual_quota(&self, request: &Request, known: &Limits, members: &[NodeStatus]) -> u64 {
         // A memory machine has no quota, so use that of the newest activation that had one.
-        let history = Arc::clone(&self.handle.view().history);
-        let earlier = history.iter().rev().map(|it| &it.limits);
-        let mut quotas = once(known).chain(earlier).map(|it| it.quota_bytes);
-        let last = quotas.find(|bytes| *bytes > 0);
-        let description = description.ok_or_else(not_ready)?;
-        match (description.stored, request.quota_bytes) {
-            (false, None) => Ok(0),
-            (false, Some(_)) => Err(Conflict::QuotaOfMemoryMachine.into()),
-            (true, Some(wanted)) => Ok(wanted),
-            (true, None) => {
-                let in_memory = self.handle.view().usage.memory_bytes;
-                let first = self.first_quota(request);
-                let chosen = last.or(first.map(|bytes| bytes.min(largest_quota(members))));
-                Ok(chosen.unwrap_or_else(|| default_quota(members, in_memory)))
-            }
-        }
+        let view = self.handle.view();
+        let earlier = view.history.iter().rev().map(|earlier| &earlier.limits);
+        let mut quotas = once(known).chain(earlier).map(|limits| limits.quota_bytes);
+        let first = self
+            .first_quota(request)
+            .map(|bytes| bytes.min(largest_quota(members)));
+        let chosen = quotas.find(|bytes| *bytes > 0).or(first);
+        chosen.unwrap_or_else(|| default_quota(members, view.usage.memory_bytes))
     }
 }
 
@@ -107,7 +103,9 @@ fn default_quota(members: &[NodeStatus], in_memory: u64) -> u64 {
         .filter_map(NodeStatus::disk)
         .map(quota_of)
         .min();
-    let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
+    let memories = members
+        .iter()
+        .map(|member| member.fsm.memory_available_bytes);
     let quotas = memories.filter_map(quota_for_memory);
     quotas.fold(smallest.unwrap_or(FALLBACK_QUOTA_BYTES), u64::min)
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use rkv_machine::{MachineError, MachineHandle, Operation, Rejection};
+use rkv_machine::{KeptState, MachineError, MachineHandle, Operation, Rejection};
 use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::{Description, ModuleId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 use serde::{Deserialize, Serialize};
 use tokio::sync::RwLock;
 
-use crate::{Conflict, Refused, Relation, SwitchError};
+use crate::{Conflict, Refused, Relation, SwitchError, Switches};
 
 /// An uploaded module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,14 +103,25 @@ impl Modules {
         Ok((info, true))
     }
 
-    /// Removes a module from every node.
-    pub async fn remove(&self, module: ModuleId) -> Result<(), SwitchError> {
+    async fn remove(&self, module: ModuleId) -> Result<(), SwitchError> {
         self.node.expect_leader()?;
         self.expect_uploaded(module)?;
         let _removal = self.removals.write().await;
         for machine in self.node.machines.all() {
             self.node.wait_for_machine(&machine).await?;
             let (view, machine) = (machine.view(), machine.name().clone());
+            let kept = view.kept().find(|kept| kept.active.module == module);
+            let is_only_reason = |kept: &&KeptState| {
+                kept.is_protected() && view.active.is_none() || !view.needs(module)
+            };
+            if let Some(id) = kept.filter(is_only_reason).map(|kept| kept.until) {
+                return Err(Conflict::ModuleIsKept {
+                    module,
+                    machine,
+                    id,
+                }
+                .into());
+            }
             if view.needs(module) {
                 return Err(Conflict::ModuleInUse { module, machine }.into());
             }
@@ -118,8 +129,7 @@ impl Modules {
                 return Err(Conflict::ModuleMayBeInUse { module, machine }.into());
             }
         }
-        carry_out(&self.node, Proposal::RemoveModule { module }).await?;
-        Ok(())
+        carry_out(&self.node, Proposal::RemoveModule { module }).await
     }
 
     /// The uploaded modules.
@@ -161,7 +171,7 @@ impl Modules {
         bytes.map(Bytes::from).ok_or(SwitchError::Unknown(module))
     }
 
-    fn expect_uploaded(&self, module: ModuleId) -> Result<(), SwitchError> {
+    pub(crate) fn expect_uploaded(&self, module: ModuleId) -> Result<(), SwitchError> {
         let is_uploaded = self.node.cluster().modules.contains_key(&module);
         is_uploaded
             .then_some(())
@@ -169,27 +179,33 @@ impl Modules {
     }
 }
 
-/// Proposes an entry about modules. Returns how many commands an activation dropped.
-pub(crate) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<u64, SwitchError> {
+/// Proposes an entry that the cluster itself applies.
+pub(crate) async fn carry_out(node: &RaftNode, proposal: Proposal) -> Result<(), SwitchError> {
     node.wait_formed(node.request_timeout).await?;
-    match node.propose(proposal).await? {
+    outcome_of(node.propose(proposal).await?, Rejection::Error).map(drop)
+}
+
+/// Returns how many commands an activation has dropped. `cause` belongs to a refusal.
+pub(crate) fn outcome_of(reply: Reply, cause: Rejection) -> Result<u64, SwitchError> {
+    match reply {
         Reply::Refused(failure) => Err(SwitchError::Refused(Refused {
             failure,
-            cause: Rejection::Error,
+            cause,
             relation: Relation::None,
         })),
         Reply::Rejected(reason) => Err(Conflict::Rejected(reason).into()),
         Reply::Unapplied(reason) => Err(ProposeError::Unknown(reason).into()),
         Reply::Done => Ok(0),
         Reply::Activated { dropped } => Ok(dropped),
-        Reply::Response(_)
-        | Reply::Trapped(_)
-        | Reply::NoModule
-        | Reply::AlreadyApplied { .. }
-        | Reply::KeyReused
-        | Reply::TooManyKeys
-        | Reply::RightsChanged => {
-            Err(ProposeError::Unknown("the entry got a reply of another kind".to_owned()).into())
-        }
+        _ => Err(ProposeError::Unknown("the entry got a reply of another kind".to_owned()).into()),
+    }
+}
+
+impl Switches {
+    /// Removes a module from every node.
+    pub async fn remove_module(&self, module: ModuleId) -> Result<(), SwitchError> {
+        self.consensus.node.expect_leader()?;
+        self.release(module).await?;
+        self.modules.remove(module).await
     }
 }

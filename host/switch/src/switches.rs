@@ -1,15 +1,23 @@
-//! The entrance of this crate, and the locks that order the switches of a node.
+//! The entrance of this crate: takes a request through its steps.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use rkv_raft::{Consensus, RaftMachine};
+use rkv_machine::{MAX_MACHINES, MachineHandle};
+use rkv_raft::{Consensus, RaftMachine, RaftNode};
 use rkv_types::MachineName;
 use rkv_wire::Proposal;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::modules::carry_out;
-use crate::{ActivateRequest, Activations, Conflict, Modules, StartWith, SwitchError, Switched};
+use crate::plan::Planned;
+use crate::{Conflict, Modules, Outcome, Request, SwitchError};
+
+/// How often a request is planned, if other switches of its machine keep coming in between.
+const ATTEMPTS: usize = 5;
+
+/// The most dry runs of switches that a node runs at once. Each keeps a core busy.
+const MAX_TRIALS: usize = 2;
 
 /// Carries out the switches of a node. Clones share their locks.
 #[derive(Debug, Clone)]
@@ -18,24 +26,47 @@ pub struct Switches {
     pub consensus: Arc<Consensus>,
     /// Uploads and removes modules.
     pub modules: Modules,
+    pub(crate) trials: Arc<Semaphore>,
     turns: Arc<parking_lot::Mutex<BTreeMap<MachineName, Weak<Mutex<()>>>>>,
-    /// Locked while a state machine is added.
-    adding: Arc<Mutex<()>>,
+    /// Locked while a state machine is added, and so has no module for a moment.
+    pub(crate) adding: Arc<Mutex<()>>,
+}
+
+/// The machine of a switch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Target<'a> {
+    pub(crate) switches: &'a Switches,
+    pub(crate) node: &'a RaftNode,
+    pub(crate) machine: &'a RaftMachine,
+    pub(crate) handle: &'a MachineHandle,
 }
 
 impl Switches {
-    /// A node needs exactly one.
-    pub fn new(consensus: Arc<Consensus>) -> Self {
-        Self {
+    /// Starts the task that ends kept states. A node needs exactly one instance.
+    pub fn start(consensus: Arc<Consensus>) -> Self {
+        let switches = Self {
             modules: Modules::new(&consensus.node),
             consensus,
+            trials: Arc::new(Semaphore::new(MAX_TRIALS)),
             turns: Arc::default(),
             adding: Arc::default(),
+        };
+        let tasks = &switches.consensus.node.tasks;
+        tasks.spawn("kept states", switches.clone().sweep());
+        switches
+    }
+
+    pub(crate) fn target<'a>(&'a self, machine: &'a RaftMachine) -> Target<'a> {
+        Target {
+            switches: self,
+            node: &self.consensus.node,
+            machine,
+            handle: &machine.handle,
         }
     }
 
-    /// The lock that orders the switches of one machine.
-    fn turn_of(&self, name: &MachineName) -> Arc<Mutex<()>> {
+    /// The lock that orders the entries about one machine's module and kept states.
+    pub(crate) fn turn_of(&self, name: &MachineName) -> Arc<Mutex<()>> {
         let mut turns = self.turns.lock();
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
@@ -43,68 +74,57 @@ impl Switches {
         turn
     }
 
-    /// The switches of one machine.
-    pub fn of(&self, machine: &RaftMachine) -> Activations {
-        Activations {
-            node: Arc::clone(&self.consensus.node),
-            handle: machine.handle.clone(),
-            status: self.consensus.status.clone(),
-            commands: machine.commands.clone(),
-            checkpoints: machine.checkpoints.clone(),
-            safekeeping: self.consensus.safekeeping().clone(),
-            turn: self.turn_of(machine.handle.name()),
-            removals: Arc::clone(&self.modules.removals),
+    /// Switches a machine, on every node at the same log index.
+    pub async fn switch(
+        &self,
+        machine: &RaftMachine,
+        request: &Request,
+    ) -> Result<Outcome, SwitchError> {
+        let target = self.target(machine);
+        for _ in 0..ATTEMPTS {
+            let plan = match target.plan(request).await? {
+                Planned::Nothing(outcome) => return Ok(*outcome),
+                Planned::Change(plan) => plan,
+            };
+            let tried = target.try_plan(&plan, request).await?;
+            if let Some(outcome) = target.commit(&plan, tried, request).await? {
+                return Ok(outcome);
+            }
         }
+        Err(Conflict::Overtaken(machine.handle.name().clone()).into())
     }
 
-    /// Adds a state machine with a module and an empty state, unless a machine with this name and
-    /// module exists. Also returns whether the machine is new. If the activation fails, the machine
-    /// is removed again.
+    /// Adds a state machine with [`Switch::Add`](crate::Switch::Add). If the switch fails, the machine is removed again.
     pub async fn add_machine(
         &self,
         name: &MachineName,
-        request: ActivateRequest,
-    ) -> Result<(Switched, bool), SwitchError> {
-        // Two concurrent requests for the same machine would both activate the module, and the
-        // second activation would discard the writes in between.
-        let _turn = self.adding.lock().await;
+        request: &Request,
+    ) -> Result<Outcome, SwitchError> {
+        let _adding = self.adding.lock().await;
         let node = &self.consensus.node;
         node.expect_leader()?;
-        let (machine, module) = (name.clone(), request.module);
-        carry_out(node, Proposal::AddMachine { machine }).await?;
+        let mut others = node.machines.all();
+        others.retain(|other| {
+            other.name() != name && !other.name().is_main() && !other.view().is_removed()
+        });
+        if others.len() >= MAX_MACHINES {
+            return Err(Conflict::TooManyMachines.into());
+        }
+        carry_out(
+            node,
+            Proposal::AddMachine {
+                machine: name.clone(),
+            },
+        )
+        .await?;
         let machine = self.consensus.machine(name);
         let machine = machine.ok_or_else(|| Conflict::Removed(name.clone()))?;
-        // Otherwise "no module" could mean that the machine has not applied its activation yet.
-        node.wait_for_machine(&machine.handle).await?;
-        match machine.handle.active() {
-            None => {
-                let request = ActivateRequest {
-                    start: StartWith::First,
-                    ..request
-                };
-                let activated = self.of(&machine).activate(request).await;
-                if activated.is_err()
-                    && !name.is_main()
-                    && let Err(error) = self.of(&machine).remove_if_empty().await
-                {
-                    tracing::warn!(machine = %name, %error, "a machine without a module may be left: add it again, or remove it");
-                }
-                Ok((activated?, true))
-            }
-            Some(active) if active.module == module => {
-                let switched = Switched {
-                    module,
-                    index: Some(active.since),
-                    dropped_commands: 0,
-                    backup: None,
-                    warnings: Vec::new(),
-                };
-                Ok((switched, false))
-            }
-            Some(active) => {
-                let (machine, module) = (name.clone(), active.module);
-                Err(Conflict::Exists { machine, module }.into())
-            }
+        let added = self.switch(&machine, request).await;
+        if added.is_err()
+            && let Err(error) = self.target(&machine).remove_if_empty().await
+        {
+            tracing::warn!(machine = %name, %error, "a machine without a module may be left: add it again, or remove it");
         }
+        added
     }
 }

@@ -6,9 +6,12 @@
 use std::time::{Duration, Instant};
 
 use rkv_raft::NodeStatus;
-use rkv_types::{LogIndex, ModuleId, NodeId};
+use rkv_types::ModuleId;
+use rkv_wire::StateSource;
 
-use crate::{ActivateRequest, Activations, Conflict, StartWith, SwitchError};
+use crate::SwitchError;
+use crate::plan::Aim;
+use crate::switches::Target;
 
 /// How long an activation waits for voters that answer but are behind.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,7 +27,7 @@ pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 enum Readiness {
     Ready,
     Compiling,
-    /// The voter does not have the module yet, or lacks the rollback state.
+    /// The voter does not have the module yet, or lacks the kept state.
     Behind,
     Silent,
     /// The voter has another engine, or cannot compile the module. No repair would help it after
@@ -41,7 +44,7 @@ enum Decision {
 
 /// Decides about an activation that `needs` this many ready voters, and has `waited` for them.
 fn decide(voters: &[Readiness], needs: usize, waited: Duration) -> Decision {
-    let count = |readiness| voters.iter().filter(|it| **it == readiness).count();
+    let count = |readiness| voters.iter().filter(|voter| **voter == readiness).count();
     if count(Readiness::Unable) > 0 || voters.len() - count(Readiness::Silent) < needs {
         Decision::Refuse
     } else if count(Readiness::Compiling) > 0 && waited < COMPILE_TIMEOUT
@@ -55,39 +58,52 @@ fn decide(voters: &[Readiness], needs: usize, waited: Duration) -> Decision {
     }
 }
 
-impl Activations {
+impl Target<'_> {
     /// Waits until enough voters, including this node, are ready for the activation. Returns the
     /// status of the ready voters.
     pub(crate) async fn voters_ready_for(
         &self,
-        request: &ActivateRequest,
-        fingerprint: [u8; 32],
+        aim: &Aim,
+        force: bool,
     ) -> Result<Vec<NodeStatus>, SwitchError> {
-        let previous = match request.start {
-            StartWith::Previous => Some(self.previous_until()?),
-            _ => None,
+        let (module, uploaded) = (aim.module, self.node.machines.dispatched());
+        let fingerprint = ModuleId(self.handle.registry().fingerprint());
+        let has_state = |node: &NodeStatus| {
+            let (Some(kept), machine) = (&aim.source, node.machine(self.handle.name())) else {
+                return true;
+            };
+            machine.is_some_and(|machine| {
+                machine.digest.is_some_and(|at| at.index >= kept.until)
+                    && !machine.missing_states.contains(&kept.until)
+            })
         };
-        let (module, uploaded) = (request.module, self.node.machines.dispatched());
         let readiness_of = |node: &NodeStatus| {
-            let (main, machine) = (&node.fsm, node.machine(self.handle.name()));
-            let has_state = previous.is_none() || machine.and_then(|it| it.previous) == previous;
-            match main.ready.contains(&module) {
-                _ if main.fingerprint != ModuleId(fingerprint) => Readiness::Unable,
-                true if has_state => Readiness::Ready,
-                true => Readiness::Behind,
-                false if main.failed.contains_key(&module) => Readiness::Unable,
-                // A voter that has applied the upload may not have begun to compile.
-                false if main.compiling.contains(&module) || node.applied_index >= uploaded => {
-                    Readiness::Compiling
+            let main = &node.fsm;
+            if main.fingerprint != fingerprint {
+                Readiness::Unable
+            } else if main.ready.contains(&module) {
+                if has_state(node) {
+                    Readiness::Ready
+                } else {
+                    Readiness::Behind
                 }
-                false => Readiness::Behind,
+            } else if main.failed.contains_key(&module) {
+                Readiness::Unable
+            } else if main.compiling.contains(&module) || node.applied_index >= uploaded {
+                // A voter that has applied the upload may not have begun to compile.
+                Readiness::Compiling
+            } else {
+                Readiness::Behind
             }
         };
+        // A quarantined leader keeps no state at a reset, and a missing voter may have the last copy.
+        let needs_all =
+            aim.state == StateSource::Reset && !force && self.handle.quarantine().is_some();
         let started = Instant::now();
         loop {
             let voters = self.node.view().voters();
             let (mut all, mut ready, mut missing) = (Vec::new(), Vec::new(), Vec::new());
-            for node in self.status.cluster().await {
+            for node in self.switches.consensus.status.cluster().await {
                 if !voters.contains(&node.id) {
                     continue;
                 }
@@ -98,9 +114,10 @@ impl Activations {
                     _ => missing.push(node.id),
                 }
             }
-            let needs = match self.needs_every_voter(request) {
-                true => voters.len(),
-                false => voters.len() / 2 + 1,
+            let needs = if needs_all {
+                voters.len()
+            } else {
+                voters.len() / 2 + 1
             };
             match decide(&all, needs, started.elapsed()) {
                 Decision::Activate if !missing.contains(&self.node.local.id) => return Ok(ready),
@@ -108,39 +125,6 @@ impl Activations {
                 _ => return Err(SwitchError::NotReady(missing)),
             }
         }
-    }
-
-    fn needs_every_voter(&self, request: &ActivateRequest) -> bool {
-        match request.start {
-            // A quarantined leader keeps no rollback state, and a missing voter may have the last
-            // copy of the state.
-            StartWith::Nothing => !request.force && self.handle.quarantine().is_some(),
-            StartWith::State | StartWith::First | StartWith::Previous | StartWith::Snapshot => {
-                false
-            }
-        }
-    }
-
-    /// A warning about the voters that an activation has not waited for.
-    pub(crate) fn warning_of_missing(&self, ready: &[NodeStatus]) -> Option<String> {
-        let mut missing: Vec<NodeId> = self.node.view().voters();
-        missing.retain(|id| ready.iter().all(|node| node.id != *id));
-        (!missing.is_empty()).then(|| {
-            format!(
-                "nodes {missing:?} are down or behind, and switch to the module when they catch up. It is not known whether \
-                 they can run it within these limits: check `rkv status` when they are back"
-            )
-        })
-    }
-
-    fn previous_until(&self) -> Result<LogIndex, SwitchError> {
-        let previous = self
-            .handle
-            .view()
-            .previous
-            .clone()
-            .ok_or(Conflict::NoRollbackState)?;
-        Ok(previous.until)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads the rollback state, and tells what a return to it would discard.
 
 use rkv_machine::{MachineError, MachineHandle, RollbackCopy};
-use rkv_map::{Import, Map, Maps, View};
+use rkv_map::{Map, Maps, View};
 use rkv_schema::{Service, Setback};
 use rkv_state::{Response, Rules};
 use rkv_types::Description;
@@ -46,7 +46,7 @@ impl RollbackPlan {
                 Some(map) => format!("{} bytes", map.used_bytes),
                 None => format!("{} bytes of memory", usage.memory_bytes),
             };
-            let earlier = match usage.map.and_then(|map| map.rollback_bytes) {
+            let earlier = match machine.rollback_sizes().await.get(&kept.until) {
                 Some(bytes) => format!("{bytes} bytes of old values"),
                 None => format!("{} bytes", kept.bytes),
             };
@@ -69,7 +69,7 @@ async fn compare_tables(machine: &MachineHandle) -> Compared {
     if let Some(quarantine) = machine.quarantine() {
         return Err(quarantine.reason.into());
     }
-    let copy = machine.copy_rollback_state().await?.ok_or(CHANGED)?;
+    let copy = machine.copy_kept_state(None).await?.ok_or(CHANGED)?;
     on_own_thread(move || Ok(compare(copy))).await?
 }
 
@@ -80,13 +80,9 @@ fn compare(copy: RollbackCopy) -> Compared {
         None if copy.saved.bytes() > MAX_COPIED_BYTES => {
             return Err("the rollback state has more than 256 MiB".into());
         }
-        None => {
-            let mut import = Import::new(Maps::scratch(copy.setup.scratch.as_deref())?);
-            for chunk in copy.saved.chunks() {
-                import.write(&chunk?)?;
-            }
-            import.finish()?
-        }
+        None => copy
+            .saved
+            .fill(Maps::scratch(copy.setup.scratch.as_deref())?)?,
     };
     let (present, earlier) = (Service::open(present)?, Service::open(kept.view())?);
     let (time, is_ancestor) = (copy.meta.time, copy.meta.state_since < previous.until);
@@ -102,12 +98,15 @@ pub struct RollbackReader {
 }
 
 impl RollbackReader {
-    /// Opens this node's copy of the rollback state. `None` if it has none.
+    /// Opens this node's copy of the kept state `id`, or else of the rollback state. `None` if it has none.
     ///
     /// # Errors
     /// If this node has no state that it can use, or the module cannot read the rollback state.
-    pub async fn open(machine: &MachineHandle) -> Result<Option<Self>, MachineError> {
-        let Some(copy) = machine.copy_rollback_state().await? else {
+    pub async fn open(
+        machine: &MachineHandle,
+        id: Option<rkv_types::LogIndex>,
+    ) -> Result<Option<Self>, MachineError> {
+        let Some(copy) = machine.copy_kept_state(id).await? else {
             return Ok(None);
         };
         on_own_thread(move || {

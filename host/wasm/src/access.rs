@@ -350,7 +350,11 @@ mod tests {
             let mut count = |fuel_left| access.count(Span::default(), 9, fuel_left).unwrap();
             assert_eq!(count(u64::MAX), (3, 1_300 + 2 * extra));
             assert_eq!(count(1_199), (2, 1_200 + extra));
-            access.map.keep_rollback_state(1);
+            access.map.keep_rollback_state(rkv_map::RollbackState::new(
+                1,
+                false,
+                rkv_map::MAX_ROLLBACK_BYTES,
+            ));
             assert_eq!(access.write(&[1], None).unwrap().1, 2_001 + extra);
             // This write reads the old value in the rollback state, to compare it with the new one.
             assert_eq!(access.write(&[1], Some(b"")).unwrap().1, 2_001 + extra);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::codec::{WireError, array, take};
 use crate::schema::{self, Kind, Nothing};
-use crate::{Activation, Checkpoint, Content, Proposal, StateSource};
+use crate::{Activation, Checkpoint, Content, Keeping, Proposal, StateSource};
 use rkv_auth::Change;
 use rkv_types::{Limits, MachineName, Mark, ModuleId, Secret};
 
@@ -45,6 +45,8 @@ impl From<&Proposal> for schema::Proposal {
             }),
             Proposal::Checkpoint(checkpoint) => Kind::Checkpoint(checkpoint.into()),
             Proposal::DropPrevious => Kind::DropPrevious(Nothing {}),
+            Proposal::SetAside(keeping) => Kind::SetAside(keeping.clone()),
+            Proposal::DropKept(id) => Kind::DropKept(*id),
             Proposal::RaiseVersion(version) => Kind::RaiseVersion(*version),
             Proposal::Secret(secret) => Kind::Secret(Bytes::copy_from_slice(&secret.0)),
             Proposal::LeaveOut { index } => Kind::LeaveOut(*index),
@@ -87,6 +89,8 @@ impl TryFrom<schema::Proposal> for Proposal {
             },
             Kind::Checkpoint(checkpoint) => Self::Checkpoint(checkpoint.try_into()?),
             Kind::DropPrevious(Nothing {}) => Self::DropPrevious,
+            Kind::SetAside(keeping) => Self::SetAside(keeping),
+            Kind::DropKept(id) => Self::DropKept(id),
             Kind::RaiseVersion(version) => Self::RaiseVersion(version),
             Kind::Secret(bytes) => Self::Secret(Secret(array(&bytes, "a secret")?)),
             Kind::LeaveOut(index) => Self::LeaveOut { index },
@@ -124,6 +128,7 @@ impl From<&Activation> for schema::Activation {
             StateSource::Reset => schema::StateSource::Reset(Nothing {}),
             StateSource::Previous => schema::StateSource::Previous(Nothing {}),
             StateSource::Snapshot(index) => schema::StateSource::Snapshot(index),
+            StateSource::Kept(id) => schema::StateSource::Kept(id),
         };
         Self {
             module: bytes_of(activation.module),
@@ -138,6 +143,7 @@ impl From<&Activation> for schema::Activation {
             only_first: activation.only_first,
             is_rollback: activation.is_rollback,
             spares_last_copy: activation.spares_last_copy,
+            keeping: (activation.keeping != Keeping::default()).then(|| activation.keeping.clone()),
         }
     }
 }
@@ -160,6 +166,7 @@ impl TryFrom<schema::Activation> for Activation {
                 schema::StateSource::Reset(Nothing {}) => StateSource::Reset,
                 schema::StateSource::Previous(Nothing {}) => StateSource::Previous,
                 schema::StateSource::Snapshot(index) => StateSource::Snapshot(index),
+                schema::StateSource::Kept(id) => StateSource::Kept(id),
             },
             keep_previous: activation.keep_previous,
             skip: activation.skip,
@@ -167,6 +174,7 @@ impl TryFrom<schema::Activation> for Activation {
             only_first: activation.only_first,
             is_rollback: activation.is_rollback,
             spares_last_copy: activation.spares_last_copy,
+            keeping: activation.keeping.unwrap_or_default(),
         })
     }
 }

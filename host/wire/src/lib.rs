@@ -15,7 +15,7 @@ pub use page::{read_page, time_of, write_page};
 pub use proposal::{
     Activation, Checkpoint, Content, MODULE_CHUNK_BYTES, Proposal, Reply, StateSource, proposal_of,
 };
-pub use schema::Command;
+pub use schema::{Command, Keeping};
 
 openraft::declare_raft_types!(
     /// The type parameters of openraft.

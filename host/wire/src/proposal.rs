@@ -10,7 +10,7 @@ use rkv_types::clock::Time;
 use rkv_types::{Failure, Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind};
 
 use crate::codec::{WireError, put, take};
-use crate::schema::{self, Command};
+use crate::schema::{self, Command, Keeping};
 use crate::{Bytes, Entry};
 
 /// The content of a log entry. It is encoded once, on the node that proposes it. The log and the
@@ -123,8 +123,12 @@ pub enum Proposal {
     },
     /// Nodes compare their results with those of the leader.
     Checkpoint(Checkpoint),
-    /// Deletes the rollback state.
+    /// Deletes the rollback state. A protected one stays as a kept state.
     DropPrevious,
+    /// Removes a machine, and keeps its state. The machine exists without a module until its last kept state has ended.
+    SetAside(Keeping),
+    /// Deletes the kept state with this id.
+    DropKept(LogIndex),
     /// Raises the log version. The leader has checked that all members support the new version.
     RaiseVersion(u32),
     /// Raises the log version to 12, and gives the cluster its secret unless it has one. One entry does both, so that no
@@ -157,7 +161,7 @@ pub enum Proposal {
         /// The machine's name.
         machine: MachineName,
     },
-    /// Removes a state machine and its state.
+    /// Removes a state machine with its state and its kept states.
     RemoveMachine {
         /// The machine's name.
         machine: MachineName,
@@ -246,8 +250,10 @@ pub struct Activation {
     pub user: Option<String>,
     /// Whether the activation abandons the active module for an earlier one. Has an effect from log version 12.
     pub is_rollback: bool,
-    /// Whether the activation is rejected if it would discard the last copy of a state. Has an effect from log version 12.
+    /// Whether the activation is rejected if it would discard the last copy of a state. Has an effect only in log version 12.
     pub spares_last_copy: bool,
+    /// What becomes of the present state.
+    pub keeping: Keeping,
 }
 
 /// The initial state of an activated module.
@@ -263,6 +269,8 @@ pub enum StateSource {
     /// The snapshot that every node took at this entry. Later commands are applied again. The
     /// active module is not called.
     Snapshot(LogIndex),
+    /// The kept state with this id.
+    Kept(LogIndex),
 }
 
 impl fmt::Debug for Proposal {
@@ -288,6 +296,8 @@ impl fmt::Debug for Proposal {
             Self::RemoveModule { module } => write!(f, "RemoveModule({module})"),
             Self::Checkpoint(checkpoint) => write!(f, "{checkpoint:?}"),
             Self::DropPrevious => f.write_str("DropPrevious"),
+            Self::SetAside(_) => f.write_str("SetAside"),
+            Self::DropKept(id) => write!(f, "DropKept({id})"),
             Self::LeaveOut { index } => write!(f, "LeaveOut({index})"),
             Self::PauseClock { steady_ms } => write!(f, "HoldClock({steady_ms} ms)"),
             Self::RaiseVersion(version) => write!(f, "RaiseVersion({version})"),

@@ -123,7 +123,7 @@ pub struct Mark {
 pub struct Proposal {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21"
     )]
     pub kind: Option<Kind>,
 }
@@ -163,6 +163,10 @@ pub enum Kind {
     Alarm(Alarm),
     #[prost(bytes = "bytes", tag = "16")]
     Secret(Bytes),
+    #[prost(message, tag = "20")]
+    SetAside(Keeping),
+    #[prost(uint64, tag = "21")]
+    DropKept(u64),
 }
 
 /// Raises or disarms etcd's alarm `NOSPACE` for a member.
@@ -253,7 +257,7 @@ pub struct Activation {
     pub fingerprint: Bytes,
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub expect: Option<Bytes>,
-    #[prost(oneof = "StateSource", tags = "6, 7, 8, 9")]
+    #[prost(oneof = "StateSource", tags = "6, 7, 8, 9, 17")]
     pub state: Option<StateSource>,
     #[prost(bool, tag = "10")]
     pub keep_previous: bool,
@@ -267,6 +271,31 @@ pub struct Activation {
     pub is_rollback: bool,
     #[prost(bool, tag = "15")]
     pub spares_last_copy: bool,
+    #[prost(message, optional, tag = "16")]
+    pub keeping: Option<Keeping>,
+}
+
+/// What the leader has decided about the state that a switch replaces. From log version 13.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Keeping {
+    /// When the state ends, in ms since 1970. `None` if the switch protects no state.
+    #[prost(uint64, optional, tag = "1")]
+    pub ends_ms: Option<u64>,
+    /// Whether the new module deletes rows of the present state, which must therefore be protected.
+    #[prost(bool, tag = "2")]
+    pub deletes_rows: bool,
+    /// Whether a replay for `from=snapshot` may lose the effect of commands.
+    #[prost(bool, tag = "3")]
+    pub may_drop_commands: bool,
+    /// Replaces the default limit of ordinary rollback states, in bytes.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_rollback_bytes: Option<u64>,
+    /// The allowed origins that a removal takes from a machine, or that a restore gives back.
+    #[prost(string, repeated, tag = "5")]
+    pub origins: Vec<String>,
+    /// The time of a removal, in ms since 1970.
+    #[prost(uint64, tag = "6")]
+    pub time_ms: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Oneof)]
@@ -279,6 +308,8 @@ pub enum StateSource {
     Previous(Nothing),
     #[prost(uint64, tag = "9")]
     Snapshot(u64),
+    #[prost(uint64, tag = "17")]
+    Kept(u64),
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

@@ -136,6 +136,11 @@ fn entries() -> Vec<Seed> {
         only_first: true,
         is_rollback: false,
         spares_last_copy: false,
+        keeping: rkv_wire::Keeping {
+            ends_ms: Some(7),
+            origins: vec!["https://example.com".to_owned()],
+            ..Default::default()
+        },
         user: Some("root".to_owned()),
     });
     let command = Proposal::Command(rkv_wire::Command {

@@ -2,21 +2,22 @@
 
 use std::time::Instant;
 
-use rkv_map::Map;
-use rkv_state::{Keeps, Opening, Refusal, Rules, Saved, Setup, State, StateError, Switch};
-use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
+use rkv_map::{MAX_ROLLBACK_BYTES, RollbackState};
+use rkv_state::{Opening, Refusal, Rules, Saved, Setup, State, StateError, Switch};
+use rkv_types::{Failure, TrapKind, failpoint};
 use rkv_wasm::{Context, Fault};
 use rkv_wire::{Activation, Reply, StateSource};
 
-use super::{Machine, rollback_state};
+use super::Machine;
 use crate::cluster::MachineEntry;
 use crate::error::MachineError;
-use crate::meta::{ActiveModule, Fate, KnownReplies};
+use crate::meta::{ActiveModule, KeptState, KnownReplies, Shelf};
 
 /// The rejection of an activation with [`Activation::spares_last_copy`].
-pub const LAST_COPY: &str = "the activation would discard the last copy of a state";
+const LAST_COPY: &str =
+    "the activation would discard the last copy of a state: run `rkv upgrade finish` first";
 
-/// The cause for which an activation was refused. The reply has only a text, which is part of the digest.
+/// The cause for which a switch was refused. The reply has only a text, which is part of the digest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Rejection {
     /// The new module has returned an error, or the host has refused it.
@@ -28,6 +29,8 @@ pub enum Rejection {
     Unreadable(TrapKind),
     /// The active module has trapped while it wrote the state that was to be kept.
     NotKept(TrapKind),
+    /// This many commands have trapped in the replay for `from=snapshot`.
+    DropsCommands(u64),
 }
 
 /// A state that is ready to become the active one.
@@ -35,8 +38,7 @@ pub enum Rejection {
 pub(super) struct Next {
     /// `None` if the new module has taken over the map, so that the current state stays in use.
     pub(super) state: Option<Box<dyn State>>,
-    /// The rollback state afterwards, unless it is in the map.
-    pub(super) previous: Option<Saved>,
+
     /// The number of commands whose effects are missing from the new state.
     pub(super) dropped: u64,
     /// The replies to commands that were applied again.
@@ -86,6 +88,17 @@ impl Next {
     }
 }
 
+/// An activation that has passed the first checks.
+struct Attempt<'a> {
+    activation: &'a Activation,
+    entry: &'a MachineEntry,
+    setup: Setup,
+    /// The context that the new module sees.
+    now: Context,
+    /// The kept state that the new module starts with.
+    source: Option<KeptState>,
+}
+
 impl Machine {
     /// Activates a module. The outcome is the same on every node.
     pub(super) fn activate(
@@ -96,8 +109,7 @@ impl Machine {
         let index = entry.index();
         self.rejection = Rejection::default();
         match &entry.cluster_reply {
-            Some(Reply::Trapped(_)) => return Ok(Reply::Refused(crashed())),
-            _ if self.is_left_out(index) => return Ok(Reply::Refused(crashed())),
+            _ if self.has_crashed_at(entry) => return Ok(Reply::Refused(crashed())),
             Some(cluster_reply) => return Ok(cluster_reply.clone()),
             None => {}
         }
@@ -111,18 +123,22 @@ impl Machine {
         let setup =
             (self.context).lasting(self.context.setup(module, &activation.limits, secret)?);
         let active = ActiveModule::new(activation, setup.module.description().clone(), entry);
-        let fate = self.meta.way_back().fate(activation, entry.rules());
-        let next = match self.prepare((activation, fate), entry, setup) {
+        let mut shelf = self.meta.shelf_after(activation, index, entry.rules());
+        let attempt = Attempt {
+            activation,
+            entry,
+            setup,
+            now: self.meta.at_activation(activation, entry.id, entry.seed),
+            source: self.meta.source(activation.state).cloned(),
+        };
+        let next = match self.prepare(attempt, &mut shelf) {
             Ok(next) => next,
-            Err(NoSwitch::Refused(failure, cause)) => {
-                self.rejection = cause;
-                return Ok(Reply::Refused(failure));
-            }
-            Err(NoSwitch::Node(error)) => return Err(error),
+            Err(error) => return self.reply_to_switch(Err(error)),
         };
         failpoint::crash_at("activate-with-state");
         let dropped = next.dropped;
-        self.switch_to(next, active, (activation, fate), entry.rules());
+        shelf.trim(&activation.keeping);
+        self.switch_to(next, (active, shelf), activation, entry.rules());
         failpoint::crash_at("activate-after");
         tracing::info!(
             machine = self.context.label(),
@@ -133,6 +149,19 @@ impl Machine {
             "activated a module"
         );
         Ok(Reply::Activated { dropped })
+    }
+
+    pub(super) fn reply_to_switch(
+        &mut self,
+        outcome: Result<Reply, NoSwitch>,
+    ) -> Result<Reply, MachineError> {
+        outcome.or_else(|error| match error {
+            NoSwitch::Refused(failure, cause) => {
+                self.rejection = cause;
+                Ok(Reply::Refused(failure))
+            }
+            NoSwitch::Node(error) => Err(error),
+        })
     }
 
     /// Why an activation is rejected before any module is called.
@@ -155,12 +184,14 @@ impl Machine {
         if activation.spares_last_copy
             && activation.keep_previous
             && rules.spares_rollback_state
+            && !rules.keeps_states
             && meta.way_back().loses_last_copy(activation, rules)
         {
             return Some(LAST_COPY.to_owned());
         }
-        match (activation.state, &meta.previous) {
-            (StateSource::Previous, Some(previous)) if previous.active.module == module => None,
+        match (activation.state, meta.source(activation.state)) {
+            (_, Some(kept)) if kept.active.module == module => None,
+            (StateSource::Kept(id), _) => Some(format!("the kept state {id} has ended")),
             (StateSource::Previous, _) => Some(format!(
                 "no state of module {module} was kept from before the last activation"
             )),
@@ -175,87 +206,119 @@ impl Machine {
         }
     }
 
-    /// Builds the state that the activation asks for, for the new module. Does not replace the active state.
-    fn prepare(
-        &mut self,
-        (activation, fate): (&Activation, Fate),
-        entry: &MachineEntry,
-        setup: Setup,
-    ) -> Result<Next, NoSwitch> {
-        let now = self.meta.at_activation(activation, entry.id, entry.seed);
-        if let Some(next) = self.hand_over_map((activation, fate), (entry.rules(), now), &setup)? {
-            return Ok(next);
+    /// Builds the state that the activation asks for, for the new module, and secures the states of `shelf`. Does not
+    /// replace the active state.
+    fn prepare(&mut self, attempt: Attempt<'_>, shelf: &mut Shelf) -> Result<Next, NoSwitch> {
+        let Attempt {
+            activation, entry, ..
+        } = attempt;
+        let dropped = attempt
+            .source
+            .as_ref()
+            .map_or(0, |kept| self.meta.commands_since(kept));
+        if self.hand_over_map(&attempt, shelf)? {
+            return Ok(Next {
+                dropped,
+                ..Next::default()
+            });
         }
-        let opening = Opening::Activation(entry.rules(), now);
-        let mut next = match activation.state {
-            StateSource::Snapshot(base) => return self.replay_from(base, activation, entry, setup),
-            StateSource::Migrate => {
-                let present = self.save(entry)?;
-                let mut next = Next::open(setup, present.clone(), opening)?;
-                if fate == Fate::Replaced {
-                    next.previous = present;
-                    return Ok(next);
+        let (setup, opening) = (
+            attempt.setup,
+            Opening::Activation(entry.rules(), attempt.now),
+        );
+        let mut present = None;
+        let next = match (activation.state, attempt.source) {
+            (_, Some(kept)) => {
+                let saved = self.sources().read(&self.context, &kept)?;
+                let saved = saved.ok_or(MachineError::NoPrevious(kept.until))?;
+                Next {
+                    dropped,
+                    ..Next::open(setup, Some(saved), opening)?
                 }
-                next
             }
-            StateSource::Reset => Next::open(setup, None, opening)?,
-            StateSource::Previous => {
-                let kept = self.meta.previous.as_deref();
-                let until = kept.map_or(entry.index(), |it| it.until);
-                let saved = self
-                    .previous
-                    .clone()
-                    .ok_or(MachineError::NoPrevious(until))?;
-                let mut next = Next::open(setup, Some(saved), opening)?;
-                next.dropped = self.meta.commands_since_previous();
-                next
+            (StateSource::Snapshot(base), None) => {
+                self.replay_from(base, activation, entry, setup)?
             }
+            (StateSource::Migrate, None) => {
+                present = self.save(entry)?;
+                Next::open(setup, present.clone(), opening)?
+            }
+            (_, None) => Next::open(setup, None, opening)?,
         };
-        next.previous = match (fate, self.meta.previous.as_deref()) {
-            (Fate::Replaced, _) => self.save(entry)?,
-            // The present map is about to be deleted, so a rollback state in it has to move out.
-            (Fate::Stays, Some(kept)) => {
-                let data = (self.map().map(Map::view), self.previous.clone());
-                rollback_state(&self.context, kept, data)?
-            }
-            (Fate::Stays | Fate::Dropped, _) => None,
-        };
-        match next.previous.as_ref().and_then(Saved::trap) {
-            Some(kind) => Err(NoSwitch::Refused(not_kept(kind), Rejection::NotKept(kind))),
-            None => Ok(next),
+        if matches!(activation.state, StateSource::Snapshot(_))
+            && next.dropped > 0
+            && entry.rules().keeps_states
+            && !activation.keeping.may_drop_commands
+        {
+            return Err(NoSwitch::Refused(
+                drops(next.dropped),
+                Rejection::DropsCommands(next.dropped),
+            ));
         }
+        self.set_aside(shelf, present, entry)?;
+        Ok(next)
     }
 
-    /// Lets the new module take over the current map. `None` if the requested state is not in that map.
-    fn hand_over_map(
-        &mut self,
-        (activation, fate): (&Activation, Fate),
-        at: (Rules, Context),
-        setup: &Setup,
-    ) -> Result<Option<Next>, NoSwitch> {
-        let kept = self.meta.previous.as_deref().filter(|kept| kept.is_in_map);
-        let dropped = match (activation.state, kept) {
-            (StateSource::Migrate, _) if setup.module.description().stored => 0,
-            (StateSource::Previous, Some(_)) => self.meta.commands_since_previous(),
-            _ => return Ok(None),
-        };
+    /// Lets the new module take over the current map. Returns `false` if that map cannot become the requested state.
+    fn hand_over_map(&mut self, attempt: &Attempt<'_>, shelf: &Shelf) -> Result<bool, NoSwitch> {
+        let Attempt {
+            activation,
+            entry,
+            setup,
+            now,
+            source,
+        } = attempt;
         let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) else {
-            return Ok(None);
+            return Ok(false);
         };
+        let back_to = source.as_ref().map(|kept| kept.until);
+        let is_possible = match back_to {
+            Some(since) => stored
+                .map()
+                .view()
+                .past(since)
+                .is_some_and(|past| past.is_near()),
+            None => activation.state == StateSource::Migrate && setup.module.description().stored,
+        };
+        if !is_possible {
+            return Ok(false);
+        }
+        let find = |since| shelf.iter().find(|kept| kept.until == since);
+        let max_bytes = activation
+            .keeping
+            .max_rollback_bytes
+            .unwrap_or(MAX_ROLLBACK_BYTES);
+        let is_protected =
+            |kept: &KeptState| kept.is_protected() && !failpoint::is_armed("kept-state-has-limit");
+        let in_map = &stored.map().stats().rollbacks;
         let how = Switch {
-            goes_back: activation.state == StateSource::Previous,
-            keeps: match fate {
-                Fate::Replaced => Keeps::Present,
-                Fate::Stays => Keeps::Same,
-                Fate::Dropped => Keeps::Nothing,
-            },
+            back_to,
+            protects_newest: in_map
+                .last()
+                .and_then(|state| find(state.since))
+                .is_some_and(is_protected),
+            keeps: find(entry.index())
+                .map(|kept| RollbackState::new(kept.until, is_protected(kept), max_bytes)),
+            drops: in_map
+                .iter()
+                .map(|state| state.since)
+                .filter(|since| find(*since).is_none())
+                .collect(),
         };
-        stored.switch(setup.clone(), at, how)?;
-        Ok(Some(Next {
-            dropped,
-            previous: self.previous.clone().filter(|_| fate == Fate::Stays),
-            ..Next::default()
-        }))
+        stored.switch(setup.clone(), (entry.rules(), *now), how)?;
+        Ok(true)
+    }
+
+    /// Saves the state of the active module as a kept state.
+    pub(super) fn save_to_keep(&mut self, entry: &MachineEntry) -> Result<Saved, NoSwitch> {
+        let saved = self.save(entry)?;
+        let saved = saved.ok_or_else(|| {
+            MachineError::Fault("a machine with a module has no state".to_owned())
+        })?;
+        match saved.trap() {
+            Some(kind) => Err(NoSwitch::Refused(not_kept(kind), Rejection::NotKept(kind))),
+            None => Ok(saved),
+        }
     }
 
     /// Saves the state of the active module, if there is one. Records a trap during the save, so that the activation
@@ -278,14 +341,13 @@ impl Machine {
     fn switch_to(
         &mut self,
         next: Next,
-        active: ActiveModule,
-        (activation, fate): (&Activation, Fate),
+        (active, shelf): (ActiveModule, Shelf),
+        activation: &Activation,
         rules: Rules,
     ) {
-        let (meta, index): (_, LogIndex) = (&mut self.meta, active.since);
+        let (meta, index) = (&mut self.meta, active.since);
         meta.note_time_of(activation);
-        let saved_bytes = next.previous.as_ref().map(Saved::bytes);
-        meta.activate(active, (activation.state, fate), saved_bytes, rules);
+        meta.activate(active, activation, shelf, rules);
         if let Some(replies) = next.replies {
             meta.replies = replies;
         }
@@ -299,17 +361,27 @@ impl Machine {
             meta.restart_digest(index, activation.module);
         }
         self.state = next.state.or(self.state.take());
-        self.previous = next.previous;
+        self.follow_shelf();
     }
 }
 
 // The texts are part of the digest that nodes compare, so they must not change.
 
 /// The failure of an activation that has crashed the process of every node.
-fn crashed() -> Failure {
+pub(super) fn crashed() -> Failure {
     Failure {
         code: 0,
         message: format!("the activation failed: {}", TrapKind::Crash),
+    }
+}
+
+/// The failure of a replay in which commands have trapped.
+fn drops(commands: u64) -> Failure {
+    Failure {
+        code: 0,
+        message: format!(
+            "{commands} acknowledged commands trap in the new module, and would lose their effect"
+        ),
     }
 }
 

@@ -18,7 +18,7 @@ use rkv_wire::{LogId, Proposal, Wire, WireError, put, take};
 use super::{Machine, saved_calls};
 use crate::cluster::MachineEntry;
 use crate::error::MachineError;
-use crate::meta::MachineMeta;
+use crate::meta::{KeptState, MachineMeta};
 
 /// Limits on the undo data of earlier flush points, which is kept for dry runs.
 const MAX_EARLIER_BYTES: usize = 32 << 20;
@@ -163,13 +163,27 @@ impl Machine {
         Some((self.map()?.last_flush_point()?, self.flush_points.as_ref()?))
     }
 
-    /// Copies two changes from the map's stats into the metadata: a paused clock, and a dropped rollback state.
+    /// Copies two changes from the map's stats into the metadata: a paused clock, and dropped rollback states.
     pub(super) fn follow_map(&mut self) {
-        let Some(stats) = self.map().map(|map| *map.stats()) else {
+        let Some(stats) = self
+            .state
+            .as_ref()
+            .and_then(|state| Some(state.map()?.stats()))
+        else {
             return;
         };
         self.meta.paused_ms = stats.paused_ms;
-        let is_gone = |kept: &mut Arc<crate::Previous>| kept.is_in_map && stats.rollback.is_none();
-        self.meta.previous.take_if(is_gone);
+        let stays = |kept: &KeptState| {
+            !kept.is_in_map()
+                || stats
+                    .rollbacks
+                    .iter()
+                    .any(|state| state.since == kept.until)
+        };
+        if !self.meta.kept().all(stays) {
+            let mut shelf = self.meta.shelf();
+            shelf.retain(stays);
+            self.meta.set_shelf(shelf);
+        }
     }
 }

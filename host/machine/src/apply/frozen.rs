@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::catalog::KeptData;
 use rkv_map::FlushPoint;
-use rkv_state::{Frozen, Saved, Setup};
+use rkv_state::{Frozen, Setup};
 use rkv_types::{LogIndex, TrapKind};
 
 use super::Machine;
@@ -27,7 +28,7 @@ pub(crate) struct Fresh {
     pub(crate) meta: MachineMeta,
     /// `None` without a module.
     pub(crate) state: Option<(Setup, Box<dyn Frozen>)>,
-    pub(crate) previous: Option<Saved>,
+    pub(crate) kept: KeptData,
     /// For a stored machine: the last flush point, the metadata at that point, and
     /// [`FlushPoints::in_file`](super::FlushPoints::in_file).
     pub(crate) flush_point: Option<(FlushPoint, MachineMeta, LogIndex)>,
@@ -65,7 +66,7 @@ impl Machine {
         Ok(Fresh {
             meta: self.meta.clone(),
             state,
-            previous: self.previous.clone(),
+            kept: self.kept.clone(),
             flush_point: self.last_flush_point().map(|(flush_point, flush_points)| {
                 (flush_point, flush_points.last.clone(), flush_points.in_file)
             }),

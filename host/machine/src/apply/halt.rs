@@ -74,6 +74,7 @@ impl Machine {
     pub(super) fn follow(&mut self, entry: &MachineEntry) -> Result<Reply, MachineError> {
         let reply = match &entry.proposal {
             Some(Proposal::Activate(activation)) => self.try_to_resume(activation, entry)?,
+            Some(Proposal::SetAside(_)) => self.pass_switch(),
             Some(Proposal::Command(command)) => {
                 self.meta.time.advance(command.time());
                 self.meta.count(entry);
@@ -97,8 +98,11 @@ impl Machine {
         let can_resume = match activation.state {
             StateSource::Snapshot(_) => knows_module,
             StateSource::Reset if activation.only_first => knows_module,
-            StateSource::Reset => !activation.keep_previous,
-            StateSource::Migrate | StateSource::Previous => false,
+            // A reset that protects no state deletes all kept states, so it needs no knowledge of them.
+            StateSource::Reset => {
+                !activation.keep_previous && (knows_module || activation.keeping.ends_ms.is_none())
+            }
+            StateSource::Migrate | StateSource::Previous | StateSource::Kept(_) => false,
         };
         if can_resume {
             match self.activate(activation, entry) {
@@ -119,9 +123,14 @@ impl Machine {
                 }
             }
         }
+        Ok(self.pass_switch())
+    }
+
+    /// Notes a switch whose outcome this node cannot tell.
+    fn pass_switch(&mut self) -> Option<Reply> {
         if let Some(halt) = &mut self.halt {
             halt.passed_activation = true;
         }
-        Ok(None)
+        None
     }
 }

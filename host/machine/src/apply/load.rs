@@ -7,7 +7,7 @@ use rkv_wire::{LogId, versions};
 
 use super::flush_points::read_head;
 use super::{FlushPoints, Machine, saved_calls};
-use crate::catalog::{Contents, EntryReader, MapName, Part};
+use crate::catalog::{Contents, EntryReader, KeptData, MapName, Part, unpack};
 use crate::error::MachineError;
 
 impl Machine {
@@ -24,7 +24,7 @@ impl Machine {
         let part = base.map_or_else(|| Ok(Part::default()), |base| base.part(since))?;
         // Drop the old state first, so that two states are never in memory at once.
         (self.state, self.halt, self.flush_points, self.resumed_at) = (None, None, None, None);
-        (self.meta, self.previous) = (part.meta, part.previous);
+        (self.meta, self.kept) = (part.meta, KeptData::new());
         self.loads += 1;
         // Likewise, delete the old map before a new one takes disk space.
         self.context.catalog.retain_maps();
@@ -56,6 +56,9 @@ impl Machine {
             let needed = log_version;
             return Err(MachineError::OldBuild { needed });
         }
+        let maps = &self.context.catalog.stores.maps;
+        self.kept = base.kept_data(self.context.since, &self.meta, maps)?;
+        unpack(&mut self.kept, &self.meta, maps)?;
         if let Some(name) = map {
             return self.resume_map(name);
         }
@@ -86,10 +89,9 @@ impl Machine {
         let active =
             active.ok_or_else(|| MachineError::Damaged("a map has no module".to_owned()))?;
         let setup = self.context.lasting(self.context.setup_of(active)?);
-        // A rollback state outside the map comes from the activation that created the map, so the snapshot has it.
-        // Drop it if the newer metadata no longer refers to it.
-        self.previous
-            .take_if(|_| meta.previous != self.meta.previous);
+        // Only the activation that created the map can have put kept states outside of it, so the snapshot has them all.
+        self.kept
+            .retain(|id, _| meta.kept().any(|kept| kept.data_id() == Some(*id)));
         self.resumed_at = Some(in_file);
         self.flush_points = Some(FlushPoints {
             last: meta.clone(),

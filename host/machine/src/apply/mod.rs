@@ -7,32 +7,32 @@ mod flush_points;
 mod from_snapshot;
 mod frozen;
 mod halt;
+mod kept;
 mod load;
 mod queries;
 mod recent_queries;
-mod rollback_state;
 mod saved_calls;
 
 use std::sync::Arc;
 
 use rkv_map::Map;
-use rkv_state::{Saved, Setup, State, Usage};
+use rkv_state::{Setup, State, Usage};
 use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind, failpoint};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
 
-pub use activation::{LAST_COPY, Rejection};
+pub use activation::Rejection;
 pub use flush_points::meta_of_map;
 pub(crate) use flush_points::{FlushPoints, meta_for_map};
 pub(crate) use from_snapshot::left_out_after;
 pub(crate) use frozen::{Fresh, FrozenMachine};
 use halt::Halt;
 pub use halt::Quarantine;
+pub(crate) use kept::Sources;
 pub use queries::{Answers, QueryError};
 pub(crate) use recent_queries::RecentQueries;
-pub(crate) use rollback_state::rollback_state;
 
-use crate::catalog::SnapshotCatalog;
+use crate::catalog::{KeptData, SnapshotCatalog};
 use crate::cluster::{MachineEntry, Seeds};
 use crate::error::MachineError;
 use crate::events::EmittedEvent;
@@ -122,8 +122,7 @@ pub(crate) struct Machine {
     pub(crate) meta: MachineMeta,
     /// `None` without a module, and while the machine is halted.
     state: Option<Box<dyn State>>,
-    /// The bytes of the rollback state that [`MachineMeta::previous`] describes.
-    previous: Option<Saved>,
+    kept: KeptData,
     /// `None` without a map.
     flush_points: Option<FlushPoints>,
     /// The last entry that the map's file reflected when it was opened.
@@ -148,7 +147,7 @@ impl Machine {
         Ok(Self {
             meta: MachineMeta::default(),
             state: None,
-            previous: None,
+            kept: KeptData::new(),
             flush_points: None,
             resumed_at: None,
             halt: None,
@@ -170,16 +169,6 @@ impl Machine {
     /// Whether the next call is probably short enough for a thread of the runtime.
     pub(crate) fn is_fast(&self) -> bool {
         self.usage().is_fast && self.crashes.suspects().is_empty()
-    }
-
-    /// The rollback state, if this node has it outside the map.
-    pub(crate) fn previous(&self) -> Option<&Saved> {
-        self.previous.as_ref()
-    }
-
-    /// Whether this node has the rollback state.
-    pub(crate) fn has_previous(&self) -> bool {
-        self.previous.is_some() || self.meta.previous.as_ref().is_some_and(|it| it.is_in_map)
     }
 
     /// The map of a stored machine.
@@ -338,6 +327,13 @@ impl Machine {
     fn apply_other(&mut self, entry: &MachineEntry) -> Result<Reply, MachineError> {
         let reply = match &entry.proposal {
             Some(Proposal::Activate(activation)) => self.activate(activation, entry)?,
+            Some(Proposal::SetAside(_)) if self.has_crashed_at(entry) => {
+                Reply::Refused(activation::crashed())
+            }
+            Some(Proposal::SetAside(keeping)) => {
+                let removed = self.remove(keeping, entry);
+                self.reply_to_switch(removed)?
+            }
             _ => self.keep_books(entry),
         };
         self.meta.fold(entry.index(), &reply, &[]);
@@ -356,12 +352,8 @@ impl Machine {
         match (&entry.proposal, &entry.cluster_reply) {
             (_, Some(reply)) => return reply.clone(),
             (None, None) => self.meta.set_back_at = entry.index(),
-            (Some(Proposal::DropPrevious), _) => {
-                (self.meta.previous, self.previous) = (None, None);
-                if let Some(stored) = self.stored() {
-                    stored.drop_rollback_state();
-                }
-            }
+            (Some(Proposal::DropPrevious), _) => self.drop_previous(),
+            (Some(Proposal::DropKept(id)), _) => self.drop_kept(*id),
             (Some(Proposal::PauseClock { steady_ms }), _) => self.meta.paused_ms = Some(*steady_ms),
             (Some(Proposal::RemoveModule { module }), _)
                 if self.meta.needed_modules().contains(&Some(*module)) =>
@@ -394,6 +386,11 @@ impl Machine {
     ) -> Result<(), StorageError> {
         let covered = self.context.catalog.never_again();
         rkv_map::blocking(|| self.traps.add(since, index, kind, covered))
+    }
+
+    /// Whether a switch has crashed every node, and is skipped.
+    fn has_crashed_at(&self, entry: &MachineEntry) -> bool {
+        matches!(entry.cluster_reply, Some(Reply::Trapped(_))) || self.is_left_out(entry.index())
     }
 
     /// Whether the cluster or its operator has decided to skip an entry, whichever module is active.

@@ -62,8 +62,6 @@ pub(crate) struct Part {
     /// `None` without a module, and if the state is in `map`.
     pub(crate) state: Option<Saved>,
     pub(crate) map: Option<MapName>,
-    /// The rollback state. Also `None` if the node that wrote the file did not have it.
-    pub(crate) previous: Option<Saved>,
 }
 
 impl Contents {
@@ -189,18 +187,13 @@ impl Contents {
             None => MachineMeta::default(),
         };
         meta.applied = self.part_at(since)?;
-        let (active, kept) = (meta.active.as_deref(), meta.previous.as_deref());
-        let previous = kept.filter(|kept| !kept.is_in_map).and_then(|kept| {
-            let saved = self.saved(since, Kind::Previous, &kept.active.description);
-            (saved.bytes() == kept.bytes).then_some(saved)
-        });
+        let active = meta.active.as_deref();
         let map = self.section(since, Kind::Map);
         let map = map.map(|section| self.map_name(section)).transpose()?;
         let active = active.filter(|_| map.is_none());
         Ok(Part {
             map,
             state: active.map(|active| self.saved(since, Kind::State, &active.description)),
-            previous,
             meta,
         })
     }
@@ -211,7 +204,15 @@ impl Contents {
         sections.map(|section| self.map_name(section)).collect()
     }
 
-    fn map_name(&self, section: Section) -> Result<MapName, StorageError> {
+    /// The retired maps of this node that the snapshot refers to.
+    pub(crate) fn retired_maps(&self) -> Result<Vec<MapName>, StorageError> {
+        let sections = self
+            .sections()
+            .filter(|section| matches!(section.label.kind, Kind::KeptMap(_)));
+        sections.map(|section| self.map_name(section)).collect()
+    }
+
+    pub(super) fn map_name(&self, section: Section) -> Result<MapName, StorageError> {
         let name = MapName::decode(&section.read_all()?);
         name.ok_or_else(|| damaged(&self.file, "the name of a map cannot be read"))
     }

@@ -65,5 +65,6 @@ impl MapName {
 
 /// The maps without which a snapshot is incomplete.
 pub fn maps_of(file: &SnapshotFile) -> Result<Vec<MapName>, StorageError> {
-    Contents::of(file.clone())?.maps()
+    let contents = Contents::of(file.clone())?;
+    Ok([contents.maps()?, contents.retired_maps()?].concat())
 }

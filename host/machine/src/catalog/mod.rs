@@ -6,6 +6,7 @@
 
 mod contents;
 mod entry_reader;
+mod kept_data;
 mod log_suffix;
 mod map_name;
 mod section;
@@ -13,6 +14,7 @@ mod snapshot_catalog;
 
 pub(crate) use contents::{Contents, Part};
 pub(crate) use entry_reader::EntryReader;
+pub(crate) use kept_data::{Data, KeptData, KeptWriter, unpack};
 pub(crate) use log_suffix::{LogSuffixReader, LogSuffixWriter};
 pub use map_name::{MapName, maps_of};
 pub(crate) use section::{Kind, Label};

@@ -4,8 +4,8 @@
 //! ```text
 //! Provenance                       in a backup
 //! Module, Upload                   for each module, and each unfinished upload
-//! Meta, Previous, State            for each machine, the main one first; a node's own snapshots have
-//!                                  Map instead of State for a stored machine
+//! Meta, Kept, State                for each machine, the main one first; a node's own snapshots have
+//!                                  KeptMap and Map instead for the maps of a stored machine
 //! SuffixStart, LogSuffix, Module   after the sections of a machine that lags; Module for each module
 //!                                  that only this machine still needs
 //! ```
@@ -29,6 +29,8 @@ const META: u8 = 7;
 const SUFFIX_START: u8 = 8;
 const LOG_SUFFIX: u8 = 9;
 const MAP: u8 = 10;
+const KEPT: u8 = 11;
+const KEPT_MAP: u8 = 12;
 
 /// What a section contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,8 +42,12 @@ pub(crate) enum Kind {
     Provenance,
     /// The machine metadata.
     Meta,
-    /// The rollback state.
+    /// The rollback state, before log version 13.
     Previous,
+    /// A saved state or the pairs of a retired map, with its key in [`KeptData`](super::KeptData).
+    Kept(LogIndex),
+    /// Like `Kept`, as a reference to this node's file of a retired map.
+    KeptMap(LogIndex),
     /// The snapshot of a memory machine, or the pairs of a stored one.
     State,
     /// A reference to this node's map file, which has the pairs of a stored machine.
@@ -88,9 +94,14 @@ impl Label {
             Kind::SuffixStart => (SUFFIX_START, None),
             Kind::LogSuffix => (LOG_SUFFIX, None),
             Kind::Map => (MAP, None),
+            Kind::Kept(_) => (KEPT, None),
+            Kind::KeptMap(_) => (KEPT_MAP, None),
         };
         chunk.push(tag);
         chunk.extend(module.iter().flat_map(|module| module.0));
+        if let Kind::Kept(id) | Kind::KeptMap(id) = self.kind {
+            chunk.extend(id.to_le_bytes());
+        }
         chunk.extend_from_slice(bytes);
         chunk
     }
@@ -109,6 +120,10 @@ impl Label {
             let (module, bytes) = rest.split_first_chunk()?;
             Some((kind(ModuleId(*module)), bytes))
         };
+        let of_kept = |kind: fn(LogIndex) -> Kind| {
+            let (id, bytes) = rest.split_first_chunk()?;
+            Some((kind(LogIndex::from_le_bytes(*id)), bytes))
+        };
         let (kind, bytes) = match *tag {
             MODULE => of_module(Kind::Module)?,
             UPLOAD => of_module(Kind::Upload)?,
@@ -119,6 +134,8 @@ impl Label {
             SUFFIX_START => (Kind::SuffixStart, rest),
             LOG_SUFFIX => (Kind::LogSuffix, rest),
             MAP => (Kind::Map, rest),
+            KEPT => of_kept(Kind::Kept)?,
+            KEPT_MAP => of_kept(Kind::KeptMap)?,
             _ => return None,
         };
         Some((Self { machine, kind }, bytes))

@@ -11,7 +11,7 @@ use rkv_storage::{
 use rkv_types::{LogIndex, ModuleId};
 use rkv_wire::LogId;
 
-use super::{Contents, Kind};
+use super::{Contents, Kind, Label};
 use crate::cluster::{ClusterState, Router, Seeds};
 use crate::registry::Registry;
 
@@ -170,6 +170,20 @@ impl SnapshotCatalog {
         })
     }
 
+    /// The keys of the [`KeptData`](super::KeptData) that the snapshots have of a machine. May contain duplicates.
+    pub(crate) fn kept_ids(&self, since: LogIndex) -> Vec<LogIndex> {
+        let sections = self
+            .unverified()
+            .flat_map(|contents| contents.sections().collect::<Vec<_>>());
+        let id_of = |label: Label| match label.kind {
+            Kind::Kept(id) | Kind::KeptMap(id) if label.machine == Some(since) => Some(id),
+            _ => None,
+        };
+        sections
+            .filter_map(|section| id_of(section.label))
+            .collect()
+    }
+
     /// The modules in the cluster states of the snapshots that end at or before `upto`. A snapshot may contain further
     /// modules, which a machine still needs for a replay.
     pub(crate) fn listed_modules(&self, upto: Option<LogIndex>) -> BTreeSet<ModuleId> {
@@ -191,7 +205,9 @@ impl SnapshotCatalog {
     pub(crate) fn named_maps(&self) -> Result<BTreeSet<MapId>, StorageError> {
         let mut named = BTreeSet::new();
         for file in self.stores.snapshots.unverified() {
-            named.extend(self.contents(file)?.maps()?.iter().map(|name| name.id));
+            let contents = self.contents(file)?;
+            let names = [contents.maps()?, contents.retired_maps()?];
+            named.extend(names.iter().flatten().map(|name| name.id));
         }
         Ok(named)
     }

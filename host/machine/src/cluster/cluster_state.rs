@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rkv_auth::Auth;
+use rkv_auth::{Auth, Origins};
 use rkv_state::Rules;
 use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, Secret, UnknownFields};
-use rkv_wire::{LogId, StoredMembership, versions};
+use rkv_wire::{LogId, Proposal, StoredMembership, versions};
 use sha2::{Digest, Sha256};
 
 /// The maximum number of concurrent uploads. Each can take as much memory as the largest module.
@@ -14,7 +14,10 @@ const MAX_UPLOADS: usize = 4;
 
 /// The maximum number of state machines besides the main one. Each costs an instance, and a part of
 /// every snapshot.
-const MAX_MACHINES: usize = 100;
+pub const MAX_MACHINES: usize = 100;
+
+/// The maximum number of removed machines that still have kept states. The leader enforces both limits.
+pub const MAX_REMOVED_MACHINES: usize = 100;
 
 /// The maximum number of raised alarms. Each is part of every snapshot.
 const MAX_ALARMS: usize = 100;
@@ -116,13 +119,42 @@ impl ClusterState {
         if self.machines.contains_key(name) {
             return Ok(());
         }
-        if self.machines.len() > MAX_MACHINES {
+        let removed = if self.rules().keeps_states {
+            MAX_REMOVED_MACHINES
+        } else {
+            0
+        };
+        if self.machines.len() > MAX_MACHINES + removed {
             return Err(format!(
                 "a cluster has at most {MAX_MACHINES} state machines beside the main one"
             ));
         }
         Arc::make_mut(&mut self.machines).insert(name.clone(), index);
         Ok(())
+    }
+
+    /// Removes the allowed origins of a machine, and returns them.
+    pub(crate) fn take_origins(&mut self, machine: &MachineName) -> Vec<String> {
+        let origins = self.auth.origins_of(machine.as_str()).to_vec();
+        if self.auth.origins.contains_key(machine.as_str()) {
+            Arc::make_mut(&mut self.auth)
+                .origins
+                .remove(machine.as_str());
+        }
+        origins
+    }
+
+    /// Lets the allowed origins leave with a removed machine, and return with its state.
+    pub(crate) fn move_origins(&mut self, machine: &MachineName, proposal: &mut Proposal) {
+        match proposal {
+            Proposal::SetAside(keeping) => keeping.origins = self.take_origins(machine),
+            Proposal::Activate(activation) if !activation.keeping.origins.is_empty() => {
+                let (machine, origins) = (machine.to_string(), activation.keeping.origins.clone());
+                let all = &mut Arc::make_mut(&mut self.auth).origins;
+                all.insert(machine.clone(), Origins { machine, origins });
+            }
+            _ => {}
+        }
     }
 
     /// Adds a piece of a module. An error is the same on every node.

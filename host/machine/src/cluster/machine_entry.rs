@@ -41,10 +41,10 @@ impl MachineEntry {
 
     /// Whether a stored machine adds a flush point after this entry.
     pub(crate) fn is_flush_point(&self) -> bool {
-        use Proposal::{Activate, Checkpoint, DropPrevious};
+        use Proposal::{Activate, Checkpoint, DropKept, DropPrevious, SetAside};
         matches!(
             self.proposal,
-            Some(Activate(_) | Checkpoint(_) | DropPrevious)
+            Some(Activate(_) | Checkpoint(_) | DropPrevious | DropKept(_) | SetAside(_))
         )
     }
 

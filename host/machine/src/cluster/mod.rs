@@ -8,6 +8,7 @@ mod seeds;
 
 pub use cluster_state::ClusterState;
 pub(crate) use cluster_state::MAIN;
+pub use cluster_state::{MAX_MACHINES, MAX_REMOVED_MACHINES};
 pub(crate) use machine_entry::{MachineEntry, read_secret, secret_bytes};
 pub(crate) use route::Router;
 pub(crate) use seeds::Seeds;

@@ -98,7 +98,11 @@ impl Router {
         let cluster = &mut self.cluster;
         let (to, reply) = match proposal {
             Proposal::Machine { machine, content } => match cluster.machines.get(&machine) {
-                Some(&since) => return self.for_machine(id, since, content.into_proposal()),
+                Some(&since) => {
+                    let mut proposal = content.into_proposal();
+                    cluster.move_origins(&machine, &mut proposal);
+                    return self.for_machine(id, since, proposal);
+                }
                 None => {
                     let reason = format!("there is no state machine `{machine}`");
                     (To::Nobody, Reply::Rejected(reason))
@@ -115,6 +119,8 @@ impl Router {
             | Proposal::Activate(_)
             | Proposal::Checkpoint(_)
             | Proposal::DropPrevious
+            | Proposal::DropKept(_)
+            | Proposal::SetAside(_)
             | Proposal::LeaveOut { .. }
             | Proposal::PauseClock { .. } => return self.for_machine(id, MAIN, proposal),
             Proposal::ModuleChunk {
@@ -160,10 +166,7 @@ impl Router {
             }
             Proposal::RemoveMachine { machine } => {
                 Arc::make_mut(&mut cluster.machines).remove(&machine);
-                if cluster.auth.origins.contains_key(machine.as_str()) {
-                    let auth = Arc::make_mut(&mut cluster.auth);
-                    auth.origins.remove(machine.as_str());
-                }
+                cluster.take_origins(&machine);
                 (To::One(MAIN), Reply::Done)
             }
         };

@@ -5,13 +5,15 @@ mod earlier;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rkv_map::{Map, View};
+use crate::catalog::Data;
+use rkv_map::View;
 use rkv_schema::Kind;
 use rkv_state::{Call, Frozen, Recording, Saved, Setup};
 use rkv_types::{Limits, LogIndex, ModuleId, Secret, TrapKind};
 use rkv_wasm::Context;
+use rkv_wire::StateSource;
 
-use crate::apply::{FlushPoints, Machine, MachineContext, rollback_state};
+use crate::apply::{FlushPoints, Machine, MachineContext};
 use crate::error::{MachineError, on_thread};
 use crate::handle::MachineHandle;
 use crate::meta::{ActiveModule, MachineMeta};
@@ -52,6 +54,16 @@ impl MachineCopy {
             caller: query.caller,
             message: query.bytes,
         });
+        let previous = fresh.meta.previous.as_ref().and_then(|kept| {
+            match fresh.kept.get(&kept.data_id()?)? {
+                Data::Saved(saved) => Some(saved.clone()),
+                Data::Map(map) => Some(Saved::of_map(
+                    map.view(),
+                    machine.context.setup_of(&kept.active).ok()?,
+                ))
+                .filter(|_| kept.data_id() == Some(kept.until)),
+            }
+        });
         let copy = Self {
             setup,
             traps: machine.traps.first_traps(),
@@ -60,7 +72,7 @@ impl MachineCopy {
             context: machine.context.clone(),
             active,
             meta: fresh.meta,
-            previous: fresh.previous,
+            previous,
             flush_point: (machine.last_flush_point())
                 .map(|(last, flush_points)| (last.view, flush_points.clone())),
         };
@@ -78,7 +90,7 @@ impl MachineCopy {
     }
 }
 
-/// The rollback state of a machine. Drop it soon: it can keep the file of the live map from reusing pages.
+/// A kept state of a machine. Drop it soon: it can keep the file of the live map from reusing pages.
 #[derive(Debug)]
 pub struct RollbackCopy {
     /// The module that has written the state.
@@ -113,27 +125,30 @@ impl MachineHandle {
         self.call(MachineCopy::of).await
     }
 
-    /// Copies the rollback state. `None` if this node has none.
+    /// Copies the kept state `id`, or else the rollback state. `None` if this node has none.
     ///
     /// # Errors
     /// If this node cannot read that state, or load its module.
-    pub async fn copy_rollback_state(&self) -> Result<Option<RollbackCopy>, MachineError> {
-        let parts = self.call(|machine| {
-            let present = machine.map().map(Map::view);
-            Ok((machine.meta.clone(), present, machine.previous().cloned()))
-        });
-        let ((meta, present, saved), context) = (parts.await?, self.0.context.clone());
-        let Some(kept) = meta.previous.clone() else {
+    pub async fn copy_kept_state(
+        &self,
+        id: Option<LogIndex>,
+    ) -> Result<Option<RollbackCopy>, MachineError> {
+        let parts = self.call(|machine| Ok((machine.meta.clone(), machine.sources())));
+        let ((meta, sources), context) = (parts.await?, self.0.context.clone());
+        let Some(kept) = meta
+            .source(id.map_or(StateSource::Previous, StateSource::Kept))
+            .cloned()
+        else {
             return Ok(None);
         };
         on_thread(move || {
-            let Some(saved) = rollback_state(&context, &kept, (present.clone(), saved))? else {
+            let Some(saved) = sources.read(&context, &kept)? else {
                 return Ok(None);
             };
             Ok(Some(RollbackCopy {
                 setup: context.setup_of(&kept.active)?,
                 saved,
-                present,
+                present: sources.map,
                 meta,
             }))
         })

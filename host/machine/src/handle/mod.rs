@@ -1,6 +1,7 @@
 //! A state machine as the rest of the node uses it.
 
 mod counters;
+mod kept;
 mod live;
 mod published;
 mod pulse;
@@ -34,7 +35,7 @@ use crate::apply::left_out_after;
 use crate::apply::{Answers, Machine, MachineContext, Quarantine, QueryError};
 use crate::error::MachineError;
 use crate::events::Events;
-use crate::meta::ActiveModule;
+use crate::meta::{ActiveModule, Place};
 use crate::registry::Registry;
 
 /// The maximum size of the keys and values in one page of [`MachineHandle::pairs`], in bytes.
@@ -130,7 +131,8 @@ impl MachineHandle {
         let queue = &self.0.queue;
         // Check the queue before the view. If the queue is idle, the view already reflects all its work.
         let is_idle = queue.is_idle();
-        let is_empty = |view: &View| view.active.is_none() && !view.is_halted();
+        let is_empty =
+            |view: &View| view.active.is_none() && !view.is_halted() && !view.is_removed();
         !is_idle && (queue.is_loading() || is_empty(&self.0.published.views.borrow()))
     }
 
@@ -243,7 +245,17 @@ impl MachineHandle {
     /// Acts on a known failure of the map's file now, instead of at the next command: halts the machine after damage, and
     /// stops the node after a failed write.
     pub(crate) async fn check_file(&self) {
-        let file = self.view().file.clone();
+        let view = self.view();
+        if view
+            .kept()
+            .any(|kept| matches!(kept.place, Place::Retired(_)))
+            && let Ok(slot) = self.0.machine.try_lock()
+            && let Some(missing) = slot.as_ref().map(|machine| machine.missing())
+            && missing != view.missing
+        {
+            self.change_view(|view| view.missing = missing);
+        }
+        let file = view.file.clone();
         if file.is_some_and(|file| file.check().is_err()) {
             // The call itself fails only for a machine that has ended.
             if let Ok(Err(error)) = self.call(|machine| Ok(machine.check_file())).await {
@@ -272,14 +284,9 @@ impl MachineHandle {
 
     /// Waits until the machine was removed or has stopped.
     pub async fn ended(&self) {
-        // Cannot fail, because this handle owns the sender.
-        let _ = self
-            .0
-            .published
-            .has_ended
-            .subscribe()
-            .wait_for(|it| *it)
-            .await;
+        let mut has_ended = self.0.published.has_ended.subscribe();
+        let stopped = pin!(async { drop(has_ended.wait_for(|has_ended| *has_ended).await) });
+        futures::future::select(stopped, pin!(self.wait_for(View::is_removed))).await;
     }
 
     /// How long the current call has been running, measured from the first `busy_for` during that call.

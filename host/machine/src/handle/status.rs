@@ -61,6 +61,12 @@ pub struct MachineStatus {
     pub snapshots: Vec<LogIndex>,
     /// The activation that this node can roll back.
     pub previous: Option<LogIndex>,
+    /// The kept states whose data this node lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_states: Vec<LogIndex>,
+    /// Whether the machine was removed, and exists only for its kept states.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub removed: bool,
     /// The modules that are compiled.
     pub ready: Vec<ModuleId>,
     /// The modules that are being compiled.
@@ -125,7 +131,10 @@ impl MachineStatus {
         let (compiling, failed) = registry.unready();
         let active = view.active.as_deref();
         let quarantine = view.quarantine();
-        let previous = view.previous.as_ref().filter(|_| view.has_previous);
+        let previous = view
+            .previous
+            .as_ref()
+            .filter(|kept| !view.missing.contains(&kept.until));
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Self {
             module: active.map(|active| active.module),
@@ -153,6 +162,8 @@ impl MachineStatus {
             repairs: count(&counters.repairs),
             snapshots: handle.snapshots(),
             previous: previous.map(|previous| previous.until),
+            missing_states: view.missing.clone(),
+            removed: view.is_removed(),
             ready: registry.ready(),
             compiling,
             failed,

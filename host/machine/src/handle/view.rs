@@ -9,7 +9,7 @@ use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
 use crate::apply::{Machine, Quarantine, Rejection};
-use crate::meta::{ActiveModule, Previous, WayBack};
+use crate::meta::{ActiveModule, Cause, KeptState, WayBack};
 
 /// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
 /// in the log.
@@ -46,9 +46,16 @@ pub struct View {
     /// The modules that were active before, oldest first.
     pub history: Arc<Vec<ActiveModule>>,
     /// The description of the rollback state, if one is kept.
-    pub previous: Option<Arc<Previous>>,
-    /// Whether this node has the data of the rollback state.
-    pub has_previous: bool,
+    pub previous: Option<Arc<KeptState>>,
+    older: Arc<Vec<KeptState>>,
+    /// The kept states whose data this node lacks.
+    pub missing: Vec<LogIndex>,
+    /// The kind of the last switch that has changed more than limits.
+    pub cause: Cause,
+    /// The kept state to which that switch has returned.
+    pub restored: Option<LogIndex>,
+    /// The module that a rollback has replaced by the active one.
+    pub abandoned: Option<ModuleId>,
     /// Why the last activation was refused, if it was.
     pub rejection: Rejection,
     /// The last activation that did not migrate the state.
@@ -119,7 +126,11 @@ impl View {
             active: meta.active.clone(),
             history: Arc::clone(&meta.history),
             previous: meta.previous.clone(),
-            has_previous: machine.has_previous(),
+            older: Arc::clone(&meta.older),
+            missing: machine.missing(),
+            cause: meta.cause,
+            restored: meta.restored,
+            abandoned: meta.abandoned,
             rejection: machine.rejection,
             state_since: meta.state_since,
             set_back_at: meta.set_back_at,
@@ -167,10 +178,30 @@ impl View {
         self.halted.is_some()
     }
 
-    /// The log index of the last activation that replaced another module.
+    /// The log index of the last switch that replaced or removed a module.
     pub fn last_switch(&self) -> Option<LogIndex> {
-        let active = self.active.as_ref().filter(|_| !self.history.is_empty());
-        active.map(|active| active.since)
+        let active = self
+            .active
+            .as_ref()
+            .filter(|_| !self.history.is_empty() || self.restored.is_some());
+        active
+            .map(|active| active.since)
+            .or(self.is_removed().then_some(self.state_since))
+    }
+
+    /// Whether the machine was removed, and exists only for its kept states.
+    pub fn is_removed(&self) -> bool {
+        self.cause == Cause::Removal
+    }
+
+    /// Whether the present state is still that of a reset.
+    pub fn is_empty(&self) -> bool {
+        self.is_empty
+    }
+
+    /// All kept states.
+    pub fn kept(&self) -> impl Iterator<Item = &KeptState> {
+        self.older.iter().chain(self.previous.as_deref())
     }
 
     /// Whether the active module supports a protocol. `None` without a module.
@@ -262,7 +293,8 @@ impl View {
         });
         let file = self.file.as_ref();
         let damage = file.and_then(|file| Some(format!("disk: {}", file.warning()?)));
-        let warnings = [timers, self.snapshot_fault.clone(), full, damage];
+        let missing = (!self.missing.is_empty()).then(|| format!("kept states: the data of {:?} is missing or damaged on this node, so its backups and the nodes that copy from it lack that data: replace this node, or delete the states with `rkv kept rm`", self.missing));
+        let warnings = [missing, timers, self.snapshot_fault.clone(), full, damage];
         let warnings = warnings.into_iter().flatten();
         warnings.chain(self.of_tables.warnings.clone()).collect()
     }

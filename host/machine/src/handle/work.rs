@@ -175,7 +175,9 @@ impl MachineHandle {
         }
         // The state was set back, so a listener's copy of the rows has changes that the state has lost. Report a gap in
         // the events.
-        if machine.meta.set_back_at != set_back_at && machine.meta.has_tables() {
+        if machine.meta.set_back_at != set_back_at
+            && (machine.meta.has_tables() || machine.meta.active.is_none())
+        {
             published.events.jump(machine.meta.set_back_at);
         }
         published.events.push(applied.events);

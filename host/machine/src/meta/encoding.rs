@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::kept::{Cause, KeptState, Place};
 use bytes::Bytes;
 use prost::Message;
 
-use super::machine_meta::{ActiveModule, KeptReplies, MachineMeta, Previous};
+use super::machine_meta::{ActiveModule, KeptReplies, MachineMeta};
 use super::replies::KnownReplies;
 use crate::cluster::{ClusterState, MAIN, read_secret, secret_bytes};
 use rkv_auth::Auth;
@@ -48,7 +49,7 @@ struct MetaMessage {
     #[prost(uint64, tag = "6")]
     state_since: u64,
     #[prost(message, optional, tag = "7")]
-    previous: Option<PreviousMessage>,
+    previous: Option<KeptMessage>,
     #[prost(uint64, tag = "8")]
     commands: u64,
     #[prost(bytes = "bytes", tag = "9")]
@@ -81,10 +82,18 @@ struct MetaMessage {
     secret: Option<Bytes>,
     #[prost(uint64, optional, tag = "23")]
     empty_at: Option<u64>,
+    #[prost(message, repeated, tag = "24")]
+    older: Vec<KeptMessage>,
+    #[prost(uint32, tag = "25")]
+    cause: u32,
+    #[prost(uint64, optional, tag = "26")]
+    restored: Option<u64>,
+    #[prost(bytes = "bytes", optional, tag = "27")]
+    abandoned: Option<Bytes>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 23;
+    const LAST_FIELD: u32 = 27;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -142,7 +151,7 @@ struct DescriptionMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct PreviousMessage {
+struct KeptMessage {
     #[prost(message, optional, tag = "1")]
     active: Option<ActiveMessage>,
     #[prost(uint64, tag = "2")]
@@ -157,6 +166,21 @@ struct PreviousMessage {
     ticks: u64,
     #[prost(bool, tag = "7")]
     was_empty: bool,
+    #[prost(uint64, optional, tag = "8")]
+    retired_at: Option<u64>,
+    #[prost(uint32, tag = "9")]
+    cause: u32,
+    #[prost(uint64, tag = "10")]
+    time_ms: u64,
+    #[prost(uint64, optional, tag = "11")]
+    ends_ms: Option<u64>,
+    #[prost(string, repeated, tag = "12")]
+    origins: Vec<String>,
+}
+
+fn read_cause(number: u32) -> Result<Cause, WireError> {
+    let found = Cause::ALL.into_iter().find(|cause| *cause as u32 == number);
+    found.ok_or(WireError::UnknownKind("a switch"))
 }
 
 impl Wire for Header {
@@ -242,6 +266,12 @@ impl From<&MachineMeta> for MetaMessage {
             commands: meta.commands,
             ticks: meta.ticks,
             empty_at: meta.empty_at,
+            older: meta.older.iter().map(Into::into).collect(),
+            cause: meta.cause as u32,
+            restored: meta.restored,
+            abandoned: meta
+                .abandoned
+                .map(|module| Bytes::copy_from_slice(&module.0)),
             kept_replies: meta.kept_replies.as_ref().map(|kept| KeptRepliesMessage {
                 replies: kept.replies.to_messages(),
                 keys: kept.replies.bare_keys(),
@@ -263,7 +293,11 @@ impl TryFrom<MetaMessage> for MachineMeta {
         let history = message.history.into_iter().map(ActiveModule::try_from);
         let marks = message.marks.into_iter().map(Mark::try_from);
         let active = message.active.map(ActiveModule::try_from).transpose()?;
-        let previous = message.previous.map(Previous::try_from).transpose()?;
+        let previous = message.previous.map(KeptState::try_from).transpose()?;
+        let older = message.older.into_iter().map(KeptState::try_from);
+        let abandoned = message
+            .abandoned
+            .map(|module| array(&module, "a module id").map(ModuleId));
         let kept_replies = message.kept_replies.map(|kept| {
             let (replies, until_ms) = (KnownReplies::read(kept.replies, &kept.keys), kept.until_ms);
             replies.map(|replies| KeptReplies { replies, until_ms })
@@ -271,6 +305,10 @@ impl TryFrom<MetaMessage> for MachineMeta {
         Ok(Self {
             applied: None,
             empty_at: message.empty_at,
+            older: Arc::new(older.collect::<Result<_, _>>()?),
+            cause: read_cause(message.cause)?,
+            restored: message.restored,
+            abandoned: abandoned.transpose()?,
             ticks: message.ticks,
             kept_replies: kept_replies.transpose()?,
             time: Time {
@@ -348,31 +386,46 @@ impl TryFrom<ActiveMessage> for ActiveModule {
     }
 }
 
-impl From<&Previous> for PreviousMessage {
-    fn from(previous: &Previous) -> Self {
+impl From<&KeptState> for KeptMessage {
+    fn from(previous: &KeptState) -> Self {
         Self {
             active: Some((&previous.active).into()),
             until: previous.until,
             bytes: previous.bytes,
             commands: previous.commands,
             ticks: previous.ticks,
-            is_in_map: previous.is_in_map,
+            is_in_map: previous.is_in_map(),
+            retired_at: previous
+                .data_id()
+                .filter(|_| previous.place != Place::Saved),
+            cause: previous.cause as u32,
+            time_ms: previous.time_ms,
+            ends_ms: previous.ends_ms,
+            origins: previous.origins.clone(),
             was_empty: previous.was_empty,
         }
     }
 }
 
-impl TryFrom<PreviousMessage> for Previous {
+impl TryFrom<KeptMessage> for KeptState {
     type Error = WireError;
 
-    fn try_from(message: PreviousMessage) -> Result<Self, WireError> {
+    fn try_from(message: KeptMessage) -> Result<Self, WireError> {
         let active = message.active.ok_or(WireError::Missing("a module"))?;
         Ok(Self {
             active: active.try_into()?,
             until: message.until,
             bytes: message.bytes,
             commands: message.commands,
-            is_in_map: message.is_in_map,
+            place: match message.retired_at {
+                Some(index) => Place::Retired(index),
+                None if message.is_in_map => Place::Map,
+                None => Place::Saved,
+            },
+            cause: read_cause(message.cause)?,
+            time_ms: message.time_ms,
+            ends_ms: message.ends_ms,
+            origins: message.origins,
             was_empty: message.was_empty,
             ticks: message.ticks,
         })

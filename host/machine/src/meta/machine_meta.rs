@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::kept::{Cause, KeptState, Shelf};
 use rkv_state::Rules;
 use rkv_types::clock::Time;
 use rkv_types::{
@@ -59,26 +60,6 @@ impl ActiveModule {
     }
 }
 
-/// Describes the rollback state: the state that an activation replaced. Its data is in the snapshots, or in
-/// the map.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Previous {
-    /// The module that the state belongs to.
-    pub active: ActiveModule,
-    /// The activation that replaced it. The state includes all entries before this index.
-    pub until: LogIndex,
-    /// The size of the saved state in bytes.
-    pub bytes: u64,
-    /// Value of [`MachineMeta::commands`] at that time.
-    pub commands: u64,
-    /// Value of [`MachineMeta::ticks`] at that time.
-    pub ticks: u64,
-    /// Whether the state is in a stored machine's map, as the old values of the keys that have changed since.
-    pub is_in_map: bool,
-    /// Whether the state is known to be that of a reset.
-    pub was_empty: bool,
-}
-
 /// The idempotency keys of a rollback state that has commands which the current state lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeptReplies {
@@ -111,7 +92,15 @@ pub struct MachineMeta {
     /// due after that time.
     pub paused_ms: Option<u64>,
     /// The rollback state, if one is kept.
-    pub previous: Option<Arc<Previous>>,
+    pub previous: Option<Arc<KeptState>>,
+    /// The other kept states, the oldest first. From log version 13, like the next three fields.
+    pub older: Arc<Vec<KeptState>>,
+    /// The kind of the last switch that has changed more than limits.
+    pub cause: Cause,
+    /// The kept state to which that switch has returned.
+    pub restored: Option<LogIndex>,
+    /// The module that a rollback has replaced by the active one.
+    pub abandoned: Option<ModuleId>,
     /// The number of commands that this machine has received since it was added.
     pub commands: u64,
     /// How many of these commands were ticks. Counted from log version 10.
@@ -162,14 +151,18 @@ impl MachineMeta {
         self.commands.saturating_sub(self.ticks)
     }
 
+    /// The number of commands of clients since a state was kept.
+    pub(crate) fn commands_since(&self, kept: &KeptState) -> u64 {
+        self.commands
+            .saturating_sub(kept.commands)
+            .saturating_sub(self.ticks.saturating_sub(kept.ticks))
+    }
+
     /// The number of commands of clients since the rollback state was kept.
     pub fn commands_since_previous(&self) -> u64 {
-        let since = |kept: &Previous| {
-            self.commands
-                .saturating_sub(kept.commands)
-                .saturating_sub(self.ticks.saturating_sub(kept.ticks))
-        };
-        self.previous.as_deref().map_or(0, since)
+        self.previous
+            .as_deref()
+            .map_or(0, |kept| self.commands_since(kept))
     }
 
     /// Advances the wall clock to the time of an activation.
@@ -211,24 +204,63 @@ impl MachineMeta {
         now
     }
 
-    /// Makes `next` the active module. `saved_bytes` is the size of the rollback state afterwards, or `None` if that state is
-    /// in the map.
+    /// Records what a repeated request must know to change nothing.
+    fn note_cause(&mut self, activation: &Activation) {
+        let (cause, active) = (
+            Cause::of(activation),
+            self.active.as_ref().map(|active| active.module),
+        );
+        let is_same = active == Some(activation.module);
+        // A halted node that resumes here may not know the active module.
+        if !is_same || !activation.keep_previous && cause == Cause::Reset {
+            self.abandoned = active.filter(|_| matches!(cause, Cause::Rollback | Cause::Return));
+        }
+        if !is_same || activation.state != StateSource::Migrate {
+            self.restored = self.source(activation.state).map(|kept| kept.until);
+            self.cause = cause;
+        }
+    }
+
+    fn replies_to_keep(&self) -> KeptReplies {
+        KeptReplies {
+            replies: self.replies.clone(),
+            until_ms: self.time.steady_ms.saturating_add(KEPT_MS),
+        }
+    }
+
+    /// Removes the machine at `index`. A machine that is added under the same name inherits only the kept states.
+    pub(crate) fn remove(&mut self, index: LogIndex, shelf: Shelf) {
+        self.kept_replies = Some(self.replies_to_keep());
+        self.replies.truncate(0);
+        self.set_shelf(shelf);
+        (self.active, self.history, self.paused_ms, self.empty_at) = Default::default();
+        (self.cause, self.restored, self.abandoned) = (Cause::Removal, None, None);
+        (self.state_since, self.set_back_at) = (index, index);
+    }
+
+    /// Makes `next` the active module, with the kept states `shelf`.
     pub(crate) fn activate(
         &mut self,
         next: ActiveModule,
-        (state, fate): (StateSource, Fate),
-        saved_bytes: Option<u64>,
+        activation: &Activation,
+        shelf: Shelf,
         rules: Rules,
     ) {
-        let previous = self.next_previous(next.since, fate, saved_bytes);
+        let (state, fate) = (activation.state, self.way_back().fate(activation, rules));
+        let source = self.source(state).map(|kept| (kept.until, kept.was_empty));
         let is_empty = match state {
             StateSource::Reset => true,
             StateSource::Migrate => self.active.is_none() || self.way_back().is_empty,
-            StateSource::Previous => self.previous.as_ref().is_some_and(|it| it.was_empty),
+            StateSource::Previous | StateSource::Kept(_) => {
+                source.is_some_and(|(_, was_empty)| was_empty)
+            }
             StateSource::Snapshot(_) => false,
         };
         let is_known = is_empty && rules.spares_rollback_state;
         self.empty_at = is_known.then_some(self.commands);
+        if rules.keeps_states {
+            self.note_cause(activation);
+        }
         if state != StateSource::Migrate {
             self.state_since = next.since;
             if self.active.is_some() {
@@ -236,24 +268,27 @@ impl MachineMeta {
             }
         }
         let is_set_aside =
-            state != StateSource::Migrate && previous.is_some() && rules.has_full_history;
-        let set_aside = is_set_aside.then(|| KeptReplies {
-            replies: self.replies.clone(),
-            until_ms: self.time.steady_ms.saturating_add(KEPT_MS),
-        });
+            state != StateSource::Migrate && shelf.previous.is_some() && rules.has_full_history;
+        let set_aside = is_set_aside.then(|| self.replies_to_keep());
         let kept = match fate {
             Fate::Stays => None,
             Fate::Replaced | Fate::Dropped => std::mem::replace(&mut self.kept_replies, set_aside),
         };
-        match (state, &self.previous) {
-            (StateSource::Previous, _) if let Some(kept) = kept => self.replies = kept.replies,
+        let previous = self.previous.as_ref().map(|kept| kept.until);
+        match (state, source) {
+            (_, Some((until, _)))
+                if Some(until) == previous
+                    && let Some(kept) = kept =>
+            {
+                self.replies = kept.replies
+            }
             // Forget the replies to commands that the new state lacks, so that a retry applies them. After a
             // replay, the caller sets the replies.
+            (_, Some((until, _))) => self.replies.truncate(until),
             (StateSource::Reset | StateSource::Snapshot(_), _) => self.replies.truncate(0),
-            (StateSource::Previous, Some(restored)) => self.replies.truncate(restored.until),
-            (StateSource::Previous, None) | (StateSource::Migrate, _) => {}
+            _ => {}
         }
-        self.previous = previous.map(Arc::new);
+        self.set_shelf(shelf);
         self.paused_ms = None;
         if let Some(replaced) = self.active.replace(Arc::new(next)) {
             let history = Arc::make_mut(&mut self.history);
@@ -264,36 +299,6 @@ impl MachineMeta {
             let earlier = self.way_back().earlier_module().map(|it| it.since);
             let is_needed = earlier == Some(self.history[0].since) && rules.spares_rollback_state;
             Arc::make_mut(&mut self.history).remove(usize::from(is_needed));
-        }
-    }
-
-    /// The description of the rollback state after the activation at `index`.
-    fn next_previous(
-        &self,
-        index: LogIndex,
-        fate: Fate,
-        saved_bytes: Option<u64>,
-    ) -> Option<Previous> {
-        let (bytes, is_in_map) = (saved_bytes.unwrap_or_default(), saved_bytes.is_none());
-        match fate {
-            Fate::Dropped => None,
-            Fate::Stays => self.previous.as_deref().map(|kept| match kept.is_in_map {
-                true => Previous {
-                    bytes,
-                    is_in_map,
-                    ..kept.clone()
-                },
-                false => kept.clone(),
-            }),
-            Fate::Replaced => self.active.as_deref().map(|active| Previous {
-                active: active.clone(),
-                until: index,
-                bytes,
-                commands: self.commands,
-                ticks: self.ticks,
-                is_in_map,
-                was_empty: self.way_back().is_empty,
-            }),
         }
     }
 }

@@ -6,7 +6,7 @@ use rkv_state::Rules;
 use rkv_types::LogIndex;
 use rkv_wire::{Activation, StateSource};
 
-use super::{ActiveModule, Previous};
+use super::{ActiveModule, KeptState};
 
 /// What an activation does to the rollback state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Fate {
 pub struct WayBack<'a> {
     pub(crate) active: Option<&'a ActiveModule>,
     pub(crate) history: &'a [ActiveModule],
-    pub(crate) previous: Option<&'a Previous>,
+    pub(crate) previous: Option<&'a KeptState>,
     pub(crate) state_since: LogIndex,
     /// Whether the present state is still that of a reset.
     pub(crate) is_empty: bool,
@@ -47,7 +47,7 @@ impl<'a> WayBack<'a> {
     /// Whether the rollback state is the last copy of its data. Besides a state that was set aside, that is the state from
     /// before a module that was abandoned: the present state has whatever that module has done.
     pub fn is_last_copy(self) -> bool {
-        let is_before_abandoned = |kept: &Previous| {
+        let is_before_abandoned = |kept: &KeptState| {
             !kept.was_empty
                 && self
                     .earlier_module()
@@ -66,7 +66,7 @@ impl<'a> WayBack<'a> {
         let is_active = self.active.is_some_and(|it| it.module == activation.module);
         match activation.state {
             _ if !activation.keep_previous => Fate::Dropped,
-            _ if !rules.spares_rollback_state => Fate::Replaced,
+            _ if !rules.spares_rollback_state || self.active.is_none() => Fate::Replaced,
             // Only the limits change.
             StateSource::Migrate if is_active => Fate::Stays,
             StateSource::Migrate if activation.is_rollback && self.previous.is_some() => {
@@ -108,6 +108,7 @@ mod tests {
             user: None,
             is_rollback: false,
             spares_last_copy: false,
+            keeping: rkv_wire::Keeping::default(),
         }
     }
 
@@ -142,7 +143,7 @@ mod tests {
                 continue;
             }
             let step = step_of(word, meta.way_back());
-            let fate = meta.way_back().fate(&step, rules);
+
             loses = meta.way_back().loses_last_copy(&step, rules);
             let next = ActiveModule {
                 module: step.module,
@@ -154,14 +155,15 @@ mod tests {
                     protocols: Vec::new(),
                     stored: false,
                 },
-                limits: step.limits,
+                limits: step.limits.clone(),
                 fingerprint: step.fingerprint,
                 since: index,
                 time_ms: None,
                 user: None,
                 secret: None,
             };
-            meta.activate(next, (step.state, fate), Some(0), rules);
+            let shelf = meta.shelf_after(&step, next.since, rules);
+            meta.activate(next, &step, shelf, rules);
         }
         let active = meta.active.unwrap().module.0[0];
         (active, meta.previous.map(|it| it.until - 2), loses)

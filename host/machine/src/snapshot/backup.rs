@@ -11,7 +11,7 @@ use super::Provenance;
 use crate::catalog::{Contents, Kind, Label, LogSuffixWriter, MapName};
 use crate::cluster::{ClusterState, MAIN, MachineEntry};
 use crate::error::MachineError;
-use crate::meta::{Header, MachineMeta};
+use crate::meta::{Header, KeptState, MachineMeta};
 use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
 use rkv_types::{LogIndex, MachineName, NodeId, NodeInfo, Secret};
@@ -136,10 +136,22 @@ impl Backup {
             if let Some(module) = needed.iter().find(|module| !modules.contains_key(module)) {
                 return Err(of(format!("the active module {module} is missing")));
             }
-            // A missing rollback state is allowed, because the writing node may not have had it. A partial one is not.
-            if part.previous.is_none() && contents.section(*since, Kind::Previous).is_some() {
-                let reason = "the state from before the last activation is truncated";
-                return Err(of(reason.into()));
+            // A missing kept state is allowed, because the writing node may not have had it. A partial one is not.
+            let is_cut = |id| {
+                let is_there = [Kind::Kept(id), Kind::Previous]
+                    .into_iter()
+                    .any(|kind| contents.section(*since, kind).is_some());
+                is_there && contents.saved_kept(*since, &part.meta, id).is_none()
+            };
+            if let Some(id) = part
+                .meta
+                .kept()
+                .filter_map(KeptState::data_id)
+                .find(|id| is_cut(*id))
+            {
+                return Err(of(format!(
+                    "the state from before the activation at log index {id} is truncated"
+                )));
             }
             metas.insert(*since, part.meta);
         }
@@ -170,7 +182,7 @@ impl Backup {
     /// # Errors
     /// What to do instead.
     pub fn expect_whole(&self) -> Result<(), BackupError> {
-        if self.maps()?.is_empty() {
+        if self.maps()?.is_empty() && self.contents.retired_maps()?.is_empty() {
             return Ok(());
         }
         Err(BackupError::Parts {
@@ -370,21 +382,28 @@ impl Founding {
         if let Some(active) = &mut meta.active {
             Arc::make_mut(active).fingerprint = self.fingerprint;
         }
-        if let Some(previous) = &mut meta.previous {
-            Arc::make_mut(previous).active.fingerprint = self.fingerprint;
+        let mut shelf = meta.shelf();
+        for kept in shelf.iter_mut() {
+            kept.active.fingerprint = self.fingerprint;
         }
+        meta.set_shelf(shelf);
         meta
     }
 }
 
 /// Whether a section has the pairs of a map.
 fn has_map(contents: &Contents, since: LogIndex, kind: Kind) -> Result<bool, StorageError> {
-    let saved = match kind {
-        Kind::State => contents.part(since)?.state,
-        Kind::Previous => contents.part(since)?.previous,
-        _ => None,
-    };
-    Ok(saved.is_some_and(|saved| saved.description().stored))
+    let meta = || contents.part(since).map(|part| part.meta);
+    Ok(match kind {
+        Kind::State => meta()?.is_stored(),
+        Kind::Previous => meta()?
+            .previous
+            .is_some_and(|kept| kept.active.description.stored),
+        Kind::Kept(id) => meta()?
+            .kept()
+            .any(|kept| kept.data_id() == Some(id) && kept.active.description.stored),
+        _ => false,
+    })
 }
 
 pub(super) fn for_each_entry(

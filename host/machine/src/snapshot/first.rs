@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::meta::Cause;
 use openraft::Membership;
 use rkv_auth::Auth;
 use rkv_map::{MapId, Maps};
@@ -11,13 +12,13 @@ use rkv_storage::{SnapshotFile, SnapshotStore};
 use rkv_types::{Limits, LogIndex, NodeId, NodeInfo, Secret};
 use rkv_wasm::{Module, machine_secret};
 use rkv_wire::versions::FOUNDING_LOG;
-use rkv_wire::{LogId, SnapshotMeta, StateSource, StoredMembership, Wire};
+use rkv_wire::{LogId, SnapshotMeta, StoredMembership, Wire};
 
 use crate::apply::meta_for_map;
 use crate::catalog::{Kind, Label, MapName};
 use crate::cluster::{ClusterState, MAIN};
 use crate::error::{MachineError, with_module_stack};
-use crate::meta::{ActiveModule, Fate, Header, MachineMeta};
+use crate::meta::{ActiveModule, Header, MachineMeta};
 
 /// The quota while the map is filled, in bytes. The real quota depends on the result.
 const NO_QUOTA: u64 = 1 << 60;
@@ -87,13 +88,8 @@ impl FirstSnapshot<'_> {
             user: None,
             secret: Some(machine_secret(&self.secret, MAIN)),
         };
-        meta.activate(
-            active,
-            (StateSource::Reset, Fate::Dropped),
-            None,
-            Rules::of(FOUNDING_LOG),
-        );
-        meta.empty_at = None;
+        (meta.active, meta.state_since, meta.cause) =
+            (Some(active.into()), self.index, Cause::Reset);
         let map = MapName {
             id: flush(&mut stored, &meta)?,
             flush_point: self.index,

@@ -45,22 +45,29 @@ impl LaggingPart<'_> {
         let base = base_of_replay(context, newest.as_ref(), end_of(output))?.or(newest);
         let part = base.as_ref().map(|base| base.part(since)).transpose()?;
         let (mut meta, map) = part.map(|part| (part.meta, part.map)).unwrap_or_default();
-        let mut kinds = vec![Kind::Previous, Kind::State, Kind::Map];
+        let maps_of_node = &context.catalog.stores.maps;
+        let kept = base
+            .as_ref()
+            .map(|base| base.kept_data(since, &meta, maps_of_node));
+        let kept = kept.transpose()?.unwrap_or_default();
+        let mut kinds = vec![Kind::State, Kind::Map];
         let mut pairs = None;
         match (map, maps) {
             (None, _) | (_, LastGoodMap::Ref) => {}
             (Some(_), LastGoodMap::Unusable) => return Err(MachineError::Quarantined(reason)),
             (Some(name), LastGoodMap::Pairs) => {
-                let (view, stored_meta) = context.catalog.stores.maps.read(name.id)?;
+                let (view, stored_meta) = maps_of_node.read(name.id)?;
                 let stored_meta = name.current_meta(meta_of_map(stored_meta)?, &meta)?;
-                kinds.retain(|kind| {
-                    *kind == Kind::Previous && stored_meta.previous == meta.previous
-                });
+                kinds.clear();
                 (meta, pairs) = (stored_meta, Some(frozen_map(view)));
             }
         }
+        self.label(Kind::Meta)
+            .write(output.writer()?, &meta.to_wire())?;
+        output
+            .kept(since, maps == LastGoodMap::Ref)?
+            .write(&meta, &kept)?;
         let writer = output.writer()?;
-        self.label(Kind::Meta).write(writer, &meta.to_wire())?;
         for kind in kinds {
             let section = base.as_ref().and_then(|base| base.section(since, kind));
             for piece in section.into_iter().flatten() {

@@ -16,6 +16,7 @@ mod backup_rows;
 mod first;
 mod log_suffix;
 mod main_state;
+mod of_kept;
 mod part;
 mod plan;
 mod policy;

@@ -16,7 +16,7 @@ use super::log_suffix::LaggingPart;
 use super::plan::{Condition, Content, Plan, Purpose, SinceFlushPoint, Suffix, plan};
 use super::write::Output;
 use crate::apply::{Fresh, FrozenMachine};
-use crate::catalog::{Contents, Kind, Label, MapName};
+use crate::catalog::{Contents, Data, Kind, Label, MapName};
 use crate::error::MachineError;
 use crate::handle::MachineHandle;
 use crate::meta::MachineMeta;
@@ -197,7 +197,9 @@ impl PartWriter {
                 digest,
                 proof,
             });
-            write_beside_state(fresh, output, label)?;
+            label(Kind::Meta).write(output.writer()?, &fresh.meta.to_wire())?;
+            let kept = output.kept(self.machine.since(), matches!(self.purpose, Purpose::Keep))?;
+            kept.write(&fresh.meta, &fresh.kept)?;
             if let (Content::MapRef, Some((flush_point, in_file))) =
                 (self.plan.content, &self.flush_point)
             {
@@ -269,8 +271,12 @@ impl PartWriter {
         if let Some((setup, state)) = fresh.state {
             state.stored_as(contents.saved(since, Kind::State, setup.module.description()));
         }
-        if let Some(previous) = fresh.previous {
-            previous.move_to(&contents.saved(since, Kind::Previous, previous.description()));
+        for (id, data) in &fresh.kept {
+            if let (Data::Saved(saved), Some(copy)) =
+                (data, contents.saved_kept(since, &fresh.meta, *id))
+            {
+                saved.move_to(&copy);
+            }
         }
         let index: Option<LogIndex> = contents.covered().map(|id| id.index);
         let digest = StateDigest(writing.digest.finalize().into());
@@ -298,20 +304,6 @@ fn unless_purged(stepped: Result<Stepped, MachineError>) -> Result<Stepped, Mach
         Err(MachineError::MissingEntry(_)) => Ok(Stepped::Outdated),
         stepped => stepped,
     }
-}
-
-/// Writes the machine metadata and the rollback state.
-fn write_beside_state(
-    fresh: &Fresh,
-    output: &mut Output,
-    label: impl Fn(Kind) -> Label,
-) -> Result<(), MachineError> {
-    let writer = output.writer()?;
-    label(Kind::Meta).write(writer, &fresh.meta.to_wire())?;
-    for chunk in fresh.previous.iter().flat_map(|saved| saved.chunks()) {
-        label(Kind::Previous).write(writer, &chunk.map_err(StateError::from)?)?;
-    }
-    Ok(())
 }
 
 /// Converts an error that occurs while a module reads back its own snapshot.

@@ -1,7 +1,8 @@
 //! The disk space that complete snapshots take.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::meta::Place;
 use rkv_map::{Export, MapId, Operation, Reservation, SNAPSHOTS_ON_DISK, Shortage};
 use rkv_types::LogIndex;
 
@@ -49,9 +50,14 @@ impl Reserved {
     }
 }
 
-/// The size of a machine's rollback state in a snapshot. 0 if that state is in the map.
-fn kept_bytes(machine: &MachineHandle) -> u64 {
-    machine.view().previous.as_ref().map_or(0, |it| it.bytes)
+/// The size of a machine's kept states outside of its map. Retired maps count only for a snapshot that `is_complete`.
+fn kept_bytes(machine: &MachineHandle, is_complete: bool) -> u64 {
+    let view = machine.view();
+    let counted = view
+        .kept()
+        .filter(|kept| is_complete || kept.place == Place::Saved);
+    let sizes: BTreeMap<_, _> = counted.map(|kept| (kept.data_id(), kept.bytes)).collect();
+    sizes.values().sum()
 }
 
 impl Machines {
@@ -70,7 +76,7 @@ impl Machines {
         let heaps = all.iter().filter(|it| !it.view().is_stored()).map(|it| {
             (catalog.state_bytes(it.since()) + logged()).min(it.view().usage.memory_bytes)
         });
-        let kept = all.iter().map(kept_bytes);
+        let kept = all.iter().map(|machine| kept_bytes(machine, false));
         let next: u64 = heaps
             .chain(kept)
             .chain(self.cluster().modules.values().copied())
@@ -89,17 +95,13 @@ impl Machines {
             // Only the module knows how much of its memory is state.
             None => self.catalog().state_bytes(machine.since()),
         };
-        state + kept_bytes(machine)
+        state + kept_bytes(machine, true)
     }
 
-    /// The operation of keeping a memory machine's state as its rollback state. `None` if that takes no further space.
-    pub fn keeping_rollback_state(&self, machine: &MachineHandle) -> Option<Operation> {
-        if machine.view().is_stored() {
-            return None;
-        }
-        let state = self.catalog().state_bytes(machine.since());
-        let growth = state.saturating_sub(kept_bytes(machine));
-        (growth > 0).then_some(Operation::KeepState { growth })
+    /// The operation of keeping a memory machine's state. `None` if that takes no further space.
+    pub fn keeping_state(&self, machine: &MachineHandle) -> Option<Operation> {
+        let growth = self.catalog().state_bytes(machine.since());
+        (growth > 0 && !machine.view().is_stored()).then_some(Operation::KeepState { growth })
     }
 
     /// The disk space of the maps and snapshots that a snapshot from the leader replaces, in bytes.

@@ -73,14 +73,27 @@ impl Machines {
         (!is_done).then(|| view.room().0.max(catalog.state_bytes(machine.since())))
     }
 
-    /// Whether a snapshot has a machine or a module that was removed since, and so keeps it on the disk.
+    /// Whether a snapshot has a machine, a kept state or a module that was removed since, and so keeps it on the disk.
     fn keeps_removed(&self) -> bool {
         let dispatched = self.dispatched();
         let present: Vec<LogIndex> = self.all().iter().map(MachineHandle::since).collect();
         let is_removed = |since| Some(since) <= dispatched && !present.contains(&since);
         let cluster = self.cluster();
         let modules = self.catalog().listed_modules(dispatched);
-        self.catalog().machines().any(is_removed)
+        let keeps_ended = |machine: &MachineHandle| {
+            let view = machine.view();
+            let has_ended = |id: &LogIndex| {
+                Some(*id) <= view.applied && view.kept().all(|kept| kept.data_id() != Some(*id))
+            };
+            !view.is_halted()
+                && self
+                    .catalog()
+                    .kept_ids(machine.since())
+                    .iter()
+                    .any(has_ended)
+        };
+        self.all().iter().any(keeps_ended)
+            || self.catalog().machines().any(is_removed)
             || modules.iter().any(|id| !cluster.modules.contains_key(id))
     }
 }

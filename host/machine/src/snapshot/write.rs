@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use rkv_storage::{SnapshotFile, SnapshotWriter, StorageError};
-use rkv_types::ModuleId;
+use rkv_types::{LogIndex, ModuleId};
 use rkv_wire::{SnapshotMeta, Wire, versions};
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -12,7 +12,7 @@ use super::part::{PartWriter, Stepped};
 use super::plan::Purpose;
 use super::space::Reserved;
 use crate::apply::FrozenMachine;
-use crate::catalog::{Kind, Label};
+use crate::catalog::{KeptWriter, Kind, Label};
 use crate::cluster::ClusterState;
 use crate::dispatch::Machines;
 use crate::error::{MachineError, on_thread, with_module_stack};
@@ -51,7 +51,7 @@ pub struct SnapshotJob {
     purpose: Purpose,
     reserved: Option<Reserved>,
     output: Output,
-    unwritten: VecDeque<PartWriter>,
+    pub(super) unwritten: VecDeque<PartWriter>,
     written: Vec<PartWriter>,
     is_outdated: bool,
 }
@@ -70,6 +70,21 @@ pub(super) struct Output {
 impl Output {
     pub(super) fn writer(&mut self) -> Result<&mut SnapshotWriter, MachineError> {
         self.writer.as_mut().ok_or(MachineError::Ended)
+    }
+
+    /// A writer for the kept states of the machine that was added at `since`.
+    pub(super) fn kept(
+        &mut self,
+        since: LogIndex,
+        refers: bool,
+    ) -> Result<KeptWriter<'_>, MachineError> {
+        let rules = self.cluster.rules();
+        Ok(KeptWriter {
+            writer: self.writer()?,
+            since,
+            rules,
+            refers,
+        })
     }
 
     /// Adds a module, unless the file has it.
@@ -194,7 +209,7 @@ impl SnapshotJob {
     }
 
     /// Writes the whole snapshot, with pauses for commands. `None` if the snapshot became outdated.
-    fn run(mut self) -> Result<Option<SnapshotFile>, MachineError> {
+    pub(super) fn run(mut self) -> Result<Option<SnapshotFile>, MachineError> {
         loop {
             let (started, applied) = (Instant::now(), self.machines.dispatched());
             match self.step()? {

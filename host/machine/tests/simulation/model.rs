@@ -176,7 +176,7 @@ impl Machine {
         let is_stuck = |rows: &Rows| rows.is_broken() && !(rows.is_stored() && quota.is_some());
         let cannot_be_kept = !stays && self.rows.is_unwritable && !self.rows.is_stored();
         let rows = match (activation.state, kept) {
-            (StateSource::Previous, None) => Err(Expected::Rejected),
+            (StateSource::Previous, None) | (StateSource::Kept(_), _) => Err(Expected::Rejected),
             (StateSource::Snapshot(base), _) if self.rows.is_stored() || base < self.first_base => {
                 Err(Expected::Rejected)
             }
@@ -317,11 +317,7 @@ impl Model {
         let has_new_rules = self.state.has_new_rules;
         let machine = self.machine(name);
         let stays = has_new_rules && machine.spares_kept(activation);
-        let displaces =
-            !stays && activation.keep_previous && activation.state != StateSource::Previous;
-        if has_new_rules && activation.spares_last_copy && displaces && machine.has_last_copy() {
-            return Expected::Rejected;
-        }
+
         let rows = match machine.next_state(activation, stays) {
             Ok(rows) => rows,
             Err(expected) => return expected,
@@ -333,7 +329,7 @@ impl Model {
         let is_in_map = match activation.state {
             StateSource::Migrate => machine.rows.is_stored() && rows.is_stored(),
             StateSource::Previous => machine.kept.as_ref().is_some_and(|kept| kept.is_in_map),
-            StateSource::Reset | StateSource::Snapshot(_) => false,
+            StateSource::Reset | StateSource::Snapshot(_) | StateSource::Kept(_) => false,
         };
         if activation.state != StateSource::Migrate || machine.rows.is_stored() {
             machine.first_base = index;
@@ -346,7 +342,7 @@ impl Model {
                 StateSource::Reset => true,
                 StateSource::Migrate => was_empty || machine.module.is_none(),
                 StateSource::Previous => machine.kept.as_ref().is_some_and(|kept| kept.was_empty),
-                StateSource::Snapshot(_) => false,
+                StateSource::Snapshot(_) | StateSource::Kept(_) => false,
             };
         let staying = machine.kept.take().filter(|_| stays).map(|kept| Kept {
             is_in_map: kept.is_in_map && is_in_map,

@@ -370,6 +370,7 @@ impl World<'_> {
             state,
             keep_previous: true,
             skip: Vec::new(),
+            keeping: rkv_wire::Keeping::default(),
         }
     }
 

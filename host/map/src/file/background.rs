@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use super::turns::{Previous, Turn};
 use super::{MapFile, Writing};
 use crate::MapError;
+use crate::rollback::end_of;
 use crate::stats::{ROLLBACK, rollback_key};
 use crate::walk::Walk;
 
@@ -53,16 +54,19 @@ impl MapFile {
         if !writing.may_have_garbage {
             return Ok(false);
         }
-        let kept = writing.stats.rollback;
-        let end = kept.map_or(vec![ROLLBACK + 1], |rollback| {
-            rollback_key(rollback.since, &[]).to_vec()
-        });
-        let (mut keys, bounds) = (Vec::new(), (Included(&[ROLLBACK][..]), Excluded(&end[..])));
-        let reader = writing.tree.read()?;
-        writing.may_have_garbage = !reader.scan(bounds, false, |key, _| {
-            keys.push(key.to_vec());
-            keys.len() < GARBAGE_PAIRS
-        })?;
+        let (mut keys, reader) = (Vec::new(), writing.tree.read()?);
+        let kept = || writing.stats.rollbacks.iter().map(|state| state.since);
+        let starts = [vec![ROLLBACK]].into_iter().chain(kept().map(end_of));
+        let ends = kept().map(|since| rollback_key(since, &[]).to_vec());
+        for (start, end) in starts.zip(ends.chain([vec![ROLLBACK + 1]])) {
+            if start < end && keys.len() < GARBAGE_PAIRS {
+                reader.scan((Included(&start), Excluded(&end)), false, |key, _| {
+                    keys.push(key.to_vec());
+                    keys.len() < GARBAGE_PAIRS
+                })?;
+            }
+        }
+        writing.may_have_garbage = keys.len() == GARBAGE_PAIRS;
         if keys.is_empty() {
             return Ok(false);
         }

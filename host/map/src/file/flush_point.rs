@@ -36,7 +36,7 @@ impl FlushPoint {
     /// Empties the view except for its stats. A view keeps later flushes from reusing the pages of its commit.
     pub fn release_pairs(&mut self) {
         self.view = View {
-            stats: self.view.stats,
+            stats: self.view.stats.clone(),
             ..View::default()
         };
     }

@@ -168,12 +168,16 @@ fn a_bounded_map_gives_up_a_rollback_state_of_too_many_keys() {
     for is_bounded in [false, true] {
         let mut map = Map::default();
         map.set_bounded(is_bounded);
-        map.keep_rollback_state(1);
-        map.stats.rollback.as_mut().unwrap().tally.pairs = MAX_ROLLBACK_PAIRS - 1;
+        map.keep_rollback_state(crate::RollbackState::new(
+            1,
+            false,
+            crate::MAX_ROLLBACK_BYTES,
+        ));
+        map.stats.rollbacks[0].tally.pairs = crate::rollback::MAX_ROLLBACK_PAIRS - 1;
         map.set(b"last", Some(b"")).unwrap();
-        assert!(map.stats().rollback.is_some());
+        assert!(!map.stats().rollbacks.is_empty());
         map.set(b"one more", Some(b"")).unwrap();
-        assert_eq!(map.stats().rollback.is_none(), is_bounded);
+        assert_eq!(map.stats().rollbacks.is_empty(), is_bounded);
     }
 }
 

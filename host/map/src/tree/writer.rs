@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use redb::{ReadableTable, Table};
 
-use super::{Bytes, FORMAT, checksum};
+use super::{Bytes, checksum};
 use crate::view::Write;
 use crate::{MapError, Stats};
 
@@ -152,7 +152,7 @@ impl Writer<'_> {
         let Some((stats, meta)) = meta else {
             return Ok(());
         };
-        let mut stored = [&[FORMAT], &stats.encode()[..], meta].concat();
+        let mut stored = [&stats.encode(), meta].concat();
         stored.extend(checksum(&[], &stored));
         for (number, piece) in (0..).zip(stored.chunks(META_PIECE_BYTES)) {
             let written = self.meta.insert(number, piece);

@@ -15,7 +15,6 @@ pub(crate) use batch::receive_batch;
 pub use client_command::ClientCommand;
 pub use cluster_view::ClusterView;
 pub(crate) use cluster_view::{has_quorum, leader};
-pub use kept::Endangered;
 pub use kept::KeptStatus;
 pub use local::{Local, Security};
 pub use member_change::{ChangeError, Declined, MemberChange, Newcomer};

@@ -112,8 +112,48 @@ impl RaftNode {
                 kept.div_ceil(1 << 20)
             )
         });
-        let warnings = warnings.chain(waiting).chain(kept);
+        let states = self.advice_of_kept().filter(|_| self.is_short_of_room());
+        let warnings = warnings.chain(waiting).chain(kept).chain(states);
         warnings.map(|warning| format!("disk: {warning}"))
+    }
+
+    /// Whether this disk could not take a copy of the kept states that are in maps, to which size they can grow.
+    fn is_short_of_room(&self) -> bool {
+        let views = self
+            .machines
+            .all()
+            .into_iter()
+            .map(|machine| machine.view());
+        let growth = views.map(|view| {
+            view.room().0
+                * view
+                    .kept()
+                    .filter(|kept| kept.is_protected() && kept.is_in_map())
+                    .count() as u64
+        });
+        self.measure_disk().room < i64::try_from(growth.sum::<u64>()).unwrap_or(i64::MAX)
+    }
+
+    /// Names the kept states as a way to free disk space, if there are any that stay on a full disk.
+    pub(super) fn advice_of_kept(&self) -> Option<String> {
+        let machines = self.machines.all().into_iter();
+        let count: usize = machines
+            .map(|machine| {
+                machine
+                    .view()
+                    .kept()
+                    .filter(|kept| kept.is_protected())
+                    .count()
+            })
+            .sum();
+        (count > 0).then(|| format!("{count} kept states take disk space, and can grow with each write: `rkv kept rm` deletes them"))
+    }
+
+    /// Adds [`Self::advice_of_kept`] to the reason for a refusal.
+    pub(super) fn with_advice_of_kept(&self, reason: String) -> String {
+        self.advice_of_kept()
+            .map(|advice| format!("{reason}. {advice}"))
+            .unwrap_or(reason)
     }
 
     fn no_room_for_copy(&self, Disk { id, space, .. }: Disk) -> Option<String> {

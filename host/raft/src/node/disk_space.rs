@@ -279,7 +279,8 @@ impl RaftNode {
                  delete data and run `rkv compact`"
             )
         };
-        ProposeError::NoRoom(self.disks.shortage().map_or_else(too_large, |it| it.reason))
+        let shortage = self.disks.shortage().map(|shortage| shortage.reason);
+        ProposeError::NoRoom(shortage.unwrap_or_else(|| self.with_advice_of_kept(too_large())))
     }
 
     /// Whether this leader refuses commands that can grow a machine.
@@ -332,7 +333,7 @@ impl RaftNode {
                 .shortage()
                 .filter(|_| decides)
                 .map(|reason| Shortage {
-                    reason,
+                    reason: self.with_advice_of_kept(reason),
                     allows_trials: expected.is_none()
                         && self.beside_snapshots(limiting.space).free
                             >= limiting.space.reserve() / 3,

@@ -58,9 +58,17 @@ impl RaftNode {
     }
 
     /// Proposes an entry that is appended only if this node has led without interruption since `term`.
-    pub async fn propose_in_term(&self, proposal: Proposal, term: u64) -> Result<(), ProposeError> {
+    pub async fn propose_in_term(
+        &self,
+        proposal: Proposal,
+        term: u64,
+        timeout: Duration,
+    ) -> Result<(LogIndex, Reply), ProposeError> {
+        if !self.leading_term().1 {
+            return Err(ProposeError::NoQuorum);
+        }
         let proposed = self.proposer.propose_in_term(proposal.into(), term);
-        self.outcome(proposed, self.request_timeout).await.map(drop)
+        self.outcome(proposed, timeout).await
     }
 
     async fn outcome(

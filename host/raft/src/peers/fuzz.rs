@@ -223,11 +223,6 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
             machine: rkv_types::MachineName::main(),
             after: 7,
         },
-        ControlRequest::Keep(crate::base::Endangered {
-            machine: rkv_types::MachineName::main(),
-            index: 7,
-            is_rollback_state: true,
-        }),
         ControlRequest::Probe {
             padding: vec![0; 3].into(),
         },
@@ -238,7 +233,6 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ControlResponse::Failed("no".to_owned()),
         ControlResponse::Digest(Some(StateDigest([8; 32]))),
         ControlResponse::IsLatest(true),
-        ControlResponse::Kept(true),
         ControlResponse::Vitals {
             vitals: super::Vitals {
                 disk: std::time::Duration::from_millis(7),

@@ -10,7 +10,7 @@ use openraft::raft::{
 
 use super::probe::Vitals;
 use super::witness::Durable;
-use crate::base::{ChangeError, Endangered, MemberChange, NodeStatus, SetBack};
+use crate::base::{ChangeError, MemberChange, NodeStatus, SetBack};
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
@@ -70,8 +70,7 @@ pub(crate) enum ControlRequest {
     },
     /// Asks the leader for a change. Not repeatable: see [`ControlLane::call_once`](super::ControlLane::call_once).
     Change(MemberChange),
-    /// Asks the peer to keep a backup of a state, and whether it has finished that.
-    Keep(Endangered),
+
     /// Asks for the peer's [`Vitals`]. The answer has the same padding.
     Probe {
         padding: Bytes,
@@ -133,8 +132,7 @@ pub(crate) enum ControlResponse {
     Seen(Durable),
     /// The member that a change concerned.
     Changed(Result<NodeId, ChangeError>),
-    /// Whether the backup is on the disk. If not, the peer is still writing it.
-    Kept(bool),
+
     Vitals {
         vitals: Vitals,
         padding: Bytes,

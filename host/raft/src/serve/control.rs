@@ -123,10 +123,7 @@ async fn answer(
         ControlRequest::Change(change) => Ok(ControlResponse::Changed(
             consensus.members.carry_out(change).await,
         )),
-        ControlRequest::Keep(state) => consensus
-            .safekeeping()
-            .poll(&state)
-            .map(ControlResponse::Kept),
+
         ControlRequest::Probe { padding } => {
             let vitals = node.vitals_for(from);
             Ok(ControlResponse::Vitals { vitals, padding })

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{InitializeError, RaftError};
+use rkv_switch::SwitchError;
 use rkv_switch::Switches;
-use rkv_switch::{ActivateRequest, StartWith, SwitchError};
+use rkv_switch::{Request, Switch};
 
 use super::error::StartError;
 use super::secure::{Founder, SecureError};
@@ -134,17 +135,8 @@ async fn try_activate(
         founder.found(consensus).await?;
     }
     let (info, _) = switches.modules.upload(bytes.clone()).await?;
-    let request = ActivateRequest {
-        module: info.module,
-        expect: None,
-        limits: None,
-        memory_bytes: None,
-        fuel_per_entry: None,
-        quota_bytes: None,
-        start: StartWith::First,
-        force: false,
-        user: None,
-    };
-    switches.of(&consensus.main).activate(request).await?;
+    switches
+        .switch(&consensus.main, &Request::untried(Switch::Add(info.module)))
+        .await?;
     Ok(true)
 }

@@ -118,7 +118,7 @@ impl Node {
             );
         }
         let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
-        let switches = Switches::new(Arc::clone(consensus));
+        let switches = Switches::start(Arc::clone(consensus));
         // Before the node joins, because the leader calls it before it answers.
         self.http = Some(serve(config, &switches, addresses, settings, markers, &fail).await?);
 

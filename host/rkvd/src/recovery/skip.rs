@@ -120,12 +120,14 @@ fn describe_proposal(proposal: &Proposal) -> Result<String, &'static str> {
             "the activation of module {}, which then does not become active",
             activation.module
         )),
+        Proposal::SetAside(_) => Ok("a removal, which then does not happen".to_owned()),
         Proposal::ModuleChunk { .. } | Proposal::ModuleCommit { .. } => {
             Err("a part of an uploaded module")
         }
         Proposal::RemoveModule { .. }
         | Proposal::Checkpoint(_)
         | Proposal::DropPrevious
+        | Proposal::DropKept(_)
         | Proposal::LeaveOut { .. }
         | Proposal::PauseClock { .. }
         | Proposal::AddMachine { .. }

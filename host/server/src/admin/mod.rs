@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use rkv_switch::ActivateRequest;
+use rkv_switch::Request;
 use rkv_switch::Switches;
 use rkv_trial::DryRun;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,9 +20,9 @@ use rkv_raft::{
     BackupError, BackupFile, ChangeError, Consensus, Leadership, MemberChange, ProposeError,
     RaftMachine,
 };
-use rkv_types::{ModuleId, NodeId};
+use rkv_types::{LogIndex, ModuleId, NodeId};
 
-use download::Download;
+pub(crate) use download::Download;
 pub(crate) use error::Error;
 pub(crate) use report::Report;
 
@@ -118,27 +118,22 @@ impl Service {
             .await
     }
 
-    /// Tries a module on a copy of a machine's state, with the limits of `request` if there is one. Waits
-    /// for at most `patience` until another dry run has ended.
+    /// Tries a module on a copy of a machine's state.
     pub(crate) async fn dry_run(
         &self,
         machine: &RaftMachine,
-        (module, request): (ModuleId, Option<ActivateRequest>),
-        options: rkv_trial::Options,
-        patience: Duration,
+        module: ModuleId,
+        request: &Request,
     ) -> Result<DryRun, Error> {
-        let waited =
-            tokio::time::timeout(patience, Arc::clone(&self.dry_runs).acquire_owned()).await;
-        let permit = match waited {
-            Ok(Ok(permit)) => permit,
-            _ => permit(&self.dry_runs, "another dry run is under way on this node")?,
-        };
-        let modules = self.switches.of(machine);
-        let work = async move {
-            let _permit = permit;
-            modules.dry_run(module, request, options).await
-        };
-        self.finish("dry-run", work).await
+        let _permit = permit(&self.dry_runs, "another dry run is under way on this node")?;
+        Ok(self.switches.dry_run(machine, module, request).await?)
+    }
+
+    /// Writes a backup that shows a kept state.
+    pub(crate) async fn backup_of_kept(&self, id: LogIndex) -> Result<Download, Error> {
+        let backups = self.consensus.backups.clone();
+        self.download(async move { backups.write_of_kept(id).await })
+            .await
     }
 
     /// Writes a backup to a file.

@@ -24,14 +24,17 @@ impl Service {
         self.finish("rollback-plan", work).await
     }
 
-    /// Opens the rollback state. The permit must be kept for as long as the reader.
-    pub(crate) async fn read_rollback_state(
+    /// Opens a kept state, or else the rollback state. The permit must be kept for as long as the reader.
+    pub(crate) async fn read_kept_state(
         &self,
         machine: &RaftMachine,
+        id: Option<rkv_types::LogIndex>,
     ) -> Result<(RollbackReader, OwnedSemaphorePermit), Error> {
         let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
         let work = async move {
-            let reader = RollbackReader::open(&handle).await?.ok_or_else(none_kept)?;
+            let reader = RollbackReader::open(&handle, id)
+                .await?
+                .ok_or_else(none_kept)?;
             Ok::<_, SwitchError>((reader, permit))
         };
         self.finish("rollback-state", work).await

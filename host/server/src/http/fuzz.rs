@@ -17,7 +17,7 @@ use super::cluster::health::Probe;
 use super::cluster::members::{node_id, raft_addr, transfer_target};
 use super::common::parameters::Parameters;
 use super::gate::Gate;
-use super::services::activation::{activate_request, rollback_start};
+use super::services::activation::{activation, parse, rollback};
 use super::services::events::{key_range, starting_point};
 use super::services::modules::module_id;
 use super::store::keys::Key;
@@ -63,8 +63,10 @@ fn parse_query(parameters: &Parameters) {
         raft_addr(parameters).err(),
         parameters.force().err(),
         transfer_target(parameters).err(),
-        activate_request(parameters, module_id).err(),
-        rollback_start(parameters).err(),
+        activation(parameters, module_id)
+            .and_then(|switch| parse(switch, parameters, module_id))
+            .err(),
+        rollback(parameters).err(),
         starting_point(parameters, &headers).err(),
         Probe::parse(Check::READY, parameters).err(),
     ];

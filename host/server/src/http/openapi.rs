@@ -12,7 +12,7 @@ use super::cluster::users::right_names;
 use super::common::Api;
 use super::common::problem_schema::{problem, remedy};
 use super::common::route::{Route, RouteTable};
-use super::services::modules::MAX_REPLAYED_COMMANDS;
+use super::services::activation::MAX_REPLAYED_COMMANDS;
 use super::store::browse::WITHIN;
 
 pub(super) async fn describe(api: Api) -> impl IntoResponse {
@@ -133,7 +133,7 @@ fn schema(route: &Route, name: &str) -> Value {
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_REPLAYED_COMMANDS })
         }
         "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "check"
-        | "replace" | "tags" => {
+        | "unchecked" | "strict" | "replace" | "tags" => {
             json!({ "type": "boolean" })
         }
         "consistency" => json!({ "enum": ["linearizable", "stale"] }),

@@ -19,8 +19,8 @@ use super::common::route::{Names, Route, RouteTable, nothing_at, routed};
 use super::gate::Gate;
 use super::openapi;
 use super::services::{
-    activation, commands, events, functions, live, machines, modules, operator, previous, rows,
-    socket, state, tables,
+    activation, commands, events, functions, kept, live, machines, modules, operator, previous,
+    rows, socket, state, tables,
 };
 use super::store::{history, keys, leases, lists, txn};
 use crate::access::Needs;
@@ -112,8 +112,20 @@ const ACTIVATE: Names = &[
     "force",
     "confirm",
     "check",
+    "unchecked",
+    "strict",
+    "commands",
 ];
-const ROLLBACK: Names = &["state", "expect", "force", "confirm"];
+const DRY_RUN: Names = &[
+    "commands",
+    "memory_mb",
+    "quota_mb",
+    "fuel",
+    "force",
+    "unchecked",
+];
+const UPGRADE_STORE: Names = &["memory_mb", "quota_mb", "fuel", "force", "confirm", "check"];
+const ROLLBACK: Names = &["state", "expect", "force", "confirm", "check"];
 const ROWS: Names = &[
     "tags",
     "prefix",
@@ -124,7 +136,16 @@ const ROWS: Names = &[
     "count",
     "consistency",
 ];
-const ADD: Names = &["module", "memory_mb", "quota_mb", "fuel", "force"];
+const ADD: Names = &[
+    "module",
+    "memory_mb",
+    "quota_mb",
+    "fuel",
+    "force",
+    "confirm",
+    "check",
+    "unchecked",
+];
 const PAIRS: Names = &[
     "prefix",
     "after",
@@ -215,7 +236,7 @@ fn of_machines(routes: Routes) -> Routes {
         POST "/fsm/bundled" MODULES, &[] => modules::upload_bundled, by_leader: "Uploads the key-value store that comes with the leader's rkvd";
         GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect, by_member: "Describes a module, or returns its bytes";
         DELETE "/fsm/modules/{id}" MODULES, &[] => modules::remove, by_leader: "Removes a module";
-        POST "/fsm/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over the state";
+        POST "/fsm/modules/{id}/dry-run" MODULES, DRY_RUN => modules::dry_run: "Tries whether a module can take over the state";
         GET "/fsm/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state would discard";
         GET "/fsm/previous/keys" ROOT, &["prefix", "consistency"] => previous::keys: "Returns the keys of the rollback state";
         DELETE "/fsm/previous" MODULES, &["force"] => previous::discard, by_leader: "Deletes the state that was kept for a rollback";
@@ -224,19 +245,26 @@ fn of_machines(routes: Routes) -> Routes {
         GET "/machines" USER, &[] => machines::list: "Lists the state machines";
         GET "/machines/{machine}" USER, &[] => modules::overview: "Shows the active module of a state machine and earlier ones";
         PUT "/machines/{machine}" MODULES, ADD => machines::add, by_leader: "Adds a state machine with a module";
-        DELETE "/machines/{machine}" MODULES, &["force"] => machines::remove, by_leader: "Removes a state machine and its state";
+        DELETE "/machines/{machine}" MODULES, &["force"] => machines::remove, by_leader: "Removes a state machine, and keeps its state for a week";
         POST "/machines/{machine}/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to a state machine";
         POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
-        POST "/machines/{machine}/modules/{id}/dry-run" MODULES, &["commands"] => modules::dry_run: "Tries whether a module can take over a state machine";
+        POST "/machines/{machine}/modules/{id}/dry-run" MODULES, DRY_RUN => modules::dry_run: "Tries whether a module can take over a state machine";
         GET "/machines/{machine}/previous" MODULES, &[] => previous::plan: "Tells what a return to the rollback state of a state machine would discard";
         GET "/machines/{machine}/previous/keys" ROOT, &["prefix", "consistency"] => previous::keys: "Returns the keys of the rollback state of a store";
         GET "/machines/{machine}/previous/export" ROOT, &["table", "consistency"] => previous::rows: "Returns the rows and counters of the rollback state of a service";
         DELETE "/machines/{machine}/previous" MODULES, &["force"] => previous::discard, by_leader: "Deletes the state that was kept for a rollback";
         POST "/machines/{machine}/activate" MODULES, ACTIVATE => activation::activate, by_leader: "Activates a module in a state machine";
         POST "/machines/{machine}/rollback" MODULES, ROLLBACK => activation::roll_back, by_leader: "Activates the previous module of a state machine";
+        POST "/upgrade/store" MODULES, UPGRADE_STORE => activation::upgrade_store, by_leader: "Replaces the store of an earlier release by the store that comes with the leader's rkvd";
+        GET "/kept" MODULES, &["machine"] => kept::list: "Lists the states that switches have replaced";
+        GET "/kept/{id}" MODULES, &[] => kept::show: "Describes a kept state, or the newest one of a machine";
+        GET "/kept/{id}/keys" ROOT, &["prefix"] => kept::keys: "Returns the keys of a kept state of a store";
+        GET "/kept/{id}/export" ROOT, &["table"] => kept::rows: "Returns the rows and counters of a kept state of a service";
+        POST "/kept/{id}/restore" MODULES, &["force"] => kept::restore, by_leader: "Returns a machine to a kept state, and keeps the present one";
+        DELETE "/kept/{id}" MODULES, &[] => kept::delete, by_leader: "Deletes a kept state";
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) use listeners::{Listeners, TooManyListeners};
 pub(crate) use method::wrong_method;
 pub(crate) use origin::{Monitoring, Relayed, RequestId, client_command};
 pub(crate) use problem::Problem;
-pub(crate) use remedy::{Action, Remedy};
+pub(crate) use remedy::{Action, DryRunView, Remedy};
 
 /// A response that is not ready yet.
 pub(crate) type Answer = futures::future::BoxFuture<'static, axum::response::Response>;

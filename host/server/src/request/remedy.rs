@@ -1,7 +1,8 @@
 //! The `remedy` field of an error: what the client can do about it, as identifiers that each front end words itself.
 
 use rkv_raft::Rejection;
-use rkv_switch::{Conflict, Refused, Relation};
+use rkv_switch::{Conflict, Objected, Refused, Relation};
+use rkv_trial::{Cause, DryRun, Ground};
 use rkv_types::TrapKind;
 use serde::Serialize;
 
@@ -35,6 +36,14 @@ pub(crate) enum Action {
     ForceDiscardState,
     /// Activate with `state=reset&force=true`. Loses all writes.
     ForceResetState,
+    /// Repeat with `confirm=true`, which accepts the findings of the trial.
+    Confirm,
+    /// Repeat with `unchecked=true`, which skips the check for determinism.
+    SkipCheck,
+    /// Repeat with `check=false`, which skips the whole trial.
+    SkipTrial,
+    /// Repeat without `strict=true`.
+    OmitStrict,
     /// Activate the module in the existing machine, instead of adding the machine.
     Activate,
     /// Add the machine.
@@ -43,7 +52,7 @@ pub(crate) enum Action {
 
 impl Action {
     /// Every action, for the OpenAPI document.
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::RaiseQuota,
         Self::RaiseFuel,
         Self::RaiseMemory,
@@ -57,6 +66,10 @@ impl Action {
         Self::ForceLeaderSnapshot,
         Self::ForceDiscardState,
         Self::ForceResetState,
+        Self::Confirm,
+        Self::SkipCheck,
+        Self::SkipTrial,
+        Self::OmitStrict,
         Self::Activate,
         Self::AddMachine,
     ];
@@ -69,6 +82,29 @@ impl Action {
             TrapKind::OutOfMemory => Some(Self::RaiseMemory),
             _ => None,
         }
+    }
+
+    /// What remains if a module cannot take over the state.
+    fn instead(relation: Relation) -> Option<Self> {
+        match relation {
+            Relation::OwnsRollbackState => Some(Self::RestoreRollbackState),
+            Relation::Stranger => Some(Self::ResetState),
+            // The message of a service names the ways to keep the rows.
+            Relation::NextVersion | Relation::None => None,
+        }
+    }
+
+    /// What lets a module take over the state, if the dry run has shown that it cannot.
+    fn for_takeover(report: &DryRun, relation: Relation) -> Option<Self> {
+        // No parameter helps a module that cannot read its own snapshot.
+        report
+            .cause
+            .as_ref()
+            .filter(|cause| **cause != Cause::CannotReadItself)?;
+        report
+            .trap()
+            .and_then(Self::against)
+            .or(Self::instead(relation))
     }
 
     /// The action in the terms of the HTTP API.
@@ -97,6 +133,10 @@ impl Action {
             Self::ForceResetState => {
                 "state=reset&force=true starts with an empty state and loses all writes"
             }
+            Self::Confirm => "confirm=true accepts that",
+            Self::SkipCheck => "Correct the module, or skip its check with unchecked=true",
+            Self::SkipTrial => "check=false switches without a trial",
+            Self::OmitStrict => "Without strict=true, differences do not stop the switch",
             Self::Activate => "POST /machines/{machine}/activate replaces it",
             Self::AddMachine => "PUT /machines/{machine}?module=SHA256 adds it",
         }
@@ -132,8 +172,12 @@ impl Remedy {
             Conflict::Quarantined(_) => &[Action::FromSnapshot, Action::ResetState],
             Conflict::OnlyPeerHasState { .. }
             | Conflict::Loading(_)
-            | Conflict::NoBackup { .. } => &[Action::ForceDiscardState],
+            | Conflict::NoStateToKeep(_)
+            | Conflict::NoRoomToKeep(_)
+            | Conflict::UpgradeUnfinished
+            | Conflict::OnlyCopy => &[Action::ForceDiscardState],
             Conflict::TooMuchMemory { .. } => &[Action::LowerMemory, Action::Force],
+            Conflict::OwnStore { .. } => &[Action::Force],
             Conflict::QuotaOfMemoryMachine => &[Action::OmitQuota],
             Conflict::NoCommonSnapshot {
                 has_leader_one: true,
@@ -162,32 +206,58 @@ impl Remedy {
                 );
             }
             Rejection::Trap(kind) => Action::against(kind),
+            Rejection::DropsCommands(_) => {
+                return Self::new(refused.failure.message.clone(), &[Action::Force]);
+            }
             Rejection::Error => None,
         };
-        let otherwise = match refused.relation {
-            Relation::OwnsRollbackState => Some(Action::RestoreRollbackState),
-            Relation::Stranger => Some(Action::ResetState),
-            // The message of a service names the ways to keep the rows.
-            Relation::NextVersion | Relation::None => None,
-        };
-        Self::new(refused.to_string(), limit.or(otherwise).as_slice())
+        Self::new(
+            refused.to_string(),
+            limit.or(Action::instead(refused.relation)).as_slice(),
+        )
     }
 
-    /// The remedy for a dry run in which the module could not take over the state. `offers_reset` is false for a new
-    /// version of a service, whose message names the ways to keep the rows.
-    pub(crate) fn of_dry_run(reason: &str, offers_reset: bool) -> Option<Self> {
-        let limits = [
-            TrapKind::OverQuota,
-            TrapKind::OutOfFuel,
-            TrapKind::OutOfMemory,
-        ];
-        let limit = limits
-            .into_iter()
-            .find(|trap| reason.contains(&trap.to_string()));
-        let action = limit
-            .and_then(Action::against)
-            .or(offers_reset.then_some(Action::ResetState));
-        Self::new(reason.to_owned(), action.as_slice())
+    pub(crate) fn of_objection(objected: &Objected) -> Option<Self> {
+        let mut actions = Vec::new();
+        for stop in &objected.stops {
+            let needed = match stop.kind {
+                Ground::State => {
+                    let action = Action::for_takeover(&objected.report, objected.relation);
+                    return Self::new(objected.to_string(), action.as_slice());
+                }
+                Ground::Limits => &[Action::RaiseFuel, Action::RaiseMemory][..],
+                Ground::Check => &[Action::SkipCheck],
+                Ground::Strict => &[Action::OmitStrict],
+                _ => &[Action::Confirm],
+            };
+            actions.extend(
+                needed
+                    .iter()
+                    .filter(|action| !actions.contains(*action))
+                    .collect::<Vec<_>>(),
+            );
+        }
+        Self::new(objected.to_string(), &actions)
+    }
+}
+
+/// The report of a dry run, as a route returns it.
+#[derive(Serialize)]
+pub(crate) struct DryRunView {
+    #[serde(flatten)]
+    report: DryRun,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<Remedy>,
+}
+
+impl DryRunView {
+    pub(crate) fn new(report: DryRun, relation: Relation) -> Self {
+        let (action, reason) = (
+            Action::for_takeover(&report, relation),
+            report.reason.clone(),
+        );
+        let remedy = Remedy::new(reason.unwrap_or_default(), action.as_slice());
+        Self { report, remedy }
     }
 }
 

@@ -17,7 +17,7 @@ mod transfer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rkv_map::{EncodeMeta, Export, Map, Undo, View};
+use rkv_map::{EncodeMeta, Export, MAX_ROLLBACK_BYTES, Map, Stats, Undo, View};
 use rkv_schema::Kind;
 use rkv_types::TrapKind;
 use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, Range, Reads, StoredInstance, Written};
@@ -26,7 +26,7 @@ pub use accounts::Accounts;
 pub use calls::{CallTotals, Calls, function_of};
 pub use recording::{Call, Recording, Step};
 pub use rehearsal::Effects;
-pub use takeover::{Keeps, Switch};
+pub use takeover::Switch;
 pub(crate) use transfer::for_memory;
 pub use transfer::read_portable;
 
@@ -48,6 +48,9 @@ const WAKE_ATTEMPTS: u32 = 3;
 
 /// How long the rollback state is kept, in steady time from the first command after the activation.
 pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The old values that a command may add to protected rollback states on a full disk, in bytes. Enough to renew a lease.
+const MIN_KEPT_ROOM: u64 = 64 << 10;
 
 /// The longest call that counts as short. Calls may wait for the disk, so fuel does not show whether they are short.
 const SHORT_CALL: Duration = Duration::from_millis(2);
@@ -129,9 +132,9 @@ impl Stored {
         self.timer_trap
     }
 
-    /// Drops the rollback state.
-    pub fn drop_rollback_state(&mut self) {
-        self.access().map.drop_rollback_state();
+    /// See [`Map::drop_rollback_state`].
+    pub fn drop_rollback_state(&mut self, since: u64) {
+        self.access().map.drop_rollback_state(since);
     }
 
     /// Begins to record the keys that calls read.
@@ -165,6 +168,30 @@ impl Stored {
     ) -> Done<T> {
         let mark = self.access().map.mark();
         let done = self.attempt(quota_bytes, call);
+        if !matches!(done, Ok(Ok(_))) {
+            self.access().map.undo(mark);
+        }
+        done
+    }
+
+    /// As [`Self::transaction`]. Also undoes a command that replaces more values of protected rollback states than the
+    /// memory or the disks can take at once: these states cannot be given up instead.
+    fn command<T>(
+        &mut self,
+        quota_bytes: u64,
+        call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
+    ) -> Done<T> {
+        let kept = |this: &Self| this.map().stats().rollback_bytes(true);
+        let room = self
+            .access()
+            .disk_room
+            .unwrap_or(u64::MAX)
+            .clamp(MIN_KEPT_ROOM, MAX_ROLLBACK_BYTES);
+        let (allowed, mark) = (kept(self) + room, self.access().map.mark());
+        let mut done = self.attempt(quota_bytes, call);
+        if matches!(done, Ok(Ok(_))) && kept(self) > allowed {
+            done = Ok(Err(Failed::Trapped(TrapKind::OverQuota)));
+        }
         if !matches!(done, Ok(Ok(_))) {
             self.access().map.undo(mark);
         }
@@ -229,8 +256,8 @@ impl Stored {
             DiskPressure::None => return self.wake_and_apply(command),
             DiskPressure::Room(bytes) | DiskPressure::LimitedGrowth(bytes) => bytes,
         };
-        let kept = |this: &Self| (this.map().stats().rollback).map(|it| it.tally.used_bytes());
-        let allowed = kept(self).map(|bytes| bytes.saturating_add(room));
+        let kept = |this: &Self| this.map().stats().rollback_bytes(false);
+        let allowed = kept(self).saturating_add(room);
         self.access().disk_room = Some(room);
         let outcome = self.wake_and_apply(command);
         self.access().disk_room = None;
@@ -241,20 +268,23 @@ impl Stored {
                 index,
                 "gave up the rollback state, because the disks are short of space"
             );
-            self.drop_rollback_state();
+            self.access().map.drop_ordinary_states();
         }
         outcome
     }
 
     fn wake_and_apply(&mut self, command: &Command) -> Result<Outcome, StateError> {
-        let (stats, mut now) = (*self.map().stats(), command.context);
-        now.time.steady_ms = now.time.steady_ms.min(stats.paused_ms.unwrap_or(u64::MAX));
+        let Stats {
+            wake_ms, paused_ms, ..
+        } = *self.map().stats();
+        let mut now = command.context;
+        now.time.steady_ms = now.time.steady_ms.min(paused_ms.unwrap_or(u64::MAX));
         self.access()
             .map
-            .age_rollback_state(now.time.steady_ms, ROLLBACK_MS);
+            .age_rollback_states(now.time.steady_ms, ROLLBACK_MS);
         self.commands += 1;
-        let is_due = stats.wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
-        let mut events = match is_due && stats.paused_ms.is_none() {
+        let is_due = wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
+        let mut events = match is_due && paused_ms.is_none() {
             true => {
                 let seed = command.timer_seed.unwrap_or(now.seed);
                 self.wake(Context { seed, ..now })?
@@ -271,7 +301,7 @@ impl Stored {
                     quota_bytes = quota_bytes.min(used.saturating_add(room));
                 }
                 self.recorded(Some(Kind::Command), (now, bytes), |this| {
-                    this.transaction(quota_bytes, |it, map| it.apply(map, now, bytes))
+                    this.command(quota_bytes, |instance, map| instance.apply(map, now, bytes))
                 })?
             }
         };
@@ -391,7 +421,8 @@ impl State for Stored {
             map: Some(MapUsage {
                 pairs: stats.live.pairs,
                 used_bytes: stats.live.used_bytes(),
-                rollback_bytes: stats.rollback.map(|rollback| rollback.tally.used_bytes()),
+                rollback_bytes: (!stats.rollbacks.is_empty())
+                    .then(|| stats.rollback_bytes(false) + stats.rollback_bytes(true)),
             }),
         }
     }

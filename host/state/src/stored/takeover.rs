@@ -1,31 +1,23 @@
 //! How a stored machine gets its map.
 
-use rkv_map::{Import, Map, Maps};
+use rkv_map::{Map, Maps, RollbackState};
 use rkv_types::Description;
 use rkv_wasm::Context;
 
 use super::{Recording, Stored, transfer};
 use crate::{Opening, Rules, Saved, Setup, StateError};
 
-/// Options for handing a map to another module.
-#[derive(Debug, Clone, Copy, Default)]
+/// What happens to the rollback states when a map is handed to another module.
+#[derive(Debug, Clone, Default)]
 pub struct Switch {
-    /// Whether the map first reverts to its rollback state, which the new module wrote.
-    pub goes_back: bool,
-    /// The map's rollback state afterwards.
-    pub keeps: Keeps,
-}
-
-/// The rollback state that a map has after a switch.
-#[derive(Debug, Clone, Copy, Default)]
-pub enum Keeps {
-    /// None.
-    #[default]
-    Nothing,
-    /// The state before the switch.
-    Present,
-    /// The rollback state that the map had before, if any. Not together with [`Switch::goes_back`].
-    Same,
+    /// The rollback state to which the map first returns. The new module has written that state.
+    pub back_to: Option<u64>,
+    /// Whether the newest of the existing rollback states becomes protected.
+    pub protects_newest: bool,
+    /// The rollback state that the present state becomes.
+    pub keeps: Option<RollbackState>,
+    /// The rollback states that end.
+    pub drops: Vec<u64>,
 }
 
 fn empty_map(setup: &Setup) -> Result<Map, StateError> {
@@ -40,11 +32,7 @@ fn copy_of(saved: &Saved, setup: &Setup) -> Result<Map, StateError> {
     if let Some((view, _)) = saved.map().filter(|_| setup.maps.is_none()) {
         return Ok(view.into());
     }
-    let mut import = Import::new(empty_map(setup)?);
-    for chunk in saved.chunks() {
-        import.write(&chunk?)?;
-    }
-    Ok(import.finish()?)
+    saved.fill(empty_map(setup)?)
 }
 
 impl Stored {
@@ -59,7 +47,7 @@ impl Stored {
         let mut stored = Self::on(map, setup);
         if let Opening::Activation(rules, now) = opening {
             stored.follow(rules);
-            stored.drop_rollback_state();
+            stored.access().map.drop_ordinary_states();
             // Begin a transaction, because only writes in a transaction are counted. It is never undone: a refusal
             // drops the whole map.
             stored.access().map.mark();
@@ -87,18 +75,29 @@ impl Stored {
     ) -> Result<(), StateError> {
         self.check()?;
         self.follow(rules);
-        let writer = if how.goes_back { &setup } else { &self.setup };
+        let writer = if how.back_to.is_some() {
+            &setup
+        } else {
+            &self.setup
+        };
         let before = writer.module.description().clone();
         let map = &mut self.access().map;
-        let (mark, rollback) = (map.mark(), map.stats().rollback);
+        let (mark, past) = (
+            map.mark(),
+            how.back_to.and_then(|since| map.view().past(since)),
+        );
         map.watch();
-        match how.keeps {
-            Keeps::Nothing => map.drop_rollback_state(),
-            Keeps::Present => map.keep_rollback_state(now.index),
-            Keeps::Same => {}
+        if how.protects_newest {
+            map.protect_rollback_state();
         }
-        if let Some(rollback) = rollback.filter(|_| how.goes_back) {
-            map.go_back(rollback)?;
+        if let Some(present) = how.keeps {
+            map.keep_rollback_state(present);
+        }
+        for since in how.drops {
+            map.drop_rollback_state(since);
+        }
+        if let Some(past) = past {
+            map.go_back(&past)?;
         }
         let old = self.run_with(setup);
         let adopted = self.adopt(now, Some(&before));

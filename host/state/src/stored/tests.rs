@@ -88,7 +88,7 @@ fn trap_of(response: Response) -> Option<TrapKind> {
 fn a_command_that_fails_in_any_way_is_undone() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":3}}"#);
-        let before = (summary(&mut state), *state.map().stats());
+        let before = (summary(&mut state), state.map().stats().clone());
         for (text, trap) in [
             (r#""refuse""#, None),
             (r#""panic""#, Some(TrapKind::Unreachable)),
@@ -103,7 +103,7 @@ fn a_command_that_fails_in_any_way_is_undone() {
             assert!(response.is_err(), "{text}");
             assert_eq!(trap_of(response), trap, "{text}");
             assert_eq!(
-                (summary(&mut state), *state.map().stats()),
+                (summary(&mut state), state.map().stats().clone()),
                 before,
                 "{text}"
             );
@@ -258,16 +258,21 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
 #[test]
 fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pairs() {
     with_rows(|modules, mut state| {
-        let switch = |state: &mut Stored, index, goes_back| {
+        let switch = |state: &mut Stored, index, back_to| {
             let how = Switch {
-                goes_back,
-                keeps: crate::Keeps::Present,
+                back_to,
+                keeps: Some(rkv_map::RollbackState::new(
+                    index,
+                    false,
+                    rkv_map::MAX_ROLLBACK_BYTES,
+                )),
+                ..Switch::default()
             };
             state.switch(modules.stored.clone(), (Rules::NEWEST, at(index)), how)
         };
         apply(&mut state, 1, r#"{"add":{"rows":5}}"#);
         let first = state.map().stats().live;
-        switch(&mut state, 2, false).unwrap();
+        switch(&mut state, 2, None).unwrap();
         for text in [
             r#"{"remove":{"rows":2}}"#,
             r#"{"add":{"rows":4}}"#,
@@ -275,14 +280,14 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pair
         ] {
             apply(&mut state, 3, text);
         }
-        let second = *state.map().stats();
-        let refused = switch(&mut state, 4, false);
+        let second = state.map().stats().clone();
+        let refused = switch(&mut state, 4, None);
         assert!(matches!(
             refused,
             Err(StateError::Unreadable(Refusal::Failure(_)))
         ));
-        assert_eq!(*state.map().stats(), second);
-        switch(&mut state, 5, true).unwrap();
+        assert_eq!(state.map().stats().clone(), second);
+        switch(&mut state, 5, Some(2)).unwrap();
         assert_eq!(state.map().stats().live, first);
         apply(&mut state, 6, r#""note""#);
         assert!(state.usage().map.unwrap().rollback_bytes.is_some());
@@ -325,14 +330,21 @@ fn a_state_moves_to_memory_and_back() {
 fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
-        state.access().map.keep_rollback_state(2);
+        state
+            .access()
+            .map
+            .keep_rollback_state(rkv_map::RollbackState::new(
+                2,
+                false,
+                rkv_map::MAX_ROLLBACK_BYTES,
+            ));
         let mut press = |pressure, text: &str| {
             let command = Command {
                 pressure,
                 ..command(3, text)
             };
             let outcome = state.apply(&[command], Rules::NEWEST).unwrap().remove(0);
-            let has_rollback_state = state.map().stats().rollback.is_some();
+            let has_rollback_state = !state.map().stats().rollbacks.is_empty();
             (trap_of(outcome.response), has_rollback_state)
         };
         let refused = press(DiskPressure::LimitedGrowth(0), r#"{"add":{"rows":1}}"#);
@@ -354,5 +366,31 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
                 .response
                 .is_ok()
         );
+    });
+}
+
+#[test]
+fn a_command_is_undone_if_a_full_disk_cannot_take_the_old_values_of_a_protected_state() {
+    with_rows(|_, mut state| {
+        apply(&mut state, 1, r#"{"add":{"rows":100,"bytes":900}}"#);
+        let protected = rkv_map::RollbackState::new(2, true, 0);
+        state.access().map.keep_rollback_state(protected);
+        let mut remove = |pressure, rows: u32| {
+            let command = Command {
+                pressure,
+                ..command(3, &format!(r#"{{"remove":{{"rows":{rows}}}}}"#))
+            };
+            trap_of(
+                state
+                    .apply(&[command], Rules::NEWEST)
+                    .unwrap()
+                    .remove(0)
+                    .response,
+            )
+        };
+        assert_eq!(remove(DiskPressure::Room(0), 90), Some(TrapKind::OverQuota));
+        assert_eq!(remove(DiskPressure::Room(0), 5), None);
+        assert_eq!(remove(DiskPressure::None, 90), None);
+        assert!(state.map().stats().rollback_bytes(true) > 95 * 900);
     });
 }

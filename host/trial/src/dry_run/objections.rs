@@ -38,6 +38,8 @@ pub enum Ground {
     Throws,
     /// The check has shown that nodes could get different results, or lose their state.
     Check,
+    /// The request is strict, and the dry run has found differences or has not seen enough.
+    Strict,
 }
 
 impl Ground {

@@ -1,10 +1,10 @@
 //! The result of a try.
 
 use rkv_schema::Outlook;
-use rkv_types::TrapKind;
+use rkv_types::{Failure, TrapKind};
 use serde::Serialize;
 
-use super::{Comparison, FunctionReport, Objection, WayBackReport, objections};
+use super::{Comparison, FunctionReport, Ground, Objection, WayBackReport, objections};
 use crate::check::Checked;
 use crate::store::StoreReport;
 
@@ -18,6 +18,9 @@ pub struct DryRun {
     /// Why the module was not accepted.
     #[serde(skip)]
     pub cause: Option<Cause>,
+    /// The error with which an activation would be refused.
+    #[serde(skip)]
+    pub failure: Option<Failure>,
     /// Whether the module is a stored machine, which converts a state in `adopt`, and has no `migrate`.
     pub stored: bool,
     /// The size in bytes of the live state that the module received: its snapshot, or its map.
@@ -97,6 +100,25 @@ impl DryRun {
             Cause::Trapped(kind) => Some(kind),
             Cause::Refused | Cause::CannotReadItself => None,
         }
+    }
+
+    /// Adds a reason to stop if the modules differ at all, or if the dry run cannot tell.
+    pub fn stop_at_any_doubt(&mut self) {
+        let differs = |replay: &Comparison| {
+            replay.differences > 0 || replay.state_differs || replay.refusals_change_state
+        };
+        let has_differences = self.state_changed
+            || !self.stops.is_empty()
+            || self.replay.as_ref().is_some_and(differs)
+            || self.probes.iter().any(|probe| probe.differences > 0);
+        let doubt = match self.coverage {
+            _ if has_differences => "found differences",
+            Coverage::Empty => "replayed no command",
+            Coverage::Incomplete => "ended early",
+            Coverage::Complete => return,
+        };
+        let (kind, text) = (Ground::Strict, format!("the dry run has {doubt}"));
+        self.stops.push(Objection { kind, text });
     }
 
     /// The report if there is nothing to try.

@@ -56,6 +56,7 @@ pub(super) fn run(
                 cause,
                 format!("{} (code {})", failure.message, failure.code),
             ));
+            tried.failure = Some(failure);
         }
     }
     tried.accepted = refused.is_none();

@@ -319,6 +319,7 @@ impl Log {
             only_first: false,
             is_rollback: false,
             spares_last_copy: false,
+            keeping: rkv_wire::Keeping::default(),
             user: None,
         }
     }

@@ -21,10 +21,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlRequestMessage {
-    #[prost(
-        oneof = "Question",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
-    )]
+    #[prost(oneof = "Question", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14")]
     question: Option<Question>,
 }
 
@@ -55,8 +52,7 @@ enum Question {
     /// A `MemberChange` as JSON.
     #[prost(bytes = "vec", tag = "12")]
     Change(Vec<u8>),
-    #[prost(message, tag = "13")]
-    Keep(KeepMessage),
+    // 13 asked for a backup in 0.4.0.
     #[prost(message, tag = "14")]
     Probe(ProbeMessage),
 }
@@ -65,16 +61,6 @@ enum Question {
 struct ProbeMessage {
     #[prost(bytes = "bytes", tag = "1")]
     padding: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct KeepMessage {
-    #[prost(string, tag = "1")]
-    machine: String,
-    #[prost(uint64, tag = "2")]
-    index: u64,
-    #[prost(bool, tag = "3")]
-    is_rollback_state: bool,
 }
 
 fn machine_of(name: &str) -> Result<MachineName, WireError> {
@@ -217,11 +203,7 @@ impl From<&ControlRequest> for ControlRequestMessage {
             ControlRequest::Change(change) => {
                 Question::Change(serde_json::to_vec(change).unwrap_or_default())
             }
-            ControlRequest::Keep(state) => Question::Keep(KeepMessage {
-                machine: state.machine.to_string(),
-                index: state.index,
-                is_rollback_state: state.is_rollback_state,
-            }),
+
             ControlRequest::Probe { padding } => Question::Probe(ProbeMessage {
                 padding: padding.clone(),
             }),
@@ -287,11 +269,7 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             Question::Change(json) => {
                 serde_json::from_slice(&json).map_or(Self::Unknown, Self::Change)
             }
-            Question::Keep(asked) => Self::Keep(crate::base::Endangered {
-                machine: machine_of(&asked.machine)?,
-                index: asked.index,
-                is_rollback_state: asked.is_rollback_state,
-            }),
+
             Question::Probe(ProbeMessage { padding }) => Self::Probe { padding },
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {

@@ -20,10 +20,7 @@ impl_wire! {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlResponseMessage {
-    #[prost(
-        oneof = "Answer",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
-    )]
+    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14")]
     answer: Option<Answer>,
 }
 
@@ -56,8 +53,7 @@ enum Answer {
     /// The outcome of a `MemberChange` as JSON.
     #[prost(bytes = "vec", tag = "12")]
     Changed(Vec<u8>),
-    #[prost(bool, tag = "13")]
-    Kept(bool),
+    // 13 reported a backup in 0.4.0.
     #[prost(message, tag = "14")]
     Vitals(VitalsMessage),
 }
@@ -185,7 +181,7 @@ impl From<&ControlResponse> for ControlResponseMessage {
                 padding: padding.clone(),
             }),
             ControlResponse::Donating => Answer::Donating(Nothing {}),
-            ControlResponse::Kept(is_done) => Answer::Kept(*is_done),
+
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
             ControlResponse::Messages(json) => Answer::Messages(json.clone()),
             ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, None)),
@@ -243,7 +239,7 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
                 padding: message.padding,
             },
             Answer::Donating(Nothing {}) => Self::Donating,
-            Answer::Kept(is_done) => Self::Kept(is_done),
+
             Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),
             Answer::Messages(json) => Self::Messages(json),
             Answer::Seen(seen) => Self::Seen(seen.durable()),

@@ -5,7 +5,8 @@
 
 use rkv_raft::{ActiveModule, NodeStatus};
 use rkv_switch::Switches;
-use rkv_switch::{ActivateRequest, QUOTA_FLAG, StartWith, largest_quota, quota_for_memory};
+use rkv_switch::{QUOTA_FLAG, largest_quota, quota_for_memory};
+use rkv_switch::{Request, Switch};
 
 use super::Warnings;
 
@@ -106,18 +107,10 @@ pub(super) async fn apply(
         return;
     };
 
-    let request = ActivateRequest {
-        module,
-        expect: Some(module),
-        limits: None,
-        memory_bytes: None,
-        fuel_per_entry: None,
-        quota_bytes: Some(target),
-        start: StartWith::State,
-        force: false,
-        user: Some(QUOTA_FLAG.to_owned()),
-    };
-    if let Err(error) = switches.of(&consensus.main).activate(request).await {
+    let mut request = Request::untried(Switch::Activate(module));
+    (request.expect, request.user) = (Some(module), Some(QUOTA_FLAG.to_owned()));
+    request.limits.quota_bytes = Some(target);
+    if let Err(error) = switches.switch(&consensus.main, &request).await {
         warnings.log(format!("{FLAG} is not applied yet: {error}"));
         return;
     }

@@ -40,6 +40,8 @@ pub(super) fn line(machines: &Machines, (entry, time_ms): &Timed, reply: &Reply)
             of_activation(activation)
         }
         Proposal::DropPrevious => "discard the rollback state".to_owned(),
+        Proposal::SetAside(_) => "remove the machine, and keep its state".to_owned(),
+        Proposal::DropKept(id) => format!("delete the kept state {id}"),
         Proposal::AddMachine { machine: name } | Proposal::RemoveMachine { machine: name } => {
             machine = name.as_str();
             let is_added = matches!(proposal, Proposal::AddMachine { .. });
@@ -114,6 +116,7 @@ pub(super) fn function<'a>(machines: &Machines, machine: &str, command: &'a Comm
 
 fn of_activation(activation: &Activation) -> String {
     let verb = match activation.state {
+        StateSource::Kept(_) => "restore a kept state of",
         StateSource::Previous => "return to the rollback state of",
         StateSource::Reset if !activation.only_first => "reset with",
         _ if activation.is_rollback => "roll back to",

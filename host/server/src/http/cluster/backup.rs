@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use crate::admin::{self, Download};
+use crate::http::services::kept::find_state;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -16,7 +18,7 @@ use rkv_raft::{BackupFile, PageError, Position};
 pub(crate) async fn backup(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     let is_stale = parameters.consistency()? == Consistency::Stale;
     let download = match parameters.text("kept")? {
-        Some(name) => api.admin.offer(kept(&api, name).await?).await?,
+        Some(name) => kept(&api, &name).await?,
         None => api.admin.backup(is_stale).await?,
     };
     let backup = &download.file;
@@ -80,15 +82,29 @@ fn headers_of(position: &Position) -> [(&'static str, String); 4] {
     ]
 }
 
-async fn kept(api: &Api, name: String) -> Result<BackupFile, Problem> {
-    // Messages name the file with its folder.
-    let name = name.trim_start_matches("kept/").to_owned();
-    let found = api.consensus.backups.kept(name).await;
-    let found = found.map_err(crate::admin::Error::from)?;
-    found.ok_or_else(|| {
-        let detail = "this node keeps no backup of that name: GET /stats?scope=cluster lists the `kept_backups` of each node";
-        Problem::new(StatusCode::NOT_FOUND, "no_such_backup", "No such backup", detail)
-    })
+/// A backup that 0.4.0 has kept on this node, or else a new one of the kept state whose id begins `name`.
+async fn kept(api: &Api, name: &str) -> Result<Download, Problem> {
+    let name = name.trim_start_matches("kept/");
+    let found = api.consensus.backups.kept(name.to_owned()).await;
+    if let Some(file) = found.map_err(admin::Error::from)? {
+        return Ok(api.admin.offer(file).await?);
+    }
+    let id = name.split_once('-').map_or(name, |(id, _)| id);
+    match find_state(api, id).await {
+        Ok((_, kept)) if name == id || name == kept.backup => {
+            Ok(api.admin.backup_of_kept(kept.id).await?)
+        }
+        Err(problem) if problem.is_retryable() => Err(problem),
+        _ => {
+            let detail = "no kept state has that backup: GET /kept lists the states, and GET /stats?scope=cluster the `kept_backups` of each node";
+            Err(Problem::new(
+                StatusCode::NOT_FOUND,
+                "no_such_backup",
+                "No such backup",
+                detail,
+            ))
+        }
+    }
 }
 
 /// Names the file after the cluster and the last log index, so that a cluster's backups sort by age.

@@ -88,19 +88,36 @@ pub(crate) async fn find(api: &Api, name: &str) -> Result<Arc<RaftMachine>, Prob
         return Ok(Arc::clone(&api.consensus.main));
     }
     let parsed = machine_name(name)?;
-    if let Some(machine) = api.consensus.machine(&parsed) {
+    let is_present = |machine: &Arc<RaftMachine>| !machine.handle.view().is_removed();
+    if let Some(machine) = api.consensus.machine(&parsed).filter(is_present) {
         return Ok(machine);
     }
-    // The machine may have just been added through another node.
+    // The machine may have just been added or restored through another node.
     api.consensus.catch_up().await?;
-    api.consensus.machine(&parsed).ok_or_else(|| {
-        let mut reason = format!("there is no state machine `{name}`");
-        if let Some(file) = api.consensus.backups.newest_kept(parsed.as_str()) {
-            reason += &format!(" (GET /backup?kept={file} has a removed one)");
+    let mut reason = format!("there is no state machine `{name}`");
+    if let Some(machine) = api.consensus.machine(&parsed) {
+        if !is_present(&machine) {
+            machine.reads.catch_up().await?;
         }
-        let detail = format!("{reason}: PUT /machines/{name}?module=SHA256 adds it");
-        let status = StatusCode::NOT_FOUND;
+        if is_present(&machine) {
+            return Ok(machine);
+        }
+        reason += &format!(" (`rkv kept restore {name}` brings the removed one back)");
+    }
+    let detail = format!("{reason}: PUT /machines/{name}?module=SHA256 adds it");
+    let status = StatusCode::NOT_FOUND;
+    Err(
         Problem::new(status, "no_such_machine", "No such state machine", detail)
-            .remedy(Remedy::new(reason, &[Action::AddMachine]))
-    })
+            .remedy(Remedy::new(reason, &[Action::AddMachine])),
+    )
+}
+
+/// Waits until the machines reflect the switches that have been acknowledged, but not so long that one slow machine blocks
+/// the request.
+pub(crate) async fn catch_up_machines(api: &Api) -> Result<(), Problem> {
+    api.consensus.catch_up().await?;
+    let machines = &api.consensus.node.machines;
+    let applied = machines.wait_applied(machines.dispatched().unwrap_or_default());
+    let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, applied).await;
+    Ok(())
 }

@@ -1,182 +1,186 @@
-//! `/machines/{machine}/activate` and `/rollback`, which replace a machine's module.
+//! The routes that switch a machine's module. They translate parameters into a [`Request`], and decide nothing.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
-use axum::http::StatusCode;
-use rkv_switch::{ActivateRequest, RollbackRequest, StartWith, Switched};
+use bytes::Bytes;
+use rkv_raft::RaftMachine;
+use rkv_switch::{Checks, Outcome, REPLAYED_COMMANDS, Request, Switch, SwitchError, WantedLimits};
+use rkv_types::{Limits, ModuleId};
 
-use super::check::{self, Checked};
-use super::modules::{find_module, try_now};
+use super::modules::find_module;
+use crate::admin;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::Target;
-use crate::request::{Problem, Remedy};
-use rkv_raft::RaftMachine;
-use rkv_types::{Limits, ModuleId};
+use crate::problems::{Asked, objected};
+use crate::request::Problem;
 
-/// How long a dry run before an activation waits for another dry run to end.
-pub(crate) const DRY_RUN_PATIENCE: Duration = Duration::from_secs(30);
+/// The maximum number of commands that a dry run replays.
+pub(crate) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
 
 pub(crate) async fn activate(
     api: Api,
     Target(machine): Target,
     parameters: Parameters,
-) -> Result<Json<Checked<Switched>>, Problem> {
-    let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
-    request.user = api.caller().name().map(str::to_owned);
-    catch_up(&machine).await;
-    let dry_run = check::if_asked(&api, &machine, &mut request, &parameters).await?;
-    expect_confirmed(&api, &machine, (request.module, request.start), &parameters).await?;
-    let switches = api.admin.switches.of(&machine);
-    let work = async move { switches.activate(request).await };
-    let done = api.admin.finish("activate", work).await?;
-    Ok(Json(Checked { done, dry_run }))
+) -> Result<Json<Outcome>, Problem> {
+    let switch = activation(&parameters, |text| find_module(&api, text))?;
+    carry_out(&api, machine, switch, &parameters).await
 }
 
 pub(crate) async fn roll_back(
     api: Api,
     Target(machine): Target,
     parameters: Parameters,
-) -> Result<Json<Switched>, Problem> {
-    let (start, force) = (rollback_start(&parameters)?, parameters.force()?);
-    let expect = parameters
-        .text("expect")?
-        .map(|text| find_module(&api, &text));
-    let expect = expect.transpose()?;
-    catch_up(&machine).await;
-    let view = machine.handle.view();
-    // A repeated request must get the conflict of `expect`, and no question about the opposite rollback.
-    let is_expected = expect.is_none_or(|it| {
-        view.active
-            .as_ref()
-            .is_some_and(|active| active.module == it)
-    });
-    if let Some(before) = view.way_back().earlier_module().filter(|_| is_expected) {
-        expect_confirmed(&api, &machine, (before.module, start), &parameters).await?;
-    }
-    let request = RollbackRequest {
-        start,
-        expect,
-        may_delete: parameters.flag("confirm")?,
-        force,
-        user: api.caller().name().map(str::to_owned),
-    };
-    let switches = api.admin.switches.of(&machine);
-    let work = async move { switches.roll_back(request).await };
-    Ok(Json(api.admin.finish("rollback", work).await?))
+) -> Result<Json<Outcome>, Problem> {
+    carry_out(&api, machine, rollback(&parameters)?, &parameters).await
 }
 
-/// Lets the view show all earlier activations. If that fails, the activation reports the cause, or repairs it.
-async fn catch_up(machine: &RaftMachine) {
-    if machine.wait_loaded().await.is_ok() && machine.handle.quarantine().is_none() {
-        let _ = machine.reads.catch_up().await;
-    }
-}
-
-/// Without `confirm=true`, refuses a return to an earlier version of a service that would delete data or run overdue
-/// timers. The author of that version cannot have meant the present rows. A new version declares what it deletes.
-async fn expect_confirmed(
-    api: &Api,
-    machine: &Arc<RaftMachine>,
-    (module, start): (ModuleId, StartWith),
-    parameters: &Parameters,
-) -> Result<(), Problem> {
-    let (view, keeps_rows) = (
-        machine.handle.view(),
-        matches!(start, StartWith::State | StartWith::Snapshot),
-    );
-    let is_active = view.active.as_ref().is_some_and(|it| it.module == module);
-    let returns =
-        view.has_tables() && !is_active && view.history.iter().any(|it| it.module == module);
-    if parameters.flag("confirm")? || !returns || !keeps_rows || view.quarantine().is_some() {
-        return Ok(());
-    }
-    let tried = try_now(api, machine, (module, None), 0, DRY_RUN_PATIENCE)
-        .await
-        .map_err(Problem::not_applied)?;
-    let mut hazards: Vec<&str> = tried.tables.iter().flat_map(|it| it.hazards()).collect();
-    // The activation may have higher limits than the dry run.
-    if tried
-        .reason
-        .as_ref()
-        .is_some_and(|it| Remedy::of_dry_run(it, false).is_some())
-    {
-        hazards.push("there is no plan, because the dry run has reached a limit");
-    }
-    if hazards.is_empty() {
-        return Ok(());
-    }
-    let detail = format!(
-        "nothing was changed, because this needs confirm=true: {}",
-        hazards.join("; ")
-    );
-    Err(Problem::new(
-        StatusCode::CONFLICT,
-        "needs_confirmation",
-        "The change needs confirmation",
-        detail,
+/// Uploads the store that is bundled with this node, and activates it in `main`.
+pub(crate) async fn upgrade_store(
+    api: Api,
+    parameters: Parameters,
+) -> Result<Json<Outcome>, Problem> {
+    let modules = api.admin.switches.modules.clone();
+    let work = async move { modules.upload(Bytes::from_static(rkv_bundled::KV)).await };
+    let (bundled, _) = api.admin.finish("upload", work).await?;
+    let main = Arc::clone(&api.consensus.main);
+    carry_out(
+        &api,
+        main,
+        Switch::UpgradeStore(bundled.module),
+        &parameters,
     )
-    .not_applied())
+    .await
 }
 
-pub(crate) fn rollback_start(parameters: &Parameters) -> Result<StartWith, Problem> {
+pub(crate) async fn carry_out(
+    api: &Api,
+    machine: Arc<RaftMachine>,
+    switch: Switch,
+    parameters: &Parameters,
+) -> Result<Json<Outcome>, Problem> {
+    let (request, switches) = (
+        request_of(api, switch, parameters)?,
+        api.admin.switches.clone(),
+    );
+    let work = async move { switches.switch(&machine, &request).await };
+    answer(api.admin.finish("switch", work).await, switch, parameters).map(Json)
+}
+
+/// The status and the code of an objection depend on what the client has asked for.
+pub(crate) fn answer(
+    outcome: Result<Outcome, admin::Error>,
+    switch: Switch,
+    parameters: &Parameters,
+) -> Result<Outcome, Problem> {
+    let asked = match switch {
+        Switch::RollBack => Asked::Rollback,
+        _ if parameters.flag("check")? => Asked::Check,
+        _ => Asked::Activation,
+    };
+    outcome.map_err(|error| match error {
+        admin::Error::Module(SwitchError::Objected(findings)) => objected(findings, asked),
+        error => error.into(),
+    })
+}
+
+pub(crate) fn request_of(
+    api: &Api,
+    switch: Switch,
+    parameters: &Parameters,
+) -> Result<Request, Problem> {
+    let request = parse(switch, parameters, |text| find_module(api, text))?;
+    let user = api.caller().name().map(str::to_owned);
+    Ok(Request { user, ..request })
+}
+
+pub(crate) fn parse(
+    switch: Switch,
+    parameters: &Parameters,
+    module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
+) -> Result<Request, Problem> {
+    let expect = parameters.text("expect")?.map(|text| module_id(&text));
+    let memory_mb = number(parameters, "memory_mb")?;
+    if memory_mb.is_some_and(|mb| mb > Limits::DEFAULT.memory_bytes >> 20) {
+        return Err(Problem::bad_request(
+            "a module has at most 4096 MiB of memory",
+        ));
+    }
+    Ok(Request {
+        switch,
+        limits: WantedLimits {
+            memory_bytes: memory_mb.map(|mb| mb << 20),
+            fuel_per_entry: number(parameters, "fuel")?,
+            quota_bytes: number(parameters, "quota_mb")?.map(|mb| mb.saturating_mul(1 << 20)),
+        },
+        expect: expect.transpose()?,
+        checks: checks(parameters)?,
+        confirm: parameters.flag("confirm")?,
+        force: parameters.force()?,
+        user: None,
+    })
+}
+
+fn checks(parameters: &Parameters) -> Result<Option<Checks>, Problem> {
+    let commands = parameters.number("commands")?;
+    let commands = commands.map_or(Ok(REPLAYED_COMMANDS), u32::try_from).ok();
+    let commands = commands.filter(|commands| *commands <= MAX_REPLAYED_COMMANDS);
+    let out_of_range = || format!("commands is a number from 0 to {MAX_REPLAYED_COMMANDS}");
+    let checks = Checks {
+        is_unchecked: parameters.flag("unchecked")?,
+        is_strict: parameters.flag("strict")?,
+        commands: commands.ok_or_else(|| Problem::bad_request(out_of_range()))?,
+    };
+    let is_tried = parameters.text("check")?.is_none() || parameters.flag("check")?;
+    let has_dry_run = is_tried
+        && parameters
+            .text("state")?
+            .or(parameters.text("from")?)
+            .is_none();
+    if checks.is_strict && !has_dry_run {
+        return Err(Problem::bad_request(
+            "strict=true judges the dry run, which check=false, state=reset and from=snapshot skip",
+        ));
+    }
+    Ok(is_tried.then_some(checks))
+}
+
+pub(crate) fn rollback(parameters: &Parameters) -> Result<Switch, Problem> {
     match parameters.text("state")?.as_deref() {
-        None => Ok(StartWith::State),
-        Some("previous") => Ok(StartWith::Previous),
+        None => Ok(Switch::RollBack),
+        Some("previous") => Ok(Switch::Return),
         Some(other) => Err(Problem::bad_request(format!(
             "`{other}` is not a state to go back with: use state=previous, or omit it to keep the present state"
         ))),
     }
 }
 
-pub(crate) fn activate_request(
-    parameters: &Parameters,
-    module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
-) -> Result<ActivateRequest, Problem> {
+pub(crate) fn module_text(parameters: &Parameters) -> Result<String, Problem> {
     let module = parameters.text("module")?;
-    let module =
-        module.ok_or_else(|| Problem::bad_request("the module is missing: ?module={sha256}"))?;
-    let expect = parameters
-        .text("expect")?
-        .map(|text| module_id(&text))
-        .transpose()?;
-    let start = activation_start(parameters)?;
-    let memory_mb = number(parameters, "memory_mb")?;
-    let fuel_per_entry = number(parameters, "fuel")?;
-    if memory_mb.is_some_and(|mb| mb > Limits::DEFAULT.memory_bytes >> 20) {
-        return Err(Problem::bad_request(
-            "a module has at most 4096 MiB of memory",
-        ));
-    }
-    Ok(ActivateRequest {
-        module: module_id(&module)?,
-        expect,
-        limits: None,
-        memory_bytes: memory_mb.map(|mb| mb << 20),
-        fuel_per_entry,
-        quota_bytes: number(parameters, "quota_mb")?.map(|mb| mb.saturating_mul(1 << 20)),
-        start,
-        force: parameters.force()?,
-        user: None,
-    })
+    module.ok_or_else(|| Problem::bad_request("the module is missing: ?module={sha256}"))
 }
 
-fn activation_start(parameters: &Parameters) -> Result<StartWith, Problem> {
-    let (state, from) = (parameters.text("state")?, parameters.text("from")?);
-    match (state.as_deref(), from.as_deref()) {
-        (None, None) => Ok(StartWith::State),
-        (Some("reset"), None) => Ok(StartWith::Nothing),
-        (None, Some("snapshot")) => Ok(StartWith::Snapshot),
-        (Some(_), Some(_)) => Err(Problem::bad_request("either state= or from=, not both")),
-        (Some(other), None) => Err(Problem::bad_request(format!(
+pub(crate) fn activation(
+    parameters: &Parameters,
+    module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
+) -> Result<Switch, Problem> {
+    let (module, state, from) = (
+        module_text(parameters)?,
+        parameters.text("state")?,
+        parameters.text("from")?,
+    );
+    let switch = match (state.as_deref(), from.as_deref()) {
+        (None, None) => Ok(Switch::Activate as fn(ModuleId) -> Switch),
+        (Some("reset"), None) => Ok(Switch::Reset as _),
+        (None, Some("snapshot")) => Ok(Switch::FromSnapshot as _),
+        (Some(_), Some(_)) => Err("either state= or from=, not both".to_owned()),
+        (Some(other), None) => Err(format!(
             "`{other}` is not a state to start with: use state=reset, or omit it to keep the present state"
-        ))),
-        (None, Some(other)) => Err(Problem::bad_request(format!(
-            "a module starts from=snapshot, not from={other}"
-        ))),
-    }
+        )),
+        (None, Some(other)) => Err(format!("a module starts from=snapshot, not from={other}")),
+    };
+    Ok(switch.map_err(Problem::bad_request)?(module_id(&module)?))
 }
 
 fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, Problem> {

@@ -5,16 +5,16 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use rkv_raft::{MapStatus, RaftMachine};
-use rkv_switch::Switched;
+use rkv_switch::{Outcome, Switch};
 use rkv_types::{LogIndex, ModuleId};
 use serde::Serialize;
 
-use super::activation::activate_request;
+use super::activation::{answer, module_text, request_of};
 use super::modules::find_module;
 use super::previous::discarded;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
-use crate::http::common::target::{CATCH_UP_TIMEOUT, find, machine_name};
+use crate::http::common::target::{catch_up_machines, find, machine_name};
 use crate::request::Problem;
 
 /// One element of `GET /machines`.
@@ -63,15 +63,8 @@ impl From<&RaftMachine> for Listed {
 }
 
 pub(crate) async fn list(api: Api) -> Result<Json<Vec<Listed>>, Problem> {
-    api.consensus.catch_up().await?;
+    catch_up_machines(&api).await?;
     let all = api.consensus.machines();
-    // Wait so that the list includes a just-acknowledged activation, but not so long that one slow machine blocks it.
-    let index = api.consensus.node.machines.dispatched().unwrap_or_default();
-    let _ = tokio::time::timeout(
-        CATCH_UP_TIMEOUT,
-        api.consensus.node.machines.wait_applied(index),
-    )
-    .await;
     Ok(Json(
         all.iter().map(|machine| (&**machine).into()).collect(),
     ))
@@ -82,19 +75,24 @@ pub(crate) async fn add(
     api: Api,
     Path(name): Path<String>,
     parameters: Parameters,
-) -> Result<(StatusCode, Json<Switched>), Problem> {
+) -> Result<(StatusCode, Json<Outcome>), Problem> {
     let name = machine_name(&name)?;
-    let mut request = activate_request(&parameters, |text| find_module(&api, text))?;
-    request.user = api.caller().name().map(str::to_owned);
-    api.admin.switches.modules.find(request.module)?;
-    let switches = api.admin.switches.clone();
-    let work = async move { switches.add_machine(&name, request).await };
-    let (switched, is_new) = api.admin.finish("add-machine", work).await?;
-    let status = match is_new {
-        true => StatusCode::CREATED,
-        false => StatusCode::OK,
+    let module = find_module(&api, &module_text(&parameters)?)?;
+    let (switches, switch) = (api.admin.switches.clone(), Switch::Add(module));
+    switches.modules.find(module)?;
+    let request = request_of(&api, switch, &parameters)?;
+    let work = async move { switches.add_machine(&name, &request).await };
+    let outcome = answer(
+        api.admin.finish("add-machine", work).await,
+        switch,
+        &parameters,
+    )?;
+    let status = if outcome.changed {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
     };
-    Ok((status, Json(switched)))
+    Ok((status, Json(outcome)))
 }
 
 pub(crate) async fn remove(
@@ -104,7 +102,7 @@ pub(crate) async fn remove(
 ) -> Result<Response, Problem> {
     let (name, force) = (machine_name(&name)?, parameters.force()?);
     let machine = find(&api, name.as_str()).await?;
-    let switches = api.admin.switches.of(&machine);
-    let work = async move { switches.remove(force).await };
+    let switches = api.admin.switches.clone();
+    let work = async move { switches.remove(&machine, force).await };
     Ok(discarded(api.admin.finish("remove-machine", work).await?))
 }

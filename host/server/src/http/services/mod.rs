@@ -1,10 +1,10 @@
 //! The handlers of services, and of state machines in general.
 
 pub(super) mod activation;
-mod check;
 pub(super) mod commands;
 pub(super) mod events;
 pub(super) mod functions;
+pub(crate) mod kept;
 pub(super) mod live;
 pub(super) mod machines;
 pub(super) mod modules;

@@ -2,41 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
 
+use super::activation::request_of;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use rkv_switch::{ActivateRequest, ModuleInfo, SwitchError};
-use rkv_trial::DryRun;
+use rkv_raft::KeptState;
+use rkv_switch::{KeptInfo, Relation, Switch};
+use rkv_switch::{ModuleInfo, SwitchError};
 use serde::Serialize;
 
 use crate::access::Needs;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{CATCH_UP_TIMEOUT, Id, Target};
-use crate::request::{Problem, Remedy};
-use rkv_raft::{ActiveModule, ClusterStatus, KeptCopy, LogError, MapStatus, Previous, RaftMachine};
-use rkv_trial::{Cause, Extent, Options};
+use crate::request::{DryRunView, Problem};
+use rkv_raft::{ActiveModule, ClusterStatus, LogError, MapStatus};
 use rkv_types::{Description, Limits, LogIndex, MachineName, ModuleId, NodeId};
 
 const WASM: &str = "application/wasm";
 
 /// The allowed lengths of an abbreviated module id, in hex digits.
 const SHORT_IDS: Range<usize> = 6..64;
-
-/// How long a dry run of a service waits for the present time.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The default number of commands that a dry run replays.
-pub(crate) const REPLAYED_COMMANDS: u32 = 1_000;
-
-/// The maximum number of commands that a dry run replays.
-pub(crate) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
 
 /// A module that is or was active in a machine.
 #[derive(Serialize)]
@@ -48,6 +38,9 @@ struct ActiveView {
     time_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
+    /// Whether `user` is omitted because only root may read the names of other users.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    user_hidden: bool,
     limits: Limits,
     #[serde(flatten)]
     description: Description,
@@ -86,36 +79,51 @@ struct NodeView {
 }
 
 #[derive(Serialize)]
+struct KeptBackup {
+    /// The name of the file in the folder `kept` of the data directory.
+    file: String,
+    /// The nodes that have the file.
+    nodes: Vec<NodeId>,
+    /// When the first node deletes the file, in ms since 1970.
+    until_ms: u64,
+}
+
+impl KeptBackup {
+    fn all_of(machine: &MachineName, nodes: &[ClusterStatus]) -> Vec<Self> {
+        let mut all = BTreeMap::new();
+        for node in nodes.iter().filter_map(|node| node.stats.as_ref()) {
+            for kept in node
+                .kept_backups
+                .iter()
+                .filter(|kept| kept.machine == machine.as_str())
+            {
+                let backup = all.entry(&kept.file).or_insert_with(|| Self {
+                    file: kept.file.clone(),
+                    nodes: Vec::new(),
+                    until_ms: u64::MAX,
+                });
+                backup.nodes.push(node.id);
+                backup.until_ms = backup.until_ms.min(kept.until_ms);
+            }
+        }
+        let mut all: Vec<Self> = all.into_values().collect();
+        all.sort_by_key(|backup| backup.until_ms);
+        all
+    }
+}
+
+#[derive(Serialize)]
 pub(crate) struct Overview {
     active: Option<ActiveView>,
     history: Vec<ActiveView>,
     previous: Option<PreviousView>,
-    /// The backups that nodes keep of discarded states of this machine, oldest first.
+    /// The states that switches have replaced, the oldest first.
+    kept: Vec<KeptInfo>,
+    /// The backups that 0.4.0 has written of discarded states of this machine, the oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    backups: Vec<KeptCopy>,
+    backups: Vec<KeptBackup>,
     engine_fingerprint: ModuleId,
     nodes: Vec<NodeView>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct DryRunView {
-    #[serde(flatten)]
-    pub(crate) result: DryRun,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) remedy: Option<Remedy>,
-}
-
-impl DryRunView {
-    pub(crate) fn new(machine: &RaftMachine, module: ModuleId, result: DryRun) -> Self {
-        // No parameter helps a module that cannot read its own snapshot.
-        let reason = result
-            .reason
-            .as_deref()
-            .filter(|_| result.cause != Some(Cause::CannotReadItself));
-        let remedy =
-            reason.and_then(|it| Remedy::of_dry_run(it, !machine.handle.is_next_version(module)));
-        Self { result, remedy }
-    }
 }
 
 impl From<&ActiveModule> for ActiveView {
@@ -125,6 +133,7 @@ impl From<&ActiveModule> for ActiveView {
             since: active.since,
             time_ms: active.time_ms,
             user: None,
+            user_hidden: false,
             limits: active.limits.clone(),
             description: active.description.clone(),
         }
@@ -159,15 +168,15 @@ pub(crate) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
     let nodes = api.admin.cluster().await?;
     let handle = &machine.handle;
     let view = handle.view();
-    let previous = |previous: &Arc<Previous>| PreviousView {
+    let kept = KeptInfo::all_of(handle).await;
+    let previous = |previous: &KeptState| PreviousView {
         module: previous.active.module,
         until: previous.until,
-        bytes: view
-            .usage
-            .map
-            .and_then(|map| map.rollback_bytes)
-            .unwrap_or(previous.bytes),
-        expires: previous.is_in_map,
+        bytes: kept
+            .iter()
+            .find(|kept| kept.id == previous.until)
+            .map_or(previous.bytes, |kept| kept.bytes),
+        expires: previous.is_in_map() && !previous.is_protected(),
         commands_since: view.commands_since_previous,
         last_copy: view.way_back().is_set_aside() && previous.commands > 0,
     };
@@ -176,15 +185,27 @@ pub(crate) async fn overview(api: Api, Target(machine): Target) -> Result<Json<O
         .caller()
         .expect(&api.consensus.auth(), Needs::Root)
         .is_ok();
-    let activation = |active: &ActiveModule| ActiveView {
-        user: active.user.clone().filter(|_| is_root),
-        ..active.into()
+    let activation = |active: &ActiveModule| {
+        let user = active
+            .user
+            .clone()
+            .filter(|user| is_root || api.caller().name() == Some(user));
+        ActiveView {
+            user_hidden: user != active.user,
+            user,
+            ..active.into()
+        }
     };
     Ok(Json(Overview {
         active: view.active.as_deref().map(activation),
         history: view.history.iter().map(activation).collect(),
-        previous: view.previous.as_ref().map(previous),
-        backups: KeptCopy::all_of(handle.name(), &nodes),
+        previous: view
+            .previous
+            .as_deref()
+            .map(previous)
+            .filter(|_| !view.is_removed()),
+        kept,
+        backups: KeptBackup::all_of(handle.name(), &nodes),
         engine_fingerprint: ModuleId(handle.registry().fingerprint()),
         nodes: nodes
             .iter()
@@ -289,8 +310,11 @@ pub(crate) async fn inspect(
 }
 
 pub(crate) async fn remove(api: Api, Path(id): Path<String>) -> Result<(), Problem> {
-    let modules = &api.admin.switches.modules;
-    Ok(modules.remove(find_module(&api, &id)?).await?)
+    Ok(api
+        .admin
+        .switches
+        .remove_module(find_module(&api, &id)?)
+        .await?)
 }
 
 pub(crate) async fn dry_run(
@@ -299,44 +323,14 @@ pub(crate) async fn dry_run(
     Id(id): Id,
     parameters: Parameters,
 ) -> Result<Json<DryRunView>, Problem> {
-    let commands = parameters.number("commands")?;
-    let commands = commands.map_or(Ok(REPLAYED_COMMANDS), u32::try_from).ok();
-    let commands = commands.filter(|commands| *commands <= MAX_REPLAYED_COMMANDS);
-    let commands = commands.ok_or_else(|| {
-        Problem::bad_request(format!(
-            "commands is a number from 0 to {MAX_REPLAYED_COMMANDS}"
-        ))
-    })?;
     machine.wait_loaded().await?;
     let module = find_uploaded(&api, &id).await?;
-    let result = try_now(&api, &machine, (module, None), commands, Duration::ZERO).await?;
-    Ok(Json(DryRunView::new(&machine, module, result)))
-}
-
-/// A dry run on the present state, at the present time.
-pub(crate) async fn try_now(
-    api: &Api,
-    machine: &Arc<RaftMachine>,
-    module: (ModuleId, Option<ActivateRequest>),
-    commands: u32,
-    patience: Duration,
-) -> Result<DryRun, Problem> {
-    if machine.handle.view().has_tables() {
-        // Ignore a failure: a dry run also works without a leader.
-        let refresh = async {
-            (
-                machine.commands.refresh_clocks().await,
-                machine.reads.catch_up().await,
-            )
-        };
-        let _ = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, refresh)).await;
-    }
-    let mut options = Options::new(Extent::Full { commands }, Duration::from_secs(600));
-    options.caller = api.caller().name().map(str::to_owned);
-    Ok(api
-        .admin
-        .dry_run(machine, module, options, patience)
-        .await?)
+    let request = request_of(&api, Switch::Activate(module), &parameters)?;
+    let report = api.admin.dry_run(&machine, module, &request).await?;
+    Ok(Json(DryRunView::new(
+        report,
+        Relation::of(module, &machine.handle),
+    )))
 }
 
 /// Like [`find_module`], but catches up with the log if this node does not know the module yet.

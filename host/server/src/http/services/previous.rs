@@ -1,13 +1,16 @@
 //! `/machines/{machine}/previous`: the rollback state. The plan of a return to it, its data, and its deletion.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rkv_raft::{KeptCopy, RaftMachine};
+use rkv_raft::RaftMachine;
 use rkv_schema::Service;
+use rkv_switch::KeptInfo;
 use rkv_trial::{RollbackPlan, RollbackReader};
+use rkv_types::LogIndex;
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
@@ -34,44 +37,59 @@ pub(crate) async fn discard(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let force = parameters.force()?;
-    let switches = api.admin.switches.of(&machine);
-    let work = async move { switches.drop_previous(force).await };
+    let switches = api.admin.switches.clone();
+    let work = async move { switches.drop_previous(&machine, force).await };
     Ok(discarded(api.admin.finish("drop-previous", work).await?))
 }
 
-/// The response to a request that has deleted a state. It has a body only if the nodes have kept a backup.
-pub(crate) fn discarded(backup: Option<KeptCopy>) -> Response {
-    let body = backup.map(|it| Json(json!({ "warnings": [it.note()], "backup": it })));
+/// The response to a request that has removed a state. It has a body only if the state is kept.
+pub(crate) fn discarded(kept: Option<KeptInfo>) -> Response {
+    let body = kept.map(|kept| Json(json!({ "kept": kept })));
     body.map_or_else(|| ().into_response(), IntoResponse::into_response)
 }
 
-/// Opens the rollback state, whose module must have `protocol`. `content` names what such a module has.
+/// A kept state that is to be read.
+pub(crate) struct Source {
+    pub(crate) machine: Arc<RaftMachine>,
+    /// `None` for the rollback state.
+    pub(crate) id: Option<LogIndex>,
+}
+
+/// Opens a kept state, whose module must have `protocol`. `content` names what such a module has.
 async fn open(
     api: &Api,
-    (machine, parameters): (&RaftMachine, &Parameters),
+    source: &Source,
+    parameters: &Parameters,
     (protocol, content): (&str, &str),
 ) -> Result<(RollbackReader, OwnedSemaphorePermit), Problem> {
+    let Source { machine, id } = source;
     state::catch_up(machine, parameters).await?;
     // Catching up may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
-    let (reader, permit) = api.admin.read_rollback_state(machine).await?;
+    let (reader, permit) = api.admin.read_kept_state(machine, *id).await?;
     if reader.description().speaks(protocol) {
         return Ok((reader, permit));
     }
     let (name, module) = (machine.handle.name(), reader.description());
+    let id = id
+        .or(machine
+            .handle
+            .view()
+            .previous
+            .as_ref()
+            .map(|kept| kept.until))
+        .unwrap_or_default();
     let way_out = if module.speaks(rkv_kv_api::PROTOCOL) {
-        format!(
-            "GET /machines/{name}/previous/keys returns its keys, as does `rkv export --previous` for main"
-        )
+        format!("`rkv kept export {id}` and GET /kept/{id}/keys return its keys")
     } else if module.speaks(rkv_schema::PROTOCOL) {
-        format!(
-            "GET /machines/{name}/previous/export and `rkv machine export {name} --previous` return its rows"
-        )
+        format!("`rkv kept export {id}` and GET /kept/{id}/export return its rows")
     } else {
-        "only that module can read it, after a rollback with state=previous here or in a restored backup".to_owned()
+        format!(
+            "only that module can read it, after `rkv kept restore {id}` or in the backup from GET /backup?kept={id}"
+        )
     };
     let detail = format!(
-        "the rollback state of {name} belongs to the module `{}`, which has no {content}: {way_out}",
+        "that state of {name} belongs to the module `{}`, which has no {content}: {way_out}",
         module.name
     );
     Err(Problem::new(
@@ -82,19 +100,30 @@ async fn open(
     ))
 }
 
-/// As the export of the present rows.
 pub(crate) async fn rows(
     api: Api,
     Target(machine): Target,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
+    rows_of(api, Source { machine, id: None }, parameters).await
+}
+
+pub(crate) async fn keys(
+    api: Api,
+    Target(machine): Target,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    keys_of(api, Source { machine, id: None }, parameters).await
+}
+
+/// As the export of the present rows.
+pub(crate) async fn rows_of(
+    api: Api,
+    source: Source,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
     let table = parameters.text("table")?;
-    let opened = open(
-        &api,
-        (&machine, &parameters),
-        (rkv_schema::PROTOCOL, "tables"),
-    )
-    .await?;
+    let opened = open(&api, &source, &parameters, (rkv_schema::PROTOCOL, "tables")).await?;
     let check = move || {
         let service = Service::open(opened.0.map().unwrap_or_default())?;
         table.iter().try_for_each(|it| service.expect_table(it))?;
@@ -108,9 +137,9 @@ pub(crate) async fn rows(
 }
 
 /// The keys as `GET /keys` streams them, each with the seconds that its lease has left.
-pub(crate) async fn keys(
+pub(crate) async fn keys_of(
     api: Api,
-    Target(machine): Target,
+    source: Source,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     #[derive(Serialize)]
@@ -124,12 +153,7 @@ pub(crate) async fn keys(
         prefix: parameters.bytes("prefix").unwrap_or_default(),
         ..Range::default()
     };
-    let mut opened = open(
-        &api,
-        (&machine, &parameters),
-        (rkv_kv_api::PROTOCOL, "keys"),
-    )
-    .await?;
+    let mut opened = open(&api, &source, &parameters, (rkv_kv_api::PROTOCOL, "keys")).await?;
     // Read the first page before responding, so that a failure can still set the HTTP status.
     let first = move || Ok((previous_page(&mut opened.0, &range)?, opened));
     let ((mut page, mut leases), (mut reader, permit)) = export::blocking(first).await?;
