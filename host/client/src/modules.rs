@@ -61,6 +61,9 @@ pub struct Trial {
     pub dry_run: DryRun,
     /// The module writes a different state than it has just read, although the schema version is the same.
     pub state_changed: bool,
+    /// The module is a stored machine.
+    #[serde(default)]
+    pub stored: bool,
     /// The same commands leave the two modules with different states, although the schema is the same.
     #[serde(default)]
     pub state_differs: bool,

@@ -16,6 +16,10 @@ const STATE_CHANGED: &str = "the module writes another state than it has read, u
                              changed, raise `schema` and convert the state in `migrate`";
 const STATE_DIFFERS: &str = "the same commands lead to another state, under the same schema. If a type has changed, the \
                              present state is misread: raise `schema` and convert the state in `migrate`";
+const PAIRS_CHANGED: &str = "the module changes pairs when it adopts the map, under the same schema. If their format has \
+                             changed, raise `schema`";
+const PAIRS_DIFFER: &str = "the same commands write other pairs, under the same schema. If their format has changed, the \
+                            present pairs are misread: raise `schema` and convert them in `adopt`";
 const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its state, and that is not undone. Check a \
                                      command before the first change";
 
@@ -58,9 +62,14 @@ fn escaped(text: &str) -> String {
 
 /// One line for each change that the dry run found in tables, command results or the state.
 pub(crate) fn findings(tried: &Trial) -> Vec<String> {
+    let (changed, differs) = if tried.stored {
+        (PAIRS_CHANGED, PAIRS_DIFFER)
+    } else {
+        (STATE_CHANGED, STATE_DIFFERS)
+    };
     let of_state = [
-        (tried.state_changed, STATE_CHANGED),
-        (tried.state_differs, STATE_DIFFERS),
+        (tried.state_changed, changed),
+        (tried.state_differs, differs),
         (tried.refusals_change_state, REFUSALS_CHANGE_STATE),
     ];
     let of_state = of_state.into_iter().filter(|(is_found, _)| *is_found);
