@@ -72,16 +72,17 @@ impl Session {
         let is_of_host = matches!(kind, command::Kind::KeepAlive(_));
         let caller = self.caller.clone().filter(|_| !is_of_host);
         let bytes = Command::from(kind).encode_to_vec();
-        let outcome = self.call(|it| it.apply(caller.as_deref(), bytes))?;
+        let outcome = self.call(|sandbox| sandbox.apply(caller.as_deref(), bytes))?;
         let (reply, events) = (self.decode(request, outcome.response)?, outcome.events);
-        let show = |it: &Reply| Words(&self.prefix).reply(it.kind.as_ref()) + &self.events(&events);
+        let show =
+            |reply: &Reply| Words(&self.prefix).reply(reply.kind.as_ref()) + &self.events(&events);
         judge(request, reply, show, expected)
     }
 
     /// Sends a query. `expected` is its answer in [`Words`].
     pub(super) fn ask(&mut self, query: impl Into<Query>, expected: &str) -> Tried<Answer> {
         let (request, answer) = self.query(&query.into())?;
-        let show = |it: &Answer| Words(&self.prefix).answer(it.kind.as_ref());
+        let show = |answer: &Answer| Words(&self.prefix).answer(answer.kind.as_ref());
         judge(request, answer, show, expected)
     }
 
@@ -113,7 +114,9 @@ impl Session {
             if let Err(Failed::Trapped(kind)) = outcome.response {
                 return Err(self.trapped("`wake`", kind));
             }
-            outcome.events.retain(|it| it.key.starts_with(&self.prefix));
+            outcome
+                .events
+                .retain(|event| event.key.starts_with(&self.prefix));
             events.append(&mut outcome.events);
         }
         Ok(self.events(&events))
@@ -122,7 +125,7 @@ impl Session {
     fn query(&mut self, query: &Query) -> Tried<(&'static str, Result<Answer, Failure>)> {
         let request = words::query(query);
         // The host sends the store's queries without a caller.
-        let response = self.call(|it| it.query(None, &query.encode_to_vec()))?;
+        let response = self.call(|sandbox| sandbox.query(None, &query.encode_to_vec()))?;
         Ok((request, self.decode(request, response)?))
     }
 
@@ -192,20 +195,18 @@ pub(super) fn same(request: &str, found: &str, expected: &str) -> Tried {
 }
 
 pub(super) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Tried {
-    match holds {
-        true => Ok(()),
-        false => Err(Miss::Differs(otherwise())),
-    }
+    holds
+        .then_some(())
+        .ok_or_else(|| Miss::Differs(otherwise()))
 }
 
-/// A wrapper may use any code for a rule of its own, so only the text shows that the store itself has refused.
+/// The store's own codes are a difference, and any other code is a rule of a wrapper.
 fn unexpected(request: &str, failure: &Failure, expected: &str) -> Miss {
     let (message, code) = (excerpt(failure.message.as_bytes()), failure.code);
-    let refusal = Refusal::from_code(code);
-    match refusal.is_some_and(|it| message.starts_with(it.text())) {
-        true => Miss::Differs(format!(
+    match Refusal::from_code(code) {
+        Some(_) => Miss::Differs(format!(
             "{request} gives `refused: {message} (code {code})` instead of `{expected}`"
         )),
-        false => Miss::Refuses(format!("{request} is refused: {message} (code {code})")),
+        None => Miss::Refuses(format!("{request} is refused: {message} (code {code})")),
     }
 }

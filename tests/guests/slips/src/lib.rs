@@ -24,7 +24,7 @@ fn slip(map: &Map) -> u64 {
 
 fn forbidden<T>() -> Result<T, Failure> {
     Err(Failure {
-        code: 10,
+        code: 30,
         message: "forbidden".to_owned(),
     })
 }
