@@ -1,7 +1,8 @@
 //! Runs modules outside a live machine. Nothing here changes the state of a cluster.
 //!
 //! ```text
-//! switch     tries a switch in a node, with one deadline: the dry run and the check
+//! past/      the machines of a backup, which apply an archive's log
+//! switch/    tries a switch in a node, with one deadline: the dry run and the check
 //! dry_run/   compares a module with the active one, on copies of the state
 //! check/     finds results that depend on batches, restarts or snapshots. Needs no cluster
 //! store/     the script for a key-value store
@@ -15,6 +16,7 @@
 pub mod check;
 mod dry_run;
 mod excerpt;
+pub mod past;
 mod rollback;
 mod sandbox;
 mod stop;

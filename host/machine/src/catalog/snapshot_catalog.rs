@@ -4,16 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-use rkv_map::{MapId, Maps};
+use rkv_map::{Flushing, MapId, Maps, OsFolder};
 use rkv_storage::{
-    Database, LogStore, MachineFolders, PurgeFloor, SnapshotFile, SnapshotStore, StorageError,
+    DataDir, Database, LogStore, MachineFolders, ModuleStore, PurgeFloor, SnapshotFile,
+    SnapshotStore, StorageError,
 };
+use rkv_types::config::MAX_MODULE_BYTES;
 use rkv_types::{LogIndex, ModuleId};
+use rkv_wasm::Engine;
 use rkv_wire::LogId;
 
 use super::{Contents, Kind, Label};
 use crate::cluster::{ClusterState, Router, Seeds};
-use crate::registry::Registry;
+use crate::registry::{NodeMemory, Registry};
 
 /// The stores that all state machines of a node share.
 #[derive(Debug, Clone)]
@@ -30,6 +33,30 @@ pub struct Stores {
     pub database: Database,
     /// The crash records.
     pub folders: MachineFolders,
+}
+
+impl Stores {
+    /// Opens the stores in a data directory, whose database and log are open already.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn open(
+        dir: &DataDir,
+        (engine, memory): (Engine, NodeMemory),
+        database: &Database,
+        log: &LogStore,
+        flushing: Flushing,
+    ) -> Result<Self, StorageError> {
+        Ok(Self {
+            registry: Registry::new(engine, ModuleStore::open(dir)?, MAX_MODULE_BYTES, memory),
+            snapshots: SnapshotStore::open(dir)?,
+            maps: Maps::new(Arc::new(OsFolder(dir.maps())), flushing)
+                .of_node(dir.contents(), dir.room_wait()),
+            log: log.clone(),
+            database: database.clone(),
+            folders: MachineFolders::new(dir, log.last().map(|id| id.index)),
+        })
+    }
 }
 
 /// The stores, with the contents of the snapshots. Cheap to clone.

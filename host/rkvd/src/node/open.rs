@@ -11,17 +11,14 @@ use super::error::StartError;
 use super::identity::{self, Addresses};
 use super::{Secrets, lost_files, names};
 use crate::memory;
-use rkv_machine::{Machines, Pace, Registry, StateMachine, Stores};
-use rkv_map::{Flushing, Maps, OsFolder};
+use rkv_machine::{Machines, Pace, StateMachine, Stores};
+use rkv_map::Flushing;
 use rkv_net::node_tls::NodeTls;
 use rkv_net::tasks::Tasks;
 use rkv_raft::{Consensus, Local, Network, NodeParts};
 use rkv_server::Sockets;
-use rkv_storage::{
-    DataDir, Database, LogFile, LogLimits, LogStore, MachineFolders, ModuleStore, Origin,
-    SnapshotStore, StorageError,
-};
-use rkv_types::config::{Config, MAX_MODULE_BYTES};
+use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore, Origin, StorageError};
+use rkv_types::config::Config;
 use rkv_wasm::Engine;
 
 /// Returns the running node and its listeners, which do not accept connections yet.
@@ -134,16 +131,13 @@ pub(crate) fn stores(
     log: &LogStore,
     flushing: Flushing,
 ) -> Result<Stores, StorageError> {
-    let modules = ModuleStore::open(dir)?;
-    Ok(Stores {
-        registry: Registry::new(engine, modules, MAX_MODULE_BYTES, memory::for_modules()),
-        snapshots: SnapshotStore::open(dir)?,
-        maps: Maps::new(Arc::new(OsFolder(dir.maps())), flushing)
-            .of_node(dir.contents(), dir.room_wait()),
-        log: log.clone(),
-        database: database.clone(),
-        folders: MachineFolders::new(dir, log.last().map(|id| id.index)),
-    })
+    Stores::open(
+        dir,
+        (engine, memory::for_modules()),
+        database,
+        log,
+        flushing,
+    )
 }
 
 async fn check_files(config: &Config, stores: Stores) -> Result<(), StartError> {

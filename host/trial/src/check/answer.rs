@@ -1,7 +1,5 @@
 //! The result of one entry or query.
 
-use std::fmt::Write;
-
 use sha2::{Digest, Sha256};
 
 use super::text::Shown;
@@ -39,33 +37,43 @@ pub enum AnswerKind {
 
 impl Answer {
     pub(super) fn of(outcome: &Outcome) -> Self {
-        let (kind, mut digest, mut shown) = match &outcome.response {
-            Ok(response) => accepted(response),
-            Err(Failed::Refused(failure)) => refused(failure),
+        let mut digest = Sha256::new();
+        // With their lengths, so that ab, c and a, bc differ.
+        let mut add = |field: &[u8]| {
+            digest.update(field.len().to_le_bytes());
+            digest.update(field);
+        };
+        let (kind, refusal, mut shown) = match &outcome.response {
+            Ok(response) => {
+                add(response);
+                (
+                    AnswerKind::Accepted,
+                    None,
+                    format!("accepted, response {}", Shown(response)),
+                )
+            }
+            Err(Failed::Refused(Failure { code, message })) => {
+                add(message.as_bytes());
+                let shown = format!("refused with code {code}: {}", Shown(message.as_bytes()));
+                let refusal = (*code, message.chars().take(MESSAGE_CHARS).collect());
+                (AnswerKind::Refused, Some(refusal), shown)
+            }
             Err(Failed::Trapped(kind)) => return Self::trapped(*kind),
         };
         for (position, event) in outcome.events.iter().enumerate() {
-            digest.add(&event.key);
-            digest.add(&event.data);
+            add(&event.key);
+            add(&event.data);
             if position < SHOWN_EVENTS {
-                let (key, data) = (Shown(&event.key), Shown(&event.data));
-                // Writing to a string cannot fail.
-                let _ = write!(shown, ", event {key} {data}");
+                shown += &format!(", event {} {}", Shown(&event.key), Shown(&event.data));
             }
         }
         if let Some(more @ 1..) = outcome.events.len().checked_sub(SHOWN_EVENTS) {
-            let _ = write!(shown, ", and {more} more events");
+            shown += &format!(", and {more} more events");
         }
-        let refusal = match &outcome.response {
-            Err(Failed::Refused(it)) => {
-                Some((it.code, it.message.chars().take(MESSAGE_CHARS).collect()))
-            }
-            _ => None,
-        };
         Self {
             kind,
             refusal,
-            digest: digest.finish(),
+            digest: digest.finalize().into(),
             shown,
         }
     }
@@ -100,39 +108,6 @@ impl Answer {
         } else {
             self.shown.clone()
         }
-    }
-}
-
-fn accepted(response: &[u8]) -> (AnswerKind, FieldDigest, String) {
-    let shown = format!("accepted, response {}", Shown(response));
-    (AnswerKind::Accepted, FieldDigest::new(response), shown)
-}
-
-fn refused(failure: &Failure) -> (AnswerKind, FieldDigest, String) {
-    let mut digest = FieldDigest::new(&failure.code.to_le_bytes());
-    digest.add(failure.message.as_bytes());
-    let message = Shown(failure.message.as_bytes());
-    let shown = format!("refused with code {}: {message}", failure.code);
-    (AnswerKind::Refused, digest, shown)
-}
-
-/// A digest of several fields. Includes their lengths, so that ab, c and a, bc differ.
-struct FieldDigest(Sha256);
-
-impl FieldDigest {
-    fn new(field: &[u8]) -> Self {
-        let mut digest = Self(Sha256::new());
-        digest.add(field);
-        digest
-    }
-
-    fn add(&mut self, field: &[u8]) {
-        self.0.update((field.len() as u64).to_le_bytes());
-        self.0.update(field);
-    }
-
-    fn finish(self) -> [u8; 32] {
-        self.0.finalize().into()
     }
 }
 

@@ -69,7 +69,7 @@ pub(super) fn tally(
         .map(|(name, _)| (name.clone(), Tally::default()))
         .collect();
     for (entry, answer) in entries.iter().zip(answers) {
-        if let Some(tally) = name_of(entry).and_then(|it| tallies.get_mut(&it)) {
+        if let Some(tally) = name_of(entry).and_then(|name| tallies.get_mut(&name)) {
             tally.add(answer);
         }
     }

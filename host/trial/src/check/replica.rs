@@ -189,8 +189,8 @@ impl<'a> Replica<'a> {
         chunk_bytes: usize,
     ) -> Result<Vec<u8>, Finding> {
         let max_bytes = u32::try_from(chunk_bytes).unwrap_or(u32::MAX);
-        self.call("reading a snapshot", |it| {
-            it.read_snapshot(snapshot, max_bytes)
+        self.call("reading a snapshot", |instance| {
+            instance.read_snapshot(snapshot, max_bytes)
         })
     }
 
@@ -217,7 +217,9 @@ impl<'a> Replica<'a> {
         if !self.read_snapshot(&snapshot, chunk_bytes)?.is_empty() {
             return Err(Finding::SnapshotGoesOn);
         }
-        self.call("closing a snapshot", |it| it.close_snapshot(snapshot))
+        self.call("closing a snapshot", |instance| {
+            instance.close_snapshot(snapshot)
+        })
     }
 
     /// A snapshot of the current state.

@@ -10,9 +10,13 @@ const MAX_DEPTH: usize = 8;
 
 /// Calls of each command and query in `schema`, as `/apply` takes them.
 pub(super) fn calls(schema: &Value, rng: &mut Rng) -> Vec<Vec<u8>> {
-    let calls = functions(schema).flat_map(|it| std::iter::repeat_n(it, CALLS_PER_FUNCTION));
+    let calls =
+        functions(schema).flat_map(|function| std::iter::repeat_n(function, CALLS_PER_FUNCTION));
     let call = |(name, function): (&String, &Value)| json!({ name: sample(&function["arguments"], &schema["types"], 0, rng) });
-    calls.map(call).map(|it| it.to_string().into()).collect()
+    calls
+        .map(call)
+        .map(|call| call.to_string().into())
+        .collect()
 }
 
 /// The commands and queries in `schema`, by name.
@@ -36,7 +40,7 @@ fn sample(schema: &Value, types: &Value, depth: usize, rng: &mut Rng) -> Value {
     }
     let referred = schema["$ref"]
         .as_str()
-        .and_then(|it| types.get(it.rsplit('/').next()?));
+        .and_then(|path| types.get(path.rsplit('/').next()?));
     let variant = referred.or_else(|| {
         ["oneOf", "anyOf", "allOf"]
             .into_iter()
@@ -46,7 +50,7 @@ fn sample(schema: &Value, types: &Value, depth: usize, rng: &mut Rng) -> Value {
     match (variant, schema["type"].as_str(), schema["format"].as_str()) {
         (Some(variant), ..) => inner(variant),
         (_, Some("object"), _) => entries(&schema["properties"])
-            .map(|(name, it)| (name.clone(), inner(it)))
+            .map(|(name, field)| (name.clone(), inner(field)))
             .collect(),
         (_, Some("array"), _) => match schema["items"].as_array() {
             Some(tuple) => tuple.iter().map(inner).collect(),

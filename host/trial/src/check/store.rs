@@ -16,7 +16,7 @@ pub(super) fn check(setup: &Setup, now: Context, report: &mut Report<'_>) {
     };
     let mut parts = trial.run(None).parts;
     let count = parts.len();
-    parts.retain(|it| it.result.stops());
+    parts.retain(|part| part.result.stops());
     if parts.is_empty() {
         report.line("ok", format!("works as a store, in all {count} parts"));
     }
@@ -30,7 +30,7 @@ pub(super) fn check(setup: &Setup, now: Context, report: &mut Report<'_>) {
             PartResult::Differs => "WARNING",
             _ => "UNTRIED",
         };
-        let names: Vec<&str> = same.iter().map(|it| it.name).collect();
+        let names: Vec<&str> = same.iter().map(|part| part.name).collect();
         let detail = same[0].detail.as_deref();
         let detail = detail.unwrap_or("the trial has ended after several traps, or took too long");
         let names = names.join(", ");

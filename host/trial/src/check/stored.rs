@@ -41,7 +41,10 @@ struct Check<'a> {
 
 impl Check<'_> {
     fn last(&self) -> Context {
-        self.entries.last().map(|it| it.context).unwrap_or_default()
+        self.entries
+            .last()
+            .map(|entry| entry.context)
+            .unwrap_or_default()
     }
 
     fn needs_new_instance(&self, call: usize) -> bool {
@@ -74,7 +77,10 @@ impl Check<'_> {
             if state.map().stats().paused_ms.is_some() {
                 return Err(Finding::Wake { entry: number });
             }
-            if let Some(expected) = baseline.map(|it| &it[position]).filter(|it| *it != found) {
+            if let Some(expected) = baseline
+                .map(|all| &all[position])
+                .filter(|expected| *expected != found)
+            {
                 return Err(Finding::outcome(number, &entry.command, expected, found));
             }
         }
@@ -88,9 +94,9 @@ impl Check<'_> {
         let most = state.usage().fuel_burnt + FUEL_OF_ENTRIES * self.subject.fuel;
         let calls = self.entries.iter().zip(&mut answers);
         let is_query = |entry: &Entry| {
-            functions::name_of(entry).is_some_and(|it| schema["queries"].get(it).is_some())
+            functions::name_of(entry).is_some_and(|name| schema["queries"].get(name).is_some())
         };
-        for (entry, answer) in calls.filter(|it| is_query(it.0)).take(2 * QUERIES) {
+        for (entry, answer) in calls.filter(|(entry, _)| is_query(entry)).take(2 * QUERIES) {
             match state.query(self.last(), None, &[&entry.command]) {
                 Ok(mut found) => *answer = Answer::of_query(found.remove(0)),
                 // The next step reports the error.

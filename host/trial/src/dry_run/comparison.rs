@@ -162,7 +162,7 @@ impl Comparison {
 
     /// The report of a function, which is added if necessary. A timer has no kind.
     pub(super) fn function(&mut self, kind: Option<Kind>, name: &str) -> &mut FunctionReport {
-        let known = self.functions.iter().position(|it| it.name == name);
+        let known = self.functions.iter().position(|report| report.name == name);
         let at = known.unwrap_or_else(|| {
             let kind = match kind {
                 Some(Kind::Command) => "command",
@@ -225,9 +225,10 @@ impl Record {
     pub(super) fn difference(&self, new: Self) -> Option<Difference> {
         let is_failure = self.has_succeeded && new.has_trapped;
         let (what, old, new) = if self.answer != new.answer {
-            let what = match self.has_trapped || new.has_trapped {
-                true => Differing::Trap,
-                false => Differing::Answer,
+            let what = if self.has_trapped || new.has_trapped {
+                Differing::Trap
+            } else {
+                Differing::Answer
             };
             (what, &self.answer, new.answer)
         } else if self.events != new.events {
@@ -248,8 +249,13 @@ impl Record {
 }
 
 impl From<Handled> for Record {
-    fn from(it: Handled) -> Self {
-        Self::new(it.context.index, it.is_tick, &it.reply, &it.events)
+    fn from(handled: Handled) -> Self {
+        Self::new(
+            handled.context.index,
+            handled.is_tick,
+            &handled.reply,
+            &handled.events,
+        )
     }
 }
 

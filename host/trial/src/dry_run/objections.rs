@@ -132,8 +132,8 @@ fn and_more(count: usize) -> String {
 
 /// Names the worst part, because the others often have the same cause.
 fn disabled(parts: &[PartReport]) -> Option<String> {
-    let stopping = || parts.iter().filter(|it| it.result.stops());
-    let worst = stopping().rev().max_by_key(|it| it.result)?;
+    let stopping = || parts.iter().filter(|part| part.result.stops());
+    let worst = stopping().rev().max_by_key(|part| part.result)?;
     let others = and_more(stopping().count());
     Some(match (worst.result, &worst.detail) {
         (PartResult::Untried, _) | (_, None) => format!(

@@ -47,7 +47,8 @@ pub(super) fn compare(
     let mut timers = FunctionReport::new("timers", "timer");
     let none = record(index, Ok(b"no timer".to_vec()));
     timers.calls = old.timers.len().max(new.timers.len()) as u64;
-    let mut pairs = (0..MAX_TIMERS).map(|at| [&old.timers, &new.timers].map(|it| it.get(at)));
+    let mut pairs =
+        (0..MAX_TIMERS).map(|at| [&old.timers, &new.timers].map(|timers| timers.get(at)));
     // After one difference the two states differ, so later timers say nothing.
     let mut first = pairs.find_map(|[old, new]| {
         old.unwrap_or(&none)
@@ -66,7 +67,7 @@ pub(super) fn compare(
             new: "another state".to_owned(),
         });
     }
-    first.iter().for_each(|it| timers.add(it));
+    first.iter().for_each(|found| timers.add(found));
     Ok(vec![queries, timers])
 }
 

@@ -15,7 +15,7 @@ use super::takeover::differ;
 use crate::sandbox::Sandbox;
 use crate::stop::{Deadline, MAX_TRAPS, Stop};
 
-/// Limits on the accepted commands that are kept as examples for the check.
+/// Limits on the different accepted commands that are kept as examples for the check.
 const MAX_EXAMPLES: usize = 60;
 const MAX_EXAMPLE_BYTES: usize = 4 << 10;
 
@@ -172,7 +172,9 @@ impl<'a> Run<'a> {
             self.took += started.elapsed();
             for (Command { bytes, .. }, outcome) in run.iter().zip(&outcomes) {
                 let fits = (1..=MAX_EXAMPLE_BYTES).contains(&bytes.len());
-                if fits && outcome.response.is_ok() && self.accepted.len() < MAX_EXAMPLES {
+                let is_wanted = self.accepted.len() < MAX_EXAMPLES
+                    && self.accepted.iter().all(|known| known != bytes);
+                if fits && outcome.response.is_ok() && is_wanted {
                     self.accepted.push(bytes.to_vec());
                 }
             }

@@ -45,7 +45,10 @@ pub(super) fn sample(store: &mut Session) -> Vec<KeyValue> {
             let Some(pair) = first_pair(store, &folder, from) else {
                 break;
             };
-            let is_wanted = match pair.key[folder.len()..].iter().position(|it| *it == b'/') {
+            let is_wanted = match pair.key[folder.len()..]
+                .iter()
+                .position(|byte| *byte == b'/')
+            {
                 Some(at) => {
                     let below = &pair.key[..=folder.len() + at];
                     from = prefix_end(below);
@@ -58,7 +61,7 @@ pub(super) fn sample(store: &mut Session) -> Vec<KeyValue> {
                     plain_keys >= 0
                 }
             };
-            if is_wanted && pairs.iter().all(|it| it.key != pair.key) {
+            if is_wanted && pairs.iter().all(|other| other.key != pair.key) {
                 bytes += pair.value.len();
                 pairs.push(pair);
             }
@@ -76,9 +79,10 @@ fn first_pair(store: &mut Session, folder: &[u8], from: Vec<u8>) -> Option<KeyVa
         ..RangeRequest::default()
     });
     match store.look(next) {
-        Ok(Some(answer::Kind::Range(mut range))) => {
-            range.kvs.pop().filter(|it| it.key.starts_with(folder))
-        }
+        Ok(Some(answer::Kind::Range(mut range))) => range
+            .kvs
+            .pop()
+            .filter(|other| other.key.starts_with(folder)),
         _ => None,
     }
 }
@@ -96,7 +100,10 @@ pub(super) fn change(store: &mut Session, pairs: &[KeyValue], report: &mut Exist
         if let Err(Miss::Refuses(text)) = &rewritten
             && is_of_user
         {
-            let top = pair.key.split(|it| *it == b'/').find(|it| !it.is_empty());
+            let top = pair
+                .key
+                .split(|byte| *byte == b'/')
+                .find(|part| !part.is_empty());
             frozen.entry(top).or_insert_with(|| named(text.clone()));
         }
         let expiring = PutRequest {

@@ -43,9 +43,9 @@ impl Handover {
         );
         let leased = leased(store, "leased", LEASE_SECONDS as i64).ok();
         // A lease of the original state may end at any command.
-        pairs.retain(|it| it.lease == 0);
+        pairs.retain(|pair| pair.lease == 0);
         Ok(Self {
-            saved: Some(store.call(|it| it.save())?),
+            saved: Some(store.call(|sandbox| sandbox.save())?),
             position: store.sandbox.position(),
             pairs,
             leased: leased.map(|_| store.prefix.clone()),

@@ -114,19 +114,26 @@ impl StoreTrial<'_> {
             parts: self.judge(None, &mut ExistingKeys::default()),
             ..StoreReport::default()
         };
-        let is_bad = |it: &PartReport| it.result > PartResult::Works;
+        let is_bad = |part: &PartReport| part.result > PartResult::Works;
         if present.is_none() || report.parts.iter().any(is_bad) {
             return report;
         }
         let on_copy = self.judge(present, &mut report.existing);
-        if on_copy.iter().any(|it| it.result == PartResult::Untried) {
+        if on_copy
+            .iter()
+            .any(|part| part.result == PartResult::Untried)
+        {
             let seconds = LONGEST.as_secs();
             report.reason = Some(format!(
                 "on the present state, the trial of the store took longer than {seconds} s or trapped too often"
             ));
         }
         for part in on_copy {
-            match report.parts.iter_mut().find(|it| it.name == part.name) {
+            match report
+                .parts
+                .iter_mut()
+                .find(|known| known.name == part.name)
+            {
                 Some(known) if known.result < part.result => *known = part,
                 Some(_) => {}
                 None => report.parts.push(part),
@@ -154,7 +161,7 @@ impl StoreTrial<'_> {
 
     fn judge(self, start: Option<&Saved>, existing: &mut ExistingKeys) -> Vec<PartReport> {
         let results = self.play(start, existing);
-        let has_miss = results.iter().any(|it| it.1.is_err());
+        let has_miss = results.iter().any(|(_, tried)| tried.is_err());
         let of_active = (self.active.filter(|_| has_miss)).map_or_else(Vec::new, |new| {
             Self { new, ..self }.play(start, &mut ExistingKeys::default())
         });
@@ -215,8 +222,8 @@ impl StoreTrial<'_> {
         drop(store);
         let arrive = |setup, from: &Tried<Handover>| run.arrive(setup, from.clone()?, &prefix);
         results.push(("restart", arrive(self.new, &last)));
-        results.extend(snapshot.map(|it| ("snapshot", arrive(self.new, &it))));
-        results.extend(self.active.map(|it| (ROLLBACK, arrive(it, &last))));
+        results.extend(snapshot.map(|saved| ("snapshot", arrive(self.new, &saved))));
+        results.extend(self.active.map(|active| (ROLLBACK, arrive(active, &last))));
         results
     }
 }
@@ -265,8 +272,9 @@ impl Run<'_> {
 
 /// A rule may allow only certain prefixes. Then the trial writes below a key that exists.
 fn accepted_prefix(store: &mut Session, first: &Handover) -> Vec<u8> {
-    let existing = first.pairs.iter().map(|it| &it.key);
-    let existing = existing.filter(|it| it.len() <= MAX_BORROWED_BYTES && !it.starts_with(PREFIX));
+    let existing = first.pairs.iter().map(|pair| &pair.key);
+    let existing =
+        existing.filter(|key| key.len() <= MAX_BORROWED_BYTES && !key.starts_with(PREFIX));
     let mut prefixes = std::iter::once(PREFIX.to_vec())
         .chain(existing.map(|key| [key, &b"/"[..], PREFIX].concat()));
     let accepted = prefixes.find(|prefix| {
@@ -278,7 +286,7 @@ fn accepted_prefix(store: &mut Session, first: &Handover) -> Vec<u8> {
 
 /// The same state in the format that a backup for etcd, and a store in memory, are made from.
 fn as_snapshot(store: &mut Session, mut last: Handover) -> Tried<Handover> {
-    last.saved = store.call(|it| it.save_portable(MAX_SNAPSHOT_BYTES))?;
+    last.saved = store.call(|sandbox| sandbox.save_portable(MAX_SNAPSHOT_BYTES))?;
     match last.saved {
         Some(_) => Ok(last),
         None => Err(Miss::Refuses(

@@ -45,7 +45,7 @@ fn put_and_get(store: &mut Session) -> Tried {
     let revision = store.put("a", "1")?;
     let answer = store.ask(Query::get(store.key("a")), "[a=1]")?;
     let of_store = answer.revision;
-    let of_key = answer.into_kv().map_or(0, |it| it.mod_revision);
+    let of_key = answer.into_kv().map_or(0, |pair| pair.mod_revision);
     ensure(
         0 < of_key && of_key <= revision && revision == of_store,
         || format!("a put has revision {revision}, its key {of_key}, and the next get {of_store}"),
@@ -88,7 +88,7 @@ fn unusual(store: &mut Session) -> Tried {
         };
         let found = store.pair(&key)?;
         ensure(
-            found.is_some_and(|it| it.key == key && it.value == value),
+            found.is_some_and(|pair| pair.key == key && pair.value == value),
             || {
                 let (key, value) = (key.len(), value.len());
                 format!(
@@ -115,7 +115,7 @@ fn put_many(store: &mut Session) -> Tried {
         sent => sent?,
     };
     let all = store.look(query::Kind::Range(store.range_request()))?;
-    let is_whole = matches!(all, Some(answer::Kind::Range(it)) if it.kvs.len() == 300);
+    let is_whole = matches!(all, Some(answer::Kind::Range(found)) if found.kvs.len() == 300);
     ensure(is_whole, || "a range of 300 keys is incomplete".to_owned())
 }
 
@@ -123,16 +123,16 @@ fn range(store: &mut Session) -> Tried {
     store.range(|_| (), "[]")?;
     store.put_three()?;
     store.range(|_| (), "[a=1, b=2, c=3]")?;
-    store.range(|it| it.limit = 2, "[a=1, b=2] count 3 more")?;
+    store.range(|range| range.limit = 2, "[a=1, b=2] count 3 more")?;
     store.range(
-        |it| (it.limit, it.no_count) = (1, true),
+        |range| (range.limit, range.no_count) = (1, true),
         "[a=1] count 0 more",
     )?;
-    store.range(|it| it.keys_only = true, "[a=, b=, c=]")?;
-    store.range(|it| it.count_only = true, "[] count 3")?;
-    store.range(|it| it.max_visited = 2, "[a=1, b=2] next c")?;
+    store.range(|range| range.keys_only = true, "[a=, b=, c=]")?;
+    store.range(|range| range.count_only = true, "[] count 3")?;
+    store.range(|range| range.max_visited = 2, "[a=1, b=2] next c")?;
     let descending = SortOrder::Descend as i32;
-    store.range(|it| it.sort_order = descending, "[c=3, b=2, a=1]")?;
+    store.range(|range| range.sort_order = descending, "[c=3, b=2, a=1]")?;
     let page = Query {
         kind: Some(query::Kind::Range(store.range_request())),
         max_bytes: 1,
@@ -177,7 +177,10 @@ fn add(store: &mut Session) -> Tried {
 
 fn operations(all: impl IntoIterator<Item = Operation>) -> Vec<RequestOp> {
     let all = all.into_iter();
-    all.map(|it| RequestOp { request: Some(it) }).collect()
+    all.map(|operation| RequestOp {
+        request: Some(operation),
+    })
+    .collect()
 }
 
 fn transaction(store: &mut Session) -> Tried {
@@ -198,7 +201,9 @@ fn transaction(store: &mut Session) -> Tried {
     store.send(Kind::Txn(create.clone()), expected)?;
     store.send(Kind::Txn(create), "else [[a=1, b=1]]")?;
 
-    let revision = store.pair(&store.key("a"))?.map_or(0, |it| it.mod_revision);
+    let revision = store
+        .pair(&store.key("a"))?
+        .map_or(0, |pair| pair.mod_revision);
     let only_read = swap(store, revision, vec![read.clone()]);
     store.ask(query::Kind::Txn(only_read), "then [[a=1, b=1]]")?;
     let (key, delete) = (store.key("a"), store.delete_request("b"));
@@ -221,10 +226,11 @@ fn watch(store: &mut Session) -> Tried {
     let last = store.send(delete, "deleted 1 with events [a]")?.revision;
     let expected = "[[a=1], [a=2 v2 was a=1], [a deleted was a=2 v2]]";
     let answer = store.ask(store.changes(first), expected)?.kind;
-    let goes_on = matches!(answer, Some(answer::Kind::Changes(it)) if it.next_revision == last + 1);
+    let goes_on =
+        matches!(answer, Some(answer::Kind::Changes(found)) if found.next_revision == last + 1);
     ensure(goes_on, || "a watch goes on at a wrong revision".to_owned())?;
     store.ask(store.changes(last + 1), "[]")?;
-    store.range(|it| it.revision = first, "[a=1]")
+    store.range(|range| range.revision = first, "[a=1]")
 }
 
 fn time_to_live(id: i64) -> query::Kind {
@@ -234,7 +240,7 @@ fn time_to_live(id: i64) -> query::Kind {
 /// Puts a key with a new lease, and returns the lease.
 pub(super) fn leased(store: &mut Session, name: &str, ttl: i64) -> Tried<i64> {
     let id = store.grant(ttl)?;
-    store.put_with(name, "1", |it| it.lease = id)?;
+    store.put_with(name, "1", |put| put.lease = id)?;
     Ok(id)
 }
 
@@ -243,7 +249,7 @@ fn lease(store: &mut Session) -> Tried {
     store.wait(3)?;
     store.ask(time_to_live(id), "7 of 10 s left, keys [a]")?;
     let all = store.look(query::Kind::Leases(LeasesQuery {}))?;
-    let is_listed = matches!(all, Some(answer::Kind::Leases(it)) if it.ids.contains(&id));
+    let is_listed = matches!(all, Some(answer::Kind::Leases(found)) if found.ids.contains(&id));
     ensure(is_listed, || "the list of leases lacks a lease".to_owned())?;
     let revoke = Kind::Revoke(LeaseRevokeRequest { id });
     store.send(revoke, "done with events [a]")?;
@@ -285,7 +291,7 @@ fn end_of_large_lease(store: &mut Session) -> Tried {
 }
 
 fn key_ttl(store: &mut Session) -> Tried {
-    store.put_with("a", "1", |it| it.ttl = 10)?;
+    store.put_with("a", "1", |put| put.ttl = 10)?;
     store.wait(9)?;
     store.expect_expiry("a", 2)
 }
@@ -297,7 +303,7 @@ fn errors(store: &mut Session) -> Tried {
     put.lease = i64::MAX;
     store.send(Kind::Put(put), &refused(Refusal::LeaseNotFound))?;
     let future = refused(Refusal::FutureRevision);
-    store.range(|it| it.revision = revision + 1_000, &future)?;
+    store.range(|range| range.revision = revision + 1_000, &future)?;
     store.get("a", "[a=1]")
 }
 

@@ -77,11 +77,11 @@ impl Words<'_> {
             None => "no answer".to_owned(),
             Some(Kind::Range(range)) => self.range(range),
             Some(Kind::Changes(changes)) => list(&changes.revisions, |revision| {
-                list(&revision.events, |it| self.change(it))
+                list(&revision.events, |event| self.change(event))
             }),
             Some(Kind::TimeToLive(lease)) if lease.ttl < 0 => "no lease".to_owned(),
             Some(Kind::TimeToLive(lease)) => {
-                let keys = list(&lease.keys, |it| self.key(it));
+                let keys = list(&lease.keys, |key| self.key(key));
                 format!("{} of {} s left, keys {keys}", lease.ttl, lease.granted_ttl)
             }
             Some(Kind::Txn(txn)) => self.txn(txn),
@@ -92,11 +92,11 @@ impl Words<'_> {
 
     /// The keys with the prefix that have an event. Events wake the watches of a node.
     pub(super) fn events(self, events: &[Event]) -> String {
-        let own = events.iter().filter(|it| it.key.starts_with(self.0));
-        let keys: BTreeSet<String> = own.map(|it| self.key(&it.key)).collect();
+        let own = events.iter().filter(|event| event.key.starts_with(self.0));
+        let keys: BTreeSet<String> = own.map(|event| self.key(&event.key)).collect();
         match keys.len() {
             0 => String::new(),
-            1..=3 => format!(" with events {}", list(keys, |it| it)),
+            1..=3 => format!(" with events {}", list(keys, |key| key)),
             count => format!(" with {count} events"),
         }
     }
@@ -115,7 +115,9 @@ impl Words<'_> {
 
     fn before<'a>(self, pairs: impl IntoIterator<Item = &'a KeyValue>) -> String {
         let pairs = pairs.into_iter();
-        pairs.fold(String::new(), |text, it| text + " was " + &self.pair(it))
+        pairs.fold(String::new(), |text, pair| {
+            text + " was " + &self.pair(pair)
+        })
     }
 
     fn next(self, key: &[u8]) -> String {
@@ -126,7 +128,7 @@ impl Words<'_> {
     }
 
     fn range(self, range: &RangeResponse) -> String {
-        let mut text = list(&range.kvs, |it| self.pair(it));
+        let mut text = list(&range.kvs, |pair| self.pair(pair));
         if range.count != range.kvs.len() as i64 {
             text += &format!(" count {}", range.count);
         }
@@ -143,7 +145,7 @@ impl Words<'_> {
 
     /// The decoder limits how deeply transactions are nested.
     fn txn(self, txn: &TxnResponse) -> String {
-        let results = list(&txn.responses, |it| match &it.response {
+        let results = list(&txn.responses, |step| match &step.response {
             None => "nothing".to_owned(),
             Some(Outcome::Range(range)) => self.range(range),
             Some(Outcome::Put(put)) => format!("put{}", self.before(&put.prev_kv)),

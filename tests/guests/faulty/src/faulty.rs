@@ -17,6 +17,7 @@ const MIB: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct Faulty {
     pub(crate) count: u64,
+    pub(crate) unsaved: u64,
     pub(crate) snapshot_broken: bool,
     pub(crate) restore_refused: bool,
     pub(crate) restore_traps: bool,
@@ -52,6 +53,7 @@ impl StateMachine for Faulty {
         let mut response = Vec::new();
         match name {
             "add" => {
+                self.unsaved += 1;
                 self.count += 1;
                 response = self.count.to_string().into_bytes();
             }
@@ -88,6 +90,7 @@ impl StateMachine for Faulty {
     fn query(&self, now: &Context, request: Vec<u8>) -> Result<Vec<u8>, Failure> {
         match request.as_slice() {
             b"get" => Ok(self.count.to_string().into_bytes()),
+            b"unsaved" => Ok(self.unsaved.to_string().into_bytes()),
             b"who" => Ok(caller(now)),
             b"panic" => panic!("panics as asked"),
             b"spin" => spin(),

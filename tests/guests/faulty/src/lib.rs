@@ -22,7 +22,8 @@
 //! | `wake-always` | from now on, `wake-ms` is 0: the state machine is always due |
 //! | `who` | returns the name of the user who sends it, or `nobody` |
 //!
-//! Queries: `get` returns the count; `who` as above; `panic`, `spin`, `recurse` and `free` (a million boxes) as above.
+//! Queries: `get` returns the count; `unsaved` the `add` commands of this instance, which no snapshot has;
+//! `who` as above; `panic`, `spin`, `recurse` and `free` (a million boxes) as above.
 
 mod faulty;
 mod saved;

@@ -8,10 +8,10 @@ use rkv_client::KeyValue;
 use rkv_kv_api::etcd::{self, LeaseTimeToLiveRequest, RangeRequest};
 use rkv_kv_api::{Answer, Message, Query, answer, prefix_end, query};
 use rkv_machine::{Backup, MachineHandle};
+use rkv_trial::past::Scratch;
 use serde_json::json;
 
-use super::failed;
-use super::scratch::Scratch;
+use super::{failed, host};
 use crate::recovery::any_backup::AnyBackup;
 use crate::recovery::{Outcome, RecoveryError};
 
@@ -43,10 +43,10 @@ pub fn keys(options: &KeysOptions) -> Result<Outcome, RecoveryError> {
     let backup = Backup::verify(file, drop).map_err(RecoveryError::Backup)?;
     backup.expect_whole().map_err(RecoveryError::Backup)?;
     crate::node::runtime()?.block_on(async {
-        let scratch = Scratch::restored(&options.scratch, &backup).await?;
+        let scratch = Scratch::restored(&options.scratch, host()?, &backup).await?;
         let store = scratch.machines.main();
         if let Some(quarantine) = store.quarantine() {
-            return Err(failed(quarantine.reason));
+            return Err(failed(quarantine.reason).into());
         }
         if store.view().speaks(rkv_kv_api::PROTOCOL) != Some(true) {
             let reason = "at that time, the machine main was no store, so there were no keys: choose an earlier backup or moment";

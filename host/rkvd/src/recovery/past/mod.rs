@@ -3,29 +3,29 @@
 //! ```text
 //! keys        prints the keys of a backup
 //! replay      applies a log to a backup, and writes another backup
-//! correction  the same with another module, beside the real past
-//! listing     describes entries with their results
 //! log_file    reads the log that `rkv` has downloaded
-//! scratch     the state machines
 //! ```
 
-mod correction;
 mod keys;
-mod listing;
 mod log_file;
 mod replay;
-mod scratch;
 
-use std::fmt::Display;
+use rkv_trial::past::{Host, PastError, failed};
 
 pub use keys::{KeysOptions, keys};
 pub use replay::{ReplayOptions, replay};
 
 use super::RecoveryError;
 
-/// For the errors of the machines, which come from the scratch folder or from this build.
-fn failed(error: impl Display) -> RecoveryError {
-    RecoveryError::Past(format!(
-        "cannot compute the state: {error}. If the disk of the temporary folder is full, set TMPDIR to a larger one"
-    ))
+fn host() -> Result<Host, RecoveryError> {
+    Ok(Host {
+        engine: crate::check::cache::engine()?,
+        memory: crate::memory::for_modules(),
+    })
+}
+
+impl From<PastError> for RecoveryError {
+    fn from(error: PastError) -> Self {
+        Self::Past(error.0)
+    }
 }

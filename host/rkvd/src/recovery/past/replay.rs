@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 
 use rkv_machine::{Backup, Provenance, Purpose};
 use rkv_storage::SnapshotFile;
+use rkv_trial::past::{self, Correction, Scratch};
 use rkv_types::LogIndex;
 use rkv_wire::{Entry, Proposal, StateSource, proposal_of};
 use serde_json::{Value, json};
 
-use super::correction::Correction;
 use super::log_file::{LogFile, Timed};
-use super::scratch::Scratch;
-use super::{failed, listing};
+use super::{failed, host};
 use crate::progress::Progress;
 use crate::recovery::{Outcome, RecoveryError};
 
@@ -98,9 +97,11 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
     if let Some(index) = needed.filter(|_| !options.is_oldest) {
         return Ok(json!({ "needs_base": index }));
     }
+    let host = host()?;
     let open = async |name| {
         Scratch::exact(
             &folder.join(name),
+            host.clone(),
             (&base, origin.cluster),
             &survey.left_out,
         )
@@ -112,7 +113,7 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
             open("corrected").await?,
             &base,
             bad,
-            &folder.join("module"),
+            std::fs::read(folder.join("module"))?,
         )?),
         None => None,
     };
@@ -131,7 +132,7 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
                     || since.1.is_some_and(|index| it.0.0.log_id.index >= index)
             };
             for (timed, reply) in batch.iter().zip(&replies).filter(is_listed) {
-                listing::line(&real.machines, timed, reply)
+                past::line(&real.machines, &timed.0, timed.1, reply)
                     .map_or(Ok(()), |line| writeln!(out, "{line}"))?;
             }
             if let Some(correction) = &mut correction {

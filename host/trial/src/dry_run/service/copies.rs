@@ -117,11 +117,13 @@ impl Copies {
 
     /// Reverts recorded changes.
     pub(super) fn go_back(&mut self, changes: &Changes) -> Result<(), StateError> {
-        self.is_stale |= changes.iter().any(|it| self.versions.is_reshaped(it.0));
+        self.is_stale |= changes
+            .iter()
+            .any(|entry| self.versions.is_reshaped(entry.0));
         let rescheduled = self.versions.rescheduled();
-        let kept = || changes.iter().filter(|it| !rescheduled.has(it.0));
-        write(&mut self.old, kept(), |it| &it.old)?;
-        write(&mut self.new, kept(), |it| &it.old)
+        let kept = || changes.iter().filter(|entry| !rescheduled.has(entry.0));
+        write(&mut self.old, kept(), |change| &change.old)?;
+        write(&mut self.new, kept(), |change| &change.old)
     }
 
     /// Applies recorded changes. `agreed` has the effects of their call in both modules, if these agree.
@@ -131,15 +133,17 @@ impl Copies {
         agreed: Option<[Effects; 2]>,
     ) -> Result<(), StateError> {
         let rescheduled = self.versions.rescheduled();
-        let kept = || changes.iter().filter(|it| !rescheduled.has(it.0));
-        write(&mut self.old, kept(), |it| &it.new)?;
-        let is_reshaped = |it: &(&[u8], &Change)| self.versions.is_reshaped(it.0);
-        let others = kept().filter(|it| !is_reshaped(it));
-        write(&mut self.new, others, |it| &it.new)?;
+        let kept = || changes.iter().filter(|entry| !rescheduled.has(entry.0));
+        write(&mut self.old, kept(), |change| &change.new)?;
+        let is_reshaped = |entry: &(&[u8], &Change)| self.versions.is_reshaped(entry.0);
+        let others = kept().filter(|entry| !is_reshaped(entry));
+        write(&mut self.new, others, |change| &change.new)?;
         let [old, new] = agreed.map_or_else(Default::default, |both| {
-            both.map(|it| it.changes.unwrap_or_default())
+            both.map(|effects| effects.changes.unwrap_or_default())
         });
         self.is_stale |= !(changes.iter().filter(is_reshaped)).eq(old.iter().filter(is_reshaped));
-        write(&mut self.new, new.iter().filter(is_reshaped), |it| &it.new)
+        write(&mut self.new, new.iter().filter(is_reshaped), |change| {
+            &change.new
+        })
     }
 }

@@ -189,13 +189,12 @@ impl Replay<'_> {
         };
         let old = run(&mut self.copies.old, &mut self.took[0])?;
         // A made-up call that fails shows nothing, and neither does a call that only an earlier version understood.
-        let is_unknown =
-            matches!(&old.response, Err(Failed::Refused(it)) if it.code == rkv_schema::MALFORMED);
+        let is_unknown = matches!(&old.response, Err(Failed::Refused(failure)) if failure.code == rkv_schema::MALFORMED);
         if is_unknown || !is_recorded && old.response.is_err() {
             return Ok(None);
         }
         let new = run(&mut self.copies.new, &mut self.took[1])?;
-        if matches!(&new.response, Err(Failed::Refused(it)) if it.code == rkv_schema::BUILDING)
+        if matches!(&new.response, Err(Failed::Refused(failure)) if failure.code == rkv_schema::BUILDING)
             && old.response != new.response
         {
             self.leave_out(format!(

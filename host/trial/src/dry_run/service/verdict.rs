@@ -50,14 +50,14 @@ pub(super) fn of(
         None => functions.extend(
             writes
                 .iter()
-                .flat_map(|it| versions.timers_run(it, call.context.time)),
+                .flat_map(|changes| versions.timers_run(changes, call.context.time)),
         ),
     }
     let difference = found.map(|(what, mismatch)| {
         // Of several timers in one call, the likeliest is that of the table which differs.
         let table = format!("{}.", mismatch.place.split(' ').next().unwrap_or_default());
-        let likeliest = functions.keys().find(|it| it.starts_with(&table));
-        let name = (failed_timer.map(|it| it.name()))
+        let likeliest = functions.keys().find(|name| name.starts_with(&table));
+        let name = (failed_timer.map(|timer| timer.name()))
             .or_else(|| likeliest.or(functions.keys().next()).cloned())
             .unwrap_or_else(|| call.function().to_owned());
         let is_fault = match what {

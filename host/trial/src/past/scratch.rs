@@ -7,18 +7,16 @@ use std::sync::Arc;
 
 use openraft::storage::RaftLogStorage;
 use parking_lot::Mutex;
-use rkv_machine::{Backup, MachineStatus, Machines, Pace, Responder, Stores};
+use rkv_machine::{Backup, MachineStatus, Machines, NodeMemory, Pace, Responder, Stores};
 use rkv_map::{Flushing, Maps};
 use rkv_storage::{
     DataDir, Database, LogFile, LogLimits, LogStore, Origin, SnapshotFile, skip_entry,
 };
 use rkv_types::{ClusterId, LogIndex, NodeInfo};
+use rkv_wasm::Engine;
 use rkv_wire::{Entry, Reply};
 
-use super::failed;
-use crate::check::cache;
-use crate::node::stores;
-use crate::recovery::RecoveryError;
+use super::{PastError, failed};
 
 /// The log is rarely read, so it needs no cache.
 const LOG_LIMITS: LogLimits = LogLimits {
@@ -27,8 +25,20 @@ const LOG_LIMITS: LogLimits = LogLimits {
     ..LogLimits::DEFAULT
 };
 
-pub(super) struct Scratch {
-    pub(super) machines: Machines,
+/// What this process offers to modules.
+#[derive(Debug, Clone)]
+pub struct Host {
+    /// Compiles and runs them.
+    pub engine: Engine,
+    /// Their memory.
+    pub memory: NodeMemory,
+}
+
+/// State machines that apply entries by hand.
+#[derive(Debug)]
+pub struct Scratch {
+    /// The machines.
+    pub machines: Machines,
     /// A machine reads the log again for `from=snapshot`, and for the backup of a machine that has halted.
     log: LogStore,
     maps: Maps,
@@ -37,27 +47,28 @@ pub(super) struct Scratch {
 
 impl Scratch {
     /// The machines as the cluster had them at the backup, which has to be on the same disk. They skip the entries `left_out`.
-    pub(super) async fn exact(
+    pub async fn exact(
         folder: &Path,
+        host: Host,
         (backup, cluster): (&Backup, ClusterId),
         left_out: &[LogIndex],
-    ) -> Result<Self, RecoveryError> {
+    ) -> Result<Self, PastError> {
         let dir = DataDir::open(folder).map_err(failed)?;
-        let stores = open(&dir, cluster, left_out)?;
+        let stores = open(&dir, host, cluster, left_out)?;
         // The store takes it like a snapshot from a leader.
         let (from, to) = (backup.file().path(), dir.snapshots().join("base.received"));
         fs::hard_link(from, &to)
             .or_else(|_| fs::copy(from, &to).map(drop))
             .map_err(failed)?;
-        let kept = SnapshotFile::open(&to).and_then(|it| stores.snapshots.keep(it));
+        let kept = SnapshotFile::open(&to).and_then(|file| stores.snapshots.keep(file));
         kept.map_err(failed)?;
         Self::start(dir, stores).await
     }
 
     /// The machines as a restore of the backup has them, whichever engine has run them before.
-    pub(super) async fn restored(folder: &Path, backup: &Backup) -> Result<Self, RecoveryError> {
+    pub async fn restored(folder: &Path, host: Host, backup: &Backup) -> Result<Self, PastError> {
         let dir = DataDir::open(folder).map_err(failed)?;
-        let stores = open(&dir, ClusterId([0; 16]), &[])?;
+        let stores = open(&dir, host, ClusterId([0; 16]), &[])?;
         let mut next = backup.covered();
         next.index += 1;
         let (alone, fingerprint) = ((1, NodeInfo::default()), stores.registry.fingerprint());
@@ -65,7 +76,20 @@ impl Scratch {
         Self::start(dir, stores).await
     }
 
-    async fn start(dir: DataDir, stores: Stores) -> Result<Self, RecoveryError> {
+    /// The machine `main`, without a module.
+    #[cfg(test)]
+    pub(crate) fn empty(folder: &Path, host: Host) -> Self {
+        let dir = DataDir::open(folder).unwrap();
+        let stores = open(&dir, host, ClusterId([0; 16]), &[]).unwrap();
+        Self {
+            log: stores.log.clone(),
+            maps: stores.maps.clone(),
+            machines: Machines::open(stores, Pace::ByHand).unwrap(),
+            _dir: dir,
+        }
+    }
+
+    async fn start(dir: DataDir, stores: Stores) -> Result<Self, PastError> {
         let (mut log, maps) = (stores.log.clone(), stores.maps.clone());
         let base = stores.snapshots.unverified().pop();
         let base = base.ok_or_else(|| failed("the copy of the backup is damaged"))?;
@@ -85,11 +109,7 @@ impl Scratch {
     }
 
     /// Applies the next entries. Returns their replies if these are `wanted`, and otherwise none.
-    pub(super) async fn apply(
-        &self,
-        entries: Vec<Entry>,
-        wanted: bool,
-    ) -> Result<Vec<Reply>, RecoveryError> {
+    pub async fn apply(&self, entries: Vec<Entry>, wanted: bool) -> Result<Vec<Reply>, PastError> {
         let count = if wanted { entries.len() } else { 0 };
         let replies = Arc::new(Mutex::new(vec![Reply::Done; count]));
         let awaited = |(at, entry): (usize, Entry)| {
@@ -110,27 +130,31 @@ impl Scratch {
     }
 
     /// The digest of each machine's results, as `/stats` shows it.
-    pub(super) fn digests(&self) -> BTreeMap<String, String> {
+    pub fn digests(&self) -> BTreeMap<String, String> {
         let all = self.machines.all().into_iter();
-        all.filter_map(|it| {
+        all.filter_map(|machine| {
             Some((
-                it.name().to_string(),
-                MachineStatus::of(&it).digest?.digest.to_string(),
+                machine.name().to_string(),
+                MachineStatus::of(&machine).digest?.digest.to_string(),
             ))
         })
         .collect()
     }
 
     /// The machines that have lost their states, with the reasons.
-    pub(super) fn halted(&self) -> Vec<(String, String)> {
+    pub fn halted(&self) -> Vec<(String, String)> {
         let all = self.machines.all().into_iter();
-        all.filter_map(|it| Some((it.name().to_string(), it.quarantine()?.reason)))
+        all.filter_map(|machine| Some((machine.name().to_string(), machine.quarantine()?.reason)))
             .collect()
     }
 }
 
-fn open(dir: &DataDir, cluster: ClusterId, left_out: &[LogIndex]) -> Result<Stores, RecoveryError> {
-    let engine = cache::engine()?;
+fn open(
+    dir: &DataDir,
+    host: Host,
+    cluster: ClusterId,
+    left_out: &[LogIndex],
+) -> Result<Stores, PastError> {
     let open = || {
         left_out
             .iter()
@@ -140,7 +164,13 @@ fn open(dir: &DataDir, cluster: ClusterId, left_out: &[LogIndex]) -> Result<Stor
         database.create_identity(1, Origin::Bootstrap)?;
         database.adopt_cluster(cluster)?;
         // A thread would wait for room on a full disk.
-        stores(dir, engine, &database, &log, Flushing::ByHand)
+        Stores::open(
+            dir,
+            (host.engine, host.memory),
+            &database,
+            &log,
+            Flushing::ByHand,
+        )
     };
     open().map_err(failed)
 }

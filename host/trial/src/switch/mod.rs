@@ -1,5 +1,8 @@
 //! Tries a switch in a node, while the machine goes on applying commands.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::VecDeque;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};

@@ -1,8 +1,6 @@
 //! The past as it would have been with another module. It runs beside the real past, so that their replies can be compared.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
 
 use openraft::EntryPayload;
 use rkv_machine::Backup;
@@ -12,14 +10,16 @@ use rkv_wire::{Entry, Proposal, Reply, proposal_of};
 use serde_json::{Value, json};
 
 use super::scratch::Scratch;
-use super::{failed, listing};
-use crate::recovery::RecoveryError;
+use super::{PastError, failed, listing};
 
 /// Bounds the report. Callers choose the names of the functions that they call.
 const MAX_FUNCTIONS: usize = 1_000;
 
-pub(super) struct Correction {
-    pub(super) scratch: Scratch,
+/// Machines in which one module replaces others.
+#[derive(Debug)]
+pub struct Correction {
+    /// The corrected machines.
+    pub scratch: Scratch,
     /// The starts of the ids of the modules that are replaced, separated by commas.
     bad: String,
     module: Vec<u8>,
@@ -32,7 +32,7 @@ pub(super) struct Correction {
     counts: BTreeMap<(String, String), Counts>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Counts {
     commands: u64,
     /// The commands with another reply.
@@ -43,40 +43,40 @@ struct Counts {
 
 fn is_named(module: ModuleId, starts: &str) -> bool {
     let id = module.to_string();
-    starts.split(',').any(|it| id.starts_with(it))
+    starts.split(',').any(|start| id.starts_with(start))
 }
 
 impl Correction {
     /// The first entry before the end of `base` that is known to have activated the module.
-    pub(super) fn first_activation(base: &Backup, bad: &str) -> Option<LogIndex> {
+    pub fn first_activation(base: &Backup, bad: &str) -> Option<LogIndex> {
         let all = base
             .machines()
             .flat_map(|(_, meta)| meta.history.iter().chain(meta.active.as_deref()));
-        all.filter(|it| is_named(it.module, bad))
-            .map(|it| it.since)
+        all.filter(|active| is_named(active.module, bad))
+            .map(|active| active.since)
             .min()
     }
 
-    pub(super) fn new(
+    /// Replaces the modules whose ids begin like those in `bad` with `module`.
+    pub fn new(
         scratch: Scratch,
         base: &Backup,
         bad: &str,
-        module: &Path,
-    ) -> Result<Self, RecoveryError> {
+        module: Vec<u8>,
+    ) -> Result<Self, PastError> {
         let mut active = base
             .machines()
             .filter_map(|(_, meta)| meta.active.as_deref());
-        if let Some(active) = active.find(|it| is_named(it.module, bad)) {
-            return Err(RecoveryError::Past(format!(
+        if let Some(active) = active.find(|active| is_named(active.module, bad)) {
+            return Err(PastError(format!(
                 "entry {} has activated the module {bad}, and the archive has no unbroken log from before that entry to this \
                  moment. Leave out --instead, and correct the exported rows",
                 active.since
             )));
         }
-        let module = fs::read(module)?;
         let checked = scratch.machines.main().registry().check(&module);
         checked.map_err(|error| {
-            RecoveryError::Past(format!(
+            PastError(format!(
                 "the source of --instead is no state machine: {error}"
             ))
         })?;
@@ -92,15 +92,16 @@ impl Correction {
     }
 
     /// Applies a batch, which has only commands or a single entry. `real` has the replies that the cluster gave.
-    pub(super) async fn apply(
+    pub async fn apply(
         &mut self,
         mut entries: Vec<Entry>,
         real: &[Reply],
-    ) -> Result<(), RecoveryError> {
+    ) -> Result<(), PastError> {
         let mut is_replaced = false;
-        if let Some(corrected) = proposal_of(&entries[0]).and_then(|it| self.corrected(it)) {
-            is_replaced =
-                matches!(corrected.addressed().1, Proposal::Activate(it) if it.module == self.id);
+        if let Some(corrected) =
+            proposal_of(&entries[0]).and_then(|proposal| self.corrected(proposal))
+        {
+            is_replaced = matches!(corrected.addressed().1, Proposal::Activate(activation) if activation.module == self.id);
             self.scratch
                 .machines
                 .add_module(&self.module)
@@ -127,7 +128,7 @@ impl Correction {
                         "others".clone_into(&mut key.1);
                     }
                     let counts = self.counts.entry(key).or_default();
-                    let is_accepted = |it| listing::failure(it).is_none();
+                    let is_accepted = |reply| listing::failure(reply).is_none();
                     counts.commands += 1;
                     counts.differences += u64::from(real != reply);
                     counts.reversals += u64::from(is_accepted(real) != is_accepted(reply));
@@ -166,19 +167,20 @@ impl Correction {
         }
     }
 
-    pub(super) fn report(&self) -> Result<Value, RecoveryError> {
+    /// What has changed, for `rkv`. Fails if no activation was replaced.
+    pub fn report(&self) -> Result<Value, PastError> {
         if self.activations.is_empty() {
-            return Err(RecoveryError::Past(format!(
+            return Err(PastError(format!(
                 "the unbroken log up to this moment has no activation of a module whose id begins with {}, or the source of \
                  --instead is that same module. `rkv archive log` shows the activations, and `rkv archive status` the unbroken \
                  parts. A replay cannot cross a gap or a restore: choose a moment in the part that has the activation",
                 self.bad
             )));
         }
-        let functions = self.counts.iter().map(|((machine, function), it)| {
+        let functions = self.counts.iter().map(|((machine, function), counts)| {
             json!({
-                "machine": machine, "function": function, "commands": it.commands, "differences": it.differences,
-                "reversals": it.reversals,
+                "machine": machine, "function": function, "commands": counts.commands, "differences": counts.differences,
+                "reversals": counts.reversals,
             })
         });
         let functions: Vec<Value> = functions.collect();
@@ -193,14 +195,14 @@ fn expect_no_new_fault(
     (function, index): (&str, LogIndex),
     real: &Reply,
     reply: &Reply,
-) -> Result<(), RecoveryError> {
+) -> Result<(), PastError> {
     let is_fault = |reply: &Reply| match reply {
         Reply::Refused(failure) => failure.code == rkv_schema::EXCEPTION,
         other => matches!(other, Reply::Trapped(_)),
     };
     match listing::failure(reply).filter(|_| is_fault(reply) && listing::failure(real).is_none()) {
         None => Ok(()),
-        Some(reason) => Err(RecoveryError::Past(format!(
+        Some(reason) => Err(PastError(format!(
             "with the source of --instead, `{function:.100}` throws or traps at entry {index}, where the cluster succeeded \
              ({reason}). Correct the source. If that command should fail, make the source refuse it"
         ))),
@@ -212,13 +214,13 @@ fn expect_same_activation(
     (machine, index): (&str, LogIndex),
     real: &Reply,
     reply: &Reply,
-) -> Result<(), RecoveryError> {
+) -> Result<(), PastError> {
     let outcome = match (listing::failure(real), listing::failure(reply)) {
         (None, Some(reason)) => format!("fails ({reason})"),
         (Some(_), None) => "succeeds, although it failed in the cluster".to_owned(),
         _ => return Ok(()),
     };
-    Err(RecoveryError::Past(format!(
+    Err(PastError(format!(
         "with the source of --instead, the activation of the machine {machine} at entry {index} {outcome}. Give the source the \
          name and the tables of the bad version, or choose index:{}",
         index - 1

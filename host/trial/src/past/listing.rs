@@ -6,17 +6,15 @@ use rkv_kv_api::etcd::{Operation, Outcome, TxnRequest, TxnResponse};
 use rkv_kv_api::{Message, command, prefix_end, reply};
 use rkv_machine::Machines;
 use rkv_schema::{END_USER, OPERATOR, VISITOR};
-use rkv_wire::{Activation, Command, Proposal, Reply, StateSource};
+use rkv_wire::{Activation, Command, Entry, Proposal, Reply, StateSource};
 use serde_json::{Value, json};
-
-use super::log_file::Timed;
 
 /// The most operations that a line names, and the most bytes of each key.
 const SHOWN_OPERATIONS: usize = 3;
 const SHOWN_BYTES: usize = 200;
 
-/// `None` for ticks, renewals of leases and the cluster's own bookkeeping.
-pub(super) fn line(machines: &Machines, (entry, time_ms): &Timed, reply: &Reply) -> Option<Value> {
+/// Describes an entry. `None` for ticks, renewals of leases and the cluster's own bookkeeping.
+pub fn line(machines: &Machines, entry: &Entry, time_ms: u64, reply: &Reply) -> Option<Value> {
     let (mut machine, proposal) = match &entry.payload {
         EntryPayload::Normal(content) => content.proposal().addressed(),
         EntryPayload::Blank | EntryPayload::Membership(_) => return None,
@@ -87,8 +85,11 @@ pub(super) fn failure(reply: &Reply) -> Option<String> {
 
 fn speaks(machines: &Machines, machine: &str, protocol: &str) -> bool {
     let cluster = machines.cluster();
-    let found = cluster.machines.iter().find(|it| it.0.as_str() == machine);
-    found.is_some_and(|it| it.1.view().speaks(protocol) == Some(true))
+    let found = cluster
+        .machines
+        .iter()
+        .find(|(name, _)| name.as_str() == machine);
+    found.is_some_and(|(_, handle)| handle.view().speaks(protocol) == Some(true))
 }
 
 fn of_store(machines: &Machines, machine: &str, command: &Command) -> Option<command::Kind> {
@@ -153,10 +154,10 @@ impl Touched {
             _ => None,
         };
         let (is_done, mut this) = (reply.is_some(), Self::default());
-        let reply = reply.and_then(|it| it.kind);
+        let reply = reply.and_then(|reply| reply.kind);
         let deleted = match &reply {
-            Some(reply::Kind::DeleteRange(it)) => it.deleted,
-            Some(reply::Kind::DeletePart(it)) => it.deleted,
+            Some(reply::Kind::DeleteRange(done)) => done.deleted,
+            Some(reply::Kind::DeletePart(done)) => done.deleted,
             _ => 0,
         };
         match (command, &reply) {
@@ -165,12 +166,12 @@ impl Touched {
             (command::Kind::PutAll(all), _) => all
                 .puts
                 .iter()
-                .for_each(|it| this.add("put", (&it.key, &[]), 1)),
-            (command::Kind::DeleteRange(it), _) => {
-                this.add("delete", (&it.key, &it.range_end), deleted)
+                .for_each(|put| this.add("put", (&put.key, &[]), 1)),
+            (command::Kind::DeleteRange(delete), _) => {
+                this.add("delete", (&delete.key, &delete.range_end), deleted)
             }
-            (command::Kind::DeletePart(it), _) => {
-                this.add("delete", (&it.key, &it.range_end), deleted)
+            (command::Kind::DeletePart(delete), _) => {
+                this.add("delete", (&delete.key, &delete.range_end), deleted)
             }
             (command::Kind::Txn(txn), Some(reply::Kind::Txn(done))) => this.add_txn(txn, done),
             (command::Kind::Txn(_), _) => this.operations.push("txn".to_owned()),
@@ -200,8 +201,8 @@ impl Touched {
             match (&step.request, &result.response) {
                 (Some(Operation::Put(put)), _) => self.add("put", (&put.key, &[]), 1),
                 (Some(Operation::Add(add)), _) => self.add("incr", (&add.key, &[]), 1),
-                (Some(Operation::DeleteRange(it)), Some(Outcome::DeleteRange(done))) => {
-                    self.add("delete", (&it.key, &it.range_end), done.deleted);
+                (Some(Operation::DeleteRange(delete)), Some(Outcome::DeleteRange(done))) => {
+                    self.add("delete", (&delete.key, &delete.range_end), done.deleted);
                 }
                 (Some(Operation::Txn(txn)), Some(Outcome::Txn(done))) => self.add_txn(txn, done),
                 _ => {}

@@ -1,0 +1,248 @@
+//! Tries switches on machines that apply a log by hand.
+
+use openraft::entry::RaftEntry;
+use rkv_guest_tools::{guest, link_compiled};
+use rkv_machine::NodeMemory;
+use rkv_wasm::Engine;
+use rkv_wire::{Activation, Command, Entry, LogId, Proposal, Reply, StateSource, versions};
+use tempfile::TempDir;
+
+use super::*;
+use crate::past::{Host, Scratch};
+use crate::{Cause, Coverage, Ground};
+
+/// Enough for all tests of this process at once.
+const TOTAL_BYTES: u64 = 64 << 30;
+
+struct Node {
+    scratch: Scratch,
+    next: u64,
+    _folder: TempDir,
+}
+
+impl Node {
+    async fn start() -> Self {
+        let folder = TempDir::new().unwrap();
+        link_compiled(folder.path());
+        let host = Host {
+            engine: Engine::new(Some(folder.path().to_owned())).unwrap(),
+            memory: NodeMemory {
+                each: 1 << 30,
+                total: TOTAL_BYTES,
+            },
+        };
+        let scratch = Scratch::empty(&folder.path().join("node"), host);
+        let mut node = Self {
+            scratch,
+            next: 0,
+            _folder: folder,
+        };
+        for raise in versions::raising(1, versions::newest_log(), Secret([7; 32])) {
+            node.apply(raise).await;
+        }
+        node
+    }
+
+    async fn apply(&mut self, proposal: Proposal) -> Reply {
+        let entry = Entry::new_normal(LogId::new_term_index(1, self.next), proposal.into());
+        self.next += 1;
+        self.scratch
+            .apply(vec![entry], true)
+            .await
+            .unwrap()
+            .remove(0)
+    }
+
+    async fn upload(&mut self, wasm: &[u8]) -> Candidate {
+        let (module, size) = (rkv_storage::module_id(wasm), wasm.len() as u64);
+        for (piece, offset) in wasm.chunks(1 << 18).zip((0..).step_by(1 << 18)) {
+            let bytes = piece.to_vec().into();
+            self.apply(Proposal::ModuleChunk {
+                module,
+                offset,
+                bytes,
+            })
+            .await;
+        }
+        self.apply(Proposal::ModuleCommit { module, size }).await;
+        let limits = Limits {
+            memory_bytes: 64 << 20,
+            quota_bytes: 1 << 30,
+            fuel_per_entry: 200_000_000,
+            ..Limits::DEFAULT
+        };
+        Candidate {
+            module,
+            limits,
+            log_version: versions::newest_log(),
+            secret: None,
+        }
+    }
+
+    async fn activate(&mut self, wasm: &[u8]) -> Candidate {
+        let candidate = self.upload(wasm).await;
+        let activation = Activation {
+            module: candidate.module,
+            time_ms: 0,
+            limits: candidate.limits.clone(),
+            fingerprint: self.main().registry().fingerprint(),
+            expect: None,
+            state: StateSource::Reset,
+            keep_previous: false,
+            skip: Vec::new(),
+            only_first: false,
+            user: None,
+            is_rollback: false,
+            spares_last_copy: false,
+            keeping: Default::default(),
+        };
+        let reply = self.apply(Proposal::Activate(activation)).await;
+        assert!(matches!(reply, Reply::Activated { .. }), "{reply:?}");
+        candidate
+    }
+
+    async fn send(&mut self, command: &'static str) {
+        let bytes = command.into();
+        self.apply(Proposal::Command(Command {
+            bytes,
+            ..Command::default()
+        }))
+        .await;
+    }
+
+    fn main(&self) -> &MachineHandle {
+        self.scratch.machines.main()
+    }
+
+    async fn tried(&self, candidate: &Candidate, options: Options) -> DryRun {
+        try_switch(self.main(), candidate.clone(), options)
+            .await
+            .unwrap()
+    }
+}
+
+fn checking(examples: &[&str]) -> Options {
+    let examples = examples
+        .iter()
+        .map(|line| line.as_bytes().to_vec())
+        .collect();
+    Options {
+        check: Some(Check {
+            examples,
+            ..Check::default()
+        }),
+        ..Options::new(Extent::Full { commands: 100 }, Duration::from_secs(600))
+    }
+}
+
+fn grounds(tried: &DryRun) -> Vec<Ground> {
+    tried.stops.iter().map(|stop| stop.kind).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recent_commands_show_a_generator_that_is_seeded_once() {
+    let mut node = Node::start().await;
+    let module = node.activate(&guest("rkv-wasi")).await;
+    node.send("inputs").await;
+    let tried = node.tried(&module, checking(&[])).await;
+    assert_eq!(
+        (grounds(&tried), tried.coverage),
+        (vec![], Coverage::Complete)
+    );
+    node.send("generator").await;
+    let tried = node.tried(&module, checking(&[])).await;
+    assert_eq!(grounds(&tried), [Ground::Check]);
+    assert!(tried.stops[0].text.contains("stored machine"), "{tried:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recent_query_shows_memory_that_the_snapshot_lacks() {
+    let mut node = Node::start().await;
+    let module = node.activate(&guest("rkv-faulty")).await;
+    node.send("add").await;
+    assert_eq!(grounds(&node.tried(&module, checking(&[])).await), []);
+    node.main()
+        .query(None, vec!["unsaved".into()], 0)
+        .await
+        .unwrap();
+    assert_eq!(
+        grounds(&node.tried(&module, checking(&[])).await),
+        [Ground::Check]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_function_that_always_throws_stops_unless_it_throws_in_the_active_version() {
+    let mut node = Node::start().await;
+    let (sound, throwing) = (node.upload(&guest("ledger-ts")).await, guest("notes-ts"));
+    assert_eq!(grounds(&node.tried(&sound, checking(&[])).await), []);
+    let module = node.upload(&throwing).await;
+    assert_eq!(
+        grounds(&node.tried(&module, checking(&[])).await),
+        [Ground::Throws]
+    );
+    node.activate(&throwing).await;
+    assert_eq!(grounds(&node.tried(&module, checking(&[])).await), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_module_that_traps_in_all_examples_stops_a_reset() {
+    let mut node = Node::start().await;
+    node.activate(&guest("rkv-wasi")).await;
+    let module = node.upload(&guest("rkv-faulty")).await;
+    let tried = node.tried(&module, checking(&[])).await;
+    assert_eq!(
+        (grounds(&tried), tried.cause),
+        (vec![Ground::State], Some(Cause::Refused))
+    );
+    for (examples, expected) in [
+        (&["panic"][..], &[Ground::Throws][..]),
+        (&["panic", "add"], &[]),
+    ] {
+        let reset = Options {
+            starts_empty: true,
+            ..checking(examples)
+        };
+        assert_eq!(grounds(&node.tried(&module, reset).await), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fuel_limit_at_which_every_put_fails_stops_the_store() {
+    let mut node = Node::start().await;
+    let mut store = node.activate(rkv_bundled::KV).await;
+    let tried = node.tried(&store, checking(&[])).await;
+    assert_eq!(
+        (grounds(&tried), tried.coverage, tried.check),
+        (vec![], Coverage::Empty, None)
+    );
+    for (fuel, expected) in [(100_000_000, &[][..]), (1_000, &[Ground::Limits])] {
+        store.limits.fuel_per_entry = fuel;
+        let limits = Options {
+            extent: Extent::Limits,
+            ..checking(&[])
+        };
+        assert_eq!(grounds(&node.tried(&store, limits).await), expected);
+    }
+    store.limits.fuel_per_entry = 1;
+    let tried = node.tried(&store, checking(&[])).await;
+    assert_eq!(tried.trap(), Some(TrapKind::OutOfFuel), "{tried:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_try_without_time_or_memory_fails() {
+    let mut node = Node::start().await;
+    let module = node.upload(&guest("rkv-faulty")).await;
+    let late = Options {
+        deadline: Instant::now(),
+        ..checking(&["spin"])
+    };
+    let tried = try_switch(node.main(), module.clone(), late).await;
+    assert!(matches!(tried, Err(TryError::Deadline)), "{tried:?}");
+    let full = Options {
+        live_bytes: TOTAL_BYTES,
+        ..checking(&[])
+    };
+    let tried = try_switch(node.main(), module, full).await;
+    assert!(matches!(tried, Err(TryError::NoMemory { .. })), "{tried:?}");
+}
