@@ -102,7 +102,9 @@ async fn a_recovered_cluster_does_not_reuse_positions_of_the_lost_majority() {
     destroy_others(&mut cluster, survivor);
     let data_dir = cluster.data_dir(survivor);
     assert_exit(&recover(&data_dir, true, None).await, 0, &["done"]);
-    assert_exit(&recover(&data_dir, true, None).await, 0, &["nothing to do"]);
+    // The directory of a single node may be an older copy, so its indexes jump too.
+    let again = recover(&data_dir, true, None).await;
+    assert_exit(&again, 0, &["with members [", "far above"]);
     assert_exit(&verify(&data_dir).await, 0, &[]);
     cluster.restart(survivor).await;
     let client = cluster.client(survivor);

@@ -35,7 +35,6 @@ async fn a_recovered_node_serves_its_state_and_new_nodes_can_join() {
     assert!(contents(&data_dir) == before, "it changed something");
 
     assert_recover(&data_dir, 0, &["is alone", "next"]).await;
-    assert_recover(&data_dir, 0, &["nothing to do"]).await;
     assert_exit(&verify(&data_dir).await, 0, &[]);
     cluster.restart(survivor).await;
     history.verify(&cluster.client(survivor)).await;

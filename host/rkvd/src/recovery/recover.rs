@@ -38,7 +38,8 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
     let inspection = Inspection::open(&options.data_dir)?.salvaging();
     let plan = Plan::of(&inspection)?;
     plan.print(out)?;
-    if plan.is_alone() {
+    // Otherwise even the only member gets a new log: its directory may be a copy, from before indexes that clients have seen.
+    if plan.is_alone() && options.keep_log {
         line(
             out,
             "done",
@@ -56,11 +57,19 @@ pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome
         return Err(RecoveryError::OldLog(found));
     }
     if !options.confirmed {
-        let would = "make the node the only member of a new cluster; the other members cannot come back, and \
-                     their ids cannot be used again";
+        let (would, todo) = if plan.is_alone() {
+            (
+                "continue in a new cluster, at log indexes far above those that the old one can have used",
+                "nothing was changed; if this directory is a copy from an earlier time, repeat it with --yes",
+            )
+        } else {
+            (
+                "make the node the only member of a new cluster; the other members cannot come back, and their ids \
+                 cannot be used again",
+                "nothing was changed; if the other members are lost for good, repeat it with --yes",
+            )
+        };
         line(out, "would", would)?;
-        let todo =
-            "nothing was changed; if the other members are lost for good, repeat it with --yes";
         line(out, "to do", todo)?;
         return Ok(Outcome::Open);
     }
