@@ -20,7 +20,7 @@ declare -rA MODULES=(
     [rust]=map-rust
     [js]=map-js
     [go]=map-go
-    [probes]='probe-rust probe-wasip1 probe-python probe-js probe-go'
+    [probes]='probe-rust probe-wasip1 probe-python probe-memory-python probe-js probe-go'
 )
 
 # shellcheck source=lib/tested.sh
@@ -183,6 +183,7 @@ for example in "${wanted[@]}"; do
         map-js) build_js wit fsm $EXAMPLES/map-js/map.js ;;
         map-go) build_go ;;
         probe-python) build_python wit/stored stored $PROBES/python probe ;;
+        probe-memory-python) build_python wit fsm $PROBES/memory-python state_machine ;;
         probe-rust) build_rust $PROBES/rust wasm32-wasip2 probe ;;
         probe-wasip1) build_rust $PROBES/rust wasm32-wasip1 probe ;;
         probe-js) build_js wit/stored stored $PROBES/js/probe.js ;;

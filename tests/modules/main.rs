@@ -20,6 +20,7 @@ mod quota;
 mod refusals;
 mod refused_machines;
 mod replay;
+mod restarts;
 mod stand_ins;
 mod stored;
 mod voter_down;

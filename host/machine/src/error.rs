@@ -60,6 +60,29 @@ pub enum MachineError {
          state of a node that has applied it", .0.index
     )]
     Crashed(Crash),
+    /// The entries up to this one had other outcomes when they were applied again.
+    #[error(
+        "the module gave other results than before when this node ran the log up to entry {0} again. They depend on memory \
+         that its snapshots lack, such as a random generator that its runtime seeds. This node copies the state of a node that \
+         still has it. If there is none, activate a corrected module with from=snapshot (`rkv machine activate NAME MODULE \
+         --from-snapshot`), which accepts that values of recent commands change"
+    )]
+    Changed(LogIndex),
+    /// The machine has not yet shown that its replay gives the earlier results.
+    #[error(
+        "this node has restarted, and compares its results once it has applied the log up to entry {0} again: try again, or \
+         ask another node"
+    )]
+    Unconfirmed(LogIndex),
+    /// The state that the module reads from its snapshot answers a query differently than the state that wrote it.
+    #[error(
+        "module {module} answers a recent query differently after it has read its own snapshot, so the snapshot lacks a part \
+         of the state. The machine's log has the query"
+    )]
+    Incomplete {
+        /// The module.
+        module: ModuleId,
+    },
     /// Reading or writing the disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -132,6 +155,9 @@ impl MachineError {
             | Self::Fault(_)
             | Self::Damaged(_)
             | Self::Crashed(_)
+            | Self::Changed(_)
+            | Self::Unconfirmed(_)
+            | Self::Incomplete { .. }
             | Self::Restore { .. }
             | Self::Unreadable { .. }
             | Self::NoPrevious(_)
@@ -149,6 +175,7 @@ impl From<StateError> for MachineError {
         match error {
             StateError::Disk(error) => Self::Disk(error),
             StateError::Map(error) => error.into(),
+            StateError::Changed(index) => Self::Changed(index),
             StateError::Unwritable(kind) => Self::Snapshot(kind),
             StateError::Unreadable(_) | StateError::Node(_) => Self::Fault(error.to_string()),
         }

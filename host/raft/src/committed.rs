@@ -57,10 +57,8 @@ impl Backups {
     /// # Errors
     /// If this node has no cluster, or has not applied its first entries.
     pub fn position(&self, index: LogIndex) -> Result<Position, ReadError> {
-        let secret = self.node.cluster().secret.ok_or(ReadError::NoModule)?;
-        let family = Sha256::new().chain_update(secret.0).chain_update(b"family");
         Ok(Position {
-            family: start_of(&family.finalize()),
+            family: self.node.cluster().family.ok_or(ReadError::NoModule)?,
             cluster: self.node.local.cluster().ok_or(ReadError::NoModule)?,
             index,
             time_ms: clock::now_ms(),

@@ -20,6 +20,9 @@ pub enum StateError {
     /// A failure that may be specific to this node, such as a trap on a command that had succeeded before.
     #[error("{0}")]
     Node(Fault),
+    /// A rebuild has given other results for the commands up to this log index than the module gave before.
+    #[error("the module gave other results when it ran the commands up to log index {0} again")]
+    Changed(u64),
     /// A saved state or the commands after it cannot be read.
     #[error(transparent)]
     Disk(io::Error),

@@ -73,6 +73,11 @@ pub trait State: Debug + Send {
         None
     }
 
+    /// Downcasts to a memory machine. `None` for a stored machine.
+    fn memory(&mut self) -> Option<&mut Memory> {
+        None
+    }
+
     /// The map of a stored machine.
     fn map(&self) -> Option<&Map> {
         None
@@ -167,6 +172,13 @@ pub struct Command {
     pub bytes: Bytes,
     /// Whether the leader has found the disks short of space. Ignored by memory machines.
     pub pressure: DiskPressure,
+}
+
+impl Command {
+    /// See [`rkv_wasm::ApplyEntry::salt`]. It has both seeds, because a call sees one of them, and may reveal that.
+    fn salt(&self) -> u128 {
+        u128::from(self.timer_seed.unwrap_or_default()) << 64 | u128::from(self.context.seed)
+    }
 }
 
 /// How a stored machine applies a command while the disks are nearly full.

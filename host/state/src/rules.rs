@@ -36,6 +36,15 @@ pub struct Rules {
     /// A switch sets aside the state that it replaces, and a machine keeps several states. Otherwise a machine has only its
     /// rollback state.
     pub keeps_states: bool,
+    /// A command that runs out of fuel in a memory machine gets a last attempt with more fuel, in an instance that depends
+    /// only on the state. Otherwise the caches of each node's instance decide.
+    pub retries_without_caches: bool,
+    /// The random bytes of a call depend on the seeds of its entry, and a runtime that seeds itself does not shift them.
+    pub isolates_draws: bool,
+    /// The seeds of an entry depend on its time, so that a cluster that was set back does not repeat them.
+    pub seeds_by_time: bool,
+    /// An entry with a secret replaces the cluster's secret. Otherwise the first secret stays.
+    pub rotates_secret: bool,
 }
 
 impl Rules {
@@ -58,6 +67,10 @@ impl Rules {
             has_full_history: log_version >= 10,
             spares_rollback_state: log_version >= 12,
             keeps_states: log_version >= 13,
+            retries_without_caches: log_version >= 13,
+            isolates_draws: log_version >= 13,
+            seeds_by_time: log_version >= 13,
+            rotates_secret: log_version >= 13,
         }
     }
 }

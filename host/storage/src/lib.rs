@@ -44,7 +44,7 @@ mod testing;
 mod trap_ledger;
 mod waiting_file;
 
-pub use crash_record::{CrashRecord, Suspects};
+pub use crash_record::{CrashRecord, DigestAt, Suspects};
 pub use data_dir::DataDir;
 pub use database::Database;
 pub use error::StorageError;

@@ -7,6 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::crash_record::{read_note, write_note};
 use super::data_dir::{CRASHES, create_private};
 use super::files::{Files, remove};
 use super::own_files::Place;
@@ -49,6 +50,26 @@ impl MachineFolders {
         let open = || self.open_crash_record(since);
         self.room_wait
             .retry(CRASHES, StorageError::is_out_of_space, open)
+    }
+
+    /// Keeps less than 64 KiB in the crash record of a machine, instead of the last note. Durable on return.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn set_note(&self, since: LogIndex, note: &[u8]) -> Result<(), StorageError> {
+        write_note(&self.crash_record_path(since), note)
+    }
+
+    /// The bytes of [`Self::set_note`].
+    pub fn note(&self, since: LogIndex) -> Option<Vec<u8>> {
+        read_note(&self.crash_record_path(since))
+    }
+
+    fn crash_record_path(&self, since: LogIndex) -> PathBuf {
+        match since {
+            0 => self.of_main.clone(),
+            since => self.path.join(since.to_string()).join(CRASHES),
+        }
     }
 
     fn open_crash_record(&self, since: LogIndex) -> Result<CrashRecord, StorageError> {

@@ -86,6 +86,8 @@ pub struct Access {
     pub limits: Limits,
     /// The bytes that a call may write before the module is told that its quota is zero.
     pub disk_room: Option<u64>,
+    /// See [`crate::ApplyEntry::salt`].
+    pub salt: Option<u128>,
     /// If set, calls add the keys that they read.
     pub reads: Option<Reads>,
     /// The keys that calls have changed.
@@ -103,6 +105,7 @@ impl Access {
             map,
             limits: limits.clone(),
             disk_room: None,
+            salt: None,
             reads: None,
             written: Written::default(),
             call: Call::Read,

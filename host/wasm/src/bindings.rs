@@ -10,7 +10,7 @@ use super::messages::Messages;
 use super::output::Output;
 use super::trap::{Fault, shorten};
 use super::values::{Context, Event, Outcome};
-use super::wasi::Inputs;
+use super::wasi::{Inputs, OrdinaryStacks};
 use rkv_types::{Description, Failure, Limits, ModuleId, Secret};
 
 mod generated {
@@ -49,6 +49,7 @@ pub(super) struct Surroundings {
     pub(super) module: ModuleId,
     pub(super) messages: Messages,
     pub(super) secret: Secret,
+    pub(super) ordinary_stacks: OrdinaryStacks,
 }
 
 /// The host's data for an instance.

@@ -29,6 +29,7 @@ pub struct Instance {
     fuel_burnt: u64,
     memory_bytes: u64,
     memory_refused: bool,
+    may_have_seeded: bool,
     wake_ms: Option<u64>,
     /// The most commands or queries in one call. WASI cannot tell which entry of a batch asks for the time.
     max_batch: usize,
@@ -91,6 +92,8 @@ impl Instance {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         let (mut store, instance) = start(pre.instance_pre(), around, limits)?;
         let fsm = Fsm::new(&mut store, &instance).map_err(StartError::WrongTypes)?;
+        let ordinary = around.ordinary_stacks.clone();
+        store.data_mut().inputs.watch_seeding(ordinary);
         Ok(Self {
             live: Some(Live { store, fsm }),
             serial: SERIAL.fetch_add(1, Ordering::Relaxed),
@@ -98,6 +101,7 @@ impl Instance {
             fuel_burnt: 0,
             memory_bytes: 0,
             memory_refused: false,
+            may_have_seeded: false,
             wake_ms: None,
             max_batch: if wasi == Need::Inputs { 1 } else { usize::MAX },
         })
@@ -145,12 +149,27 @@ impl Instance {
             })
             .collect();
         let now = batch.first().map(|it| (Purpose::Command, it.context));
-        let applied = self.call_at(now, self.allowance.fuel_per_entry, |store, guest| {
-            guest.call_apply(store, &entries)
-        })?;
+        let salt = batch.first().and_then(|entry| entry.salt);
+        let applied = self.call_at(
+            (now, salt),
+            self.allowance.fuel_per_entry,
+            |store, guest| guest.call_apply(store, &entries),
+        )?;
         self.check_count(applied.outcomes.len(), batch.len())?;
         self.wake_ms = applied.wake_ms;
+        self.may_have_seeded |= self.last_call_may_have_seeded();
         Ok(applied.outcomes.into_iter().map(Outcome::from).collect())
+    }
+
+    /// Whether the runtime may have seeded itself in a command since this was last asked, and so have shifted the random bytes
+    /// of other code. An instance that had its seed already would then compute another result.
+    pub fn take_may_have_seeded(&mut self) -> bool {
+        std::mem::take(&mut self.may_have_seeded)
+    }
+
+    fn last_call_may_have_seeded(&self) -> bool {
+        let live = self.live.as_ref();
+        live.is_some_and(|live| live.store.data().inputs.may_have_seeded())
     }
 
     /// Asks the module when it wants to run next. Needed only after its state was replaced.
@@ -188,9 +207,16 @@ impl Instance {
             caller,
             ..now.into()
         };
-        let results = self.call_at(at, self.allowance.fuel_per_entry, |store, guest| {
-            guest.call_query(store, now, batch)
-        })?;
+        let fuel = self.allowance.fuel_per_entry;
+        let ask = |this: &mut Self| {
+            this.call_at((at, None), fuel, |store, guest| {
+                guest.call_query(store, now.clone(), batch)
+            })
+        };
+        let mut results = ask(self)?;
+        if self.last_call_may_have_seeded() {
+            results = ask(self)?;
+        }
         self.check_count(results.len(), batch.len())?;
         Ok(results
             .into_iter()
@@ -329,18 +355,18 @@ impl Instance {
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
     ) -> Result<R, Fault> {
-        self.call_at(None, fuel, run)
+        self.call_at((None, None), fuel, run)
     }
 
     /// All calls into the guest go through here.
     fn call_at<R>(
         &mut self,
-        now: Option<(Purpose, Context)>,
+        (now, salt): (Option<(Purpose, Context)>, Option<u128>),
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
     ) -> Result<R, Fault> {
         let Live { store, fsm } = self.live.as_mut().ok_or(Fault::Poisoned)?;
-        store.data_mut().inputs.begin(now);
+        store.data_mut().inputs.begin(now, salt);
         let result = store
             .set_fuel(fuel)
             .and_then(|()| run(store, fsm.rkv_fsm_state_machine()));

@@ -81,7 +81,7 @@ impl Module {
         let around = Surroundings {
             module: id,
             messages: engine.messages().clone(),
-            secret: Secret::default(),
+            ..Surroundings::default()
         };
         let description = describe(&pre, (&around, wasi))?;
         check_description(&description)?;

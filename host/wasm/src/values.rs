@@ -28,6 +28,8 @@ pub struct ApplyEntry<'a> {
     pub caller: Option<&'a str>,
     /// The module's own encoding. Empty for a tick.
     pub command: &'a [u8],
+    /// Secret bits of this entry on which its random bytes depend, besides the machine's secret and the index.
+    pub salt: Option<u128>,
 }
 
 /// The result of a command.

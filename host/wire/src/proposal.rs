@@ -132,7 +132,7 @@ pub enum Proposal {
     /// Raises the log version. The leader has checked that all members support the new version.
     RaiseVersion(u32),
     /// Raises the log version to 12, and gives the cluster its secret unless it has one. One entry does both, so that no
-    /// cluster of that version lacks a secret.
+    /// cluster of that version lacks a secret. From version 13, it replaces the secret.
     Secret(Secret),
     /// Changes users, roles or tokens.
     Auth(Change),

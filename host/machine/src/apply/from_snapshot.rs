@@ -68,7 +68,8 @@ fn for_each_run(
 ) -> Result<(), MachineError> {
     while let Some(mut entries) = reader.next()? {
         entries.retain(|entry| entry.command().is_some());
-        for mut run in entries.chunks(REPLAY_RUN) {
+        let versions = entries.chunk_by(|left, right| left.log_version == right.log_version);
+        for mut run in versions.flat_map(|entries| entries.chunks(REPLAY_RUN)) {
             while !run.is_empty() {
                 run = &run[handle(run)?..];
             }
@@ -115,6 +116,12 @@ impl Machine {
             (is_listed || has_trapped).then_some(Reply::Done)
         };
         for_each_run(reader, |run| {
+            // Each command gets the random bytes that it had before.
+            let isolates_draws = run[0].rules().isolates_draws;
+            let rules = Rules {
+                isolates_draws,
+                ..rules
+            };
             let handled = meta.admit(run, rules, Some(&mut state), left_out)?;
             if let Some(last) = handled.last().filter(|last| last.was_executed)
                 && matches!(last.reply, Reply::Trapped(_))

@@ -7,7 +7,7 @@ use rkv_map::FlushPoint;
 use rkv_state::{Frozen, Setup};
 use rkv_types::{LogIndex, TrapKind};
 
-use super::Machine;
+use super::{Answered, Machine};
 use crate::error::MachineError;
 use crate::meta::MachineMeta;
 
@@ -20,6 +20,8 @@ pub(crate) struct FrozenMachine {
     pub(crate) loads: u64,
     /// The entries that no node may apply, because they crash the process.
     pub(crate) crashing: BTreeSet<LogIndex>,
+    /// The answers that a snapshot of this state must preserve.
+    pub(crate) answered: Answered,
 }
 
 /// The metadata and state of a frozen machine that is not halted.
@@ -35,6 +37,22 @@ pub(crate) struct Fresh {
 }
 
 impl Machine {
+    /// As [`Self::freeze`], with the answers to the recent queries.
+    pub(crate) fn freeze_for_snapshot(&mut self) -> Result<FrozenMachine, MachineError> {
+        let answered = match self.answer_recent_queries() {
+            Ok(answered) => answered,
+            Err(error) if error.is_fatal() => return Err(error),
+            Err(error) => {
+                self.halt(error);
+                Answered::default()
+            }
+        };
+        Ok(FrozenMachine {
+            answered,
+            ..self.freeze()?
+        })
+    }
+
     /// Freezes the present state. An error means that the node has to stop.
     pub(crate) fn freeze(&mut self) -> Result<FrozenMachine, MachineError> {
         let fresh = match self.fresh() {
@@ -49,12 +67,14 @@ impl Machine {
             let reason = self.halted().map(|quarantine| quarantine.reason.clone());
             MachineError::Quarantined(reason.unwrap_or_default())
         });
+        let fresh = fresh.and_then(|fresh| self.expect_confirmed().map(|()| fresh));
         let traps = self.traps.first_traps().into_iter();
         let crashing = traps.filter(|(_, kind)| *kind == TrapKind::Crash);
         Ok(FrozenMachine {
             fresh,
             loads: self.loads,
             crashing: crashing.map(|(index, _)| index).collect(),
+            answered: Answered::default(),
         })
     }
 

@@ -4,7 +4,7 @@
 //! A halted machine runs no commands or queries. Its metadata still advances, but lacks the effects of activations
 //! whose outcome this node cannot compute.
 
-use rkv_types::Crash;
+use rkv_types::{Crash, LogIndex};
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
 use super::Machine;
@@ -20,6 +20,8 @@ pub struct Quarantine {
     pub repairable: bool,
     /// The entry at which the process crashed twice, if that is the reason.
     pub crash: Option<Crash>,
+    /// An entry that this node cannot apply itself, so that only a snapshot with that entry helps.
+    pub needs: Option<LogIndex>,
 }
 
 /// Why a machine is halted.
@@ -50,6 +52,11 @@ impl Machine {
                 ),
                 crash: match error {
                     MachineError::Crashed(crash) => Some(crash),
+                    _ => None,
+                },
+                needs: match error {
+                    MachineError::Crashed(crash) => Some(crash.index),
+                    MachineError::Changed(index) => Some(index),
                     _ => None,
                 },
             },

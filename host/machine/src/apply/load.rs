@@ -139,6 +139,10 @@ impl Machine {
         let base = catalog.contents(stores.snapshots.replace_by(file, applied)?)?;
         base.store_modules(&stores.registry)?;
         self.leader_digests.clear();
+        if self.halted().is_none() {
+            // The other nodes have found this node's digest to be wrong.
+            self.crashes.forget_digest();
+        }
         if let Err(error) = self.load(Some(&base), applied) {
             // The load stopped at an earlier entry, so the state must not be used.
             self.halt(MachineError::Fault(error.to_string()));

@@ -3,6 +3,7 @@
 //! After an error that is specific to this node, the machine continues without a state ([`halt`]).
 
 mod activation;
+mod earlier_results;
 mod flush_points;
 mod from_snapshot;
 mod frozen;
@@ -30,7 +31,7 @@ use halt::Halt;
 pub use halt::Quarantine;
 pub(crate) use kept::Sources;
 pub use queries::{Answers, QueryError};
-pub(crate) use recent_queries::RecentQueries;
+pub(crate) use recent_queries::{Answered, RecentQueries};
 
 use crate::catalog::{KeptData, SnapshotCatalog};
 use crate::cluster::{MachineEntry, Seeds};
@@ -245,13 +246,22 @@ impl Machine {
                 .load(activation.module)?;
         }
         let run = self.begin_run(entries)?;
+        let uses_memory = matches!(
+            first.proposal,
+            Some(Proposal::Command(_) | Proposal::Activate(_))
+        ) && self.state.is_some()
+            && !self.meta.is_stored();
         match first.command() {
             Some(_) => self.apply_commands(run, applied)?,
             None => applied.replies.push(self.apply_other(first)?),
         }
         let last = entries[applied.replies.len() - before - 1].id;
         self.advance(Some(last));
-        self.crashes.done(last.index + 1);
+        if let Err(changed) = self.end_run(last, uses_memory) {
+            applied.events.clear();
+            self.halt(changed);
+            return Ok(());
+        }
         self.follow_map();
         let is_due =
             |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_flush_point_due());
@@ -274,7 +284,7 @@ impl Machine {
         let mut runs = entries.chunk_by(|left, right| {
             can_share(left) && can_share(right) && left.log_version == right.log_version
         });
-        let run = runs.next().unwrap_or(entries);
+        let run = self.up_to_awaited_digest(runs.next().unwrap_or(entries));
         let (first, last) = (run[0].index(), run[run.len() - 1].index());
         if let Some(crash) = self.crashes.crash_in(&(first..first + 1))
             && !self.is_left_out(crash.index)

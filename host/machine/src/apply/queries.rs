@@ -4,6 +4,7 @@ use bytes::Bytes;
 use rkv_state::{Failed, Response, Stored};
 use rkv_types::clock::Time;
 use rkv_types::{Failure, TrapKind};
+use rkv_wasm::Context;
 use rkv_wire::LogId;
 
 use super::Machine;
@@ -45,6 +46,8 @@ impl Machine {
         if let Some(quarantine) = self.halted() {
             return Err(QueryError::Quarantined(quarantine.reason.clone()));
         }
+        let confirmed = self.expect_confirmed();
+        confirmed.map_err(|error| QueryError::Quarantined(error.to_string()))?;
         let answers = self.ask(caller, queries, ahead_ms).map_err(|error| {
             let reason = error.to_string();
             self.halt(error);
@@ -83,21 +86,26 @@ impl Machine {
         self.state.as_mut()?.stored()
     }
 
+    /// The context of a query at the time of the last command plus `ahead_ms`.
+    pub(super) fn query_context(&mut self, ahead_ms: u64) -> Result<Context, MachineError> {
+        let id = self.meta.applied.unwrap_or(LogId::new_term_index(0, 0));
+        let time = Time {
+            wall_ms: self.meta.time.wall_ms.saturating_add(ahead_ms),
+            steady_ms: self.meta.time.steady_ms.saturating_add(ahead_ms),
+        };
+        Ok(self.meta.context(id, time, self.seeds.public(id.index)?))
+    }
+
     fn ask(
         &mut self,
         caller: Option<&str>,
         queries: &[&[u8]],
         ahead_ms: u64,
     ) -> Result<Option<Vec<Response>>, MachineError> {
-        let Some(state) = &mut self.state else {
+        let now = self.state.is_some().then(|| self.query_context(ahead_ms));
+        let (Some(now), Some(state)) = (now.transpose()?, &mut self.state) else {
             return Ok(None);
         };
-        let id = self.meta.applied.unwrap_or(LogId::new_term_index(0, 0));
-        let time = Time {
-            wall_ms: self.meta.time.wall_ms.saturating_add(ahead_ms),
-            steady_ms: self.meta.time.steady_ms.saturating_add(ahead_ms),
-        };
-        let now = self.meta.context(id, time, self.seeds.public(id.index)?);
         let answers = state.query(now, caller, queries)?;
         // A service records its own calls, and the queries of a store are known.
         let is_plain = self.meta.active.as_ref().is_some_and(|it| {

@@ -43,6 +43,8 @@ pub struct ClusterState {
     pub log_version: u32,
     /// The source of the random bytes of modules, from log version 12. No route shows it.
     pub secret: Option<Secret>,
+    /// The value of [`Self::family`], once the first secret has been replaced.
+    pub family: Option<u64>,
     /// Uploaded modules with their sizes in bytes.
     pub modules: Arc<BTreeMap<ModuleId, u64>>,
     /// Users, roles and tokens.
@@ -64,6 +66,7 @@ impl Default for ClusterState {
             alarms: Arc::default(),
             log_version: versions::FIRST_LOG,
             secret: None,
+            family: None,
             modules: Arc::default(),
             auth: Arc::default(),
             machines: Arc::new(BTreeMap::from([(MachineName::main(), MAIN)])),
@@ -83,6 +86,19 @@ impl ClusterState {
     pub(crate) fn raise(&mut self, version: u32, secret: Secret) {
         self.log_version = self.log_version.max(version);
         self.secret.get_or_insert(secret);
+    }
+
+    pub(crate) fn replace_secret(&mut self, secret: Secret) {
+        (self.family, self.secret) = (self.family(), Some(secret));
+    }
+
+    /// An id that a cluster shares with all clusters that were restored or recovered from it. Archives are named by it.
+    pub(crate) fn family(&self) -> Option<u64> {
+        self.family.or_else(|| {
+            let hash = Sha256::new().chain_update(self.secret?.0);
+            let digest = hash.chain_update(b"family").finalize();
+            Some(u64::from_be_bytes(std::array::from_fn(|at| digest[at])))
+        })
     }
 
     /// Sets the membership, and retires the nodes that are no longer in it.
@@ -224,6 +240,24 @@ mod tests {
             );
         }
         assert_eq!(cluster.uploads.len(), 1);
+    }
+
+    #[test]
+    fn the_family_outlasts_new_secrets_and_snapshots() {
+        use rkv_wire::Wire;
+
+        let mut cluster = ClusterState::default();
+        cluster.raise(versions::FOUNDING_LOG, Secret([1; 32]));
+        let family = cluster.family().expect("a secret");
+        for secret in [Secret([2; 32]), Secret([3; 32])] {
+            cluster.replace_secret(secret);
+            let header = crate::Header::of(cluster).to_wire();
+            cluster = crate::Header::read(header.into()).unwrap().cluster;
+            assert_eq!(
+                (cluster.secret, cluster.family()),
+                (Some(secret), Some(family))
+            );
+        }
     }
 
     fn membership(ids: &[NodeId]) -> StoredMembership {

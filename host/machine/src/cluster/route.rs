@@ -153,6 +153,10 @@ impl Router {
                 cluster.log_version = cluster.log_version.max(version);
                 (To::All, Reply::Done)
             }
+            Proposal::Secret(secret) if cluster.rules().rotates_secret => {
+                cluster.replace_secret(secret);
+                (To::All, Reply::Done)
+            }
             Proposal::Secret(secret) => {
                 cluster.raise(versions::SECRET_LOG, secret);
                 (To::All, Reply::Done)
@@ -188,16 +192,19 @@ impl Router {
                 if (1..cluster.auth.revision()).contains(&command.auth_revision) {
                     machine_entry.cluster_reply = Some(Reply::RightsChanged);
                 }
-                let seeds = self.seeds.of_entry(cluster.secret.as_ref(), id.index)?;
+                let seeds = self.seeds.of_entry(cluster, id.index, command.wall_ms)?;
                 (machine_entry.seed, machine_entry.timer_seed) = (seeds.own, seeds.timers);
             }
             Proposal::Activate(activation) if !cluster.modules.contains_key(&activation.module) => {
                 let reason = format!("module {} was not uploaded", activation.module);
                 machine_entry.cluster_reply = Some(Reply::Rejected(reason));
             }
-            Proposal::Activate(_) if cluster.rules().seeds_activations => {
+            Proposal::Activate(activation) if cluster.rules().seeds_activations => {
                 let secret = cluster.secret.as_ref();
-                machine_entry.seed = self.seeds.of_entry(secret, id.index)?.own;
+                machine_entry.seed = self
+                    .seeds
+                    .of_entry(cluster, id.index, activation.time_ms)?
+                    .own;
                 machine_entry.secret = secret.map(|it| Box::new(machine_secret(it, since)));
             }
             // In tests, this build can pose as the next release, which knows the entry.

@@ -4,6 +4,7 @@ use rkv_storage::Database;
 use rkv_types::{ClusterId, LogIndex, Secret};
 use sha2::{Digest, Sha256};
 
+use super::ClusterState;
 use crate::error::MachineError;
 
 /// The seeds of one entry.
@@ -38,11 +39,13 @@ impl Seeds {
     /// seed of a query. That matters because one UUID of an SDK up to 0.3.0 reveals its seed.
     pub(super) fn of_entry(
         &mut self,
-        secret: Option<&Secret>,
+        cluster: &ClusterState,
         index: LogIndex,
+        wall_ms: u64,
     ) -> Result<EntrySeeds, MachineError> {
-        Ok(match secret {
-            Some(secret) => of_secret(secret, index),
+        let wall_ms = cluster.rules().seeds_by_time.then_some(wall_ms);
+        Ok(match &cluster.secret {
+            Some(secret) => of_secret(secret, index, wall_ms),
             None => EntrySeeds {
                 own: self.public(index)?,
                 timers: None,
@@ -74,13 +77,16 @@ impl Seeds {
     }
 }
 
-/// One block of sha256, where an HMAC would take four. The input has a fixed length, so it cannot be extended.
-fn of_secret(secret: &Secret, index: LogIndex) -> EntrySeeds {
-    let digest = Sha256::new()
+/// One block of sha256, where an HMAC would take four. The input is never longer, so it cannot be extended.
+fn of_secret(secret: &Secret, index: LogIndex, wall_ms: Option<u64>) -> EntrySeeds {
+    let mut hash = Sha256::new()
         .chain_update(secret.0)
         .chain_update(b"seed")
-        .chain_update(index.to_le_bytes())
-        .finalize();
+        .chain_update(index.to_le_bytes());
+    if let Some(wall_ms) = wall_ms {
+        hash.update(wall_ms.to_le_bytes());
+    }
+    let digest = hash.finalize();
     EntrySeeds {
         own: word(&digest, 0),
         timers: Some(word(&digest, 1)),
@@ -102,8 +108,8 @@ mod tests {
             own: 0x9037_2ecc_8be9_3df6,
             timers: Some(0x9a02_eb83_ef7e_c8ed),
         };
-        assert_eq!(of_secret(&Secret([1; 32]), 7), expected);
-        assert_ne!(of_secret(&Secret([2; 32]), 7).own, expected.own);
-        assert_ne!(of_secret(&Secret([1; 32]), 8).own, expected.own);
+        assert_eq!(of_secret(&Secret([1; 32]), 7, None), expected);
+        assert_ne!(of_secret(&Secret([2; 32]), 7, None).own, expected.own);
+        assert_ne!(of_secret(&Secret([1; 32]), 8, None).own, expected.own);
     }
 }

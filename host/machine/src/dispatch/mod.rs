@@ -46,6 +46,10 @@ pub struct Cluster {
     pub log_version: u32,
     /// The cluster's secret. `None` until this node has applied the entry that brings the secret.
     pub secret: Option<Secret>,
+    /// The same for all clusters that were restored or recovered from one. `None` without a secret.
+    pub family: Option<u64>,
+    /// Whether the log version lets an entry replace the secret.
+    pub can_rotate_secret: bool,
     /// The state machines.
     pub machines: BTreeMap<MachineName, MachineHandle>,
 }
@@ -287,6 +291,8 @@ impl Dispatch {
             auth: Arc::clone(&cluster.auth),
             log_version: cluster.log_version,
             secret: cluster.secret,
+            family: cluster.family(),
+            can_rotate_secret: cluster.rules().rotates_secret,
             machines: self.machines.values().map(by_name).collect(),
         })
     }

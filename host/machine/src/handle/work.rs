@@ -140,7 +140,7 @@ impl MachineHandle {
                 if !answer.is_closed() && !machine.is_ahead_of(upto.map(|id| id.index)) =>
             {
                 machine.advance(upto);
-                let _ = answer.send(machine.freeze()?);
+                let _ = answer.send(machine.freeze_for_snapshot()?);
             }
             Work::Freeze(_) | Work::End => {}
         }

@@ -90,10 +90,12 @@ struct MetaMessage {
     restored: Option<u64>,
     #[prost(bytes = "bytes", optional, tag = "27")]
     abandoned: Option<Bytes>,
+    #[prost(fixed64, optional, tag = "28")]
+    family: Option<u64>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 27;
+    const LAST_FIELD: u32 = 28;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -202,6 +204,7 @@ impl Wire for Header {
             modules: cluster.modules.iter().map(module).collect(),
             log_version: cluster.log_version,
             secret: cluster.secret.as_ref().map(secret_bytes),
+            family: cluster.family,
             auth: (*cluster.auth != Auth::default()).then(|| Auth::clone(&cluster.auth)),
             machines: cluster.machines.iter().filter_map(machine).collect(),
             ..(&self.main).into()
@@ -228,6 +231,7 @@ impl Wire for Header {
             modules: Arc::new(modules),
             log_version: message.log_version.max(versions::FIRST_LOG),
             secret: read_secret(message.secret.take())?,
+            family: message.family,
             auth: Arc::new(message.auth.take().unwrap_or_default()),
             machines: Arc::new(machines),
             unknown: unknown_fields(bytes, MetaMessage::LAST_FIELD)?,

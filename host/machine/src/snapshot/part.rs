@@ -146,6 +146,8 @@ impl PartWriter {
     ) -> Result<Stepped, MachineError> {
         if let MachineError::Snapshot(_)
         | MachineError::Unreadable { .. }
+        | MachineError::Incomplete { .. }
+        | MachineError::Changed(_)
         | MachineError::Fault(_) = error
         {
             self.warn(&error);
@@ -249,11 +251,14 @@ impl PartWriter {
                 self.writing = None;
             }
             Piece::End => {
-                if let Some(proof) = writing.proof.take() {
-                    proof.finish().map_err(unreadable)?;
-                    let since = fresh.meta.active_since();
+                if let Some((proof, active)) = writing.proof.take().zip(fresh.meta.active.as_ref())
+                {
+                    let restored = &mut proof.into_instance().map_err(unreadable)?;
+                    self.frozen
+                        .answered
+                        .compare(restored, &self.machine.0.context, active)?;
                     self.machine.change_view(|view| {
-                        (view.snapshot_fault, view.proven_since) = (None, Some(since));
+                        (view.snapshot_fault, view.proven_since) = (None, Some(active.since));
                     });
                 }
                 return Ok(Stepped::Done);
@@ -290,7 +295,7 @@ impl PartWriter {
     fn warn(&self, error: &MachineError) {
         let warning = format!(
             "snapshot: {error}. Snapshots keep its last good state and all its commands since, and grow: activate a module \
-             that can read the state, with from=snapshot"
+             that can write and read the whole state, with from=snapshot"
         );
         self.machine.change_view(|view| {
             (view.snapshot_fault, view.proven_since) = (Some(warning), None);

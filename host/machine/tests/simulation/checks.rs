@@ -59,11 +59,11 @@ pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> 
     Ok(())
 }
 
-/// Checks a node that has applied all entries up to `index`.
+/// Checks a node that has applied all entries up to `index`. `is_replaying` is whether an earlier process got further.
 pub(crate) fn settled(
     node: &mut Node,
     id: NodeId,
-    index: LogIndex,
+    (index, is_replaying): (LogIndex, bool),
     record: &mut Record<'_>,
 ) -> Checked {
     let state = &record.states[at(index)];
@@ -79,7 +79,10 @@ pub(crate) fn settled(
             )?;
             continue;
         }
-        same_state(node, name, machine)?;
+        // A machine answers no query until its replay has reached the digest of its crash record.
+        if !is_replaying || node.answers(name, SUMMARY)? {
+            same_state(node, name, machine)?;
+        }
         if let Some(divergence) = status.divergence {
             return Err(format!("{name} differs from the leader: {divergence}"));
         }

@@ -296,6 +296,7 @@ impl World<'_> {
     fn command(&mut self, name: Name, request: Request) -> (Proposal, Expected) {
         let context = Context {
             index: self.record.end(),
+            wall_ms: self.steady_ms,
             steady_ms: self.steady_ms,
             caller: request.caller,
             has_secret: self.model.state.has_new_rules,
@@ -303,7 +304,7 @@ impl World<'_> {
         // Advance the time only now, so that the caller's decision about a key's age is valid for this command.
         self.steady_ms += self.rng.u64(..20);
         let command = Command {
-            wall_ms: context.steady_ms,
+            wall_ms: context.wall_ms,
             steady_ms: context.steady_ms,
             bytes: request.op.json().into(),
             idempotency_key: request.key.map(|key| key.to_string()),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub(crate) use rkv_machine::Actions;
 use rkv_machine::{
     Backup, MachineError, MachineHandle, MachineStatus, Machines, NodeMemory, Observed, Pace,
-    Policy, Provenance, Registry, Responder, SnapshotJob, Stores, maps_of,
+    Policy, Provenance, QueryError, Registry, Responder, SnapshotJob, Stores, maps_of,
 };
 use rkv_storage::{
     MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
@@ -352,6 +352,13 @@ impl Node {
         let answers = machine.query(None, vec![Bytes::from_static(query)], 0);
         let mut answers = block_on(answers).map_err(text)?;
         answers.remove(0).map_err(text)
+    }
+
+    /// False if a machine that is not quarantined refuses queries.
+    pub(crate) fn answers(&mut self, machine: &str, query: &'static [u8]) -> Checked<bool> {
+        let machine = self.machine(machine)?;
+        let answers = block_on(machine.query(None, vec![Bytes::from_static(query)], 0));
+        Ok(!matches!(answers, Err(QueryError::Quarantined(_))) || machine.quarantine().is_some())
     }
 
     /// The names of all machines.

@@ -100,6 +100,7 @@ impl Op {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context {
     pub(crate) index: LogIndex,
+    pub(crate) wall_ms: u64,
     pub(crate) steady_ms: u64,
     pub(crate) caller: Option<&'static str>,
     pub(crate) has_secret: bool,
@@ -287,10 +288,11 @@ pub(crate) fn is_summary(found: &[u8], expected: &[u8]) -> bool {
 
 /// The seed of a command. Stored logs depend on this rule, so it is written down again here.
 fn seed(context: Context) -> u64 {
-    let hash = match context.has_secret {
-        true => Sha256::new().chain_update(SECRET.0).chain_update(b"seed"),
-        false => Sha256::new().chain_update(CLUSTER.lineage()),
-    };
-    let digest = hash.chain_update(context.index.to_le_bytes()).finalize();
+    let (index, time) = (context.index.to_le_bytes(), context.wall_ms.to_le_bytes());
+    let digest = Sha256::digest(if context.has_secret {
+        [&SECRET.0[..], b"seed", &index, &time].concat()
+    } else {
+        [CLUSTER.lineage(), &index].concat()
+    });
     u64::from_le_bytes(digest[..8].try_into().unwrap())
 }

@@ -118,6 +118,7 @@ impl DigestChecker {
                     .to_owned(),
                 repairable: true,
                 crash: None,
+                needs: None,
             };
             handle.set_diverged(Some(quarantine.clone()));
             self.repairs.recover(&quarantine, &[]).await;
@@ -175,6 +176,7 @@ impl DigestChecker {
         let logged = &mut progress.logged[usize::from(subject == Subject::State)];
         let is_news = logged.replace(verdict.clone()).as_ref() != Some(&verdict);
         match verdict {
+            Verdict::Unopposed if self.contradicts_log(doubt) => self.stand_back(index, progress),
             Verdict::Confirmed | Verdict::Unopposed => {}
             Verdict::Undecided | Verdict::Leads if !is_news => {}
             Verdict::Undecided => tracing::error!(
@@ -219,25 +221,46 @@ impl DigestChecker {
                     Subject::Outcomes => "outcomes",
                     Subject::State => "snapshot",
                 };
-                let quarantine = Quarantine {
-                    reason: format!(
-                        "its {what} up to log index {index} differ from those of nodes {donors:?}; \
-                         it is taking its state from one of them"
-                    ),
-                    repairable: true,
-                    crash: None,
-                };
-                let machine = self.handle.name().beside_main().map(MachineName::as_str);
-                tracing::error!(
-                    machine,
-                    reason = quarantine.reason,
-                    "this node is quarantined"
+                let reason = format!(
+                    "its {what} up to log index {index} differ from those of nodes {donors:?}; it is taking its state from one \
+                     of them"
                 );
-                self.handle.set_diverged(Some(quarantine.clone()));
+                let quarantine = self.quarantine(reason, true, None);
                 tokio::time::sleep(delay).await;
                 self.repairs.recover(&quarantine, &donors).await;
             }
         }
+    }
+
+    /// Whether the log has another digest of a memory machine's outcomes than this node.
+    fn contradicts_log(&self, doubt: Divergence) -> bool {
+        doubt.subject == Subject::Outcomes
+            && !self.handle.view().is_stored()
+            && *self.handle.divergences().borrow() == Some(doubt)
+            && self.digest(doubt.subject, doubt.index).is_some()
+    }
+
+    /// Quarantines this node although no other node differs: those that had the leader's results may have lost them in a restart.
+    fn stand_back(&self, index: LogIndex, progress: &mut Progress) {
+        progress.differs_in = Some(Subject::Outcomes);
+        let reason = format!(
+            "its outcomes up to log index {index} differ from those of the node that led then, and no majority confirms them: \
+             start the other nodes. If they have stopped this machine, activate a corrected module with from=snapshot"
+        );
+        self.quarantine(reason, true, Some(index));
+    }
+
+    fn quarantine(&self, reason: String, repairable: bool, needs: Option<LogIndex>) -> Quarantine {
+        let machine = self.handle.name().beside_main().map(MachineName::as_str);
+        tracing::error!(machine, reason, "this node is quarantined");
+        let quarantine = Quarantine {
+            reason,
+            repairable,
+            crash: None,
+            needs,
+        };
+        self.handle.set_diverged(Some(quarantine.clone()));
+        quarantine
     }
 
     /// Keeps this node out of service, because it would diverge again after another repair.
@@ -248,13 +271,7 @@ impl DigestChecker {
              several times, for the first time at or before log index {first}. It is out of service until \
              another module is activated"
         );
-        let machine = self.handle.name().beside_main().map(MachineName::as_str);
-        tracing::error!(machine, reason, "this node is quarantined");
-        self.handle.set_diverged(Some(Quarantine {
-            reason,
-            repairable: false,
-            crash: None,
-        }));
+        self.quarantine(reason, false, None);
     }
 
     async fn compare(&self, subject: Subject, index: LogIndex) -> Verdict {

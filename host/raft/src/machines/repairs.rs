@@ -85,11 +85,14 @@ impl Repairs {
         if !quarantine.repairable {
             return;
         }
-        if let Some(crash) = quarantine.crash {
-            self.require_covered(crash.index);
-            if donors.is_empty() && self.node.view().is_leader() {
-                self.skip_crashing_entry(crash).await;
-            }
+        if let Some(index) = quarantine.needs {
+            self.require_covered(index);
+        }
+        if let Some(crash) = quarantine.crash
+            && donors.is_empty()
+            && self.node.view().is_leader()
+        {
+            self.skip_crashing_entry(crash).await;
         }
         for donor in donors {
             let mut finished = self.progress.finished.subscribe();

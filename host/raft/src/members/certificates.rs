@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use rkv_auth::{AuthError, Authorities, Kind, Rotation, Stage};
 use rkv_net::authority::found_pair;
+use rkv_storage::random_secret;
 use rkv_types::NodeId;
 use rkv_wire::{Proposal, Reply};
 
@@ -82,8 +83,27 @@ impl RaftNode {
         };
         let after = present.steps;
         self.wait_formed(self.request_timeout).await?;
+        if wanted == Stage::Steady {
+            // First, because repeating a finished rotation does nothing.
+            self.rotate_secret().await?;
+        }
         self.change_authorities(Kind::Rotate(Rotation { after, next }))
             .await
+    }
+
+    /// Replaces the cluster's secret. It is in the same files as the keys of the CAs, and so leaks with them.
+    async fn rotate_secret(&self) -> Result<(), ProposeError> {
+        if !self.cluster().can_rotate_secret {
+            tracing::warn!(
+                "the cluster keeps its secret, because its upgrade is not finished: run `rkv upgrade finish`, and replace the CAs \
+                 again"
+            );
+            return Ok(());
+        }
+        let secret = random_secret().map_err(|error| ProposeError::Rejected(error.to_string()))?;
+        self.propose(Proposal::Secret(secret)).await?;
+        tracing::info!("replaced the cluster's secret");
+        Ok(())
     }
 
     /// The members that do not use these authorities yet, or do not answer. Members that answer get

@@ -37,6 +37,7 @@ pub(crate) fn apply<C: AsRef<[u8]>>(instance: &mut Instance, commands: &[C]) -> 
         caller: None,
         context: NOW,
         command,
+        salt: None,
     };
     let batch: Vec<_> = commands.iter().map(AsRef::as_ref).map(entry).collect();
     instance.apply(&batch).expect("no trap")

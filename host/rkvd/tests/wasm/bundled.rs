@@ -65,6 +65,7 @@ fn entries(commands: &[Vec<u8>]) -> Vec<ApplyEntry<'_>> {
             context,
             caller: None,
             command,
+            salt: None,
         }
     };
     commands

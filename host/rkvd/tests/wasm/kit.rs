@@ -90,6 +90,7 @@ pub(crate) fn entries<'a>(commands: &[&'a [u8]]) -> Vec<ApplyEntry<'a>> {
             caller: None,
             context: NOW,
             command,
+            salt: None,
         })
         .collect()
 }

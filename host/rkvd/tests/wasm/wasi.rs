@@ -1,7 +1,9 @@
 //! What WASI gives a module. The golden log of the simulation pins the random bytes.
 
 use rkv_guest_tools::guest;
-use rkv_state::{Command, DiskPressure, Failed, Opening, Response, Rules, Setup, State};
+use rkv_state::{
+    Command, DiskPressure, Failed, Opening, Response, Rules, Setup, State, StateError,
+};
 use rkv_types::{Limits, Secret, TrapKind};
 use rkv_wasm::{Context, Engine, MAX_MODULE_BYTES, Messages};
 
@@ -14,6 +16,7 @@ struct Machine {
     setup: Setup,
     state: Box<dyn State>,
     messages: Messages,
+    rules: Rules,
 }
 
 fn at(index: u64) -> Context {
@@ -49,6 +52,7 @@ impl Machine {
             state: rkv_state::open(setup.clone(), None, opening).expect("opens"),
             messages: engine.messages().clone(),
             setup,
+            rules: Rules::NEWEST,
         }
     }
 
@@ -59,6 +63,14 @@ impl Machine {
     }
 
     fn apply(&mut self, indexes: &[u64], word: &'static str) -> Vec<Result<String, Failed>> {
+        self.try_apply(indexes, word).expect("outcomes")
+    }
+
+    fn try_apply(
+        &mut self,
+        indexes: &[u64],
+        word: &'static str,
+    ) -> Result<Vec<Result<String, Failed>>, StateError> {
         let command = |index: &u64| Command {
             context: at(*index),
             caller: None,
@@ -67,8 +79,8 @@ impl Machine {
             timer_seed: Some(1_000 + index),
         };
         let run: Vec<Command> = indexes.iter().map(command).collect();
-        let outcomes = self.state.apply(&run, Rules::NEWEST).expect("outcomes");
-        outcomes.into_iter().map(|it| text(it.response)).collect()
+        let outcomes = self.state.apply(&run, self.rules)?.into_iter();
+        Ok(outcomes.map(|outcome| text(outcome.response)).collect())
     }
 
     fn query(&mut self, index: u64, words: &[&[u8]]) -> Vec<String> {
@@ -103,6 +115,62 @@ fn clocks_and_random_bytes_depend_on_neither_batches_nor_restarts() {
             );
             machine.restart();
         }
+    });
+}
+
+/// Whether `word` has the same result in a new instance as in one that has answered it as a query.
+fn is_equal_when_warm(word: &'static str, rules: Rules) -> bool {
+    let [mut cold, mut warm] = [(); 2].map(|()| Machine::start(MEMORY, 2_000_000));
+    (cold.rules, warm.rules) = (rules, rules);
+    warm.query(1, &[word.as_bytes()]);
+    let expected = warm.apply(&[2], word);
+    assert!(expected[0].is_ok(), "{expected:?}");
+    let is_equal = cold.apply(&[2], word) == expected;
+    if is_equal {
+        // The rebuild after a trap has a new instance, too.
+        assert!(warm.apply(&[3], "exit")[0].is_err());
+        assert_eq!(Ok(warm.query(3, &[b"last"]).remove(0)), expected[0]);
+    }
+    is_equal
+}
+
+#[test]
+fn seeds_and_caches_of_an_instance_decide_nothing_except_in_older_logs() {
+    on_guest_stack(|| {
+        for word in ["seeded", "cached"] {
+            assert!(is_equal_when_warm(word, Rules::NEWEST), "{word}");
+            assert!(!is_equal_when_warm(word, Rules::of(12)), "{word}");
+        }
+    });
+}
+
+#[test]
+fn a_seed_shifts_no_query_and_costs_one_rebuild() {
+    on_guest_stack(|| {
+        let mut machine = Machine::start(MEMORY, 2_000_000);
+        assert_eq!(
+            machine.query(1, &[b"seeded"]),
+            machine.query(1, &[b"seeded"])
+        );
+        machine.restart();
+        for index in 2..5 {
+            machine.apply(&[index], "seeded");
+        }
+        assert_eq!(machine.state.usage().rebuilds, 1);
+    });
+}
+
+#[test]
+fn a_rebuild_that_changes_a_result_fails() {
+    on_guest_stack(|| {
+        let mut machine = Machine::start(MEMORY, 1_000_000);
+        machine.query(1, &[b"generator"]);
+        machine.apply(&[2], "generator");
+        let rebuilt = machine.try_apply(&[3], "exit");
+        assert!(
+            matches!(rebuilt, Err(StateError::Changed(2))),
+            "{rebuilt:?}"
+        );
     });
 }
 

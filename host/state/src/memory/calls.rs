@@ -1,6 +1,6 @@
 //! Operations on an instance that take several calls, or to which the host adds a rule.
 
-use rkv_types::{Description, Failure};
+use rkv_types::Failure;
 use rkv_wasm::{Allowance, ApplyEntry, Fault, Instance, Restore, Snapshot};
 
 use super::room;
@@ -15,15 +15,32 @@ pub(super) fn instantiate(setup: &Setup, allowance: Allowance) -> Result<Instanc
     Ok(instance)
 }
 
+/// Commands that are applied in one call.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Run<'a> {
+    pub(super) commands: &'a [Command],
+    /// See [`crate::Rules::isolates_draws`].
+    pub(super) isolates_draws: bool,
+}
+
+/// The results of a run.
+#[derive(Debug)]
+pub(super) struct Applied {
+    pub(super) outcomes: Vec<Outcome>,
+    /// Whether the outcomes count only if they are computed again after [`warm_up`].
+    pub(super) may_have_seeded: bool,
+}
+
 /// Applies commands in one call.
 ///
 /// Returns [`Fault::Memory`] even if the module has handled a refused allocation: another node may have granted the
 /// allocation, and then the states would differ.
-pub(super) fn apply(instance: &mut Instance, run: &[Command]) -> Result<Vec<Outcome>, Fault> {
-    let entries = run.iter().map(|command| ApplyEntry {
+pub(super) fn apply(instance: &mut Instance, run: Run<'_>) -> Result<Applied, Fault> {
+    let entries = run.commands.iter().map(|command| ApplyEntry {
         context: command.context,
         caller: command.caller.as_deref(),
         command: &command.bytes,
+        salt: run.isolates_draws.then(|| command.salt()),
     });
     let outcomes = instance.apply(&entries.collect::<Vec<_>>())?;
     if instance.memory_refused() {
@@ -33,18 +50,39 @@ pub(super) fn apply(instance: &mut Instance, run: &[Command]) -> Result<Vec<Outc
         response: outcome.response.map_err(Failed::Refused),
         events: outcome.events,
     });
-    Ok(outcomes.collect())
+    Ok(Applied {
+        outcomes: outcomes.collect(),
+        may_have_seeded: instance.take_may_have_seeded() && run.isolates_draws,
+    })
+}
+
+/// Applies a run and then restores the state before it, so that the runtime has all seeds that the run takes.
+pub(super) fn warm_up(
+    setup: &Setup,
+    instance: &mut Instance,
+    run: Run<'_>,
+) -> Result<(), StateError> {
+    let saved = save(setup, instance)?;
+    if let Some(kind) = saved.trap() {
+        return Err(StateError::Unwritable(kind));
+    }
+    let empty = save(setup, &mut instantiate(setup, room::spare(&setup.limits))?)?;
+    apply(instance, run).map_err(StateError::writing)?;
+    // A heap never shrinks, so free the old state before the new one is read.
+    restore(instance, &empty)?;
+    restore(instance, &saved)
 }
 
 /// Gives an instance a saved state.
-pub(super) fn restore(instance: Instance, saved: &Saved) -> Result<Instance, StateError> {
-    let mut restoring = Proof::of(instance, saved.description())?;
+pub(super) fn restore(instance: &mut Instance, saved: &Saved) -> Result<(), StateError> {
+    let restore = instance.begin_restore(saved.description());
+    let restore = restore.map_err(StateError::reading)?;
     for chunk in saved.chunks() {
-        restoring.write(&chunk?)?;
+        accepted(instance.restore_chunk(&restore, &chunk?))?;
     }
     match saved.trap() {
         Some(kind) => Err(StateError::Unwritable(kind)),
-        None => restoring.into_instance(),
+        None => accepted(instance.finish_restore(restore)),
     }
 }
 
@@ -96,12 +134,8 @@ pub struct Proof {
 impl Proof {
     /// Begins to read a snapshot with the module that writes it.
     pub fn begin(setup: &Setup) -> Result<Self, StateError> {
-        let instance = instantiate(setup, room::spare(&setup.limits))?;
-        Self::of(instance, setup.module.description())
-    }
-
-    fn of(mut instance: Instance, writer: &Description) -> Result<Self, StateError> {
-        let restore = instance.begin_restore(writer);
+        let mut instance = instantiate(setup, room::spare(&setup.limits))?;
+        let restore = instance.begin_restore(setup.module.description());
         let restore = restore.map_err(StateError::reading)?;
         Ok(Self { instance, restore })
     }
@@ -116,7 +150,8 @@ impl Proof {
         self.into_instance().map(drop)
     }
 
-    fn into_instance(mut self) -> Result<Instance, StateError> {
+    /// As [`Self::finish`], and returns the instance that has the state.
+    pub fn into_instance(mut self) -> Result<Instance, StateError> {
         accepted(self.instance.finish_restore(self.restore))?;
         Ok(self.instance)
     }

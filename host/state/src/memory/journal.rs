@@ -1,9 +1,9 @@
 //! A journal of the commands that an instance has applied, grouped into the same runs.
 //!
 //! ```text
-//! run       u64 commands, then each command
-//! command   u64 each: index, term, wall time, steady time, state since, seed, size of the caller + 1 or 0, size of the bytes;
-//!           then the caller and the bytes
+//! run       u64 each: commands, whether its draws are isolated, checksum of its outcomes; then each command
+//! command   u64 each: index, term, wall time, steady time, state since, seed, seed of timers, size of the caller + 1 or 0,
+//!           size of the bytes; then the caller and the bytes
 //! ```
 
 use std::io;
@@ -14,8 +14,9 @@ use bytes::{Buf, BufMut, Bytes};
 use rkv_types::clock::Time;
 use rkv_wasm::Context;
 
-use crate::Command;
+use super::calls::Run;
 use crate::spool::Spool;
+use crate::{Command, Failed, Outcome};
 
 /// Runs are collected until they have this many bytes.
 const BLOCK_BYTES: usize = 1 << 20;
@@ -40,9 +41,11 @@ impl Journal {
         self.open.is_empty() && self.spool.bytes() == 0
     }
 
-    pub(super) fn add(&mut self, run: &[Command]) {
-        self.open.put_u64_le(run.len() as u64);
-        for command in run {
+    pub(super) fn add(&mut self, run: Run<'_>, outcomes: &[Outcome]) {
+        self.open.put_u64_le(run.commands.len() as u64);
+        self.open.put_u64_le(run.isolates_draws.into());
+        self.open.put_u64_le(checksum(outcomes));
+        for command in run.commands {
             let (context, caller) = (&command.context, command.caller.as_deref());
             for number in [
                 context.index,
@@ -51,6 +54,7 @@ impl Journal {
                 context.time.steady_ms,
                 context.state_since,
                 context.seed,
+                command.timer_seed.unwrap_or_default(),
                 caller.map_or(0, |caller| caller.len() as u64 + 1),
                 command.bytes.len() as u64,
             ] {
@@ -71,22 +75,48 @@ impl Journal {
         }
     }
 
-    /// Calls `apply` with each run.
+    /// Calls `apply` with each run, and the [`checksum`] of its outcomes.
     pub(super) fn replay<E: From<io::Error>>(
         &self,
-        mut apply: impl FnMut(&[Command]) -> Result<(), E>,
+        mut apply: impl FnMut(Run<'_>, u64) -> Result<(), E>,
     ) -> Result<(), E> {
         let open = Ok(Bytes::copy_from_slice(&self.open));
         for block in self.spool.blocks().chain([open]) {
             // No bounds checks are needed: this process wrote the block, and the spool has verified its checksum.
             let mut block = block?;
             while block.has_remaining() {
-                let run = (0..block.get_u64_le()).map(|_| read_command(&mut block));
-                apply(&run.collect::<Vec<_>>())?;
+                let [count, isolates_draws, checksum] = std::array::from_fn(|_| block.get_u64_le());
+                let commands: Vec<Command> = (0..count).map(|_| read_command(&mut block)).collect();
+                let run = Run {
+                    commands: &commands,
+                    isolates_draws: isolates_draws != 0,
+                };
+                apply(run, checksum)?;
             }
         }
         Ok(())
     }
+}
+
+/// A checksum of all that clients and listeners have learned from a run.
+pub(super) fn checksum(outcomes: &[Outcome]) -> u64 {
+    let mut crc = crc32fast::Hasher::new();
+    for outcome in outcomes {
+        match &outcome.response {
+            Ok(response) => crc.update(response),
+            Err(Failed::Refused(failure)) => {
+                crc.update(&failure.code.to_le_bytes());
+                crc.update(failure.message.as_bytes());
+            }
+            Err(Failed::Trapped(kind)) => crc.update(&[kind.code()]),
+        }
+        for event in &outcome.events {
+            crc.update(&event.key);
+            crc.update(&event.data);
+        }
+        crc.update(b"\n");
+    }
+    crc.finalize().into()
 }
 
 fn read_command(block: &mut Bytes) -> Command {
@@ -97,6 +127,7 @@ fn read_command(block: &mut Bytes) -> Command {
         steady_ms,
         state_since,
         seed,
+        timer_seed,
         caller,
         size,
     ] = std::array::from_fn(|_| block.get_u64_le());
@@ -113,7 +144,7 @@ fn read_command(block: &mut Bytes) -> Command {
         caller: caller.map(|caller| String::from_utf8_lossy(&caller).into_owned()),
         bytes: take(size),
         pressure: crate::DiskPressure::None,
-        timer_seed: None,
+        timer_seed: Some(timer_seed),
     }
 }
 
@@ -136,7 +167,7 @@ mod tests {
                 seed: u64::MAX - index,
             },
             pressure: crate::DiskPressure::None,
-            timer_seed: None,
+            timer_seed: Some(index + 5),
             caller: [None, Some(""), Some("ännchen")][index as usize % 3].map(str::to_owned),
             bytes: vec![index as u8; index as usize % 5 * 20_000].into(),
         };
@@ -147,10 +178,20 @@ mod tests {
         };
         let runs: Vec<Vec<Command>> = (0..80).map(run).collect();
         let mut journal = Journal::new(Some(folder.path().into()));
-        runs.iter().for_each(|run| journal.add(run));
+        for commands in &runs {
+            let isolates_draws = commands.len() == 1;
+            journal.add(
+                Run {
+                    commands,
+                    isolates_draws,
+                },
+                &[],
+            );
+        }
         let mut read = Vec::new();
-        let replayed = journal.replay(|run| {
-            read.push(run.to_vec());
+        let replayed = journal.replay(|run, _| {
+            assert_eq!(run.isolates_draws, run.commands.len() == 1);
+            read.push(run.commands.to_vec());
             Ok::<_, io::Error>(())
         });
         replayed.unwrap();

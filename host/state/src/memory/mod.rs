@@ -3,6 +3,7 @@
 //! A trap leaves the heap partly modified. The commands since the last snapshot are therefore kept ([`past`]), and
 //! after a trap the state is rebuilt from the snapshot and these commands in a new instance.
 
+mod attempts;
 mod calls;
 mod frozen;
 mod journal;
@@ -19,7 +20,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use rkv_schema::Kind;
 use rkv_types::TrapKind;
-use rkv_wasm::{Context, Fault, Instance, Snapshot};
+use rkv_wasm::{Allowance, Context, Fault, Instance, Snapshot};
 
 pub use calls::Proof;
 use frozen::FrozenMemory;
@@ -57,8 +58,7 @@ struct Shared {
     writes_apart: AtomicBool,
 }
 
-/// The result of a call, or the fault that made the instance unusable.
-type Called<T> = Result<T, Fault>;
+const OUT_OF_FUEL: Fault = Fault::Trap(TrapKind::OutOfFuel);
 
 impl Memory {
     /// As [`open`](crate::open).
@@ -76,7 +76,7 @@ impl Memory {
             }
         };
         if let Some(saved) = &saved {
-            instance = calls::restore(instance, saved)?;
+            calls::restore(&mut instance, saved)?;
         }
         instance.allow(room::live(&setup.limits));
         Ok(Self {
@@ -163,122 +163,27 @@ impl Memory {
         self.usage.rebuilds += 1;
     }
 
-    /// Applies commands in one call.
-    fn attempt(&mut self, run: &[Command]) -> Result<Called<Vec<Outcome>>, StateError> {
-        let applied = self.with_instance(|instance| calls::apply(instance, run))?;
-        match &applied {
-            Ok(_) => self.shared.past.lock().add(run),
-            Err(fault @ (Fault::Node(_) | Fault::Poisoned)) => {
-                return Err(StateError::Node(fault.clone()));
-            }
-            Err(fault) => {
-                let machine = self.shared.setup.machine.as_deref();
-                let index = run.first().map(|command| command.context.index);
-                tracing::warn!(machine, index, entries = run.len(), %fault, "commands failed");
-            }
-        }
-        Ok(applied)
-    }
-
-    /// Applies a single command. Heaps differ between nodes, so running out of memory only counts in a compacted heap,
-    /// which is the same on all nodes.
-    fn apply_alone(&mut self, command: &Command, rules: Rules) -> Result<Vec<Outcome>, StateError> {
-        let run = slice::from_ref(command);
-        let mut applied = self.attempt(run)?;
-        if applied == Err(Fault::Memory) {
-            // Retry, because the rebuild frees the memory that snapshots and queries left behind.
-            applied = self.attempt(run)?;
-        }
-        if applied == Err(Fault::Memory) {
-            applied = self.attempt_compacted(run, rules)?;
-        }
-        applied.or_else(|fault| {
-            self.recover()?;
-            Ok(vec![Outcome {
-                response: Err(trapped(&fault)),
-                events: Vec::new(),
-            }])
-        })
-    }
-
-    /// Applies a command in a new instance that has only restored the state, so that its heap is the same on all nodes.
-    fn attempt_compacted(
-        &mut self,
-        run: &[Command],
-        rules: Rules,
-    ) -> Result<Called<Vec<Outcome>>, StateError> {
-        let shared = Arc::clone(&self.shared);
-        let setup = &shared.setup;
-        let mut instance = shared.instance.lock();
-        instance.discard();
-        let (now, past) = {
-            let mut past = shared.past.lock();
-            (past.now(setup), past.clone())
-        };
-        let saved = calls::save(setup, &mut past.build(setup)?.instance)?;
-        let empty = calls::instantiate(setup, room::spare(&setup.limits))?;
-        let (new, saved) = match calls::restore(empty, &saved) {
-            Ok(compacted) => (compacted, Some(saved)),
-            // The module cannot save or restore its own state. Use an uncompacted heap, so that commands still run.
-            Err(StateError::Unreadable(_) | StateError::Unwritable(_)) => {
-                (past.build(setup)?.instance, None)
-            }
-            Err(error) => return Err(error),
-        };
-        self.replace(&mut instance, new);
-        let state_bytes = saved.as_ref().map_or(instance.memory_bytes(), Saved::bytes);
-        let heap_bytes = instance.memory_bytes();
-        instance.allow(room::last_attempt(
-            &setup.limits,
-            rules,
-            heap_bytes,
-            state_bytes,
-        ));
-        // No snapshot of this new instance is open, so nothing else calls it meanwhile.
-        drop(instance);
-        let applied = self.attempt(run)?;
-        shared.instance.lock().allow(room::live(&setup.limits));
-        if let (Ok(_), Some(saved)) = (&applied, saved) {
-            // Later rebuilds must start from the compacted state, because the command did not fit into the heap that
-            // the earlier commands left.
-            shared.past.lock().add_shortcut(now, saved);
-        }
-        Ok(applied)
-    }
-
-    fn apply_until_trap(
-        &mut self,
-        run: &[Command],
-        rules: Rules,
-    ) -> Result<Vec<Outcome>, StateError> {
-        let mut outcomes = Vec::new();
-        while let rest @ [first, ..] = &run[outcomes.len()..] {
-            if self.singly == 0 && rest.len() > 1 {
-                match self.attempt(rest)? {
-                    Ok(applied) if outcomes.is_empty() => return Ok(applied),
-                    Ok(applied) => outcomes.extend(applied),
-                    // The commands of a run share fuel and memory, so one can fail because of the others.
-                    Err(_) => self.singly = rest.len(),
-                }
-                continue;
-            }
-            self.singly = self.singly.saturating_sub(1);
-            outcomes.extend(self.apply_alone(first, rules)?);
-            let response = outcomes.last().map(|outcome| &outcome.response);
-            if let Some(Err(Failed::Trapped(_))) = response {
-                break;
-            }
-        }
-        Ok(outcomes)
-    }
-
     fn answer(
         &mut self,
         now: Context,
         caller: Option<&str>,
         queries: &[&[u8]],
     ) -> Result<Vec<Response>, StateError> {
-        let answers = self.with_instance(|instance| instance.query_as(caller, now, queries))?;
+        let mut answers = self.with_instance(|instance| instance.query_as(caller, now, queries))?;
+        if queries.len() == 1 && answers == Err(OUT_OF_FUEL) {
+            // Another node may answer it from its caches.
+            let live = room::live(&self.shared.setup.limits);
+            let fuel_per_entry = room::fuel_with_slack(&self.shared.setup.limits, 0);
+            answers = self.with_instance(|instance| {
+                instance.allow(Allowance {
+                    fuel_per_entry,
+                    ..live
+                });
+                let answers = instance.query_as(caller, now, queries);
+                instance.allow(live);
+                answers
+            })?;
+        }
         let fault = match answers {
             Ok(answers) => {
                 let answers = answers.into_iter();
@@ -330,6 +235,10 @@ impl State for Memory {
 
     fn calls(&self) -> Arc<Calls> {
         Arc::clone(&self.calls)
+    }
+
+    fn memory(&mut self) -> Option<&mut Memory> {
+        Some(self)
     }
 
     fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError> {

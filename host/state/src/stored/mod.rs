@@ -358,7 +358,9 @@ impl State for Stored {
         let (started, paused_ms) = (Instant::now(), self.map().stats().paused_ms);
         let mut outcomes = Vec::with_capacity(run.len());
         for command in run {
+            self.access().salt = rules.isolates_draws.then(|| command.salt());
             let outcome = self.apply_one(command)?;
+            self.access().salt = None;
             let has_trapped = matches!(outcome.response, Err(Failed::Trapped(_)));
             outcomes.push(outcome);
             if has_trapped {

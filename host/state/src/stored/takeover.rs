@@ -51,7 +51,7 @@ impl Stored {
             // Begin a transaction, because only writes in a transaction are counted. It is never undone: a refusal
             // drops the whole map.
             stored.access().map.mark();
-            stored.adopt(now, saved.as_ref().map(Saved::description))?;
+            stored.adopt((rules, now), saved.as_ref().map(Saved::description))?;
         }
         stored.add_flush_point(None)?;
         Ok(stored)
@@ -100,7 +100,7 @@ impl Stored {
             map.go_back(&past)?;
         }
         let old = self.run_with(setup);
-        let adopted = self.adopt(now, Some(&before));
+        let adopted = self.adopt((rules, now), Some(&before));
         let changes = self.map_mut().take_changes();
         if adopted.is_ok() {
             self.record_activation(changes);
@@ -119,10 +119,18 @@ impl Stored {
         std::mem::replace(&mut self.setup, setup)
     }
 
-    fn adopt(&mut self, now: Context, before: Option<&Description>) -> Result<(), StateError> {
+    fn adopt(
+        &mut self,
+        (rules, now): (Rules, Context),
+        before: Option<&Description>,
+    ) -> Result<(), StateError> {
         self.access().map.pause_clock(None);
         let quota_bytes = self.setup.limits.quota_bytes;
-        let adopted = self.attempt(quota_bytes, |it, map| it.adopt(map, now, before))?;
+        self.access().salt = rules.isolates_draws.then_some(now.seed.into());
+        let adopted = self.attempt(quota_bytes, |instance, map| {
+            instance.adopt(map, now, before)
+        })?;
+        self.access().salt = None;
         adopted.map_err(StateError::refused)
     }
 }

@@ -359,7 +359,8 @@ impl StoredInstance {
             access.begin(call);
         }
         let store = &mut self.store;
-        store.data_mut().inputs.begin(now);
+        let salt = map.as_ref().and_then(|access| access.salt);
+        store.data_mut().inputs.begin(now, salt);
         store.data_mut().access = map.take();
         let result = store.set_fuel(fuel).and_then(|()| run(store));
         let result = store.data_mut().end_call(result);

@@ -7,6 +7,7 @@ use rkv_types::clock::Time;
 use rkv_types::{LogIndex, Secret};
 use sha2::Sha256;
 
+use super::seeding::{OrdinaryStacks, Seeding, Stack};
 use crate::Context;
 
 const BLOCK_BYTES: usize = 32;
@@ -27,15 +28,21 @@ pub(super) enum Source {
     Insecure = 2,
 }
 
+/// The source and the size of a request for random bytes.
+pub(super) type Request = (Source, usize);
+
 /// What WASI tells a module during the present call.
 #[derive(Debug)]
 pub(crate) struct Inputs {
     secret: Secret,
     /// `None` in calls that nodes make at different log indexes, such as those for snapshots. They get constants.
     call: Option<(Purpose, LogIndex, Time)>,
-    /// The requests of this call so far, by source and size. Each size has its own stream, so a runtime that seeds a hash
-    /// map in the first call of an instance does not shift the bytes of the program. Bounded by the call's fuel.
-    requests: BTreeMap<(Source, usize), u64>,
+    salt: Option<u128>,
+    /// The requests of this call so far. Each size has its own stream, so that most seeds of a runtime shift nothing. Bounded
+    /// by the call's fuel.
+    requests: BTreeMap<Request, u64>,
+    /// `None` for a stored machine, whose instances have the same age on all nodes.
+    seeding: Option<Seeding>,
 }
 
 /// The secret of the machine that the entry at `since` has added.
@@ -54,16 +61,36 @@ impl Inputs {
         Self {
             secret,
             call: None,
+            salt: None,
             requests: BTreeMap::new(),
+            seeding: None,
         }
     }
 
-    /// Must precede each call into the module.
-    pub(crate) fn begin(&mut self, call: Option<(Purpose, Context)>) {
+    pub(crate) fn watch_seeding(&mut self, ordinary: OrdinaryStacks) {
+        self.seeding = Some(Seeding::new(ordinary));
+    }
+
+    /// Must precede each call into the module. For `salt`, see [`crate::ApplyEntry::salt`].
+    pub(crate) fn begin(&mut self, call: Option<(Purpose, Context)>, salt: Option<u128>) {
+        self.salt = salt.filter(|_| call.is_some());
         self.call = call.map(|(purpose, now)| (purpose, now.index, now.time));
         if !self.requests.is_empty() {
             self.requests.clear();
+            self.seeding.iter_mut().for_each(Seeding::begin_call);
         }
+    }
+
+    /// Whether a seed that the runtime takes only once may have shifted other random bytes of this call.
+    pub(crate) fn may_have_seeded(&self) -> bool {
+        let total = |request| self.requests.get(&request).copied().unwrap_or_default();
+        let seeding = self.seeding.as_ref();
+        seeding.is_some_and(|seeding| seeding.may_have_shifted(total))
+    }
+
+    /// Whether [`Self::bytes`] has use for the stack.
+    pub(super) fn wants_stack(&self) -> bool {
+        self.call.is_some() && self.seeding.as_ref().is_some_and(Seeding::has_room)
     }
 
     pub(super) fn time(&self) -> Time {
@@ -71,7 +98,7 @@ impl Inputs {
     }
 
     /// HMAC-SHA256 in counter mode.
-    pub(super) fn bytes(&mut self, source: Source, count: usize) -> Vec<u8> {
+    pub(super) fn bytes(&mut self, (source, count): Request, stack: Option<Stack>) -> Vec<u8> {
         let (mut mac, purpose, index) = match self.call {
             Some((purpose, index, _)) => (keyed(&self.secret), purpose as u64, index),
             None => (keyed(&Secret::default()), 0, 0),
@@ -80,18 +107,19 @@ impl Inputs {
         for word in [purpose, index, source as u64, count as u64, *earlier] {
             mac.update(&word.to_le_bytes());
         }
+        if let Some(salt) = self.salt {
+            mac.update(&salt.to_le_bytes());
+        }
         *earlier += 1;
+        if let Some((seeding, stack)) = self.seeding.as_mut().zip(stack) {
+            seeding.note(stack, (source, count), *earlier);
+        }
         let mut bytes = vec![0; count];
         for (block, number) in bytes.chunks_mut(BLOCK_BYTES).zip(0_u32..) {
             let whole = mac.clone().chain_update(number.to_le_bytes()).finalize();
             block.copy_from_slice(&whole.into_bytes()[..block.len()]);
         }
         bytes
-    }
-
-    pub(super) fn number(&mut self, source: Source) -> u64 {
-        let bytes = self.bytes(source, size_of::<u64>());
-        u64::from_le_bytes(std::array::from_fn(|at| bytes[at]))
     }
 }
 
@@ -107,7 +135,7 @@ mod tests {
             index,
             ..Context::default()
         };
-        inputs.begin(call.map(|(purpose, index)| (purpose, at(index))));
+        inputs.begin(call.map(|(purpose, index)| (purpose, at(index))), None);
         inputs
     }
 
@@ -125,7 +153,7 @@ mod tests {
                 for index in [7, 8] {
                     let mut inputs = during(secret, Some((purpose, index)));
                     for source in [Source::Secure, Source::Secure, Source::Insecure] {
-                        for block in inputs.bytes(source, 48).chunks(16) {
+                        for block in inputs.bytes((source, 48), None).chunks(16) {
                             assert!(seen.insert(block.to_vec()));
                         }
                     }
@@ -138,24 +166,23 @@ mod tests {
     fn requests_of_another_size_and_earlier_calls_shift_nothing() {
         let (secret, call) = (Secret([1; 32]), Some((Purpose::Command, 7)));
         let mut seeded = during(secret, Some((Purpose::Command, 6)));
-        seeded.bytes(Source::Secure, 32);
-        seeded.begin(Some((
-            Purpose::Command,
-            Context {
-                index: 7,
-                ..Context::default()
-            },
-        )));
-        seeded.bytes(Source::Secure, 16);
+        seeded.bytes((Source::Secure, 32), None);
+        let now = Context {
+            index: 7,
+            ..Context::default()
+        };
+        seeded.begin(Some((Purpose::Command, now)), None);
+        seeded.bytes((Source::Secure, 16), None);
         assert_eq!(
-            seeded.bytes(Source::Secure, 32),
-            during(secret, call).bytes(Source::Secure, 32)
+            seeded.bytes((Source::Secure, 32), None),
+            during(secret, call).bytes((Source::Secure, 32), None)
         );
     }
 
     #[test]
     fn a_call_without_a_context_learns_nothing_of_the_secret() {
-        let [one, other] = [1, 2].map(|it| during(Secret([it; 32]), None).number(Source::Secure));
+        let [one, other] =
+            [1, 2].map(|byte| during(Secret([byte; 32]), None).bytes((Source::Secure, 8), None));
         assert_eq!(one, other);
     }
 }

@@ -7,6 +7,7 @@
 
 mod inputs;
 mod plain;
+mod seeding;
 
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, ComponentType, Linker, LinkerInstance, Lower};
@@ -15,13 +16,15 @@ use wasmtime::{AsContext, Result, StoreContextMut, Trap};
 
 pub use inputs::machine_secret;
 pub(crate) use inputs::{Inputs, Purpose};
+pub(crate) use seeding::OrdinaryStacks;
 
 use crate::bindings::StoreData;
 use crate::output::Stream;
 use crate::trap::Denied;
-use inputs::Source;
+use inputs::{Request, Source};
 use plain::Plain;
 use rkv_types::TrapKind;
+use seeding::Stack;
 
 const CALL_FUEL: u64 = 2_000;
 const RANDOM_BYTE_FUEL: u64 = 20;
@@ -121,11 +124,9 @@ fn define(linker: &mut LinkerInstance<'_, StoreData>, interface: &str, name: &st
         ("random/insecure", "get-insecure-random-bytes") => {
             return bytes(linker, name, Source::Insecure);
         }
-        ("random/random", "get-random-u64") => {
-            return constant_or_input(linker, name, |it| it.number(Source::Secure));
-        }
+        ("random/random", "get-random-u64") => return number(linker, name, Source::Secure),
         ("random/insecure", "get-insecure-random-u64") => {
-            return constant_or_input(linker, name, |it| it.number(Source::Insecure));
+            return number(linker, name, Source::Insecure);
         }
         ("random/insecure-seed", "insecure-seed") => {
             return constant_or_input(linker, name, |_| (0_u64, 0_u64));
@@ -210,8 +211,22 @@ fn bytes(linker: &mut LinkerInstance<'_, StoreData>, name: &str, source: Source)
             return Err(Denied(TrapKind::Denied, message).into());
         }
         charge(&mut store, count * RANDOM_BYTE_FUEL)?;
-        Ok((store.data_mut().inputs.bytes(source, count as usize),))
+        Ok((draw(&mut store, (source, count as usize)),))
     })
+}
+
+fn number(linker: &mut LinkerInstance<'_, StoreData>, name: &str, source: Source) -> Result<()> {
+    linker.func_wrap(name, move |mut store: Caller<'_>, (): ()| {
+        charge(&mut store, 0)?;
+        let bytes = draw(&mut store, (source, size_of::<u64>()));
+        Ok((u64::from_le_bytes(std::array::from_fn(|at| bytes[at])),))
+    })
+}
+
+fn draw(store: &mut Caller<'_>, request: Request) -> Vec<u8> {
+    let wants_stack = store.data().inputs.wants_stack();
+    let stack = wants_stack.then(|| Stack::capture(&*store));
+    store.data_mut().inputs.bytes(request, stack)
 }
 
 #[derive(ComponentType, Lower)]

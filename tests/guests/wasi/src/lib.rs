@@ -1,6 +1,10 @@
 //! A memory machine for tests that calls WASI. A command or a query is a word of [`run`]. The state is the last response,
 //! which the query `last` returns. A snapshot ends with what `inputs` gives while the snapshot is written.
 
+use std::hint::black_box;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use rkv_fsm::{Context, Description, Events, Failure, Restore, Snapshot, StateMachine};
 
 #[allow(
@@ -54,7 +58,7 @@ pub fn run(word: &[u8]) -> Vec<u8> {
             )
         }
         b"generator" => {
-            static SEED: std::sync::OnceLock<Vec<u8>> = std::sync::OnceLock::new();
+            static SEED: OnceLock<Vec<u8>> = OnceLock::new();
             format!("{:?}", SEED.get_or_init(|| random::get_random_bytes(8)))
         }
         b"print" => {
@@ -77,9 +81,34 @@ pub fn run(word: &[u8]) -> Vec<u8> {
             while monotonic_clock::now() == started {}
             String::new()
         }
-        _ => String::new(),
+        word => use_hidden_memory(word),
     };
     text.into_bytes()
+}
+
+/// The words that use memory which no snapshot has.
+fn use_hidden_memory(word: &[u8]) -> String {
+    static HASH_KEYS: OnceLock<Vec<u8>> = OnceLock::new();
+    static CACHE: OnceLock<u64> = OnceLock::new();
+    static COUNTER: AtomicU64 = AtomicU64::new(0);
+    match word {
+        // As a hash map on wasip1, followed by two UUIDs.
+        b"seeded" => {
+            black_box(HASH_KEYS.get_or_init(|| random::get_random_bytes(16)));
+            let (first, second) = (random::get_random_bytes(16), random::get_random_bytes(16));
+            format!("{first:?} {second:?}")
+        }
+        // Takes between 2 and 20 million units of fuel the first time.
+        b"cached" => CACHE
+            .get_or_init(|| (0..500_000).map(black_box).sum())
+            .to_string(),
+        b"count" => {
+            COUNTER.fetch_add(1, Ordering::Relaxed);
+            String::new()
+        }
+        b"counted" => COUNTER.load(Ordering::Relaxed).to_string(),
+        _ => String::new(),
+    }
 }
 
 /// The description of this machine and of its stored counterpart.

@@ -90,6 +90,9 @@ impl Log {
             log.wasi("memory-wasi", "rkv-wasi", 0)?;
             log.wasi("stored-wasi", "rkv-wasi-stored", 1 << 20)?;
         }
+        if version >= 13 {
+            log.cold_instances("memory-wasi")?;
+        }
         Ok(log.lines)
     }
 
@@ -231,14 +234,26 @@ impl Log {
         let mut activation = self.activation(&module, StateSource::Reset);
         activation.limits.quota_bytes = quota_bytes;
         self.activate(name, activation)?;
-        for word in ["inputs", "inputs", "constants", "exit", "http"] {
+        self.say(name, &["inputs", "inputs", "constants", "exit", "http"])
+    }
+
+    /// Commands in an instance without its seeds and caches, and random bytes after the secret was replaced.
+    fn cold_instances(&mut self, name: Name) -> Checked {
+        let mut activation = self.activation(&guest("rkv-wasi"), StateSource::Migrate);
+        activation.limits.fuel_per_entry = 2_000_000;
+        self.activate(name, activation)?;
+        self.say(name, &["seeded", "cached", "wait"])?;
+        self.pin(MAIN, "secret", Proposal::Secret(Secret([8; 32])))?;
+        self.say(name, &["inputs"])?;
+        self.say("stored-wasi", &["inputs"])
+    }
+
+    fn say(&mut self, name: Name, words: &[&'static str]) -> Checked {
+        for word in words {
+            let tick = self.command(Op::Tick, None);
             let command = Command {
-                bytes: word.into(),
-                ..self
-                    .command(Op::Tick, None)
-                    .command()
-                    .cloned()
-                    .unwrap_or_default()
+                bytes: (*word).into(),
+                ..tick.command().cloned().unwrap_or_default()
             };
             self.pin(name, word, Proposal::Command(command))?;
         }

@@ -58,6 +58,8 @@ pub(crate) struct Replica {
     disk: TestDisk,
     /// The highest value of `handed` in any process of this replica.
     committed: LogIndex,
+    /// Likewise, but an earlier disk does not set it back, because crash records are not on the simulated disk.
+    furthest: LogIndex,
     earlier: Option<disk::EarlierDisk>,
 }
 
@@ -68,6 +70,7 @@ impl Replica {
             process: None,
             disk: TestDisk::default(),
             committed: 0,
+            furthest: 0,
             earlier: None,
         }
     }
@@ -96,6 +99,7 @@ impl Replica {
         let done = work(process, record);
         let done = process.check_replies(record).and(done);
         self.committed = self.committed.max(self.process().handed);
+        self.furthest = self.furthest.max(self.committed);
         done.map_err(|reason| format!("node {id}: {reason}"))
     }
 
@@ -183,7 +187,7 @@ impl Replica {
 
     /// Applies all entries that were handed over, and compares the node with the model and with the other nodes.
     pub(crate) fn settle(&mut self, record: &mut Record<'_>) -> Checked {
-        let (id, process) = (self.id, self.process());
+        let (id, furthest, process) = (self.id, self.furthest, self.process());
         let handed = process.handed;
         if handed == 0 || process.checked == Some(handed) {
             return Ok(());
@@ -193,7 +197,12 @@ impl Replica {
             process.node.settle()?;
             process.check_replies(record)?;
             process.checked = Some(handed);
-            checks::settled(&mut process.node, id, handed - 1, record)?;
+            checks::settled(
+                &mut process.node,
+                id,
+                (handed - 1, handed < furthest),
+                record,
+            )?;
             match process.awaited.first() {
                 Some(index) => Err(format!("#{index} has no reply")),
                 None => Ok(()),

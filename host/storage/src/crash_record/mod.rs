@@ -10,6 +10,10 @@
 //! 16 bytes  the boot's id
 //! 8 bytes   each, little-endian: next, running (2), suspects (2), crashed + 1 or 0, was applied
 //! ```
+//!
+//! The parts of [`results`] follow.
+
+mod results;
 
 use std::fs::{File, OpenOptions};
 use std::ops::Range;
@@ -19,6 +23,10 @@ use std::path::PathBuf;
 use super::{DataDir, StorageError};
 use rkv_map::blocking;
 use rkv_types::{Crash, LogIndex};
+
+pub use results::DigestAt;
+use results::{DIGEST_BYTES, seal, verified};
+pub(super) use results::{read_note, write_note};
 
 const RECORD_BYTES: usize = 4 + 16 + 7 * 8;
 
@@ -45,6 +53,7 @@ pub struct CrashRecord {
     /// `None` after a write error.
     file: Option<File>,
     record: Record,
+    digest: Option<DigestAt>,
     /// Entries before this one were in the log at the start, and are being replayed.
     replayed: LogIndex,
 }
@@ -87,6 +96,9 @@ impl CrashRecord {
         let mut bytes = [0; RECORD_BYTES];
         let found = file.read_exact_at(&mut bytes, 0);
         let found = found.ok().and_then(|()| Record::decode(&bytes));
+        let mut digest = [0; DIGEST_BYTES];
+        let has_digest = file.read_exact_at(&mut digest, RECORD_BYTES as u64).is_ok();
+        let digest = DigestAt::decode(&digest).filter(|_| has_digest);
         let replayed = last.map_or(0, |last| last + 1);
         let record = update(found, boot_id(), replayed);
         if let Some(crash) = record.crashed {
@@ -100,6 +112,7 @@ impl CrashRecord {
             path,
             file: Some(file),
             record,
+            digest,
             replayed,
         };
         opened.write();
@@ -120,6 +133,27 @@ impl CrashRecord {
         crashed.filter(|crash| entries.contains(&crash.index))
     }
 
+    /// The newest digest that this process or an earlier one has noted.
+    pub fn digest(&self) -> Option<DigestAt> {
+        self.digest
+    }
+
+    /// As [`Self::done`], and also records the digest after the last of these entries, unless a later one is known.
+    pub fn done_with(&mut self, digest: DigestAt) {
+        if self.digest.is_some_and(|known| known.id >= digest.id) {
+            return self.done(digest.id.index + 1);
+        }
+        self.digest = Some(digest);
+        self.record.done(digest.id.index + 1);
+        self.write();
+    }
+
+    /// Forgets the digest, because the entries are meant to have other outcomes now.
+    pub fn forget_digest(&mut self) {
+        self.digest = None;
+        self.write();
+    }
+
     /// Records that these entries are about to be applied, if this is a replay.
     pub fn begin(&mut self, entries: Range<LogIndex>) {
         if entries.start < self.replayed {
@@ -131,17 +165,10 @@ impl CrashRecord {
     /// Records that all entries before `next` were applied. Must be called before any result is
     /// acknowledged.
     pub fn done(&mut self, next: LogIndex) {
-        let record = &mut self.record;
-        if next <= record.next && record.running.is_empty() {
-            return;
+        if next > self.record.next || !self.record.running.is_empty() {
+            self.record.done(next);
+            self.write();
         }
-        record.next = record.next.max(next);
-        record.running = 0..0;
-        if next >= record.suspects.end {
-            record.suspects = 0..0;
-        }
-        record.crashed.take_if(|crash| crash.index < next);
-        self.write();
     }
 
     /// Records that the entries passed to [`Self::begin`] were abandoned without ending the
@@ -152,7 +179,12 @@ impl CrashRecord {
 
     fn write(&mut self) {
         let Some(file) = &self.file else { return };
-        if let Err(error) = blocking(|| file.write_all_at(&self.record.encode(), 0)) {
+        let mut bytes = [0; RECORD_BYTES + DIGEST_BYTES];
+        bytes[..RECORD_BYTES].copy_from_slice(&self.record.encode());
+        if let Some(digest) = &self.digest {
+            bytes[RECORD_BYTES..].copy_from_slice(&digest.encode());
+        }
+        if let Err(error) = blocking(|| file.write_all_at(&bytes, 0)) {
             let path = self.path.display();
             tracing::error!(%path, %error, "cannot record which entries were applied");
             // An outdated record could cause an acknowledged command to be skipped. Without a
@@ -199,6 +231,15 @@ fn boot_id() -> [u8; 16] {
 }
 
 impl Record {
+    fn done(&mut self, next: LogIndex) {
+        self.next = self.next.max(next);
+        self.running = 0..0;
+        if next >= self.suspects.end {
+            self.suspects = 0..0;
+        }
+        self.crashed.take_if(|crash| crash.index < next);
+    }
+
     fn encode(&self) -> [u8; RECORD_BYTES] {
         let crashed = self.crashed.map_or(0, |crash| crash.index + 1);
         let was_applied = self.crashed.is_some_and(|crash| crash.was_applied);
@@ -216,17 +257,12 @@ impl Record {
         for (place, number) in bytes[20..].chunks_exact_mut(8).zip(numbers) {
             place.copy_from_slice(&number.to_le_bytes());
         }
-        let crc = crc32fast::hash(&bytes[4..]);
-        bytes[..4].copy_from_slice(&crc.to_le_bytes());
+        seal(&mut bytes);
         bytes
     }
 
     fn decode(bytes: &[u8; RECORD_BYTES]) -> Option<Self> {
-        let (crc, rest) = bytes.split_first_chunk::<4>()?;
-        if u32::from_le_bytes(*crc) != crc32fast::hash(rest) {
-            return None;
-        }
-        let (boot, rest) = rest.split_first_chunk::<16>()?;
+        let (boot, rest) = verified(bytes)?.split_first_chunk::<16>()?;
         let (numbers, _) = rest.as_chunks::<8>();
         let numbers: Vec<u64> = numbers.iter().map(|n| u64::from_le_bytes(*n)).collect();
         let &[

@@ -1,0 +1,193 @@
+//! A restart changes no result of a memory machine, or else the machine stops. The words are those of `tests/guests/wasi`.
+
+use reqwest::Method;
+use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::{Client, Cluster, guest};
+use serde_json::Value;
+
+use crate::foreign::upload_large;
+
+const FLAGS: [&str; 4] = [
+    "--checkpoint-interval-ms",
+    "200",
+    "--snapshot-entries",
+    "30",
+];
+const APPLY: &str = "/machines/it/apply";
+const QUERY: &str = "/machines/it/query";
+
+async fn start(nodes: u64, flags: &[&str]) -> Cluster {
+    let cluster = Cluster::start_with(nodes, flags).await;
+    let client = cluster.client(1);
+    client
+        .add_machine("it", guest("rkv-wasi"), "&fuel=2000000")
+        .await;
+    cluster
+}
+
+async fn send(client: &Client, path: &str, word: &'static str) -> String {
+    client.post_ok(path, word).await.text().to_owned()
+}
+
+/// Sends `word` until the node has a newer snapshot.
+async fn fill_a_snapshot(client: &Client, word: &'static str) -> u64 {
+    let (before, mut commands) = (client.stats().await.applied_index, 0);
+    until("a snapshot is taken", TIMEOUT, async || {
+        for _ in 0..10 {
+            send(client, APPLY, word).await;
+            commands += 1;
+        }
+        let stats = client.stats().await;
+        check(stats.snapshot_index > before, || format!("{stats:?}"))
+    })
+    .await;
+    commands
+}
+
+/// Waits until the node refuses `last` because its results have changed, or answers it. Returns whether it has answered.
+/// Panics at any answer but `expected`, also in a stale read.
+async fn has_or_stops(client: &Client, expected: &str, may_stop: bool) -> bool {
+    until("the node answers or stops", TIMEOUT, async || {
+        let mut has_answered = true;
+        for path in [&format!("{QUERY}?consistency=stale"), QUERY] {
+            let answer = client.try_send(Method::POST, path, "last").await?;
+            if may_stop && answer.text().contains("gave other results than before") {
+                return Ok(false);
+            }
+            has_answered &= answer.status == 200;
+            assert!(
+                answer.status != 200 || answer.text() == expected,
+                "{answer}"
+            );
+        }
+        check(has_answered, || "no answer".to_owned()).map(|()| true)
+    })
+    .await
+}
+
+/// `words` warm up an instance as queries, and must have equal results as commands.
+async fn assert_equal_results(mut cluster: Cluster, words: [&'static str; 2]) {
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    let cold = cluster.others(leader)[0];
+    for word in words {
+        send(&client, QUERY, word).await;
+        cluster.node_mut(cold).kill9();
+        cluster.restart(cold).await;
+        let result = send(&client, APPLY, word).await;
+        for id in cluster.ids() {
+            assert_eq!(send(&cluster.client(id), QUERY, "last").await, result);
+        }
+        cluster.kill_together(&cluster.ids());
+        cluster.start_each(&cluster.ids());
+        cluster.ready().await;
+        for id in cluster.ids() {
+            assert_eq!(send(&cluster.client(id), QUERY, "last").await, result);
+        }
+    }
+    fill_a_snapshot(&client, words[0]).await;
+    cluster.grow_to(4).await;
+    for word in words {
+        let result = send(&client, APPLY, word).await;
+        assert_eq!(send(&cluster.client(4), QUERY, "last").await, result);
+    }
+    cluster.assert_equal_digests().await;
+    for id in cluster.ids() {
+        assert!(!cluster.node(id).log().contains("quarantined"), "node {id}");
+        assert_eq!(cluster.client(id).stats().await.machines["it"].repairs, 0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn seeds_and_caches_change_no_result_on_any_node() {
+    assert_equal_results(start(3, &FLAGS).await, ["seeded", "cached"]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the tools of hack/guests.sh"]
+async fn the_caches_of_python_change_no_result_on_any_node() {
+    let mut cluster = Cluster::start_with(3, &FLAGS).await;
+    upload_large(&mut cluster, guest("probe-memory-python")).await;
+    let client = cluster.client(1);
+    client
+        .add_machine("it", guest("probe-memory-python"), "&fuel=20000000")
+        .await;
+    assert_equal_results(cluster, ["seeded", "cached"]).await;
+}
+
+#[tokio::test]
+async fn a_single_node_stops_a_machine_whose_results_have_changed_until_it_is_rebuilt() {
+    let mut cluster = start(1, &[]).await;
+    let client = cluster.client(1);
+    send(&client, QUERY, "generator").await;
+    let drawn = send(&client, APPLY, "generator").await;
+    for _ in 0..2 {
+        cluster.node_mut(1).kill9();
+        cluster.node_mut(1).start();
+        assert!(!has_or_stops(&client, &drawn, true).await);
+    }
+    client.put("neighbour", "works").await;
+
+    let machine: Value = client.get("/machines/it").await.expect(200).json();
+    let module = machine["active"]["module"].as_str().expect("a module");
+    let rebuild = format!("/machines/it/activate?module={module}&from=snapshot");
+    client.post_ok(&rebuild, "").await;
+    let rebuilt = send(&client, QUERY, "last").await;
+    assert!(rebuilt.starts_with('[') && rebuilt != drawn, "{rebuilt}");
+    cluster.node_mut(1).kill9();
+    cluster.restart(1).await;
+    assert_eq!(send(&client, QUERY, "last").await, rebuilt);
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn a_node_whose_results_have_changed_copies_the_state_of_a_peer_or_stops() {
+    for is_total in [false, true] {
+        let mut cluster = start(3, &FLAGS).await;
+        let client = cluster.client(1);
+        // After the snapshot, a replay seeds the generator at another entry.
+        fill_a_snapshot(&client, "generator").await;
+        let drawn = send(&client, APPLY, "generator").await;
+        cluster.assert_equal_digests().await;
+        let killed = if is_total {
+            cluster.ids()
+        } else {
+            vec![cluster.leader().await]
+        };
+        cluster.kill_together(&killed);
+        cluster.start_each(&killed);
+        for id in killed {
+            let client = cluster.client(id);
+            assert_eq!(has_or_stops(&client, &drawn, is_total).await, !is_total);
+            cluster
+                .node(id)
+                .wait_for_log("gave other results than before")
+                .await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_that_lacks_what_a_query_reads_does_not_count() {
+    let mut cluster = start(1, &FLAGS).await;
+    let client = cluster.client(1);
+    assert_eq!(send(&client, QUERY, "counted").await, "0");
+    let mut count = 0;
+    // In the second round, the node has answered no query since its start.
+    for _ in 0..2 {
+        count += fill_a_snapshot(&client, "count").await;
+        let stats = client.get("/stats").await;
+        assert!(
+            stats
+                .text()
+                .contains("the snapshot lacks a part of the state"),
+            "{stats}"
+        );
+        let log = client.get("/machines/it/log").await;
+        assert!(log.text().contains("is restored: counted"), "{log}");
+        cluster.node_mut(1).kill9();
+        cluster.restart(1).await;
+    }
+    assert_eq!(send(&client, QUERY, "counted").await, count.to_string());
+}
