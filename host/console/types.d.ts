@@ -83,6 +83,8 @@ type Fsm = {
   memory_limit_bytes: number;
   map?: { used_bytes: number; quota_bytes: number };
   loading: boolean;
+  /** Whether only kept states are left of the machine. */
+  removed?: boolean;
   quarantine: string | null;
   warnings: string[];
 };
@@ -121,6 +123,7 @@ type Activation = {
   since: number;
   time_ms?: number;
   user?: string;
+  user_hidden?: boolean;
   name: string;
   version: string;
   schema: number;
@@ -129,10 +132,27 @@ type Activation = {
   limits: { memory_bytes: number };
 };
 
+type KeptState = {
+  id: number;
+  machine: string;
+  cause: string;
+  protected: boolean;
+  rollback_state: boolean;
+  name: string;
+  version: string;
+  protocols: string[];
+  bytes: number;
+  time_ms: number | null;
+  ends_ms: number | null;
+};
+
+type Switched = { changed: boolean; dropped_commands: number; kept?: KeptState; warnings?: string[] };
+
 type Overview = {
   active: Activation | null;
   history: Activation[];
   previous: { module: string; bytes: number; commands_since: number; last_copy: boolean } | null;
+  kept: KeptState[];
   nodes: { id: number; reachable: boolean; ready: string[]; compiling: string[]; failed: Record<string, string> }[];
 };
 
@@ -166,6 +186,8 @@ type DryRun = {
   remedy?: Remedy;
   state_bytes: number;
   state_changed: boolean;
+  /** The lines of the check for determinism. */
+  check?: string;
   tables?: Outlook;
   elapsed_ms: number;
   /** The reasons not to activate the module. */

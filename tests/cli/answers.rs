@@ -108,63 +108,59 @@ async fn advice_comes_from_the_remedy_or_else_from_the_node() {
 }
 
 #[tokio::test]
-async fn a_dry_run_that_hits_a_limit_is_recognized_by_its_remedy() {
-    // The reason is the module's own text, so the word `memory` in it means nothing.
-    let rejected = |action: &str| {
-        let remedy = json!({ "reason": "bad memory", "actions": [action] });
-        json!({
-            "/machines/main": no_module(),
-            "/fsm/modules": { "module": "m", "size": 1 },
-            "/machines/main/modules/m/dry-run": {
-                "accepted": false, "reason": "bad memory", "state_bytes": 1, "elapsed_ms": 1, "remedy": remedy,
-                "state_changed": false, "stops": [],
-            },
-            "/machines/main/activate": { "module": "m", "dropped_commands": 0 },
-        })
-    };
-    let ship = ["machine", "ship", "main", "-", "--unchecked", "--fuel", "9"];
-    let (_, told) = against(&rejected("raise_fuel"), &ship[..5], 1).await;
-    assert!(told.contains("--fuel raise its limits"), "{told}");
-    assert_eq!(
-        against(&rejected("raise_fuel"), &ship, 0).await.0,
-        "m is active\n"
-    );
-    let (_, told) = against(&rejected("reset_state"), &ship, 1).await;
-    assert_contains!(told, "`rkv machine rollback main --previous`");
-}
-
-#[tokio::test]
 async fn findings_and_warnings_of_the_cluster_are_passed_on() {
     let replay = json!({
         "from": 1, "to": 2, "commands": 2, "differences": 0, "first": [], "old_ms": 0, "new_ms": 0,
         "failures": 0, "state_differs": true, "refusals_change_state": true,
     });
-    let mut answers = json!({
+    let report = json!({
+        "accepted": true, "state_bytes": 1, "elapsed_ms": 1, "state_changed": true, "replay": replay, "stops": [],
+        "check": "ok      one\nWARNING \u{1b}two\n",
+    });
+    let answers = json!({
         "/machines/main": no_module(),
         "/fsm/modules": { "module": "m", "size": 1 },
-        "/machines/main/modules/m/dry-run": {
-            "accepted": true, "state_bytes": 1, "elapsed_ms": 1, "state_changed": true, "replay": replay, "stops": [],
-        },
-        "/machines/main/activate": { "module": "m", "dropped_commands": 0, "warnings": ["lower memory_mb"] },
+        "/machines/main/activate": { "module": "m", "dropped_commands": 0, "warnings": ["too much"], "dry_run": report },
     });
-    let ship = ["machine", "ship", "main", "--unchecked", "-"];
-    let (printed, told) = against(&answers, &ship, 0).await;
+    let (printed, told) = against(&answers, &["machine", "ship", "main", "-"], 0).await;
     assert_eq!(printed, "m is active\n");
-    for finding in [
+    assert_contains!(
+        told,
+        "ok      one\nWARNING \\u{1b}two\n",
         "than it has read",
         "lead to another state",
         "refuses change its state",
-        "lower --memory-mb",
-    ] {
-        assert!(told.contains(finding), "{told}");
-    }
-    answers["/machines/main"]["previous"] =
-        json!({ "module": "kv", "bytes": 1, "commands_since": 0, "last_copy": true });
-    assert!(against(&answers, &ship, 1).await.1.contains("last copy"));
-    against(
+        "warning: too much"
+    );
+}
+
+#[tokio::test]
+async fn an_upload_that_does_not_end_leaves_no_doubt_about_the_machine() {
+    let answers = json!({ "/machines/main": no_module(), "/fsm/modules": { "status": 504, "outcome": "unknown" } });
+    let (_, told) = against(
         &answers,
-        &["machine", "activate", "main", "m", "--force"],
-        0,
+        &["machine", "ship", "main", "-", "--timeout", "1s"],
+        1,
     )
     .await;
+    assert_contains!(
+        told,
+        "no machine was changed",
+        "busy with another module",
+        "--timeout"
+    );
+}
+
+#[tokio::test]
+async fn the_history_tells_a_hidden_user_from_none() {
+    let first = json!({ "module": "m", "since": 1, "name": "kv", "version": "1", "schema": 1, "reads_schemas": [1] });
+    let mut second = first.clone();
+    second["user_hidden"] = true.into();
+    let answers =
+        json!({ "/machines/main": { "active": second, "history": [first], "nodes": [] } });
+    let (history, _) = against(&answers, &["machine", "history", "main"], 0).await;
+    assert_eq!(
+        history,
+        "-\t(only root sees the name)\tm\tkv 1\n-\t-\tm\tkv 1\n"
+    );
 }

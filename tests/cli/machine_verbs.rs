@@ -30,6 +30,11 @@ async fn a_module_is_created_checked_uploaded_and_removed() {
     let told = warned(&nodes, &["module", "rm", short], 1).await;
     assert!(told.contains("is active"), "{told}");
     said(&nodes, &["machine", "rm", "jobs"], 0).await;
+    assert_contains!(
+        warned(&nodes, &["module", "rm", short], 1).await,
+        "`rkv kept rm "
+    );
+    said(&nodes, &["kept", "rm", "jobs"], 0).await;
     assert_eq!(said(&nodes, &["module", "rm", short], 0).await, "");
     assert!(!said(&nodes, &["module", "ls"], 0).await.contains(id));
     said(&nodes, &["module", "rm", id], 1).await;
@@ -70,8 +75,7 @@ async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
     jobs("dry-run", &[new_id, "--commands", "0"], 0).await;
     said(&nodes, &["machine", "dry-run", "main", new_id], 4).await;
     let (_, told) = jobs("activate", &[new_id, "--reset"], 0).await;
-    let way_back = "`rkv machine rollback jobs --previous`";
-    assert!(told.contains(way_back), "{told}");
+    assert_contains!(told, "`rkv kept restore ");
     let (status, _) = jobs("status", &[], 0).await;
     let modules: Vec<Vec<&str>> = status
         .lines()
@@ -82,11 +86,10 @@ async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
         [
             ["active", new_id],
             ["earlier", old_id],
-            ["previous", old_id]
+            ["previous", old_id],
+            ["kept", old_id]
         ]
     );
-    let (_, told) = jobs("rollback", &[], 1).await;
-    assert_contains!(told, "last copy", way_back);
     assert_eq!(jobs("rollback", &["--previous"], 0).await.0, shipped);
     assert_eq!(jobs("query", &["--raw", "get"], 0).await.0, "2");
 
@@ -129,7 +132,16 @@ async fn shipping_the_active_module_again_changes_nothing() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
-    let ship = ["machine", "ship", "shop", &seats, "--unchecked"];
+    let ship = [
+        "machine",
+        "ship",
+        "shop",
+        &seats,
+        "--unchecked",
+        "--strict",
+        "--memory-mb",
+        "256",
+    ];
     let active = async || {
         let status = said(&nodes, &["machine", "status", "shop", "-o", "json"], 0).await;
         let status: Value = serde_json::from_str(&status).expect("JSON");
@@ -138,7 +150,7 @@ async fn shipping_the_active_module_again_changes_nothing() {
     };
     said(&nodes, &ship, 0).await;
     let first = active().await;
-    said(&nodes, &ship, 0).await;
+    assert_contains!(warned(&nodes, &ship, 0).await, "nothing was changed");
     assert_eq!(active().await, first);
     said(&nodes, &[&ship[..], &["--quota-mb", "9"]].concat(), 0).await;
     assert_ne!(active().await, first);
@@ -161,7 +173,7 @@ async fn ship_removes_the_module_if_it_cannot_take_over_the_state() {
 }
 
 #[tokio::test]
-async fn add_warns_of_a_finding_that_stops_ship() {
+async fn options_of_the_check_apply_to_add_and_ship() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-faulty");
@@ -182,17 +194,21 @@ async fn add_warns_of_a_finding_that_stops_ship() {
         ];
         texts(run(&nodes, &arguments, b"").await, code)
     };
-    checked("ship", "one", &file, 1).await;
-    let warning = "warning: the module has not passed the check";
-    let (added, told) = checked("add", "one", &file, 0).await;
-    assert!(told.contains(warning), "{told}");
-    let id = added.strip_suffix(" is active\n").expect("an id");
-    let (_, told) = checked("add", "two", id, 0).await;
-    assert!(told.contains(warning), "{told}");
-    for quiet in [&["--unchecked"][..], &["--", "--count", "0"]] {
-        let add = [&["machine", "add", "three", id], quiet].concat();
-        assert!(!warned(&nodes, &add, 0).await.contains("check"));
+    let id = said(&nodes, &["module", "upload", &file], 0).await;
+    for (verb, module) in [
+        ("ship", file.as_str()),
+        ("add", file.as_str()),
+        ("add", id.trim()),
+    ] {
+        let (_, told) = checked(verb, "one", module, 1).await;
+        assert_contains!(told, "FAILED", "has not passed the check");
     }
+    said(
+        &nodes,
+        &["machine", "add", "one", id.trim(), "--", "--count", "0"],
+        0,
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     assert!(gone.contains("no state machine `jobs`"), "{gone}");
     warned(&nodes, &["machine", "rm", "jobs"], 1).await;
     assert_eq!(machines(&nodes).await.len(), 1);
-    // Its state is gone, and its module is not.
+    // A machine that is added again starts empty.
     said(&nodes, &["machine", "add", "jobs", id], 0).await;
     let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
     assert_eq!(queues, "{}");

@@ -6,6 +6,7 @@ mod browse;
 mod documents;
 mod end_users;
 mod flags;
+mod kept;
 mod machine_verbs;
 mod machines;
 mod promises;

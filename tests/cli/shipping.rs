@@ -38,9 +38,13 @@ async fn a_sound_wrapper_ships_without_a_warning_on_a_new_cluster() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-quota");
-    let ship = [
-        "machine", "ship", "main", &file, "--strict", "--", "--count", "10",
-    ];
+    let ship = ["machine", "ship", "main", &file, "--", "--count", "10"];
+    let strict = ["machine", "ship", "main", &file, "--strict", "--unchecked"];
+    assert_contains!(
+        warned(&nodes, &strict, 1).await,
+        "nothing was changed",
+        "Without --strict"
+    );
     let told = warned(&nodes, &ship, 0).await;
     assert_contains!(told, "ok      works as a store", "a plain rollback works");
     for doubt in ["warning", "WARNING", "UNTRIED", "not all"] {
@@ -62,6 +66,55 @@ async fn a_wrapper_without_timers_stops_the_check_and_the_dry_run() {
     assert_contains!(told, "nothing was changed", "a lease never ends", "--yes");
     let strict = [&ship[..], &["--unchecked", "--yes", "--strict"]].concat();
     assert_contains!(warned(&nodes, &strict, 1).await, "nothing was changed");
+}
+
+#[tokio::test]
+async fn a_version_that_always_throws_is_refused_without_rkvd() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let (folder, alone) = (cluster.folder(), cluster.folder().join("rkv"));
+    let program = command(&nodes, &[]).get_program().to_owned();
+    fs::hard_link(&program, &alone)
+        .or_else(|_| fs::copy(&program, &alone).map(drop))
+        .expect("a copy");
+    for (file, body) in [("good.ts", "1"), ("bad.ts", "missing()")] {
+        let source = format!(
+            "import {{ command, service }} from 'rkv';
+            export default service({{ name: 'one', commands: {{ run: command({{}}, () => {{ {body}; }}) }} }});"
+        );
+        fs::write(folder.join(file), source).expect("writes");
+    }
+    let refused = async |line: &str| {
+        run_program(shell(&nodes, &format!("! PATH= ./rkv {line} 2>&1"), folder)).await
+    };
+    assert_contains!(
+        refused("machine add one bad.ts").await,
+        "ReferenceError",
+        "--yes"
+    );
+    assert_contains!(
+        refused("machine ship one good.ts -- --count 1").await,
+        "cannot run rkvd"
+    );
+    run_program(shell(
+        &nodes,
+        "PATH= ./rkv machine ship one good.ts",
+        folder,
+    ))
+    .await;
+    let id = run_program(shell(&nodes, "rkv module upload bad.ts", folder)).await;
+    for line in [
+        "machine ship one bad.ts".to_owned(),
+        format!("machine activate one {}", id.trim()),
+    ] {
+        assert_contains!(
+            refused(&line).await,
+            "nothing was changed",
+            "ReferenceError"
+        );
+    }
+    said(&nodes, &["machine", "call", "one", "run"], 0).await;
+    said(&nodes, &["machine", "add", "two", id.trim(), "--yes"], 0).await;
 }
 
 #[tokio::test]

@@ -49,7 +49,10 @@ async fn a_person_is_asked_before_data_is_at_stake() {
         (&ship(&new, "jbos")[..], "has main, jobs. Add jbos"),
         (&ship(&new, "jobs"), "despite these differences?"),
         (&reset, "with all its keys"),
-        (&["machine", "rm", "jobs"], "jobs and its state?"),
+        (
+            &["machine", "rm", "jobs"],
+            "jobs? Its state is kept for a week",
+        ),
         (&["node", "rm", "1"], "Remove node 1"),
         (&["upgrade", "finish"], "Finish the upgrade?"),
     ] {
@@ -70,40 +73,79 @@ async fn a_person_is_asked_before_data_is_at_stake() {
 }
 
 #[tokio::test]
-async fn the_last_copy_of_a_state_is_dropped_only_by_force() {
+async fn a_person_is_asked_about_a_plan_that_deletes_rows() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let ledger = component(&cluster, "rkv-example-ledger");
-    said(&nodes, &["put", "kept", "1"], 0).await;
-    let ship = ["machine", "ship", "main", "--unchecked", &ledger];
-    let reset = [&ship[..], &["--reset"]].concat();
-    let id = said(&nodes, &reset, 0).await;
-    said(&nodes, &["machine", "call", "main", "--raw", OPEN], 0).await;
-    let activate = ["machine", "activate", "main", &id[..64]];
-    for drops in [
-        &ship[..],
-        &reset,
-        &activate,
-        &["machine", "rollback", "main"],
-    ] {
-        let told = warned(&nodes, drops, 1).await;
-        assert!(told.contains("last copy"), "{drops:?}: {told}");
-        assert!(
-            told.contains("`rkv machine rollback main --previous`") && told.contains("--force")
-        );
-    }
-    let swap = ["machine", "rollback", "main", "--previous"];
-    said(&nodes, &swap, 0).await;
-    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
-    said(&nodes, &swap, 0).await;
-    said(&nodes, &[&ship[..], &["--force"]].concat(), 0).await;
-    let accounts = said(
+    let (seats, dropping) = (
+        component(&cluster, "rkv-example-seats"),
+        component(&cluster, "rkv-seats-0"),
+    );
+    said(&nodes, &["machine", "add", "seats", &seats, "--untried"], 0).await;
+    said(
         &nodes,
-        &["machine", "query", "main", "--raw", r#"{"accounts":{}}"#],
+        &[
+            "machine",
+            "call",
+            "seats",
+            "hold",
+            r#"{"show":1,"seats":["A1"]}"#,
+        ],
         0,
     )
     .await;
-    assert_eq!(accounts, r#"{"alice":0}"#);
+    let ship = ["machine", "ship", "seats", &dropping, "--unchecked"];
+    declined(&nodes, &ship, "deletes the table bookings (1 row). Go on").await;
+    assert_contains!(typed(&nodes, &ship, "y", 0).await, "`rkv kept restore ");
+    assert_contains!(said(&nodes, &["kept", "export", "seats"], 0).await, "A1");
+}
+
+#[tokio::test]
+async fn a_repeated_rollback_changes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let ship = async |package: &str| {
+        let file = component(&cluster, package);
+        said(&nodes, &["machine", "ship", "jobs", &file, "--untried"], 0).await
+    };
+    let good = ship("rkv-faulty").await;
+    ship("rkv-faulty-next").await;
+    said(&nodes, &["machine", "call", "jobs", "--raw", "add"], 0).await;
+    for rollback in [
+        &["machine", "rollback", "jobs"][..],
+        &["machine", "rollback", "jobs", "--previous"],
+    ] {
+        let first = warned(&nodes, rollback, 0).await;
+        assert!(!first.contains("nothing was changed"), "{first}");
+        let history = said(&nodes, &["machine", "history", "jobs"], 0).await;
+        let (active, told) = texts(run(&nodes, rollback, b"").await, 0);
+        assert!(told.starts_with("warning: nothing was changed"), "{told}");
+        assert_eq!(
+            said(&nodes, &["machine", "history", "jobs"], 0).await,
+            history
+        );
+        assert!(
+            rollback.contains(&"--previous") || active == good,
+            "{active}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_upgrade_of_the_store_removes_own_rules_only_by_force() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let upgrade = ["upgrade", "store", "--yes"];
+    assert_contains!(warned(&nodes, &upgrade, 0).await, "active already");
+    let rules = component(&cluster, "rkv-quota");
+    let active = said(&nodes, &["machine", "ship", "main", &rules, "--untried"], 0).await;
+    assert_contains!(
+        warned(&nodes, &upgrade, 1).await,
+        "lacks its rules",
+        "--force"
+    );
+    assert_contains!(said(&nodes, &["machine", "ls"], 0).await, &active[..64]);
+    let forced = said(&nodes, &["upgrade", "store", "--force", "--untried"], 0).await;
+    assert_ne!(forced, active);
 }
 
 #[tokio::test]

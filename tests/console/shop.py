@@ -48,6 +48,8 @@ def furnish(cluster):
     cluster.rkv("machine", "add", "ledger", module("rkv-example-ledger"))
     cluster.rkv("machine", "call", "ledger", "--raw", '{"open":{"account":"till"}}')
     add_billing(cluster)
+    cluster.rkv("machine", "add", "vouchers", module("rkv-example-billing"), "--untried")
+    cluster.rkv("machine", "rm", "vouchers")
     quota = cluster.rkv("module", "upload", module("rkv-quota-memory")).strip()
     cluster.require_users()
     for line in [
@@ -74,6 +76,7 @@ def screens(lease, quota):
         ("leases", f"leases?id={lease}", "services/checkout/10.0.3.11"),
         ("versions", "machines?name=main", "Modules in the cluster"),
         ("ship", f"machines?name=main&tab=ship&module={quota}", "2 differences"),
+        ("kept", "machines?kept=all", "The removal"),
         ("call", "machines?name=main&tab=call", "In the encoding of the module"),
         ("forms", "machines?name=ledger&tab=call", "Up to 1000 accounts"),
         ("tables", "machines?name=billing&table=subscriptions", "24 rows"),

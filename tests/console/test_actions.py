@@ -162,6 +162,14 @@ def test_state_machines(cluster, console, ways):
     show("versions")
     ways.do("Remove counter", typed="counter")
     assert [it["machine"] for it in cluster.api("GET", "/machines")] == ["main"]
+    console.open(cluster, "machines", kept="all")
+    ways.do(f"Restore the state {cluster.api('GET', '/kept/counter')['id']} of counter", typed="counter")
+    assert cluster.rkv("machine", "query", "counter", "--raw", "get") == "1"
+    cluster.rkv("machine", "rm", "counter")
+    for kept in cluster.api("GET", "/kept"):
+        console.open(cluster, "machines", kept="all")
+        ways.do(f"Delete the state {kept['id']} of counter", typed="counter")
+    assert cluster.api("GET", "/kept") == []
     page = console.open(cluster, "machines")
     page.get_by_role("row", name=second[:12]).get_by_role("button", name="Delete").click()
     ways.finish()

@@ -142,21 +142,17 @@ def test_an_activation_does_not_replace_one_that_came_after_its_dry_run(cluster,
     expect(console.dialog.get_by_role("alert")).to_contain_text("was expected to be active")
 
 
-def test_the_last_copy_of_a_state_is_deleted_only_on_demand(cluster, console):
+def test_the_keys_from_before_a_reset_are_restored_after_another_switch(cluster, console):
     cluster.put({"precious": "x"})
     store = cluster.api("GET", "/fsm")["active"]["module"]
     cluster.rkv("machine", "ship", "main", module("rkv-quota-memory"), "--reset", "--unchecked", "--yes")
-    for query, button, choice in [
-        ({"tab": "ship", "module": store}, "Activate…", {}),
-        ({}, "Roll back", {"state": "present"}),
-    ]:
-        console.open(cluster, "machines", name="main", **query)
-        console.click(button)
-        default = console.dialog.locator("select").input_value()
-        console.fill(**choice, typed="main")
-        console.dialog.locator("[type=submit]").click()
-        expect(console.dialog.get_by_role("alert")).to_contain_text("would delete the kept state")
-    console.fill(state=default)
+    [kept] = cluster.api("GET", "/kept")
+    console.open(cluster, "machines", name="main", tab="ship", module=store)
+    console.click("Activate…")
+    console.submit()
+    assert cluster.send("GET", "/keys/precious")[0] == 404
+    console.click(f"Restore the state {kept['id']} of main")
+    console.fill(typed="main")
     console.submit()
     assert cluster.value("precious") == b"x"
 

@@ -60,14 +60,30 @@ def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, 
         console.click(button)
         expect(console.dialog.get_by_role("region", name="Plan")).to_contain_text("deletes the table bookings (2 rows)")
         expect(console.dialog.get_by_text("the command hold is removed")).to_be_visible()
-        expect(console.dialog.locator("[type=submit]")).to_be_disabled()
+        console.dialog.locator("[type=submit]").click()
+        expect(console.dialog.get_by_role("alert")).to_contain_text("tick the box that accepts the findings")
+        assert active() == seats
+    console.dialog.get_by_label("Accept the findings").check()
+    expect(console.dialog.locator("[type=submit]")).to_be_disabled()
     line = page.locator("dialog [data-what='the rkv command'] pre").text_content()
     console.fill(typed="seats")
     console.submit()
     assert active() == dropping
     # The command of the dialog must not undo the rollback.
-    node.shell(f"! {line}")
+    assert json.loads(node.shell(line))["changed"] is False
     assert active() == dropping
+
+
+def test_the_rows_of_a_removed_service_are_exported(node, console):
+    node.rkv("machine", "add", "seats", module("rkv-example-seats"), "--unchecked")
+    call(node, "seats", "hold", show=1, seats=["A1"])
+    page = show(console, node, "seats")
+    console.click("Remove seats")
+    console.fill(typed="seats")
+    console.submit()
+    page.get_by_role("table", name="Kept states").get_by_role("button", name="Export").click()
+    assert b'"A1"' in console.download(console.submit)
+    expect(page.get_by_role("navigation", name="State machines")).not_to_contain_text("seats")
 
 
 @pytest.mark.smoke

@@ -12,6 +12,7 @@ mod archive;
 mod args;
 mod cluster;
 mod common;
+mod kept;
 mod keys;
 mod lock;
 mod machine;
@@ -164,11 +165,12 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Upgrade(Upgrade::Finish { yes }) => {
             cluster::finish_upgrade(&client, output, yes).await
         }
-        Command::Upgrade(Upgrade::Store { limits, yes }) => {
-            cluster::upgrade_store(&client, output, &limits, yes).await
+        Command::Upgrade(Upgrade::Store { limits, consent }) => {
+            cluster::upgrade_store(&client, output, &limits, &consent).await
         }
         Command::Module(module) => module::run(&client, output, module).await,
         Command::Machine(machine) => machine::run(&client, output, machine).await,
+        Command::Kept(kept) => kept::run(&client, output, kept).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,
         Command::User(user) => users::user(&client, output, user).await,
         Command::Role(role) => roles::run(&client, output, role).await,

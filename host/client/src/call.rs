@@ -199,7 +199,7 @@ impl Client {
             false => Err(Failed::from(answer)),
         };
         if let Err(Failed::Refused(problem)) = &mut judged
-            && let Some(advice) = self.advice(&answer.body)
+            && let Some(advice) = self.callbacks.on_refusal(&answer.body)
         {
             problem.detail = advice;
         }

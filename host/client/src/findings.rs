@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 #[non_exhaustive]
 pub struct Objection {
-    /// `state`, `failures`, `store`, `way_back` or `plan`. Later versions may add kinds.
+    /// `state`, `failures`, `pages`, `store`, `way_back`, `plan`, `limits`, `throws`, `check` or `strict`. Later versions may add kinds.
     pub kind: String,
     /// The finding, as a clause that can follow "because".
     pub text: String,

@@ -373,7 +373,7 @@ impl Client {
         .await
     }
 
-    async fn listing_of(&self, target: String) -> Result<Listing, Error> {
+    pub(crate) async fn listing_of(&self, target: String) -> Result<Listing, Error> {
         let call = Call::stream(target).header(header::ACCEPT.as_str(), "application/x-ndjson");
         Ok(Listing {
             answer: self.call(call, Repeat::Read).await?,

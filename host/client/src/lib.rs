@@ -15,6 +15,7 @@
 //! - [`lease`]: leases that renew themselves, locks and elections
 //! - [`machine`]: modules and dry runs
 //! - [`switch`]: activations and rollbacks
+//! - [`kept`]: the states that switches have replaced
 //! - [`machines`]: several state machines in one cluster
 //! - [`end_users`]: issuers, allowed origins, and calls on behalf of an end user
 //! - [`worker`]: processing events, and resuming after a restart
@@ -34,6 +35,7 @@ mod failure;
 mod findings;
 mod identity;
 mod json;
+pub mod kept;
 pub mod keys;
 pub mod lease;
 pub mod live;
@@ -44,6 +46,7 @@ mod modules;
 mod nodes;
 mod one_cluster;
 pub mod operator;
+mod options;
 pub mod remedy;
 mod renewal;
 mod resolver;
@@ -98,7 +101,7 @@ pub struct Client {
     machine: Option<Arc<str>>,
     /// The end user for whom the client acts.
     subject: Option<Arc<str>>,
-    adviser: Option<remedy::Adviser>,
+    callbacks: remedy::Callbacks,
 }
 
 #[derive(Debug)]
@@ -160,7 +163,7 @@ impl Client {
             finds_members: true,
             machine: None,
             subject: None,
-            adviser: None,
+            callbacks: remedy::Callbacks::default(),
         })
     }
 

@@ -107,7 +107,7 @@ impl Client {
         Ok(added.await?.switched)
     }
 
-    /// Removes a state machine with its state. Its module stays.
+    /// Removes a state machine. Its state stays for a week as a [kept state](crate::kept), and its module stays uploaded.
     ///
     /// # Errors
     /// See [`Error`].
@@ -115,7 +115,7 @@ impl Client {
         self.remove_machine_with(name, false).await.map(drop)
     }
 
-    /// As [`remove_machine`](Self::remove_machine). With `force`, the nodes keep no backup of the state.
+    /// As [`remove_machine`](Self::remove_machine). With `force`, the state is not kept.
     ///
     /// # Errors
     /// See [`Error`].

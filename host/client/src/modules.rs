@@ -3,10 +3,12 @@
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::call::Repeat;
 use crate::findings::{Objection, StoreReport, WayBack};
 use crate::keys::encoded;
+use crate::options::Options;
 use crate::remedy::Remedy;
 use crate::tables::Outlook;
 use crate::transport::Call;
@@ -59,11 +61,17 @@ pub struct Trial {
     /// The basic result.
     #[serde(flatten)]
     pub dry_run: DryRun,
-    /// The module writes a different state than it has just read, although the schema version is the same.
-    pub state_changed: bool,
-    /// The module is a stored machine.
+    /// Whether the module is a stored machine, which converts a state in `adopt`, and has no `migrate`.
     #[serde(default)]
     pub stored: bool,
+    /// How much the replay has covered: `empty`, `incomplete` or `complete`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<String>,
+    /// The lines of the check for determinism. `None` if it has not run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<String>,
+    /// The module writes a different state than it has just read, although the schema version is the same.
+    pub state_changed: bool,
     /// The same commands leave the two modules with different states, although the schema is the same.
     #[serde(default)]
     pub state_differs: bool,
@@ -93,7 +101,7 @@ pub struct Trial {
     pub way_back: Option<WayBack>,
     /// The node's reasons not to activate the module.
     pub stops: Vec<Objection>,
-    /// What would help, if the module cannot take over the state.
+    /// What would help, if the module cannot take over the state, or if the trial has stopped a switch.
     #[serde(default, skip_serializing)]
     pub remedy: Option<Remedy>,
 }
@@ -116,10 +124,42 @@ impl Trial {
     }
 }
 
-/// The response to a dry run, as far as its layout differs from that of [`Trial`].
+/// A [`Trial`] in the layout of a node, which has some of the findings inside `replay`.
 #[derive(Deserialize)]
-struct Report {
-    replay: Option<ReplayFindings>,
+#[serde(try_from = "Value")]
+struct Report(Trial);
+
+impl TryFrom<Value> for Report {
+    type Error = serde_json::Error;
+
+    fn try_from(json: Value) -> Result<Self, Self::Error> {
+        let replay = Option::<ReplayFindings>::deserialize(&json["replay"])?.unwrap_or_default();
+        Ok(Self(Trial {
+            failures: replay.failures,
+            functions: replay.functions,
+            warnings: replay.warnings,
+            state_differs: replay.state_differs,
+            refusals_change_state: replay.refusals_change_state,
+            ..serde_json::from_value(json)?
+        }))
+    }
+}
+
+/// The response to a switch or its refusal, as far as it concerns the trial.
+#[derive(Deserialize)]
+pub(crate) struct Reported {
+    dry_run: Option<Report>,
+    remedy: Option<Remedy>,
+}
+
+impl Reported {
+    pub(crate) fn trial(self) -> Option<Trial> {
+        let Report(trial) = self.dry_run?;
+        Some(Trial {
+            remedy: self.remedy,
+            ..trial
+        })
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -336,23 +376,19 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn trial(&self, module: &str, commands: Option<u64>) -> Result<Trial, Error> {
-        let mut target = self.route(&format!("modules/{}/dry-run", encoded(module)));
-        if let Some(commands) = commands {
-            target += &format!("?commands={commands}");
-        }
-        let call = Call::new(Method::POST, target)
-            .slow(self.timeout)
-            .compiling();
-        let answer = self.call(call, Repeat::Read).await?;
-        let Report { replay } = answer.json()?;
-        let replay = replay.unwrap_or_default();
-        Ok(Trial {
-            failures: replay.failures,
-            functions: replay.functions,
-            warnings: replay.warnings,
-            state_differs: replay.state_differs,
-            refusals_change_state: replay.refusals_change_state,
-            ..answer.json()?
-        })
+        self.trial_with(module, Options::default().commands(commands))
+            .await
+    }
+
+    /// As [`trial`](Self::trial), with the limits of an activation, [`Options::commands`] and [`Options::unchecked`].
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn trial_with(&self, module: &str, options: Options) -> Result<Trial, Error> {
+        let path = self.route(&format!("modules/{}/dry-run", encoded(module)));
+        let call = Call::new(Method::POST, options.for_dry_run().target(&path, None));
+        let call = call.slow(self.timeout).compiling();
+        let Report(trial) = self.call(call, Repeat::Read).await?.json()?;
+        Ok(trial)
     }
 }

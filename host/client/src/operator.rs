@@ -396,7 +396,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn export_rows(&self, table: Option<&str>) -> Result<Export, Error> {
-        self.export_of("export", table).await
+        self.export_of(&self.route("export"), table).await
     }
 
     /// As [`export_rows`](Self::export_rows), but of the rollback state.
@@ -404,14 +404,14 @@ impl Client {
     /// # Errors
     /// See [`Error`]. The status is 409 without a rollback state.
     pub async fn export_previous_rows(&self, table: Option<&str>) -> Result<Export, Error> {
-        self.export_of("previous/export", table).await
+        self.export_of(&self.route("previous/export"), table).await
     }
 
-    async fn export_of(&self, route: &str, table: Option<&str>) -> Result<Export, Error> {
+    pub(crate) async fn export_of(&self, path: &str, table: Option<&str>) -> Result<Export, Error> {
         let table = table
-            .map(|it| format!("?table={}", encoded(it)))
+            .map(|table| format!("?table={}", encoded(table)))
             .unwrap_or_default();
-        let call = Call::stream(self.route(&format!("{route}{table}")));
+        let call = Call::stream(format!("{path}{table}"));
         Ok(Export {
             answer: self.call(call, Repeat::Read).await?,
             timeout: self.timeout,

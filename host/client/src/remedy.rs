@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use crate::Client;
+use crate::modules::{Reported, Trial};
 
 /// Why a request was refused, and what can be done about it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -51,6 +52,14 @@ pub enum Action {
     ForceDiscardState,
     /// Activate with an empty state and `force`: all writes are lost.
     ForceResetState,
+    /// Repeat the request with [`confirm`](crate::switch::Options::confirm), which accepts the findings of the trial.
+    Confirm,
+    /// Repeat the request with [`unchecked`](crate::switch::Options::unchecked).
+    SkipCheck,
+    /// Repeat the request without a trial: see [`check`](crate::switch::Options::check).
+    SkipTrial,
+    /// Repeat the request without [`strict`](crate::switch::Options::strict).
+    OmitStrict,
     /// The machine exists with another module: activate the module instead of adding the machine.
     Activate,
     /// The machine does not exist: add it.
@@ -62,13 +71,16 @@ pub enum Action {
 
 type Advise = dyn Fn(&Remedy) -> Option<String> + Send + Sync;
 
-/// The function given to [`Client::with_advice`].
-#[derive(Clone)]
-pub(crate) struct Adviser(pub(crate) Arc<Advise>);
+/// The functions that the caller has given for refusals.
+#[derive(Clone, Default)]
+pub(crate) struct Callbacks {
+    advise: Option<Arc<Advise>>,
+    report: Option<Arc<dyn Fn(Trial) + Send + Sync>>,
+}
 
-impl fmt::Debug for Adviser {
+impl fmt::Debug for Callbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Adviser")
+        f.write_str("Callbacks")
     }
 }
 
@@ -92,19 +104,33 @@ impl Client {
         &self,
         advise: impl Fn(&Remedy) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
-        Self {
-            adviser: Some(Adviser(Arc::new(advise))),
-            ..self.clone()
-        }
+        let mut client = self.clone();
+        client.callbacks.advise = Some(Arc::new(advise));
+        client
     }
 
-    /// The caller's own message for the problem document in `body`, if the caller has one.
-    pub(crate) fn advice(&self, body: &[u8]) -> Option<String> {
+    /// Returns a client that passes the report of each trial that stops a switch to `report`, before it returns the error.
+    #[must_use]
+    pub fn with_report(&self, report: impl Fn(Trial) + Send + Sync + 'static) -> Self {
+        let mut client = self.clone();
+        client.callbacks.report = Some(Arc::new(report));
+        client
+    }
+}
+
+impl Callbacks {
+    /// Calls the functions for the problem document in `body`. Returns the caller's own message, if it has one.
+    pub(crate) fn on_refusal(&self, body: &[u8]) -> Option<String> {
         #[derive(Deserialize)]
         struct Document {
             remedy: Remedy,
         }
-        let Adviser(advise) = self.adviser.as_ref()?;
+        if let Some(report) = &self.report
+            && let Ok(Some(trial)) = serde_json::from_slice(body).map(Reported::trial)
+        {
+            report(trial);
+        }
+        let advise = self.advise.as_ref()?;
         let Document { remedy } = serde_json::from_slice(body).ok()?;
         advise(&remedy)
     }

@@ -6,6 +6,7 @@ use crate::call::Repeat;
 use crate::json::{KeyValue, RawKey, RawValue};
 use crate::keys::encoded_bytes;
 use crate::machine::Module;
+use crate::switch::{Activated, Options};
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -86,5 +87,14 @@ impl Client {
             .slow(self.timeout)
             .compiling();
         self.call(call, Repeat::Safe).await?.json()
+    }
+
+    /// Activates the bundled store in `main`. Does not [finish the upgrade](Self::finish_upgrade). Safe to repeat.
+    ///
+    /// # Errors
+    /// See [`Error`]. Without [`Options::force`], the cluster refuses to replace a store that no release has bundled.
+    pub async fn upgrade_store(&self, options: Options) -> Result<Activated, Error> {
+        let call = Call::post(options.target("/upgrade/store", None), Vec::new());
+        self.switch(call, Repeat::Unsafe).await
     }
 }

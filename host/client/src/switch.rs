@@ -1,91 +1,23 @@
 //! Activations and rollbacks, which replace the module of a machine.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::Method;
 use serde::{Deserialize, Serialize};
 
 use crate::call::Repeat;
+use crate::kept::KeptState;
 use crate::keys::encoded;
-use crate::machine::{Description, Start, Switched};
+use crate::machine::{Description, Start, Switched, Trial};
 use crate::machines::Limits;
+use crate::modules::Reported;
+pub use crate::options::Options;
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// The pause before a rollback is repeated.
-const PAUSE: Duration = Duration::from_millis(200);
-
 /// How long to wait for a node to catch up with the leader, before asking it which module is active.
 const CATCH_UP: Duration = Duration::from_secs(2);
-
-/// How a module is activated. By default it takes over the state and the limits of the active one.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Options {
-    start: Start,
-    limits: Limits,
-    quota_mb: Option<u64>,
-    force: bool,
-    confirm: bool,
-}
-
-impl Options {
-    /// The state that the module starts with.
-    #[must_use]
-    pub fn start(self, start: Start) -> Self {
-        Self { start, ..self }
-    }
-
-    /// The resource limits of the module.
-    #[must_use]
-    pub fn limits(self, limits: Limits) -> Self {
-        Self { limits, ..self }
-    }
-
-    /// The size to which a stored machine may grow, in MiB.
-    #[must_use]
-    pub fn quota_mb(self, quota_mb: Option<u64>) -> Self {
-        Self { quota_mb, ..self }
-    }
-
-    /// Accepts more memory than the smallest node can give, and discards the last copy of a state without a backup.
-    #[must_use]
-    pub fn force(self, force: bool) -> Self {
-        Self { force, ..self }
-    }
-
-    /// Accepts the [effects](crate::tables::Effect) that need confirmation.
-    #[must_use]
-    pub fn confirm(self, confirm: bool) -> Self {
-        Self { confirm, ..self }
-    }
-
-    fn parameters(self) -> String {
-        let start = match self.start {
-            Start::State => "",
-            Start::Empty => "&state=reset",
-            Start::Snapshot => "&from=snapshot",
-        };
-        let mut parameters = start.to_owned();
-        let Limits { memory_mb, fuel } = self.limits;
-        for (name, limit) in [
-            ("memory_mb", memory_mb),
-            ("fuel", fuel),
-            ("quota_mb", self.quota_mb),
-        ] {
-            if let Some(limit) = limit {
-                parameters += &format!("&{name}={limit}");
-            }
-        }
-        if self.force {
-            parameters += "&force=true";
-        }
-        if self.confirm {
-            parameters += "&confirm=true";
-        }
-        parameters
-    }
-}
 
 /// The result of an activation or a rollback, with the cluster's warnings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,12 +26,26 @@ pub struct Activated {
     /// What is active now.
     #[serde(flatten)]
     pub switched: Switched,
-    /// The backup that has a state of which the switch has discarded the last copy.
+    /// `false` if the machine was as requested already. A warning then says why.
+    #[serde(default = "always")]
+    pub changed: bool,
+    /// The state that the switch has set aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<KeptState>,
+    /// The report of the trial, if there was one.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub dry_run: Option<Trial>,
+    /// What a leader of 0.4.0 reports instead of `kept`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<KeptBackup>,
     /// Human-readable warnings, such as that the memory limits add up to more than a node has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// A leader of 0.4.0 does not report whether it has changed anything.
+fn always() -> bool {
+    true
 }
 
 /// The modules of a state machine, present and past.
@@ -114,7 +60,10 @@ pub struct Overview {
     pub previous: Option<Kept>,
     /// The compilation status of the uploaded modules on each member.
     pub nodes: Vec<Compiled>,
-    /// The backups that nodes keep of discarded states of this machine, oldest first.
+    /// The states that switches have replaced, oldest first.
+    #[serde(default)]
+    pub kept: Vec<KeptState>,
+    /// The backups that 0.4.0 has written of discarded states of this machine, oldest first.
     #[serde(default)]
     pub backups: Vec<KeptBackup>,
 }
@@ -127,7 +76,7 @@ impl Overview {
     }
 }
 
-/// A backup that the nodes have written before a request discarded the last copy of a state.
+/// A backup that nodes of 0.4.0 have written before a request discarded the last copy of a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -145,7 +94,10 @@ pub struct KeptBackup {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Discarded {
-    /// The backup that has the state, if that was its last copy.
+    /// The state, if it stays as a kept state.
+    pub kept: Option<KeptState>,
+    /// What a leader of 0.4.0 reports instead of `kept`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<KeptBackup>,
     /// Human-readable notes, such as where that backup is.
     pub warnings: Vec<String>,
@@ -176,9 +128,12 @@ pub struct Activation {
     /// The time of the switch in ms since 1970, if the cluster has recorded it.
     #[serde(default)]
     pub time_ms: Option<u64>,
-    /// The user who asked for the switch, if the cluster has recorded one and the caller is root.
+    /// The user who asked for the switch, if the cluster has recorded one and the caller is root or that user.
     #[serde(default)]
     pub user: Option<String>,
+    /// Whether there is a user whose name the caller may not read.
+    #[serde(default)]
+    pub user_hidden: bool,
     /// The module's description of itself.
     #[serde(flatten)]
     pub description: Description,
@@ -223,7 +178,7 @@ impl Client {
         self.get_json(&self.path()).await
     }
 
-    /// Activates a module, at the same log index on every node. Another module replaces the rollback state, [`Overview::previous`].
+    /// Tries a module, and activates it at the same log index on every node. Does nothing if it is active already.
     ///
     /// # Errors
     /// See [`Error`]. The outcome can be unknown: [`overview`](Self::overview) tells which module is active.
@@ -237,9 +192,12 @@ impl Client {
     /// # Errors
     /// As [`activate`](Self::activate).
     pub async fn activate_with(&self, module: &str, options: Options) -> Result<Activated, Error> {
-        let (module, options) = (encoded(module), options.parameters());
-        let target = self.route(&format!("activate?module={module}{options}"));
-        self.switch(Method::POST, target).await
+        let target = options.target(
+            &self.route("activate"),
+            [format!("module={}", encoded(module))],
+        );
+        self.switch(Call::new(Method::POST, target), Repeat::Unsafe)
+            .await
     }
 
     /// As [`add_machine`](Self::add_machine). `force` accepts more memory than the smallest node can give.
@@ -267,20 +225,19 @@ impl Client {
         module: &str,
         options: Options,
     ) -> Result<Activated, Error> {
-        let options = options.parameters();
-        let (name, module) = (encoded(name), encoded(module));
-        let target = format!("/machines/{name}?module={module}{options}");
-        self.switch(Method::PUT, target).await
+        let path = format!("/machines/{}", encoded(name));
+        let target = options.target(&path, [format!("module={}", encoded(module))]);
+        self.switch(Call::new(Method::PUT, target), Repeat::Unsafe)
+            .await
     }
 
     /// Activates the module that was active before. It takes over the current state, or gets the rollback state if
     /// `with_previous_state` is set.
     ///
-    /// A second rollback would undo the first. The request therefore names the module that it expects to replace, and
-    /// is retried after a lost response only if the two modules differ.
+    /// Repeating the same kind of rollback changes nothing. To go forward again, activate the module.
     ///
     /// # Errors
-    /// See [`Error`]. If the outcome is unknown, look at [`overview`](Self::overview) before calling it again.
+    /// See [`Error`].
     pub async fn roll_back(&self, with_previous_state: bool) -> Result<Switched, Error> {
         let seen = self.overview().await?;
         let done = self.roll_back_from(&seen, with_previous_state, false);
@@ -302,8 +259,8 @@ impl Client {
             .await
     }
 
-    /// As [`roll_back_from`](Self::roll_back_from). Of the options, only [`force`](Options::force) and
-    /// [`confirm`](Options::confirm) apply.
+    /// As [`roll_back_from`](Self::roll_back_from). Of the options, only [`force`](Options::force),
+    /// [`confirm`](Options::confirm) and [`check`](Options::check) apply.
     ///
     /// # Errors
     /// As [`roll_back`](Self::roll_back).
@@ -311,49 +268,24 @@ impl Client {
         &self,
         seen: &Overview,
         with_previous_state: bool,
-        Options { force, confirm, .. }: Options,
+        options: Options,
     ) -> Result<Activated, Error> {
-        let deadline = Instant::now() + self.timeout;
-        let parameters = [
-            with_previous_state.then(|| "state=previous".to_owned()),
-            force.then(|| "force=true".to_owned()),
-            confirm.then(|| "confirm=true".to_owned()),
-            (seen.active.as_ref()).map(|active| format!("expect={}", encoded(&active.module))),
-        ];
-        let parameters: Vec<String> = parameters.into_iter().flatten().collect();
-        let mut target = self.route("rollback");
-        if !parameters.is_empty() {
-            target += &format!("?{}", parameters.join("&"));
-        }
-        let unknown = match self.switch(Method::POST, target.clone()).await {
-            Err(error @ Error::Unknown { .. }) => error,
-            done => return done,
+        let active = seen.active.as_ref().map(|active| &active.module);
+        let state = with_previous_state.then(|| "state=previous".to_owned());
+        let expect = active.map(|module| format!("expect={}", encoded(module)));
+        let target = options
+            .for_rollback()
+            .target(&self.route("rollback"), state.into_iter().chain(expect));
+        // Only `expect` keeps a leader of 0.4.0 from undoing the rollback, and it needs two different modules.
+        let keeps_module =
+            with_previous_state && seen.previous.as_ref().map(|kept| &kept.module) == active;
+        let repeat = if keeps_module {
+            Repeat::Unsafe
+        } else {
+            Repeat::Safe
         };
-        // After a reset, the same module can be on both sides of the rollback.
-        let intended = match with_previous_state {
-            true => seen.previous.as_ref().map(|it| &it.module),
-            false => seen.earlier().map(|it| &it.module),
-        };
-        let intended = match (&seen.active, intended) {
-            (Some(active), Some(intended)) if active.module != *intended => intended,
-            _ => return Err(unknown),
-        };
-        while !self.is_single_round && Instant::now() + PAUSE < deadline {
-            tokio::time::sleep(PAUSE).await;
-            let client = self.with_timeout(deadline.saturating_duration_since(Instant::now()));
-            match client.switch(Method::POST, target.clone()).await {
-                Ok(done) => return Ok(done),
-                Err(Error::Unknown { .. }) => {}
-                // The retry failed, but the first request may have succeeded, so check which module is active.
-                Err(_) => {
-                    let now = client.overview().await.unwrap_or_default();
-                    let active = now.active.filter(|active| active.module == *intended);
-                    let kept = seen.previous.as_ref().filter(|_| with_previous_state);
-                    return active.map(|active| found(active, kept)).ok_or(unknown);
-                }
-            }
-        }
-        Err(unknown)
+        self.switch(Call::new(Method::POST, target).slow(self.timeout), repeat)
+            .await
     }
 
     /// Tells what a return to the rollback state, [`Overview::previous`], would discard. Changes nothing.
@@ -364,7 +296,7 @@ impl Client {
         self.get_json(&self.route("previous")).await
     }
 
-    /// Deletes the rollback state, [`Overview::previous`], on every node.
+    /// Deletes the rollback state, [`Overview::previous`]. If it is the only copy of some writes, it stays as a kept state.
     ///
     /// # Errors
     /// See [`Error`].
@@ -372,7 +304,7 @@ impl Client {
         self.drop_previous_with(false).await.map(drop)
     }
 
-    /// As [`drop_previous`](Self::drop_previous). With `force`, the nodes keep no backup of a last copy.
+    /// As [`drop_previous`](Self::drop_previous). With `force`, it does not stay as a kept state.
     ///
     /// # Errors
     /// See [`Error`].
@@ -381,32 +313,23 @@ impl Client {
     }
 
     pub(crate) async fn discard(&self, path: String, force: bool) -> Result<Discarded, Error> {
-        let target = if force { path + "?force=true" } else { path };
-        // A backup may come first, so wait for as long as for a compiler.
+        let target = Options::default().force(force).target(&path, None);
+        // A leader of 0.4.0 writes a backup first, so wait for as long as for a compiler.
         let call = Call::new(Method::DELETE, target).compiling();
         let answer = self.call(call, Repeat::Unsafe).await?;
-        match answer.body.is_empty() {
-            true => Ok(Discarded::default()),
-            false => answer.json(),
+        if answer.body.is_empty() {
+            Ok(Discarded::default())
+        } else {
+            answer.json()
         }
     }
 
-    async fn switch(&self, method: Method, target: String) -> Result<Activated, Error> {
-        let call = Call::new(method, target).compiling();
-        self.call(call, Repeat::Unsafe).await?.json()
-    }
-}
-
-/// Reconstructs the lost response to a rollback. `dropped_commands` misses commands that arrived while the request was
-/// in flight.
-fn found(active: Activation, restored: Option<&Kept>) -> Activated {
-    Activated {
-        switched: Switched {
-            module: active.module,
-            index: Some(active.since),
-            dropped_commands: restored.map_or(0, |kept| kept.commands_since),
-        },
-        backup: None,
-        warnings: Vec::new(),
+    pub(crate) async fn switch(&self, call: Call, repeat: Repeat) -> Result<Activated, Error> {
+        let answer = self.call(call.compiling(), repeat).await?;
+        let dry_run = answer.json::<Reported>()?.trial();
+        Ok(Activated {
+            dry_run,
+            ..answer.json()?
+        })
     }
 }

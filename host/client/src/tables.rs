@@ -14,6 +14,9 @@ use crate::operator::Selection;
 use crate::transport::Call;
 use crate::{Client, Error};
 
+/// The protocol that the module of a service lists.
+pub(crate) const PROTOCOL: &str = "rkv:tables@1";
+
 /// The schema of a service. Types are JSON Schema in the dialect of OpenAPI 3.0.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
@@ -270,7 +273,7 @@ struct Described {
 
 impl Described {
     fn service(self) -> Option<String> {
-        let has_tables = self.protocols.iter().any(|it| it == "rkv:tables@1");
+        let has_tables = self.protocols.iter().any(|protocol| protocol == PROTOCOL);
         has_tables.then_some(self.name)
     }
 }

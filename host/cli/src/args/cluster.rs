@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::LimitFlags;
+use super::{Consent, LimitFlags};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
@@ -54,12 +54,11 @@ pub(crate) enum Upgrade {
     /// Finish the upgrade, and move the keys to the store of the new version, which keeps them on disk
     ///
     /// Revisions, history, leases and open watches are preserved. `rkv machine rollback main` returns to the previous
-    /// store.
+    /// store. A store with your own rules is replaced only with --force.
     Store {
         #[command(flatten)]
         limits: LimitFlags,
-        /// Do not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
 }

@@ -4,44 +4,43 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Subcommand;
-use rkv_client::machine::Start;
-use rkv_client::machines::Limits;
-use rkv_client::switch::Options;
 
 use super::data;
 use super::end_users::Origins;
 use super::relay::Relay;
+use super::switch::{Activate, Add, DryRun, Rollback, Ship};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Machine {
     /// List the machines with their modules, problems and sizes
     Ls,
-    /// Show the active module of a machine, its earlier modules and its rollback state
+    /// Show the active module of a machine, its earlier modules and its kept states
     Status(Name),
     /// Add a machine with an empty state
     ///
-    /// Does nothing if the machine exists with this module, and fails if it has another module. Runs the check of
-    /// `rkv module check` first, but only warns if the module fails it. If the cluster refuses the machine, a module
-    /// that this command uploaded is removed again.
+    /// The leader checks the module first. Does nothing if the machine exists with this module, and fails if it has
+    /// another module. If the cluster refuses the machine, a module that this command uploaded is removed again.
     Add(Named<Add>),
-    /// Check a module, upload it, do a dry run and activate it
+    /// Build a module, upload it, and activate it after the leader's check and dry run
     ///
-    /// Adds the machine if it does not exist.
+    /// Adds the machine if it does not exist. Does nothing if the module is active with these limits.
     Ship(Named<Ship>),
     /// Test whether an uploaded module can take over the state of a machine
     ///
     /// Changes nothing. Exits with 4 if the module cannot take over the state.
     DryRun(Named<DryRun>),
-    /// Replace the active module of a machine with an uploaded module
+    /// Replace the active module of a machine with an uploaded module, after the leader's check and dry run
     Activate(Named<Activate>),
     /// Return to the module that was active before
+    ///
+    /// Repeating it changes nothing. To go forward again, activate the module.
     Rollback(Named<Rollback>),
     /// Delete the rollback state of a machine, to free its space
     ///
-    /// `rkv machine rollback --previous` then fails until the next activation.
+    /// `rkv machine rollback --previous` then fails until the next activation. A state with writes that the present one
+    /// lacks stays as a kept state.
     DropPrevious(Named<Discard>),
     /// Run a command, and print its result
     ///
@@ -103,7 +102,7 @@ pub(crate) enum Machine {
     Events(Named<Events>),
     /// Print the messages that a machine's module has logged on one node, including panics
     Logs(Named<Logs>),
-    /// Remove a machine and its state. Its module stays uploaded
+    /// Remove a machine. Its state is kept for a week, and its module stays uploaded
     Rm(Named<Discard>),
 }
 
@@ -136,85 +135,9 @@ pub(crate) struct Discard {
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,
-    /// Keep no backup. Otherwise the nodes keep the last copy of a state for a week
+    /// Delete the state for good, instead of keeping it for `rkv kept restore`
     #[arg(long)]
     pub(crate) force: bool,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Add {
-    /// A .ts or .js file, a folder to build, a component, a core module, or the id of an uploaded module. `-` is standard input
-    pub(crate) module: PathBuf,
-    #[command(flatten)]
-    pub(crate) limits: LimitFlags,
-    #[command(flatten)]
-    pub(crate) check: Check,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Ship {
-    /// A .ts or .js file, a folder to build, a component or a core module. `-` is standard input
-    pub(crate) source: PathBuf,
-    /// Replay this many recent commands in the dry run, and compare the results [default: chosen by the node]
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["reset", "from_snapshot"])]
-    pub(crate) commands: Option<u64>,
-    /// Stop at any difference in the dry run, and if it has replayed nothing or ended early. --yes does not override this
-    #[arg(long, conflicts_with_all = ["reset", "from_snapshot"])]
-    pub(crate) strict: bool,
-    /// Watch the new version for this long, such as 5m, and switch back if it throws or traps more than the old one did
-    #[arg(long, value_name = "DURATION", value_parser = super::duration, conflicts_with_all = ["reset", "from_snapshot"])]
-    pub(crate) guard: Option<Duration>,
-    #[command(flatten)]
-    pub(crate) how: Replace,
-    #[command(flatten)]
-    pub(crate) check: Check,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Check {
-    /// Skip the check of `rkv module check`
-    #[arg(long)]
-    pub(crate) unchecked: bool,
-    /// Options for `rkvd fsm check`, such as --entries FILE
-    #[arg(
-        value_name = "CHECK_OPTIONS",
-        last = true,
-        conflicts_with = "unchecked"
-    )]
-    pub(crate) options: Vec<String>,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct DryRun {
-    /// The id of the module, or at least its first 6 digits
-    #[arg(value_name = "ID")]
-    pub(crate) module: String,
-    /// Replay this many recent commands, and compare the results [default: chosen by the node]
-    #[arg(long, value_name = "NUMBER")]
-    pub(crate) commands: Option<u64>,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Activate {
-    /// The id of the module, or at least its first 6 digits
-    #[arg(value_name = "ID")]
-    pub(crate) module: String,
-    #[command(flatten)]
-    pub(crate) how: Replace,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Rollback {
-    /// Also return to the rollback state, which lacks all writes since the activation. The current state becomes the
-    /// rollback state
-    #[arg(long)]
-    pub(crate) previous: bool,
-    /// Continue even if the last copy of a state is lost
-    #[arg(long)]
-    pub(crate) force: bool,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    pub(crate) yes: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -276,59 +199,4 @@ pub(crate) struct Logs {
     /// The id of the node [default: the node that answers]
     #[arg(long, value_name = "ID")]
     pub(crate) node: Option<u64>,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Replace {
-    /// Start with an empty state. The current state becomes the rollback state
-    #[arg(long)]
-    pub(crate) reset: bool,
-    /// Rebuild the state from the last snapshot and the commands after it. Use this if the active module is broken or
-    /// out of memory
-    #[arg(long, conflicts_with = "reset")]
-    from_snapshot: bool,
-    #[command(flatten)]
-    pub(crate) limits: LimitFlags,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    pub(crate) yes: bool,
-}
-
-impl Replace {
-    pub(crate) fn start(&self) -> Start {
-        match (self.reset, self.from_snapshot) {
-            (true, _) => Start::Empty,
-            (false, true) => Start::Snapshot,
-            (false, false) => Start::State,
-        }
-    }
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct LimitFlags {
-    /// Memory limit of the module, in MiB [default: unchanged; for a new machine, an eighth of what the smallest node
-    /// can provide]
-    #[arg(long, value_name = "NUMBER")]
-    pub(crate) memory_mb: Option<u64>,
-    /// Size limit of a stored machine, in MiB [default: unchanged; for a new machine, a share of the smallest disk]
-    #[arg(long, value_name = "NUMBER")]
-    pub(crate) quota_mb: Option<u64>,
-    /// Limit on the instructions that one command may run
-    #[arg(long, value_name = "NUMBER")]
-    pub(crate) fuel: Option<u64>,
-    /// Accept a memory limit that a node cannot provide. When replacing a module, also accept losing the last copy of
-    /// a state
-    #[arg(long)]
-    pub(crate) force: bool,
-}
-
-impl LimitFlags {
-    pub(crate) fn options(&self) -> Options {
-        let limits = Limits {
-            memory_mb: self.memory_mb,
-            fuel: self.fuel,
-        };
-        let options = Options::default().limits(limits);
-        options.quota_mb(self.quota_mb).force(self.force)
-    }
 }

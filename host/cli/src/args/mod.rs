@@ -6,10 +6,12 @@ mod cluster;
 pub(crate) mod data;
 mod end_users;
 mod help;
+mod kept;
 mod keys;
 mod machine;
 mod module;
 mod relay;
+mod switch;
 mod transfer;
 mod users;
 
@@ -26,10 +28,12 @@ pub(crate) use archive::{Archive, Instead, Past};
 pub(crate) use ca::Ca;
 pub(crate) use cluster::{Node, Upgrade};
 pub(crate) use end_users::{Issuer, Origins};
+pub(crate) use kept::{Kept, KeptExport};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
-pub(crate) use machine::{Add, Call, LimitFlags, Machine, Named, Replace, Request, Rollback, Ship};
+pub(crate) use machine::{Call, Discard, Machine, Named, Request};
 pub(crate) use module::Module;
 pub(crate) use relay::Relay;
+pub(crate) use switch::{Add, Consent, LimitFlags, LocalCheck, Replace, Rollback, Setup, Ship};
 pub(crate) use transfer::{Export, Import};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
@@ -266,6 +270,9 @@ pub(crate) enum Command {
     /// Add, update, call and inspect state machines
     #[command(subcommand)]
     Machine(Machine),
+    /// List, export, restore and delete the states that resets, rollbacks and removals have replaced
+    #[command(subcommand)]
+    Kept(Kept),
     /// Create, build, check and upload WebAssembly modules
     #[command(subcommand)]
     Module(Module),

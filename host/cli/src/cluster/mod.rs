@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Outcome;
-use crate::args::{LimitFlags, Node};
+use crate::args::{Consent, LimitFlags, Node};
 use crate::common::output::{Output, ask_on_terminal};
 use crate::common::secret::{SecretFile, is_stdout};
 use crate::common::stats::Cluster;
@@ -53,10 +53,10 @@ pub(crate) async fn upgrade_store(
     client: &Client,
     output: Output,
     limits: &LimitFlags,
-    yes: bool,
+    consent: &Consent,
 ) -> anyhow::Result<Outcome> {
     let main = Target::find(client, output, MAIN).await?;
-    main.take_bundled(limits, yes).await?;
+    main.take_bundled(limits, consent).await?;
     Ok(Outcome::Done)
 }
 

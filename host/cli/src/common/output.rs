@@ -116,11 +116,15 @@ pub(crate) fn confirm(question: &str) -> io::Result<bool> {
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
+/// Whether a person can see a question and answer it.
+pub(crate) fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks for confirmation, and fails if the user declines. Succeeds without asking if `yes` is set, or if standard input
 /// or standard error is not a terminal.
 pub(crate) fn ask_on_terminal(question: &str, yes: bool) -> anyhow::Result<()> {
-    let can_ask = io::stdin().is_terminal() && io::stderr().is_terminal();
-    if can_ask && !yes && !confirm(question)? {
+    if can_ask() && !yes && !confirm(question)? {
         bail!("nothing was changed");
     }
     Ok(())

@@ -104,6 +104,9 @@ pub(crate) struct Fsm {
     quarantine: Option<String>,
     warnings: Vec<String>,
     loading: bool,
+    /// Whether only kept states are left of the machine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    removed: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -202,7 +205,8 @@ impl Cluster {
     /// Every state machine, the main one first.
     pub(crate) fn usage(&self) -> Vec<Usage<'_>> {
         let mut most = BTreeMap::new();
-        for (name, fsm) in self.answering().flat_map(|(_, stats)| stats.machines()) {
+        let machines = self.answering().flat_map(|(_, stats)| stats.machines());
+        for (name, fsm) in machines.filter(|(_, fsm)| !fsm.removed) {
             let known = most.entry((name != MAIN, name)).or_insert((0, 0, None));
             *known = (fsm.memory_bytes, fsm.memory_limit_bytes, fsm.map).max(*known);
         }
@@ -376,8 +380,9 @@ mod tests {
     #[test]
     fn every_machine_has_its_memory_and_its_troubles() {
         let jobs = |mib: u64| json!({ "memory_bytes": mib << 20, "memory_limit_bytes": 16 << 20, "warnings": ["full"] });
+        let gone = json!({ "removed": true, "warnings": ["damaged"] });
         let cluster = cluster(&[
-            json!({ "machines": { "jobs": jobs(15) }, "warnings": ["too much", "machine jobs: full"] }),
+            json!({ "machines": { "jobs": jobs(15), "gone": gone }, "warnings": ["too much", "machine jobs: full"] }),
             json!({ "fsm": { "quarantine": "differs" }, "machines": { "jobs": jobs(14), "a": { "loading": true } } }),
         ]);
         let lines: Vec<String> = cluster.usage().iter().map(Usage::line).collect();
@@ -389,6 +394,7 @@ mod tests {
         assert_eq!(lines, expected);
         let expected = [
             "machine a is loading on node 2",
+            "machine gone: damaged",
             "machine jobs: full",
             "machine main is out of order on node 2: differs",
             "node 1: too much",

@@ -1,19 +1,20 @@
 //! `rkv machine add`, and the part of `ship` that adds a machine.
 
 use rkv_client::machines::Details;
+use rkv_client::switch::Options;
 use rkv_client::tables::Schema;
 use rkv_client::{Client, Error};
 
 use super::advice::Advice;
+use super::dry_run::Detail;
 use super::inspect::is_empty;
-use super::switch::report;
-use crate::args::{Add, LimitFlags};
-use crate::common::daemon::warn_of_check;
+use super::report;
+use super::switch::Attempt;
+use crate::args::{Add, LocalCheck, Setup};
+use crate::common::daemon::require_check;
 use crate::common::output::{Output, shown};
 use crate::module::component::Component;
-use crate::module::uploads::{
-    Uploaded, advise_repeating, id_in, noting_delay, undo_upload, upload,
-};
+use crate::module::uploads::{Uploaded, advise_repeating, id_in, undo_upload, upload};
 
 pub(super) async fn run(
     client: &Client,
@@ -21,28 +22,50 @@ pub(super) async fn run(
     name: &str,
     add: &Add,
 ) -> anyhow::Result<()> {
-    let (is_checked, options) = (!add.check.unchecked, &add.check.options);
     let module = if let Some(id) = id_in(&add.module) {
-        let id = id.to_owned();
-        if is_checked {
-            match client.download(&id).await {
-                Ok(bytes) => {
-                    warn_of_check(Component::temporary(id.as_ref(), &bytes)?.path(), options)?
-                }
-                // This node may lack a module that the leader has, so let the leader decide.
-                Err(error @ Error::Refused { .. }) => eprintln!("not checked: {error}"),
-                Err(error) => return Err(error.into()),
-            }
+        if add.check.is_wanted() {
+            let component = Component::temporary(id.as_ref(), &client.download(id).await?)?;
+            check_here(&component, &add.check, &add.setup)?;
         }
-        Uploaded { id, is_new: false }
+        Uploaded {
+            id: id.to_owned(),
+            is_new: false,
+        }
     } else {
         let component = Component::of(&add.module)?;
-        if is_checked {
-            warn_of_check(component.path(), options)?;
-        }
+        check_here(&component, &add.check, &add.setup)?;
         upload(client, component.path()).await?
     };
-    add_machine(client, output, name, &module, &add.limits).await
+    add_machine(
+        client,
+        output,
+        name,
+        &module,
+        attempt(&add.setup, &add.check),
+    )
+    .await
+}
+
+/// Checks a component on this host, if the user has given options for the check.
+pub(super) fn check_here(
+    component: &Component,
+    check: &LocalCheck,
+    setup: &Setup,
+) -> anyhow::Result<()> {
+    if check.is_wanted() {
+        require_check(component.path(), &check.options, setup.consent.yes)?;
+    }
+    Ok(())
+}
+
+pub(super) fn attempt(setup: &Setup, check: &LocalCheck) -> Attempt {
+    // A leader of 0.4.0 refuses `confirm` for a new machine, so `--yes` waits until a leader asks for it.
+    let options = check.add_to(setup.options()).confirm(false);
+    Attempt {
+        options,
+        detail: Detail::Check,
+        yes: setup.consent.yes,
+    }
 }
 
 /// Adds a machine, and undoes the upload of its module if the cluster refuses.
@@ -51,17 +74,20 @@ pub(super) async fn add_machine(
     output: Output,
     name: &str,
     module: &Uploaded,
-    limits: &LimitFlags,
+    attempt: Attempt,
 ) -> anyhow::Result<()> {
     let client = Advice::for_activation(name).attach(client);
-    let added = noting_delay(client.add_machine_as(name, &module.id, limits.options())).await;
+    let request = async |client: &Client, options: Options| {
+        client.add_machine_as(name, &module.id, options).await
+    };
+    let added = attempt.send(&client, request).await;
     // After an unknown outcome, the machine may still appear and need its module.
     if !matches!(added, Ok(_) | Err(Error::Unknown { .. })) {
         let client = client.single_round();
         warn_if_left_empty(&client, name).await;
         undo_upload(&client, module).await;
     }
-    report(output, &added.map_err(advise_repeating)?)?;
+    report::activated(output, &added.map_err(advise_repeating)?)?;
     list_open_functions(&client.single_round().machine(name)).await;
     Ok(())
 }
@@ -86,7 +112,7 @@ async fn list_open_functions(client: &Client) {
 /// The leader removes a machine whose first module is refused, unless it loses its leadership first. The CLI must not
 /// remove the machine instead: another user may be adding a machine of the same name.
 async fn warn_if_left_empty(client: &Client, name: &str) {
-    let is_left = |it: &Details| it.machine.machine == name && is_empty(it);
+    let is_left = |details: &Details| details.machine.machine == name && is_empty(details);
     let all = client.machine_details().await;
     if all.is_ok_and(|all| all.iter().any(is_left)) {
         eprintln!(

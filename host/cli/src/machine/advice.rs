@@ -6,7 +6,7 @@ use rkv_client::remedy::{Action, Remedy};
 use crate::common::output::shown;
 
 /// Words advice about one machine.
-pub(super) struct Advice {
+pub(crate) struct Advice {
     machine: String,
     /// Whether the command that was refused has flags such as `--quota-mb` and `--reset`.
     is_activation: bool,
@@ -21,7 +21,7 @@ impl Advice {
         }
     }
 
-    pub(super) fn new(machine: &str) -> Self {
+    pub(crate) fn new(machine: &str) -> Self {
         Self {
             machine: shown(machine.as_bytes()),
             is_activation: false,
@@ -29,13 +29,16 @@ impl Advice {
     }
 
     /// Returns a client whose refusals carry this advice. A refusal without a remedy keeps the node's message.
-    pub(super) fn attach(self, client: &Client) -> Client {
+    pub(crate) fn attach(self, client: &Client) -> Client {
         client.with_advice(move |remedy| self.message(remedy))
     }
 
     /// `None` if no action is known, so that the node's own advice is not lost.
     fn message(&self, remedy: &Remedy) -> Option<String> {
-        let sentences = remedy.actions.iter().filter_map(|it| self.sentence(*it));
+        let sentences = remedy
+            .actions
+            .iter()
+            .filter_map(|action| self.sentence(*action));
         let sentences: Vec<String> = sentences.collect();
         (!sentences.is_empty()).then(|| format!("{}. {}", remedy.reason, sentences.join(". ")))
     }
@@ -58,13 +61,15 @@ impl Advice {
             Action::DeleteData => "Delete data; after deleting keys, run `rkv compact`".to_owned(),
             Action::FromSnapshot => flag_of_activate("--from-snapshot keeps every write"),
             Action::RestoreRollbackState => format!(
-                "To keep the data, ship a corrected version that reads the present state. As a last resort, {} discards every \
+                "To keep the data, ship a corrected version that reads the present state. As a last resort, {} sets aside every \
                  write since the last activation, and can repeat timers and messages. It prints its plan first",
                 restore_rollback_state(machine)
             ),
-            Action::ResetState => flag_of_activate(
-                "--reset starts it with an empty state, and keeps the present one for a rollback",
-            ),
+            Action::ResetState => flag_of_activate(&format!(
+                "Under another name, the module runs beside this machine. --reset starts it here with an empty state, and \
+                 keeps the present one for {}",
+                restore_rollback_state(machine)
+            )),
             Action::Force => "--force skips this check".to_owned(),
             Action::ForceLeaderSnapshot => {
                 "--force starts from the leader's snapshot, and the other nodes then take its state"
@@ -74,6 +79,12 @@ impl Advice {
             Action::ForceResetState => {
                 flag_of_activate("--reset --force starts with an empty state and loses all writes")
             }
+            Action::Confirm => "--yes accepts that".to_owned(),
+            Action::SkipCheck => {
+                "Correct the module, or skip its check with --unchecked".to_owned()
+            }
+            Action::SkipTrial => "--untried switches without a trial".to_owned(),
+            Action::OmitStrict => "Without --strict, that does not stop the switch".to_owned(),
             Action::Activate => {
                 format!(
                     "`rkv machine ship {machine} SOURCE` replaces it, as does POST /machines/{machine}/activate"
@@ -88,13 +99,6 @@ impl Advice {
 /// The command, in backticks, that returns a machine to its rollback state.
 pub(crate) fn restore_rollback_state(machine: &str) -> String {
     format!("`rkv machine rollback {machine} --previous`")
-}
-
-/// Replaces the names of HTTP parameters with flags, in texts that no remedy covers: warnings, and the reason of a dry run.
-pub(super) fn with_flags(text: &str) -> String {
-    text.replace("memory_mb", "--memory-mb")
-        .replace("quota_mb", "--quota-mb")
-        .replace("from=snapshot", "--from-snapshot")
 }
 
 #[cfg(test)]
@@ -123,7 +127,7 @@ mod tests {
         let advice = Advice::new("jobs");
         let told = message(&advice, &["restore_rollback_state"]).unwrap();
         assert!(told.starts_with("no. To keep the data, ship"), "{told}");
-        assert!(told.contains("jobs --previous` discards every"), "{told}");
+        assert!(told.contains("jobs --previous` sets aside every"), "{told}");
     }
 
     #[test]

@@ -5,7 +5,6 @@ use rkv_client::machine::{
 };
 use rkv_client::tables::Outlook;
 
-use super::advice::with_flags;
 use super::tables;
 use crate::common::output::shown;
 
@@ -25,7 +24,42 @@ const REFUSALS_CHANGE_STATE: &str = "commands that the module refuses change its
 
 const NOT_LOOKED: &str = "warning: no command of the log was run again, so a fault in a command would not show. This node has none since the last change of tables or state";
 
-pub(crate) fn summary(tried: &Trial) -> String {
+/// Which parts of a report apply to a switch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    Nothing,
+    /// For a new machine, which has no state.
+    Check,
+    /// The check, and the plan of a service.
+    WithoutReplay,
+    All,
+}
+
+impl Detail {
+    pub(super) fn print(self, tried: &Trial) {
+        let rest = match self {
+            Self::Nothing => return,
+            Self::Check => Vec::new(),
+            Self::WithoutReplay => tried.tables.iter().flat_map(outlook).collect(),
+            // The refusal repeats why a module does not take over the state.
+            Self::All if !tried.dry_run.accepted => findings(tried),
+            Self::All => vec![summary(tried)],
+        };
+        for line in check(tried).chain(rest) {
+            eprintln!("{line}");
+        }
+    }
+}
+
+fn check(tried: &Trial) -> impl Iterator<Item = String> {
+    tried
+        .check
+        .iter()
+        .flat_map(|text| text.lines())
+        .map(escaped)
+}
+
+fn summary(tried: &Trial) -> String {
     let result = match &tried.dry_run.reason {
         None => format!(
             "it takes over the state, in {} ms",
@@ -33,26 +67,20 @@ pub(crate) fn summary(tried: &Trial) -> String {
         ),
         Some(reason) => format!(
             "it does not take over the state: {}",
-            shown(with_flags(reason).as_bytes())
+            shown(reason.as_bytes())
         ),
     };
     let lines: Vec<String> = std::iter::once(result).chain(findings(tried)).collect();
     lines.join("\n")
 }
 
-/// The node's reasons to stop that only `--yes` overrides. A refused state and a plan have their own steps.
-pub(super) fn objections(tried: &Trial) -> Vec<String> {
-    let stops = tried.stops.iter();
-    let stops = stops.filter(|it| !matches!(&*it.kind, "state" | "plan"));
-    stops.map(|it| escaped(&it.text)).collect()
-}
-
-/// The summary, followed by the verdict.
+/// The check, the summary, and the verdict.
 pub(super) fn report(tried: &Trial) -> String {
-    let stops = objections(tried).into_iter();
-    stops.fold(summary(tried), |text, it| {
-        text + "\n`ship` would stop, because " + &it
-    })
+    // The summary has the reason why a module does not take over the state.
+    let stops = tried.stops.iter().filter(|stop| stop.kind != "state");
+    let stops = stops.map(|stop| format!("`ship` would stop, because {}", escaped(&stop.text)));
+    let lines: Vec<String> = check(tried).chain([summary(tried)]).chain(stops).collect();
+    lines.join("\n")
 }
 
 /// A text that the node has escaped already.
@@ -73,9 +101,10 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
         (tried.refusals_change_state, REFUSALS_CHANGE_STATE),
     ];
     let of_state = of_state.into_iter().filter(|(is_found, _)| *is_found);
-    let of_commands = (tried.dry_run.replay.iter()).flat_map(|it| replay(it, &tried.functions));
+    let of_commands =
+        (tried.dry_run.replay.iter()).flat_map(|replayed| replay(replayed, &tried.functions));
     let warnings = of_state
-        .map(|it| it.1)
+        .map(|(_, text)| text)
         .chain(tried.warnings.iter().map(String::as_str));
     let warnings = warnings.map(|text| format!("warning: {}", shown(text.as_bytes())));
     let not_looked = (tried.dry_run.accepted && !tried.has_looked()).then(|| NOT_LOOKED.to_owned());
@@ -84,7 +113,7 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
         .chain(of_commands)
         .chain(tried.probes.iter().flat_map(function_with_example))
         .chain(tried.store.iter().flat_map(store))
-        .chain(tried.way_back.iter().map(|it| way_back(it, tried)))
+        .chain(tried.way_back.iter().map(|report| way_back(report, tried)))
         .chain(warnings)
         .chain(not_looked)
         .collect()
@@ -93,40 +122,47 @@ pub(crate) fn findings(tried: &Trial) -> Vec<String> {
 /// The parts that work are only counted. Parts with the same finding share a line.
 fn store(report: &StoreReport) -> Vec<String> {
     let (parts, mut lines) = (&report.parts, Vec::<(String, Vec<&str>)>::new());
-    for part in parts.iter().filter(|it| it.result != "works") {
+    for part in parts.iter().filter(|part| part.result != "works") {
         let finding = match (&*part.result, &part.detail) {
             (_, None) => "not tried".to_owned(),
             ("unchanged", Some(detail)) => format!("as in the active module, {detail}"),
             (_, Some(detail)) => detail.clone(),
         };
-        match lines.iter_mut().find(|it| it.0 == finding) {
+        match lines.iter_mut().find(|(known, _)| *known == finding) {
             Some((_, names)) => names.push(&part.name),
             None => lines.push((finding, vec![&part.name])),
         }
     }
-    let working = parts.iter().filter(|it| it.result == "works").count();
+    let working = parts.iter().filter(|part| part.result == "works").count();
     let head = format!("tried as a store: {working} of {} parts work", parts.len());
     let lines = (lines.iter()).map(|(finding, names)| format!("  {}: {finding}", names.join(", ")));
-    let logged = report.logged.iter().map(|it| format!("  logged: {it}"));
-    let reason = report.reason.iter().map(|it| format!("not all: {it}"));
+    let logged = report.logged.iter().map(|text| format!("  logged: {text}"));
+    let reason = report
+        .reason
+        .iter()
+        .map(|reason| format!("not all: {reason}"));
     let prefixes = format!(
         "  prefixes tried with an existing key: {}. Code for other prefixes has not run, and --guard watches it",
         report.existing.tried
     );
-    let refused = report.existing.refused.iter().map(|it| format!("  {it}"));
+    let refused = report
+        .existing
+        .refused
+        .iter()
+        .map(|refusal| format!("  {refusal}"));
     let all = [head]
         .into_iter()
         .chain(lines)
         .chain(logged)
         .chain([prefixes]);
     let all = all.chain(refused).chain(reason);
-    all.map(|it| escaped(&it)).collect()
+    all.map(|line| escaped(&line)).collect()
 }
 
 fn way_back(way_back: &WayBack, tried: &Trial) -> String {
     match &way_back.reason {
         Some(reason) => format!(
-            "warning: a plain rollback will not work, only one with --previous, which discards the writes since the \
+            "warning: a plain rollback will not work, only one with --previous, which sets aside the writes since the \
              activation: {}",
             escaped(reason)
         ),
@@ -138,16 +174,16 @@ fn way_back(way_back: &WayBack, tried: &Trial) -> String {
     }
 }
 
-pub(super) fn outlook(outlook: &Outlook) -> Vec<String> {
-    let effects = outlook.effects.iter().map(|it| &it.text);
+fn outlook(outlook: &Outlook) -> Vec<String> {
+    let effects = outlook.effects.iter().map(|effect| &effect.text);
     let changes = effects
         .chain(&outlook.changes)
-        .map(|it| shown(it.as_bytes()));
+        .map(|text| shown(text.as_bytes()));
     let warnings = outlook.warnings.iter();
-    let warnings = warnings.map(|it| format!("warning: {}", shown(it.as_bytes())));
+    let warnings = warnings.map(|text| format!("warning: {}", shown(text.as_bytes())));
     let jobs = outlook.jobs.iter().map(tables::job);
     let way_back = outlook.way_back.iter();
-    let way_back = way_back.map(|it| format!("the way back: {}", shown(it.as_bytes())));
+    let way_back = way_back.map(|text| format!("the way back: {}", shown(text.as_bytes())));
     changes
         .chain(jobs)
         .chain(way_back)
@@ -170,7 +206,13 @@ fn replay(replay: &Replay, functions: &[FunctionReport]) -> Vec<String> {
         ));
     }
     let mut functions: Vec<_> = functions.iter().collect();
-    functions.sort_by_key(|it| (it.failures == 0, it.differences == 0, it.calls == 0));
+    functions.sort_by_key(|report| {
+        (
+            report.failures == 0,
+            report.differences == 0,
+            report.calls == 0,
+        )
+    });
     lines.extend(functions.iter().copied().flat_map(function_with_example));
     if functions.is_empty() {
         lines.extend(replay.first.iter().map(difference));
@@ -340,9 +382,25 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_machine_is_not_advised_to_migrate() {
+        for (stored, right, wrong) in [
+            (true, "`adopt`", "`migrate`"),
+            (false, "`migrate`", "`adopt`"),
+        ] {
+            let mut json = trial(&tried(0, &[]));
+            (json["stored"], json["state_differs"]) = (stored.into(), true.into());
+            let text = super::summary(&serde_json::from_value(json).unwrap());
+            assert!(text.contains(right) && !text.contains(wrong), "{text}");
+        }
+    }
+
+    #[test]
     fn a_replay_of_nothing_is_no_pass() {
         let mut empty = tried(0, &[]);
-        empty.replay.iter_mut().for_each(|it| it.commands = 0);
+        empty
+            .replay
+            .iter_mut()
+            .for_each(|replay| replay.commands = 0);
         let expected = format!("it takes over the state, in 5 ms\n{NOT_LOOKED}");
         assert_eq!(summary(&empty), expected);
     }

@@ -7,6 +7,7 @@ use rkv_client::switch::{Activation, Overview};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::report::end_of;
 use crate::common::output::{Output, shown};
 use crate::common::stats::room;
 
@@ -21,8 +22,8 @@ pub(super) async fn list(client: &Client, output: Output) -> anyhow::Result<()> 
 }
 
 /// Whether a machine has no module. A machine that is loading or quarantined also shows no module, but has a state.
-pub(super) fn is_empty(it: &Details) -> bool {
-    it.machine.module.is_none() && it.machine.quarantine.is_none() && !it.loading
+pub(super) fn is_empty(details: &Details) -> bool {
+    details.machine.module.is_none() && details.machine.quarantine.is_none() && !details.loading
 }
 
 /// One line of `rkv machine ls`. Scripts rely on the column of problems being empty for a healthy machine.
@@ -42,7 +43,12 @@ fn line(details: &Details) -> String {
     let problems: Vec<String> = quarantine
         .map(|reason| format!("out of order: {reason}"))
         .chain(details.loading.then(|| "loading".to_owned()))
-        .chain(details.warnings.iter().map(|it| format!("warning: {it}")))
+        .chain(
+            details
+                .warnings
+                .iter()
+                .map(|warning| format!("warning: {warning}")),
+        )
         .collect();
     format!(
         "{}\t{module}\t{}\t{}",
@@ -64,34 +70,50 @@ pub(super) async fn status(client: &Client, output: Output, name: &str) -> anyho
     Ok(output.print(&json, |_| status_lines(&overview).join("\n"))?)
 }
 
-/// The active module, the earlier modules from newest to oldest, and the rollback state.
+/// The active module, the earlier modules from newest to oldest, the rollback state, and the kept states.
 fn status_lines(overview: &Overview) -> Vec<String> {
-    let line = |label: &str, it: &Activation| {
-        let title = format!("{} {}", it.description.name, it.description.version);
-        format!("{label}\t{}\t{}", it.module, shown(title.as_bytes()))
+    let line = |label: &str, activation: &Activation| {
+        let title = format!(
+            "{} {}",
+            activation.description.name, activation.description.version
+        );
+        format!(
+            "{label}\t{}\t{}",
+            activation.module,
+            shown(title.as_bytes())
+        )
     };
     let mut lines = vec![match &overview.active {
         Some(active) => line("active", active),
         None => "no module".to_owned(),
     }];
-    lines.extend(overview.history.iter().rev().map(|it| line("earlier", it)));
+    lines.extend(
+        overview
+            .history
+            .iter()
+            .rev()
+            .map(|earlier| line("earlier", earlier)),
+    );
     lines.extend(overview.previous.iter().map(|state| {
-        let last_copy = if state.last_copy {
-            ", the last copy of its data"
-        } else {
-            ""
-        };
         format!(
-            "previous\t{}\trollback state, without the last {} commands{last_copy}",
+            "previous\t{}\trollback state, without the last {} commands",
             state.module, state.commands_since
         )
     }));
-    lines.extend(overview.backups.iter().rev().map(|it| {
+    lines.extend(overview.kept.iter().rev().map(|state| {
+        let (id, cause) = (state.id, shown(state.cause.as_bytes()));
+        format!(
+            "kept\t{}\tstate {id}, from before the {cause}, {}",
+            state.module,
+            end_of(state)
+        )
+    }));
+    lines.extend(overview.backups.iter().rev().map(|backup| {
         format!(
             "backup\tkept/{}\tthe last copy of a state, on nodes {:?} until {}",
-            shown(it.file.as_bytes()),
-            it.nodes,
-            rkv_tuple::time::format(it.until_ms.cast_signed())
+            shown(backup.file.as_bytes()),
+            backup.nodes,
+            rkv_tuple::time::format(backup.until_ms.cast_signed())
         )
     }));
     lines
@@ -99,32 +121,50 @@ fn status_lines(overview: &Overview) -> Vec<String> {
 
 pub(super) async fn print_history(client: &Client, output: Output) -> anyhow::Result<()> {
     let overview = client.overview().await?;
-    for it in overview.history.iter().chain(&overview.active).rev() {
-        let time = it
+    for activation in overview.history.iter().chain(&overview.active).rev() {
+        let Activation {
+            module,
+            since,
+            user,
+            user_hidden,
+            description,
+            ..
+        } = activation;
+        let time = activation
             .time_ms
             .map(|ms| rkv_tuple::time::format(ms.cast_signed()));
-        let (name, version) = (&it.description.name, &it.description.version);
-        let json = json!({ "time": time, "user": it.user, "index": it.since, "module": it.module, "name": name, "version": version });
-        let [time, user] =
-            [&time, &it.user].map(|it| shown(it.as_deref().unwrap_or("-").as_bytes()));
+        let (name, version) = (&description.name, &description.version);
+        let json = json!({
+            "time": time, "user": user, "user_hidden": user_hidden, "index": since, "module": module, "name": name,
+            "version": version,
+        });
+        let nobody = if *user_hidden {
+            "(only root sees the name)"
+        } else {
+            "-"
+        };
+        let (time, user) = (
+            time.as_deref().unwrap_or("-"),
+            shown(user.as_deref().unwrap_or(nobody).as_bytes()),
+        );
         let title = shown(format!("{name} {version}").as_bytes());
-        output.print(&json, |_| format!("{time}\t{user}\t{}\t{title}", it.module))?;
+        output.print(&json, |_| format!("{time}\t{user}\t{module}\t{title}"))?;
     }
     Ok(())
 }
 
 pub(super) async fn print_calls(client: &Client, output: Output) -> anyhow::Result<()> {
     Ok(output.print(&client.call_totals().await?, |all| {
-        let lines = all.iter().map(|(name, it)| {
-            let (name, calls) = (shown(name.as_bytes()), it.calls.max(1));
+        let lines = all.iter().map(|(name, totals)| {
+            let (name, calls) = (shown(name.as_bytes()), totals.calls.max(1));
             format!(
                 "\n{name}\t{}\t{}\t{}\t{}\t{}\t{}",
-                it.calls,
-                it.refusals,
-                it.traps,
-                it.time_us / calls,
-                it.fuel / calls,
-                it.exceptions
+                totals.calls,
+                totals.refusals,
+                totals.traps,
+                totals.time_us / calls,
+                totals.fuel / calls,
+                totals.exceptions
             )
         });
         "function\tcalls\trefusals\ttraps\tµs per call\tfuel per call\texceptions".to_owned()
@@ -145,8 +185,8 @@ pub(super) async fn print_pairs(
         let page = client.pairs(name, prefix, after.as_deref(), left.min(PAGE_PAIRS) as u32);
         let (mut pairs, more) = page.await?;
         for pair in &pairs {
-            output.print(pair, |it| {
-                format!("{}\t{}", shown(&it.key), shown(&it.value))
+            output.print(pair, |pair| {
+                format!("{}\t{}", shown(&pair.key), shown(&pair.value))
             })?;
         }
         left = if more { left - pairs.len() as u64 } else { 0 };

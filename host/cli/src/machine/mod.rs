@@ -9,8 +9,8 @@ mod describe;
 pub(crate) mod dry_run;
 mod guard;
 mod inspect;
-mod plan;
 mod relay;
+pub(crate) mod report;
 mod ship;
 pub(crate) mod streams;
 pub(crate) mod switch;
@@ -18,16 +18,15 @@ mod tables;
 mod verify;
 
 use rkv_client::Client;
-use rkv_client::machine::Start;
 
 use crate::Outcome;
 use crate::args::{Machine, Named};
-use crate::common::output::{Output, ask_on_terminal, shown, while_read};
+use crate::common::output::{Output, while_read};
 use crate::users::end_users::note_prefix;
 use advice::Advice;
+pub(crate) use data::print_export;
 use switch::Target;
 
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub(crate) async fn run(
     client: &Client,
     output: Output,
@@ -36,11 +35,14 @@ pub(crate) async fn run(
     let client_of = |name: &str| Advice::new(name).attach(&client.machine(name));
     match command {
         Machine::Ls => inspect::list(client, output).await?,
-        Machine::Status(it) => inspect::status(&client_of(&it.name), output, &it.name).await?,
+        Machine::Status(machine) => {
+            inspect::status(&client_of(&machine.name), output, &machine.name).await?
+        }
         Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
         Machine::Ship(Named { name, args }) => ship::run(client, output, &name, &args).await?,
         Machine::DryRun(Named { name, args }) => {
-            let tried = client_of(&name).trial(&args.module, args.commands).await?;
+            let client = Advice::for_activation(&name).attach(&client.machine(&name));
+            let tried = client.trial_with(&args.module, args.options()).await?;
             output.print(&tried, dry_run::report)?;
             if !tried.dry_run.accepted {
                 return Ok(Outcome::NotMet);
@@ -49,28 +51,15 @@ pub(crate) async fn run(
         Machine::Activate(Named { name, args }) => {
             let target = Target::find(client, output, &name).await?;
             target.confirm(&args.how)?;
-            let keeps_rows = args.how.start() != Start::Empty;
-            let is_confirmed = keeps_rows && target.review_plan(&args.module, args.how.yes).await?;
-            target
-                .activate(&args.module, &args.how, is_confirmed)
-                .await?;
+            let attempt = target.attempt(&args.module, &args.how);
+            target.activate(&args.module, attempt).await?;
         }
         Machine::Rollback(Named { name, args }) => {
             let target = Target::find(client, output, &name).await?;
             target.roll_back(&args).await?;
         }
         Machine::DropPrevious(Named { name, args }) => {
-            let question = format!(
-                "Delete the rollback state of {}? Only a backup brings it back.",
-                shown(name.as_bytes())
-            );
-            ask_on_terminal(&question, args.yes)?;
-            switch::warn(
-                &client_of(&name)
-                    .drop_previous_with(args.force)
-                    .await?
-                    .warnings,
-            );
+            switch::drop_previous(&client_of(&name), output, &name, &args).await?;
         }
         Machine::Call(Named { name, args }) => {
             note_prefix(client, &name, args.request.subject.as_deref()).await;
@@ -81,7 +70,7 @@ pub(crate) async fn run(
             calls::query(&client_of(&name), output, args).await?
         }
         Machine::Relay(Named { name, args }) => relay::run(&client_of(&name), &args).await?,
-        Machine::Describe(it) => describe::run(&client_of(&it.name), output).await?,
+        Machine::Describe(machine) => describe::run(&client_of(&machine.name), output).await?,
         Machine::Client(Named { name, args }) => {
             client::print(&client_of(&name), &name, args.react).await?;
         }
@@ -105,14 +94,16 @@ pub(crate) async fn run(
         Machine::Verify(Named { name, args }) => {
             return verify::run(&client_of(&name), output, args.repair).await;
         }
-        Machine::Retry(it) => client_of(&it.name).retry().await?,
+        Machine::Retry(machine) => client_of(&machine.name).retry().await?,
         Machine::Counter(Named { name, args }) => {
             client_of(&name)
                 .set_counter(args.table.as_deref(), args.last, args.force)
                 .await?;
         }
-        Machine::Stats(it) => inspect::print_calls(&client_of(&it.name), output).await?,
-        Machine::History(it) => inspect::print_history(&client_of(&it.name), output).await?,
+        Machine::Stats(machine) => inspect::print_calls(&client_of(&machine.name), output).await?,
+        Machine::History(machine) => {
+            inspect::print_history(&client_of(&machine.name), output).await?
+        }
         Machine::State(Named { name, args }) => {
             let prefix = args.prefix.as_encoded_bytes();
             inspect::print_pairs(&client_of(&name), output, &name, prefix, args.limit).await?;
@@ -126,17 +117,7 @@ pub(crate) async fn run(
             while_read(streams::logs(&client, output, args.node, args.follow)).await?;
         }
         Machine::Rm(Named { name, args }) => {
-            let question = format!(
-                "Delete the state machine {} and its state? Only a backup brings it back.",
-                shown(name.as_bytes())
-            );
-            ask_on_terminal(&question, args.yes)?;
-            switch::warn(
-                &client_of(&name)
-                    .remove_machine_with(&name, args.force)
-                    .await?
-                    .warnings,
-            );
+            switch::remove(&client_of(&name), output, &name, &args).await?;
             crate::users::end_users::warn_of_issuers(client, &name).await;
         }
     }

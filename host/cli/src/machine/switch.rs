@@ -1,17 +1,65 @@
-//! Activations and rollbacks, with the confirmations that protect against losing data.
+//! Sends switches. The leader decides what stops a switch; this file shows its report, and asks the person at the terminal.
 
-use std::io;
+use std::sync::mpsc;
 
-use anyhow::bail;
-use rkv_client::machine::Start;
+use anyhow::Context;
+use rkv_client::machine::{Start, Trial};
 use rkv_client::machines::MAIN;
+use rkv_client::remedy::Action;
 use rkv_client::switch::{Activated, Kept, Options, Overview, RollbackPlan};
 use rkv_client::{Client, Error};
 
-use super::advice::{Advice, restore_rollback_state, with_flags};
-use crate::args::{LimitFlags, Replace, Rollback};
-use crate::common::output::{Output, ask_on_terminal, shown};
-use crate::module::uploads::noting_delay;
+use super::advice::Advice;
+use super::dry_run::Detail;
+use super::report;
+use crate::args::{Consent, Discard, LimitFlags, Replace, Rollback};
+use crate::common::output::{Output, ask_on_terminal, can_ask, confirm, shown};
+use crate::module::uploads::{advise_repeating, noting_delay};
+
+/// How a switch is sent.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt {
+    pub(super) options: Options,
+    /// How much of the leader's report is printed.
+    pub(super) detail: Detail,
+    pub(super) yes: bool,
+}
+
+impl Attempt {
+    /// Sends a switch and prints the report. If only a confirmation is missing and the user gives it, sends the switch again.
+    pub(super) async fn send(
+        self,
+        client: &Client,
+        request: impl AsyncFn(&Client, Options) -> Result<Activated, Error>,
+    ) -> Result<Activated, Error> {
+        let (sender, reports) = mpsc::channel();
+        let reporting = client.with_report(move |report| drop(sender.send(report)));
+        let done = noting_delay(request(&reporting, self.options)).await;
+        let report = done
+            .as_ref()
+            .map_or_else(|_| reports.try_recv().ok(), |done| done.dry_run.clone());
+        let Some(report) = report else {
+            return done;
+        };
+        self.detail.print(&report);
+        if self.is_confirmed(&report) {
+            return noting_delay(request(client, self.options.confirm(true))).await;
+        }
+        done
+    }
+
+    fn is_confirmed(self, report: &Trial) -> bool {
+        let remedy = report
+            .remedy
+            .as_ref()
+            .filter(|remedy| remedy.actions == [Action::Confirm]);
+        remedy.is_some_and(|remedy| {
+            let question = format!("{}. Go on all the same?", shown(remedy.reason.as_bytes()));
+            // A terminal that fails has not agreed, and the refusal stands.
+            self.yes || can_ask() && confirm(&question).unwrap_or(false)
+        })
+    }
+}
 
 /// A machine whose module is about to be replaced.
 pub(crate) struct Target {
@@ -34,110 +82,100 @@ impl Target {
         })
     }
 
-    /// The command that returns this machine to its rollback state.
-    pub(super) fn way_back(&self) -> String {
-        restore_rollback_state(&self.name)
-    }
-
-    /// A machine has only one rollback state, so an activation can drop the existing one. Fails if the rollback state has
-    /// data that the current state lacks.
-    fn protect_last_copy(&self) -> anyhow::Result<()> {
-        let Some(kept) = self.seen.previous.as_ref().filter(|kept| kept.last_copy) else {
-            return Ok(());
-        };
-        let owner = self
-            .seen
-            .history
-            .iter()
-            .rfind(|it| it.module == kept.module);
-        let owner = owner.map(|it| &it.description.name);
-        // The size is 0 if the rollback state shares the map of a stored machine.
-        let size = (kept.bytes > 0).then(|| format!(" ({} bytes)", kept.bytes));
-        let state = format!(
-            "the state that {} had with the module {}{}",
-            self.name,
-            shown(owner.unwrap_or(&kept.module).as_bytes()),
-            size.unwrap_or_default()
-        );
-        bail!(
-            "nothing was changed: this would drop the last copy of {state}. {} brings it back and keeps the present state \
-             in its place. To go on, run `rkv machine drop-previous {}` first, after which the nodes keep a backup for a \
-             week. --force drops it",
-            self.way_back(),
-            self.name
-        )
-    }
-
-    /// Fails unless the user accepts what the activation does to the current state and the rollback state.
+    /// Asks on a terminal before a reset.
     pub(super) fn confirm(&self, how: &Replace) -> anyhow::Result<()> {
-        if !how.limits.force {
-            self.protect_last_copy()?;
-        }
-        if !how.reset {
+        if how.start() != Start::Empty {
             return Ok(());
         }
         let question = match self.name.as_str() {
             MAIN => "Replace the state of main, with all its keys, by an empty one? (Another machine name leaves it alone)".to_owned(),
             name => format!("Replace the state of {name} by an empty one?"),
         };
-        ask_on_terminal(&question, how.yes)
+        ask_on_terminal(&question, how.setup.consent.yes)
     }
 
-    /// `is_confirmed` is the result of [`Self::confirm_plan`].
+    /// The activation of `module`, which may be abbreviated, as the flags describe it.
+    pub(super) fn attempt(&self, module: &str, how: &Replace) -> Attempt {
+        let module = module.to_ascii_lowercase();
+        let is_active = self
+            .seen
+            .active
+            .as_ref()
+            .is_some_and(|active| active.module.starts_with(&module));
+        let detail = match how.start() {
+            Start::State if !is_active => Detail::All,
+            _ => Detail::WithoutReplay,
+        };
+        Attempt {
+            options: how.options(),
+            detail,
+            yes: how.setup.consent.yes,
+        }
+    }
+
     pub(super) async fn activate(
         &self,
         module: &str,
-        how: &Replace,
-        is_confirmed: bool,
-    ) -> anyhow::Result<()> {
-        let options = how
-            .limits
-            .options()
-            .start(how.start())
-            .confirm(is_confirmed);
-        let done = noting_delay(self.client.activate_with(module, options)).await;
-        self.report(done)?;
-        if how.start() == Start::Empty {
-            // There is no rollback state if the old module could not write its state.
-            let now = self.client.overview().await;
-            if now.is_ok_and(|now| now.previous.is_some()) {
-                eprintln!(
-                    "until another module is activated, {} brings back what was there before",
-                    self.way_back()
-                );
-            }
-        }
-        Ok(())
+        attempt: Attempt,
+    ) -> anyhow::Result<Activated> {
+        let request = async |client: &Client, options| client.activate_with(module, options).await;
+        self.report(attempt.send(&self.client, request).await)
     }
 
-    /// Activates the store that is bundled with the leader's rkvd, and keeps the current state.
-    pub(crate) async fn take_bundled(&self, limits: &LimitFlags, yes: bool) -> anyhow::Result<()> {
-        if !limits.force {
-            self.protect_last_copy()?;
-        }
-        let module = self.client.upload_bundled().await?.module;
-        let active = self.seen.active.as_ref();
-        if active.is_some_and(|it| it.module == module) && limits.options() == Options::default() {
-            eprintln!("the bundled store is active already");
-            return Ok(());
-        }
-        let active = active.map(|it| format!("{} {}", it.description.name, it.description.version));
+    fn report(&self, done: Result<Activated, Error>) -> anyhow::Result<Activated> {
+        let done = match done {
+            // A repeated reset is not harmless, and neither is a repeated rollback with a leader of 0.4.0.
+            Err(error @ Error::Unknown { .. }) => {
+                return Err(error).context(format!(
+                    "`rkv machine history {}` tells whether the switch has happened",
+                    self.name
+                ));
+            }
+            done => done?,
+        };
+        report::activated(self.output, &done)?;
+        Ok(done)
+    }
+
+    /// Finishes the upgrade, and activates the store that is bundled with the leader's rkvd.
+    pub(crate) async fn take_bundled(
+        &self,
+        limits: &LimitFlags,
+        consent: &Consent,
+    ) -> anyhow::Result<()> {
+        let active = self.seen.active.as_ref().map(|active| &active.description);
+        let active = active.map(|active| format!("{} {}", active.name, active.version));
         let question = format!(
-            "Finish the upgrade, and replace the module {} by the bundled store? Writes wait while the keys move to \
-             the disk. `rkv machine rollback main` returns to the module, but no node can return to an older rkvd.",
+            "Finish the upgrade, and replace the module {} by the bundled store? `rkv machine rollback main` returns to the \
+             module, but no node can return to an older rkvd.",
             shown(active.unwrap_or_default().as_bytes())
         );
-        ask_on_terminal(&question, yes)?;
+        ask_on_terminal(&question, consent.yes)?;
         self.client.finish_upgrade().await?;
-        let done = self.client.activate_with(&module, limits.options()).await;
-        self.report(done)
+        let attempt = Attempt {
+            options: consent.add_to(limits.options()),
+            detail: Detail::All,
+            yes: consent.yes,
+        };
+        let done = attempt
+            .send(&self.client, Client::upgrade_store)
+            .await
+            .map_err(advise_repeating);
+        let done =
+            done.context("the upgrade is finished, but the store's replacement has failed")?;
+        Ok(report::activated(self.output, &done)?)
     }
 
-    /// Prints what a return to the rollback state discards, and asks on a terminal. That return is the emergency exit, so
+    /// Prints what a return to the rollback state undoes, and asks on a terminal. That return is the emergency exit, so
     /// a missing plan neither prevents it nor is retried.
     async fn review_return(&self, yes: bool) -> anyhow::Result<()> {
-        // Without a rollback state, the cluster refuses the rollback and says why.
-        let Some(kept) = &self.seen.previous else {
+        // The leader changes nothing without a rollback state, or after a return, and says why.
+        let has_returned = self
+            .seen
+            .kept
+            .iter()
+            .any(|kept| kept.rollback_state && kept.cause == "return");
+        let Some(kept) = self.seen.previous.as_ref().filter(|_| !has_returned) else {
             return Ok(());
         };
         let plan = self.client.single_round().rollback_plan().await;
@@ -158,31 +196,68 @@ impl Target {
     }
 
     pub(super) async fn roll_back(&self, how: &Rollback) -> anyhow::Result<()> {
+        let yes = how.consent.yes;
         if how.previous {
-            self.review_return(how.yes).await?;
-        } else if !how.force {
-            self.protect_last_copy()?;
+            self.review_return(yes).await?;
         }
-        let client = Advice::new(&self.name).attach(&self.client);
-        let is_confirmed = match self.seen.earlier().filter(|_| !how.previous) {
-            Some(before) => self.review_plan(&before.module, how.yes).await?,
-            None => false,
+        let options = how.consent.add_to(Options::default().force(how.force));
+        let attempt = Attempt {
+            options,
+            detail: Detail::WithoutReplay,
+            yes,
         };
-        let options = Options::default().force(how.force).confirm(is_confirmed);
-        let done = noting_delay(client.roll_back_with(&self.seen, how.previous, options)).await;
-        self.report(done)
+        let request = async |client: &Client, options| {
+            client
+                .roll_back_with(&self.seen, how.previous, options)
+                .await
+        };
+        let client = Advice::new(&self.name).attach(&self.client);
+        self.report(attempt.send(&client, request).await).map(drop)
     }
+}
 
-    fn report(&self, done: Result<Activated, Error>) -> anyhow::Result<()> {
-        match done {
-            // Running the command again could undo or repeat the change, so the user has to look first.
-            Err(error @ Error::Unknown { .. }) => Err(anyhow::Error::from(error).context(format!(
-                "`rkv machine ls` tells which module {} has",
-                self.name
-            ))),
-            done => Ok(report(self.output, &done?)?),
-        }
-    }
+pub(super) async fn drop_previous(
+    client: &Client,
+    output: Output,
+    name: &str,
+    how: &Discard,
+) -> anyhow::Result<()> {
+    let fate = if how.force {
+        "It is not kept."
+    } else {
+        "It is kept only if it has writes that the present state lacks."
+    };
+    let question = format!(
+        "Delete the rollback state of {}? {fate}",
+        shown(name.as_bytes())
+    );
+    ask_on_terminal(&question, how.yes)?;
+    Ok(report::discarded(
+        output,
+        &client.drop_previous_with(how.force).await?,
+    )?)
+}
+
+pub(super) async fn remove(
+    client: &Client,
+    output: Output,
+    name: &str,
+    how: &Discard,
+) -> anyhow::Result<()> {
+    let fate = if how.force {
+        "Its state is deleted for good."
+    } else {
+        "Its state is kept for a week."
+    };
+    let question = format!(
+        "Remove the state machine {}? {fate}",
+        shown(name.as_bytes())
+    );
+    ask_on_terminal(&question, how.yes)?;
+    Ok(report::discarded(
+        output,
+        &client.remove_machine_with(name, how.force).await?,
+    )?)
 }
 
 fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {
@@ -199,19 +274,7 @@ fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {
     let mut lines = vec![format!(
         "going back discards {commands} command{plural} since the last activation"
     )];
-    lines.extend(effects.iter().map(|it| format!("  {it}")));
-    lines.extend(warnings.iter().map(|it| format!("warning: {it}")));
+    lines.extend(effects.iter().map(|effect| format!("  {effect}")));
+    lines.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     lines
-}
-
-/// Prints which module is active now, and the warnings of the cluster.
-pub(crate) fn report(output: Output, done: &Activated) -> io::Result<()> {
-    warn(&done.warnings);
-    output.print(done, |done| format!("{} is active", done.switched.module))
-}
-
-pub(super) fn warn(warnings: &[String]) {
-    for warning in warnings {
-        eprintln!("warning: {}", shown(with_flags(warning).as_bytes()));
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::anyhow;
 use rkv_client::machine::Module;
 use rkv_client::{Client, Error};
 
@@ -39,7 +40,7 @@ pub(crate) async fn send(client: &Client, file: &Path) -> anyhow::Result<(Module
 /// Awaits a request that may have to compile a module, and shows a long wait.
 pub(crate) async fn noting_delay<T>(request: impl Future<Output = T>) -> T {
     during(
-        "waiting for the nodes to compile and run the module",
+        "waiting for the nodes to compile and try the module",
         request,
     )
     .await
@@ -55,9 +56,19 @@ pub(crate) fn advise_repeating(error: Error) -> anyhow::Error {
     }
 }
 
-/// Uploads a component, and reports that on standard error.
+pub(crate) fn is_unknown(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(Error::Unknown { .. }))
+}
+
+/// Uploads a component before a switch, and reports that on standard error.
 pub(crate) async fn upload(client: &Client, file: &Path) -> anyhow::Result<Uploaded> {
-    let (module, is_new) = send(client, file).await?;
+    let (module, is_new) = send(client, file).await.map_err(|error| {
+        if !is_unknown(&error) {
+            return error;
+        }
+        // The switch was not sent, so the outcome of the command is known.
+        anyhow!("no machine was changed, because the upload has not ended. The leader compiles one upload at a time, and may be busy with another module: {error:#}")
+    })?;
     eprintln!("uploaded {}", describe(&module).replace('\t', " "));
     Ok(Uploaded {
         id: module.module,

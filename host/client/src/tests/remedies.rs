@@ -24,3 +24,19 @@ async fn the_message_of_the_node_stays_without_a_usable_remedy() {
         assert_eq!(detail_of(rest, true).await, "the reason");
     }
 }
+
+#[tokio::test]
+async fn the_report_of_a_stopped_switch_comes_with_its_remedy() {
+    let rest = r#""remedy":{"reason":"it throws","actions":["confirm"]},"dry_run":{"accepted":true,"state_bytes":9,
+        "elapsed_ms":1,"state_changed":false,"stops":[{"kind":"throws","text":"it throws"}]}"#;
+    let node = node(move |_, _| problem(422, rest)).await;
+    let (sender, reports) = std::sync::mpsc::channel();
+    let client = client(&[&node]).with_report(move |report| sender.send(report).unwrap());
+    client
+        .activate("m", machine::Start::State)
+        .await
+        .unwrap_err();
+    let report = reports.try_recv().unwrap();
+    assert_eq!(report.stops[0].kind, "throws");
+    assert_eq!(report.remedy.unwrap().actions, [remedy::Action::Confirm]);
+}

@@ -27,56 +27,37 @@ fn overview(active: &str, before: &str) -> Response {
     body.to_string().into_response()
 }
 
-/// A node whose module `new` has followed `old`. `answer` gets the number of a rollback, from 0. The first
-/// one takes effect if `is_done`.
-async fn rolling_back(
-    old: &'static str,
-    is_done: bool,
-    answer: fn(usize) -> Response,
-) -> (Client, Requests) {
+/// A node whose module `new` has followed `old`, and that loses the response to the first rollback.
+async fn rolling_back(old: &'static str) -> (Client, Requests) {
     let requests = Requests::default();
     let seen = Arc::clone(&requests);
-    let node = node(move |_, request| {
-        let mut seen = seen.lock().unwrap();
-        match request.uri().path() {
-            "/machines/main" if is_done && !seen.is_empty() => overview(old, "new"),
-            "/machines/main" => overview("new", old),
-            "/machines/main/rollback" => {
-                let query = request.uri().query().unwrap_or_default();
-                seen.push(query.to_owned());
-                answer(seen.len() - 1)
+    let node = node(move |_, request| match request.uri().path() {
+        "/machines/main" => overview("new", old),
+        "/machines/main/rollback" => {
+            let mut seen = seen.lock().unwrap();
+            seen.push(request.uri().query().unwrap_or_default().to_owned());
+            let repeated = r#"{"module":"old","index":10,"changed":false,"dropped_commands":0}"#;
+            if seen.len() == 1 {
+                lost()
+            } else {
+                repeated.into_response()
             }
-            _ => StatusCode::NOT_FOUND.into_response(),
         }
+        _ => StatusCode::NOT_FOUND.into_response(),
     });
     (client(&[&node.await]), requests)
 }
 
-fn lost_then_conflict(number: usize) -> Response {
-    match number {
-        0 => lost(),
-        _ => problem(409, "\"code\":\"conflict\""),
-    }
-}
-
 #[tokio::test]
-async fn a_repeated_rollback_does_not_undo_the_first() {
-    let (client, requests) = rolling_back("old", true, lost_then_conflict).await;
-    let done = client.roll_back(true).await.unwrap();
-    assert_eq!((&done.module[..], done.dropped_commands), ("old", 4));
+async fn a_rollback_is_repeated_with_the_module_that_it_expects() {
+    let (client, requests) = rolling_back("old").await;
+    assert_eq!(client.roll_back(true).await.unwrap().module, "old");
     assert_eq!(*requests.lock().unwrap(), ["state=previous&expect=new"; 2]);
 }
 
 #[tokio::test]
-async fn a_conflict_is_no_success_while_another_module_is_active() {
-    let (client, _) = rolling_back("old", false, lost_then_conflict).await;
-    let done = client.roll_back(false).await;
-    assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
-}
-
-#[tokio::test]
 async fn a_rollback_to_the_same_module_is_not_repeated() {
-    let (client, requests) = rolling_back("new", true, lost_then_conflict).await;
+    let (client, requests) = rolling_back("new").await;
     let done = client.roll_back(true).await;
     assert!(matches!(done, Err(Error::Unknown { .. })), "{done:?}");
     assert_eq!(requests.lock().unwrap().len(), 1);

@@ -195,13 +195,13 @@ export const upload = (file) =>
   patient({ ...call("POST", ["fsm", "modules"], {}, ["module", "upload"], `./${file.name}`), body: file });
 /** @param {string} module */
 export const removeModule = (module) => call("DELETE", ["fsm", "modules", module], {}, ["module", "rm"], module);
-/** @param {string} machine @param {string} module @param {number} [commands] How many recent ones to replay. */
-export const dryRun = (machine, module, commands) =>
+/** @param {string} machine @param {string} module @param {Query} [query] */
+export const dryRun = (machine, module, query) =>
   patient({
     ...call(
       "POST",
       ["machines", machine, "modules", module, "dry-run"],
-      { commands },
+      query,
       ["machine", "dry-run"],
       machine,
       module,
@@ -211,51 +211,55 @@ export const dryRun = (machine, module, commands) =>
 /** @param {string} machine */
 export const previousPlan = (machine) => patient(call("GET", ["machines", machine, "previous"]));
 
-// A switch is shown as `rkv api`. The subcommands expect the module that is active when they run, so a repeated
-// `rkv machine rollback` would undo the first one.
+// An activation and a rollback are shown as `rkv api`, because the subcommands cannot name the module that they expect.
 
-/**
- * @param {string} machine @param {string} module @param {string | undefined} expect @param {Values} values
- * @param {boolean} confirms
- */
-export function activate(machine, module, expect, { start, force }, confirms) {
+/** @param {string} machine @param {string} module @param {string | undefined} expect @param {Values} values */
+export function activate(machine, module, expect, { start, confirm }) {
   const query = {
     module,
     expect,
     state: start === "reset" ? start : undefined,
     from: start === "snapshot" ? start : undefined,
-    force: force ? true : undefined,
-    confirm: confirms || undefined,
+    confirm: confirm ? true : undefined,
   };
   return patient(call("POST", ["machines", machine, "activate"], query));
 }
 
-/** @param {string} machine @param {string} expect @param {Values} values @param {boolean} confirms */
-export function rollBack(machine, expect, { state, force }, confirms) {
-  const query = {
-    expect,
-    state: state === "previous" ? state : undefined,
-    force: force ? true : undefined,
-    confirm: confirms || undefined,
-  };
+/** @param {string} machine @param {string} expect @param {Values} values */
+export function rollBack(machine, expect, { state, confirm }) {
+  const query = { expect, state: state === "previous" ? state : undefined, confirm: confirm ? true : undefined };
   return patient(call("POST", ["machines", machine, "rollback"], query));
 }
 
-/** @param {string} machine @param {string} module @param {string} memory */
-export const addMachine = (machine, module, memory) =>
+/** @param {Values} values */
+export const addMachine = ({ name, module, memory, confirm }) =>
   patient(
     call(
       "PUT",
-      ["machines", machine],
-      { module, memory_mb: fromText(memory) || undefined },
-      ["machine", "add", ...(memory ? ["--memory-mb", memory] : [])],
-      machine,
+      ["machines", name],
+      { module, memory_mb: fromText(memory) || undefined, confirm: confirm ? true : undefined },
+      ["machine", "add", ...(memory ? ["--memory-mb", memory] : []), ...flagIf("--yes", confirm)],
+      name,
       module,
     ),
   );
 /** @param {string} machine */
 export const removeMachine = (machine) =>
   call("DELETE", ["machines", machine], {}, ["machine", "rm", "--yes"], machine);
+
+export const keptStates = () => call("GET", ["kept"], {}, ["kept", "ls"]);
+/** @param {KeptState} state */
+export const restoreKept = ({ id }) =>
+  patient(call("POST", ["kept", String(id), "restore"], {}, ["kept", "restore", "--yes"], String(id)));
+/** @param {KeptState} state */
+export const removeKept = ({ id }) => call("DELETE", ["kept", String(id)], {}, ["kept", "rm", "--yes"], String(id));
+/** @param {KeptState} state @param {"keys" | "export"} content @returns {Call} */
+export const exportKept = ({ id, machine }, content) => ({
+  ...call("GET", ["kept", String(id), content], {}, ["kept", "export"], String(id)),
+  saveAs: `${machine}-kept-${id}.ndjson`,
+  seconds: 900,
+});
+
 /**
  * The words of `rkv machine VERB --raw`, or none if the body is not plain text.
  * @param {string} verb @param {Bytes} body

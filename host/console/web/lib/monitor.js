@@ -127,10 +127,13 @@ export function machines() {
   /** @type {Map<string, Fsm[]>} */
   const all = new Map();
   for (const stats of answering()) {
-    for (const [name, fsm] of machinesOf(stats)) all.set(name, [...(all.get(name) ?? []), fsm]);
+    for (const [name, fsm] of machinesOf(stats)) if (!fsm.removed) all.set(name, [...(all.get(name) ?? []), fsm]);
   }
   return [...all];
 }
 
-/** @param {Stats} stats @returns {[string, Fsm][]} */
+/**
+ * Includes the removed machines that have kept states.
+ * @param {Stats} stats @returns {[string, Fsm][]}
+ */
 export const machinesOf = (stats) => [["main", stats.fsm], ...Object.entries(stats.machines ?? {})];

@@ -3,7 +3,7 @@
 import { request } from "./api.js";
 import * as calls from "./calls.js";
 
-/** @param {Activation | null} active */
+/** @param {{ protocols: string[] } | null} active */
 export const hasTables = (active) => Boolean(active?.protocols.includes("rkv:tables@1"));
 
 /** @param {Type} type */

@@ -163,8 +163,6 @@ const HINTS = {
   no_quorum: "If this lasts, the screen Cluster tells which nodes are missing.",
   no_leader: "If this lasts, the screen Cluster tells which nodes are missing.",
   permission_denied: "Your name in the top bar shows your rights.",
-  needs_confirmation:
-    "The plan has changed since this dialog was opened. Open it again to see and confirm the new plan.",
   not_kv: "The state machine main has a module that is no key-value store.",
 };
 

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use rkv_client::keys::Listing;
 use rkv_client::{Client, KeyValue};
 use serde::Serialize;
 
@@ -78,6 +79,31 @@ struct Printer {
 }
 
 impl Printer {
+    fn new() -> Self {
+        Self {
+            out: io::BufWriter::new(io::stdout()),
+            unknown: 0,
+        }
+    }
+
+    async fn take_all(&mut self, mut keys: Keys<'_>) -> anyhow::Result<()> {
+        while let Some((kv, life)) = keys.next().await? {
+            self.take(kv, life)?;
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> anyhow::Result<()> {
+        self.out.flush()?;
+        if self.unknown > 0 {
+            eprintln!(
+                "rkv: an import will skip keys whose lease has ended or may not be read: {}",
+                self.unknown
+            );
+        }
+        Ok(())
+    }
+
     fn take(&mut self, kv: KeyValue, life: Life) -> anyhow::Result<()> {
         #[derive(Serialize)]
         struct Line {
@@ -101,30 +127,22 @@ impl Printer {
 }
 
 pub(crate) async fn export(client: &Client, args: &Export) -> anyhow::Result<Outcome> {
-    let mut printer = Printer {
-        out: io::BufWriter::new(io::stdout()),
-        unknown: 0,
-    };
+    let mut printer = Printer::new();
     match &args.past.from {
         Some(from) => {
             Workspace::with(async |folder| from_backup(args, from, folder, &mut printer).await)
                 .await?
         }
-        None => {
-            let mut keys = from_cluster(client, args).await?;
-            while let Some((kv, life)) = keys.next().await? {
-                printer.take(kv, life)?;
-            }
-        }
+        None => printer.take_all(from_cluster(client, args).await?).await?,
     }
-    printer.out.flush()?;
-    if printer.unknown > 0 {
-        eprintln!(
-            "rkv: an import will skip keys whose lease has ended or may not be read: {}",
-            printer.unknown
-        );
-    }
-    Ok(Outcome::Done)
+    printer.finish().map(|()| Outcome::Done)
+}
+
+/// Prints the keys of a kept state as an export.
+pub(crate) async fn print_kept(client: &Client, listing: Listing) -> anyhow::Result<()> {
+    let mut printer = Printer::new();
+    printer.take_all(Keys::of_kept(client, listing)).await?;
+    printer.finish()
 }
 
 async fn from_cluster<'a>(client: &'a Client, args: &Export) -> anyhow::Result<Keys<'a>> {
@@ -135,7 +153,7 @@ async fn from_cluster<'a>(client: &'a Client, args: &Export) -> anyhow::Result<K
             ),
             keys => Ok(keys?),
         },
-        (None, true) => Ok(Keys::of_previous(client, &args.prefix).await?),
+        (None, true) => Ok(Keys::of_kept(client, client.previous_listing(&args.prefix).await?)),
         (None, false) => Ok(Keys::of(client, &args.prefix).await?),
     }
 }

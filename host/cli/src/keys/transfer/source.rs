@@ -31,8 +31,8 @@ pub(super) struct Keys<'a> {
     page: VecDeque<KeyValue>,
     /// The leases of the keys in the current page.
     leases: BTreeMap<i64, Life>,
-    /// Whether the keys are those of the rollback state, whose listing has the time of each lease.
-    is_previous: bool,
+    /// Whether the keys are those of a kept state, whose listing has the time of each lease.
+    is_kept: bool,
 }
 
 impl<'a> Keys<'a> {
@@ -49,26 +49,22 @@ impl<'a> Keys<'a> {
         ))
     }
 
-    pub(super) async fn of_previous(client: &'a Client, prefix: &str) -> Result<Self, Error> {
-        Ok(Self::new(
-            client,
-            client.previous_listing(prefix).await?,
-            true,
-        ))
+    pub(super) fn of_kept(client: &'a Client, listing: Listing) -> Self {
+        Self::new(client, listing, true)
     }
 
-    fn new(client: &'a Client, listing: Listing, is_previous: bool) -> Self {
+    fn new(client: &'a Client, listing: Listing, is_kept: bool) -> Self {
         Self {
             client,
             listing,
             page: VecDeque::new(),
             leases: BTreeMap::new(),
-            is_previous,
+            is_kept,
         }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<(KeyValue, Life)>, Error> {
-        if self.is_previous {
+        if self.is_kept {
             let next = self.listing.next_with_ttl().await?;
             return Ok(next
                 .map(|(kv, ttl)| (Life::of(&kv, ttl), kv))

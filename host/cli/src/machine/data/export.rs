@@ -4,8 +4,8 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::bail;
-use rkv_client::Client;
 use rkv_client::tables::Column;
+use rkv_client::{Client, operator};
 
 use super::csv;
 use super::header::Header;
@@ -27,6 +27,25 @@ struct Printer {
 }
 
 impl Printer {
+    fn new(format: Format) -> Self {
+        Self {
+            out: BufWriter::new(io::stdout()),
+            is_terminal: io::stdout().is_terminal(),
+            format,
+            columns: None,
+            has_hidden_fields: false,
+        }
+    }
+
+    fn finish(mut self) -> anyhow::Result<()> {
+        if self.has_hidden_fields {
+            eprintln!(
+                "warning: the CSV lacks the fields that only other versions of the service know"
+            );
+        }
+        Ok(self.out.flush()?)
+    }
+
     fn take(&mut self, line: &[u8]) -> anyhow::Result<()> {
         let line = str::from_utf8(line)?;
         let is_first = self.columns.is_none();
@@ -76,37 +95,30 @@ impl Printer {
 }
 
 pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow::Result<()> {
-    let mut printer = Printer {
-        out: BufWriter::new(io::stdout()),
-        is_terminal: io::stdout().is_terminal(),
-        format: args.format,
-        columns: None,
-        has_hidden_fields: false,
-    };
+    let table = args.table.as_deref();
     match &args.past.from {
         Some(from) => {
+            let mut printer = Printer::new(args.format);
             let export = async |folder: &Path| {
                 let backup = backup_for((&args.past, machine), from, folder).await?;
-                from_backup(&backup, machine, args.table.as_deref(), &mut printer).await
+                from_backup(&backup, machine, table, &mut printer).await
             };
             Workspace::with(export).await?;
+            printer.finish()
         }
-        None => {
-            let table = args.table.as_deref();
-            let mut export = if args.previous {
-                client.export_previous_rows(table).await?
-            } else {
-                client.export_rows(table).await?
-            };
-            while let Some(line) = export.next().await? {
-                printer.take(&line)?;
-            }
+        None if args.previous => {
+            print(client.export_previous_rows(table).await?, args.format).await
         }
+        None => print(client.export_rows(table).await?, args.format).await,
     }
-    if printer.has_hidden_fields {
-        eprintln!("warning: the CSV lacks the fields that only other versions of the service know");
+}
+
+pub(crate) async fn print(mut export: operator::Export, format: Format) -> anyhow::Result<()> {
+    let mut printer = Printer::new(format);
+    while let Some(line) = export.next().await? {
+        printer.take(&line)?;
     }
-    Ok(printer.out.flush()?)
+    printer.finish()
 }
 
 async fn from_backup(

@@ -25,6 +25,7 @@ use crate::Outcome;
 use crate::args::data::{Delete, Put, Rows};
 use crate::common::input::{REQUEST, read};
 use crate::common::output::shown;
+pub(crate) use export::print as print_export;
 pub(super) use export::run as export;
 pub(super) use import::run as import;
 pub(super) use repair::run as repair;

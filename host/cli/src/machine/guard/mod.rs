@@ -87,14 +87,12 @@ pub(super) struct Guard {
     since: Option<u64>,
     counts: Counts,
     old_retries: Retries,
-    /// By node, the id of the last message before the activation. The dry run has logged under the new module's id.
-    last_messages: BTreeMap<u64, u64>,
     /// The gaps in the last poll.
     gaps: BTreeSet<String>,
 }
 
 impl Guard {
-    /// Must run after the dry run and before the activation.
+    /// Must run before the activation.
     pub(super) async fn prepare(
         target: &Target,
         name: &str,
@@ -107,11 +105,10 @@ impl Guard {
             name: name.to_owned(),
             module: module.to_owned(),
             period,
-            old_since: target.seen.active.as_ref().map(|it| it.since),
+            old_since: target.seen.active.as_ref().map(|active| active.since),
             since: None,
             counts: Counts::default(),
             old_retries: Retries::default(),
-            last_messages: BTreeMap::new(),
             gaps: BTreeSet::new(),
         };
         let (readings, _) = guard.readings().await.context(
@@ -124,13 +121,6 @@ impl Guard {
             .ok()
             .flatten()
             .unwrap_or_default();
-        for &node in readings.keys() {
-            let messages = guard.brief().messages_of(node, 0).await;
-            if let Ok(messages) = messages {
-                let last = messages.last().map_or(0, |it| it.id);
-                guard.last_messages.insert(node, last);
-            }
-        }
         guard.counts = Counts::new(readings.values().flat_map(|reading| &reading.active_calls));
         Ok(guard)
     }
@@ -188,9 +178,12 @@ impl Guard {
         let cluster: Cluster = self.brief().get_json("/stats?scope=cluster").await?;
         let (mut readings, mut silent) = (BTreeMap::new(), Vec::new());
         for Node { id, stats } in cluster.nodes {
-            let reading = stats.and_then(|mut it| match self.name == MAIN {
-                true => Some(it.fsm),
-                false => it.machines.remove(&self.name),
+            let reading = stats.and_then(|mut stats| {
+                if self.name == MAIN {
+                    Some(stats.fsm)
+                } else {
+                    stats.machines.remove(&self.name)
+                }
             });
             match reading {
                 Some(reading) => {
@@ -263,10 +256,10 @@ impl Guard {
     async fn judge_timers(&mut self, node: u64, retries: &Retries) -> anyhow::Result<()> {
         let threw_before = |new: &Retry| {
             let mut old = self.old_retries.next.iter();
-            old.any(|it| it.name() == new.name() && matches!(it.code, 0 | EXCEPTION))
+            old.any(|old| old.name() == new.name() && matches!(old.code, 0 | EXCEPTION))
         };
-        let mut throwing = retries.next.iter().filter(|it| it.code == EXCEPTION);
-        if let Some(retry) = throwing.find(|it| !threw_before(it)) {
+        let mut throwing = retries.next.iter().filter(|retry| retry.code == EXCEPTION);
+        if let Some(retry) = throwing.find(|retry| !threw_before(retry)) {
             let finding = format!("the timer {} has thrown", retry.name());
             let stack = self
                 .first_stack(node)
@@ -285,11 +278,14 @@ impl Guard {
 
     /// The first error that the new version has logged on a node since its activation.
     async fn first_stack(&self, node: u64) -> Option<String> {
-        // A node that was away has not taken part in the dry run.
-        let after = self.last_messages.get(&node).copied().unwrap_or(0);
-        let messages = self.brief().messages_of(node, after).await.ok()?;
-        let mut errors = messages.into_iter().filter(|it| it.level == "error");
-        errors.find(|it| it.module == self.module).map(|it| it.text)
+        let activated_ms = self.brief().overview().await.ok()?.active?.time_ms?;
+        let mut errors = self.brief().messages_of(node, 0).await.ok()?;
+        errors.retain(|message| message.level == "error" && message.module == self.module);
+        // The trial has logged under the same id. If the node's clock is behind the leader's, no error is late enough.
+        let first = errors
+            .iter()
+            .find(|message| message.time_ms >= activated_ms);
+        first.or(errors.last()).map(|message| message.text.clone())
     }
 
     fn replaced(&self) -> String {
@@ -326,7 +322,7 @@ impl Guard {
         let Some(active) = seen
             .active
             .as_mut()
-            .filter(|it| Some(it.since) <= self.since)
+            .filter(|active| Some(active.since) <= self.since)
         else {
             return Ok(None);
         };

@@ -25,8 +25,7 @@ use crate::common::output::{Output, shown};
 use crate::common::progress::Step;
 use crate::keys::read;
 use crate::lock::signals::is_ignored;
-use crate::machine::advice::restore_rollback_state;
-use crate::machine::{dry_run, streams, switch};
+use crate::machine::{self, dry_run, streams};
 use crate::module::component::Component;
 use crate::module::typescript;
 use access::Access;
@@ -112,7 +111,7 @@ async fn place(
     let (addr, log) = start(None, data, node).await?;
     let client = Client::connect(&addr)?;
     let module = client.upload(read(component.path())?).await?.module;
-    (client.add_machine_as(&name, &module, Options::default())).await?;
+    (client.add_machine_as(&name, &module, Options::default().check(false))).await?;
     Ok((addr, name, log))
 }
 
@@ -223,7 +222,7 @@ async fn follow(mut log: Log) -> anyhow::Result<()> {
 async fn renew(access: &mut Access, output: Output, source: &Path, seen: &mut Files) {
     loop {
         changed(source, seen).await;
-        if let Err(error) = take(&access.client, &access.machine, output, source).await {
+        if let Err(error) = take(&access.client, output, source).await {
             output.error(&error);
         }
         match access.update().await {
@@ -236,9 +235,11 @@ async fn renew(access: &mut Access, output: Output, source: &Path, seen: &mut Fi
 
 /// Activates the current source. Unlike `ship`, resets the state without asking if necessary, because the state is
 /// disposable.
-async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> anyhow::Result<()> {
+async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<()> {
     let module = client.upload(read(built(source).await?.path())?).await?;
-    let tried = client.trial(&module.module, None).await?;
+    let tried = client
+        .trial_with(&module.module, Options::default().unchecked(true))
+        .await?;
     let start = match &tried.dry_run.reason {
         None => {
             eprintln!(
@@ -253,16 +254,12 @@ async fn take(client: &Client, machine: &str, output: Output, source: &Path) -> 
         Some(reason) => {
             let reason = shown(reason.as_bytes());
             eprintln!("it cannot take over the state, and begins with an empty one: {reason}");
-            eprintln!(
-                "until the next version is saved, {} brings the state back",
-                restore_rollback_state(&shown(machine.as_bytes()))
-            );
             Start::Empty
         }
     };
-    let options = Options::default().start(start).confirm(true);
+    let options = Options::default().start(start).check(false);
     let active = client.activate_with(&module.module, options).await?;
-    Ok(switch::report(output, &active)?)
+    Ok(machine::report::activated(output, &active)?)
 }
 
 /// Builds the component on another thread, so that logs and events are still printed.

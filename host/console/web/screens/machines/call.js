@@ -11,7 +11,7 @@ import { hasTables } from "../../lib/schema.js";
 import { forbidden, input, loadInto, notice } from "../../ui/parts.js";
 import { functions } from "./functions.js";
 import { sender } from "./sender.js";
-import { isStore } from "./versions.js";
+import { isStore } from "./switch.js";
 
 /**
  * Builds a tab if the user may call the machine. `ofService` takes the place of `build` for a module with tables, and needs

@@ -6,8 +6,15 @@ import { h } from "../../lib/dom.js";
 import { hasTables } from "../../lib/schema.js";
 import { badge, notice } from "../../ui/parts.js";
 
-/** @param {Outlook | undefined} tables */
-const hasHazards = (tables) => tables?.effects.some((it) => it.needs_confirmation) ?? false;
+/**
+ * Sends `confirm=true`. The leader decides which findings need it.
+ * @type {Field}
+ */
+export const ACCEPT = {
+  name: "confirm",
+  label: "Accept the findings that need confirmation",
+  type: "checkbox",
+};
 
 /** @param {Outlook} tables */
 export function planView({ changes, effects, way_back: wayBack }) {
@@ -43,20 +50,18 @@ export const clientWarnings = ({ warnings }) =>
 /**
  * The plan as of now, for the dialog of a switch. An earlier dry run may have counted other rows and timers.
  * @param {string} machine @param {Activation | null} active @param {string} module
- * @returns {Promise<{ content: Child, needsConfirmation: boolean }>}
+ * @returns {Promise<Child>}
  */
 export async function planOf(machine, active, module) {
-  if (!hasTables(active)) return { content: null, needsConfirmation: false };
+  if (!hasTables(active)) return null;
   try {
     /** @type {DryRun} */
-    const { accepted, reason, tables } = await send(calls.dryRun(machine, module, 0));
-    const content = accepted
+    const { accepted, reason, tables } = await send(calls.dryRun(machine, module, { commands: 0, unchecked: true }));
+    return accepted
       ? tables && [planView(tables), clientWarnings(tables)]
       : notice("warn", h("strong", "", "It does not take over the present state: "), reason);
-    return { content, needsConfirmation: hasHazards(tables) };
   } catch (error) {
-    // A switch can work where a dry run fails, as on a quarantined node. The leader still refuses a harmful rollback.
-    const content = notice("warn", h("strong", "", "There is no plan: "), Object(error).message);
-    return { content, needsConfirmation: false };
+    // A switch can work where a dry run fails, as on a quarantined node.
+    return notice("warn", h("strong", "", "There is no plan: "), Object(error).message);
   }
 }

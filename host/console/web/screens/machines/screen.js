@@ -13,11 +13,14 @@ import { ask } from "../../ui/dialog.js";
 import { badge, button, empty, loading, notice, tabs } from "../../ui/parts.js";
 import { callTab } from "./call.js";
 import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
+import { keptView } from "./kept.js";
 import { originsTab } from "./origins.js";
+import { ACCEPT } from "./plan.js";
 import { shipTab } from "./ship.js";
 import { stateTab } from "./state.js";
+import { isStore, moduleName, whereKept } from "./switch.js";
 import { isTrouble, tablesTab } from "./tables.js";
-import { isStore, moduleName, versionsTab } from "./versions.js";
+import { versionsTab } from "./versions.js";
 
 /** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
 const TABS = [
@@ -60,7 +63,7 @@ async function add(chosen) {
     content: h(
       "div",
       "bar spread",
-      h("p", "", "It starts with an empty state, beside the keys."),
+      h("p", "", "The leader checks the module. It then starts with an empty state, beside the keys."),
       button("Upload a module", () => chooseFile(upload)),
     ),
     fields: [
@@ -77,8 +80,9 @@ async function add(chosen) {
         label: "Memory limit in MiB",
         hint: "Leave it empty for an eighth of what the smallest node can give.",
       },
+      ACCEPT,
     ],
-    calls: ({ name, module, memory }) => [calls.addMachine(name, module, memory)],
+    calls: (values) => [calls.addMachine(values)],
     submit: "Add state machine",
     async done(answer, { name }) {
       await look();
@@ -95,17 +99,17 @@ function remove(name) {
     content: h(
       "p",
       "",
-      "This deletes its whole state on every node. Only a backup can bring it back. Its module stays.",
+      "It stops on every node. Its state stays under Kept states for a week, where you can restore or delete it. Its module stays.",
     ),
     calls: () => [calls.removeMachine(name)],
     submit: "Remove state machine",
     isDangerous: true,
     typed: name,
-    async done() {
+    async done(answer) {
       forgetEvents(name);
       await look();
-      go("machines");
-      return `${name} is removed.`;
+      go("machines", { kept: "all" });
+      return `${name} is removed.${whereKept(answer?.kept)}`;
     },
   });
 }
@@ -179,6 +183,7 @@ const detail = (name) =>
 export const machinesScreen = () =>
   view("split slim", (signal, element) => {
     const [cards, right] = [h("nav", { class: "cards", "aria-label": "State machines" }), h("div", "detail")];
+    /** The name of a machine, or null for the kept states. @type {string | null} */
     let chosen = "";
     /** @param {[string, Fsm[]]} machine */
     const card = ([name, nodes]) =>
@@ -188,11 +193,18 @@ export const machinesScreen = () =>
         h("span", "bar spread", h("strong", "data", name), stateOf(nodes)),
         h("span", "hint", moduleOf(nodes)),
       );
-    const list = () => patch(cards, machines().map(card));
-    follow(signal, ["name"], ({ name }) => {
-      element.classList.toggle("chosen", Boolean(name));
-      const wanted = toText(name || "main") ?? "";
-      if (wanted !== chosen) fill(right, detail(wanted));
+    const keptCard = () =>
+      h(
+        "a",
+        { href: link("machines", { kept: "all" }), "aria-current": chosen === null },
+        h("strong", "", "Kept states"),
+        h("span", "hint", "Of resets, rollbacks and removals"),
+      );
+    const list = () => patch(cards, machines().map(card), keptCard());
+    follow(signal, ["name", "kept"], ({ name, kept }) => {
+      element.classList.toggle("chosen", Boolean(name || kept));
+      const wanted = kept ? null : (toText(name || "main") ?? "");
+      if (wanted !== chosen) fill(right, wanted === null ? keptView() : detail(wanted));
       chosen = wanted;
       list();
     });

@@ -1,4 +1,4 @@
-// From a file to the active module: upload, compile on each node, dry run, activate.
+// From a file to the active module: upload, compile on each node, check and dry run, activate.
 
 import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
@@ -14,6 +14,7 @@ import {
   badge,
   button,
   commands,
+  copyable,
   forbidden,
   loadInto,
   loading,
@@ -21,9 +22,9 @@ import {
   problem,
   table,
 } from "../../ui/parts.js";
-import { clientWarnings, planOf, planView } from "./plan.js";
+import { ACCEPT, clientWarnings, planOf, planView } from "./plan.js";
+import { afterSwitch, isStore, moduleName, shortId } from "./switch.js";
 import { jobsTable } from "./tables.js";
-import { afterSwitch, isStore, lastCopy, moduleName, shortId } from "./versions.js";
 
 /** @param {string} title @param {Child[]} content */
 const step = (title, ...content) => h("li", "", h("h3", "", title), h("div", "stack", content));
@@ -96,7 +97,8 @@ function functionRow({ name, calls, differences, failures, example }) {
 const objections = (tried) => (tried?.stops ?? []).filter((it) => it.kind !== "state" && it.kind !== "plan");
 
 /** @param {DryRun | null} tried */
-const objectionNotices = (tried) => objections(tried).map((it) => notice("bad", `Do not activate it: ${it.text}.`));
+const objectionNotices = (tried) =>
+  objections(tried).map((it) => notice("bad", `The leader refuses it, because ${it.text}.`));
 
 /** @param {NonNullable<DryRun["store"]>} store */
 function storeView({ parts, existing, logged }) {
@@ -110,6 +112,10 @@ function storeView({ parts, existing, logged }) {
     ...existing.refused.map((it) => notice("warn", it)),
   ];
 }
+
+/** @param {string} report */
+const checkView = (report) =>
+  h("details", "commands", h("summary", "", "The check for determinism"), copyable(report, "the check"));
 
 /** @param {DryRun} tried @returns {Child} */
 function findings(tried) {
@@ -181,18 +187,20 @@ function findings(tried) {
  */
 async function activate(machine, module, seen, tried) {
   const plan = await planOf(machine, seen.active, module.module);
-  /** @param {Values} values */
-  const confirms = ({ start }) => plan.needsConfirmation && start !== "reset";
   /** @type {[string, string][]} */
   const options = [
     ["state", "The present state"],
     ["snapshot", "The last snapshot and the commands since, if the active module is broken"],
-    ["reset", machine === "main" ? "An empty state: all keys are gone" : "An empty state"],
+    [
+      "reset",
+      machine === "main"
+        ? "An empty state, without keys. The present one is kept"
+        : "An empty state. The present one is kept",
+    ],
   ];
   const old = seen.active
     ? `${seen.active.name} ${seen.active.version} (${seen.active.module.slice(0, 12)})`
     : "no module";
-  const kept = lastCopy(seen.previous);
   const losesStore = machine === "main" && isStore(seen.active) && !isStore(module.description);
   ask({
     title: `Activate ${moduleName(module)} (${module.module.slice(0, 12)})`,
@@ -200,28 +208,24 @@ async function activate(machine, module, seen, tried) {
       h(
         "p",
         "",
-        `It replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
+        `The leader tries it again. It then replaces ${old} in ${machine}, on every node at the same log entry. If another module was activated meanwhile, nothing happens.`,
       ),
       objectionNotices(tried),
       tried?.accepted === false &&
-        !plan.content &&
+        !plan &&
         notice("warn", "The dry run has shown that it cannot take over the present state."),
       losesStore &&
         notice(
           "warn",
           "It is no key-value store, so requests for keys will fail. To run it beside the keys, add a state machine instead.",
         ),
-      kept.warning,
     ],
-    fields: [{ name: "start", label: "It starts with", options }, ...kept.fields],
-    preview: ({ start }) => start !== "reset" && plan.content,
-    calls(values) {
-      kept.expectConsent(values);
-      return [calls.activate(machine, module.module, seen.active?.module, values, confirms(values))];
-    },
+    fields: [{ name: "start", label: "It starts with", options }, ACCEPT],
+    preview: ({ start }) => start !== "reset" && plan,
+    calls: (values) => [calls.activate(machine, module.module, seen.active?.module, values)],
     submit: "Activate",
-    isDangerous: plan.needsConfirmation || objections(tried).length > 0,
-    typed: (values) => (values.start === "reset" || kept.isLast || confirms(values) ? machine : ""),
+    isDangerous: Boolean(tried?.stops.length),
+    typed: ({ start, confirm }) => (start === "reset" || confirm ? machine : ""),
     done: (switched) =>
       afterSwitch(moduleName(module), switched).finally(() => go("machines", { name: machine, tab: "versions" })),
   });
@@ -252,6 +256,7 @@ const steps = (machine, id) =>
       );
       return [
         found,
+        verdict?.check && checkView(verdict.check),
         h(
           "div",
           "",
@@ -295,7 +300,7 @@ const steps = (machine, id) =>
       "ol",
       "steps",
       step("Compile on each node", title, nodes),
-      step("Dry run", tried, asCommand(calls.dryRun(machine, id))),
+      step("Check and dry run", tried, asCommand(calls.dryRun(machine, id))),
       step("Activate", last),
     );
   });

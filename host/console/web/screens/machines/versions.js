@@ -4,63 +4,14 @@ import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
 import { h, view } from "../../lib/dom.js";
 import { counted, dateTime, digits, size } from "../../lib/formats.js";
-import { look } from "../../lib/monitor.js";
 import { forRight } from "../../lib/rights.js";
 import { link } from "../../lib/route.js";
 import { ask, tell } from "../../ui/dialog.js";
-import { badge, button, loadInto, notice, problem, table } from "../../ui/parts.js";
-import { planOf } from "./plan.js";
+import { badge, button, loadInto, problem, table } from "../../ui/parts.js";
+import { keptTable } from "./kept.js";
+import { ACCEPT, planOf } from "./plan.js";
 import { planOfPrevious } from "./previous.js";
-
-/** @param {Module} module */
-export const moduleName = ({ description }) =>
-  description ? `${description.name} ${description.version}` : "not compiled yet";
-
-/** @param {{ protocols: string[] } | null} description */
-export const isStore = (description) => description?.protocols.includes("rkv:kv@2") ?? false;
-
-/** @param {string} id */
-export const shortId = (id) => h("code", { title: id }, id.slice(0, 12));
-
-/**
- * A switch keeps the present state for a rollback, and drops the one that was kept before. After a reset no other state has
- * that data, so the page asks before the node drops it.
- * @param {Overview["previous"]} kept
- */
-export function lastCopy(kept) {
-  const isLast = kept?.last_copy ?? false;
-  const text = `The kept state (${size(kept?.bytes ?? 0)}) has data that the present one lacks.`;
-  return {
-    isLast,
-    warning:
-      isLast &&
-      notice(
-        "warn",
-        h("strong", "", text),
-        " A rollback to the state from before the last switch brings it back. Any other switch deletes it for good.",
-      ),
-    /** @type {Field[]} */
-    fields: isLast ? [{ name: "force", label: "Delete the kept state for good", type: "checkbox" }] : [],
-    /** @param {Values} values */
-    expectConsent({ force }) {
-      if (isLast && !force) throw new Error("This would delete the kept state. Tick the box if you want that.");
-    },
-  };
-}
-
-/**
- * What to tell after a switch.
- * @param {string} name @param {{ dropped_commands: number, warnings?: string[] }} switched
- */
-export async function afterSwitch(name, { dropped_commands: dropped, warnings = [] }) {
-  await look();
-  if (warnings.length)
-    tell(
-      `${name} is active`,
-      warnings.map((it) => notice("warn", it)),
-    );
-  return `${name} is active.${dropped ? ` ${counted(dropped, "command")} dropped.` : ""}`;
-}
+import { afterSwitch, moduleName, shortId } from "./switch.js";
 
 /**
  * Asks for the present numbers first: commands have come since the page was drawn.
@@ -79,33 +30,24 @@ async function rollBack(machine, onDone) {
   const name = nameOf(before);
   const plan = await planOf(machine, active, before.module);
   const setback = previous && (await planOfPrevious(machine));
-  /** @param {Values} values */
-  const confirms = ({ state }) => plan.needsConfirmation && state === "present";
-  const kept = lastCopy(previous);
   /** @type {[string, string][]} */
   const options = [["present", "The present state"]];
   if (previous) options.push(["previous", "The state from before the last switch"]);
   const hint = previous
-    ? `The earlier state drops ${counted(previous.commands_since, "command")} since the switch, and all further ones until you confirm.`
+    ? `The earlier state drops ${counted(previous.commands_since, "command")} since the switch, and all further ones until you confirm. The present state is kept.`
     : "The state from before the last switch is no longer kept.";
   ask({
     title: `Roll back to ${name}`,
-    content: [
-      h("p", "", `It replaces ${nameOf(active)} on every node, unless another module is activated first.`),
-      kept.warning,
-    ],
+    content: h("p", "", `It replaces ${nameOf(active)} on every node, unless another module is activated first.`),
     fields: [
-      { name: "state", label: "It continues with", options, hint, value: kept.isLast ? "previous" : "present" },
-      ...kept.fields,
+      { name: "state", label: "It continues with", options, hint, value: previous?.last_copy ? "previous" : "present" },
+      ...(plan ? [ACCEPT] : []),
     ],
-    preview: ({ state }) => (state === "present" ? plan.content : setback),
-    calls(values) {
-      if (values.state === "present") kept.expectConsent(values);
-      return [calls.rollBack(machine, active.module, values, confirms(values))];
-    },
+    preview: ({ state }) => (state === "present" ? plan : setback),
+    calls: (values) => [calls.rollBack(machine, active.module, values)],
     submit: "Roll back",
     isDangerous: true,
-    typed: (values) => (values.state === "previous" || kept.isLast || confirms(values) ? machine : ""),
+    typed: ({ state, confirm }) => (state === "previous" || confirm ? machine : ""),
     done: (switched) => afterSwitch(name, switched).finally(onDone),
   });
 }
@@ -117,7 +59,7 @@ function removeModule(module, onDone) {
     content: h(
       "p",
       "",
-      "Every node deletes its file. The cluster refuses this while a state machine uses the module, or needs it for a rollback.",
+      "Every node deletes its file. The cluster refuses this while a state machine uses the module, or needs it for a rollback or a kept state.",
     ),
     calls: () => [calls.removeModule(module.module)],
     submit: "Delete module",
@@ -157,7 +99,7 @@ export const versionsTab = (machine) =>
     /** @type {() => Promise<void>} */
     const reload = loadInto(content, signal, async () => {
       /** @type {[Overview, Module[] | null]} */
-      const [{ active, history }, modules] = await Promise.all([
+      const [{ active, history, kept }, modules] = await Promise.all([
         send(calls.overview(machine), { signal }),
         lacks ? null : send(calls.modules(), { signal }).catch(() => null),
       ]);
@@ -169,12 +111,16 @@ export const versionsTab = (machine) =>
           shortId(it.module),
           it.schema,
           digits(it.since),
-          [it.time_ms ? dateTime(it.time_ms) : "–", it.user && h("span", "hint", ` by ${it.user}`)],
+          [
+            it.time_ms ? dateTime(it.time_ms) : "–",
+            (it.user || it.user_hidden) && h("span", "hint", ` by ${it.user ?? "a user whom only root sees"}`),
+          ],
           active && at === 1 && button("Roll back", back, { lacks }),
         ]);
       return [
         table("Versions", ["Version", "Module", "#Schema", "#Since log entry", "Activated", ""], rows),
         h("p", "", h("a", { href: link("machines", { name: machine, tab: "ship" }) }, "Ship a new version")),
+        kept.length > 0 && [h("h3", "", "Kept states"), keptTable(kept, reload)],
         modules && [
           h("h3", "", "Modules in the cluster"),
           table("Modules", ["Name", "Module", "#Size", ""], modules.map(moduleRow)),

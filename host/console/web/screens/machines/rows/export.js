@@ -21,7 +21,7 @@ function expectFits(file) {
 }
 
 /** @param {Call} call @param {AbortSignal} signal @param {(text: string) => void} progress */
-async function whole(call, signal, progress) {
+export async function whole(call, signal, progress) {
   /** @param {Response} response */
   const read = async (response) => {
     const reader = response.body?.getReader();
