@@ -8,6 +8,7 @@ async fn each_node_tells_what_a_return_to_the_rollback_state_discards() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client(1);
     let module = client.active_module().await;
+    client.put("earlier", "1").await;
     let activation = format!("/fsm/activate?module={module}&state=reset");
     client.post_ok(&activation, "").await;
     client.post_ok("/keys/a?val=1", "").await;

@@ -117,7 +117,7 @@ async fn a_lost_protocol_or_name_stops_the_activation() {
     let (mut cluster, client) = start().await;
     let unlisted = upload(&mut cluster, guest("unlisted-slips")).await.module;
     let problem = stopped(&client, &unlisted).await.to_string();
-    assert_contains!(problem, "does not list rkv:kv@2", "omit check=true");
+    assert_contains!(problem, "does not list rkv:kv@2", "confirm=true");
 
     let misnamed = upload(&mut cluster, guest("misnamed-slips")).await.module;
     let way_back = &stopped(&client, &misnamed).await["dry_run"]["way_back"];
@@ -179,7 +179,7 @@ async fn a_refused_state_and_unfit_parameters_name_a_way_out() {
     assert_eq!(problem["dry_run"]["stops"][0]["kind"], "state");
     assert_eq!(problem["remedy"]["actions"], json!(["reset_state"]));
     for (query, words) in [
-        ("check=true&state=reset", "omit check=true"),
+        ("strict=true&state=reset", "strict=true judges"),
         ("guard=5m", "`rkv machine ship --guard"),
     ] {
         let target = format!("/fsm/activate?module={module}&{query}");
@@ -193,7 +193,7 @@ async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
     let old = upload(&mut cluster, faulty()).await.module;
     let new = upload(&mut cluster, faulty_next()).await.module;
     let dry_run = async |module: &str| -> Value {
-        let target = format!("/fsm/modules/{module}/dry-run");
+        let target = format!("/fsm/modules/{module}/dry-run?unchecked=true");
         client.post(&target, "").await.expect(200).json()
     };
     client

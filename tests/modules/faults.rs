@@ -125,7 +125,7 @@ async fn a_module_that_cannot_save_its_state_is_replaced_only_by_force() {
     client.apply("add").await.expect(200);
     client.apply("break-snapshot").await.expect(200);
     let active = fsm(&client).await.active;
-    let again = format!("/fsm/activate?module={}", active.module);
+    let again = format!("/fsm/activate?module={}&memory_mb=63", active.module);
     for _ in 0..2 {
         let refused = client.post_until_final(&again, "").await.problem(422);
         assert_contains!(refused.detail, "from=snapshot");
@@ -278,7 +278,7 @@ async fn a_module_that_cannot_restore_the_state_is_refused_on_every_node() {
     for bad in ["break-restore", "trap-restore"] {
         client.apply(bad).await.expect(200);
         let active = fsm(&client).await.active;
-        let again = format!("/fsm/activate?module={}", active.module);
+        let again = format!("/fsm/activate?module={}&memory_mb=63", active.module);
         client.post_until_final(&again, "").await.problem(422);
         assert_eq!(fsm(&client).await.active.since, active.since);
         let path = format!("/fsm/modules/{}/dry-run", active.module);

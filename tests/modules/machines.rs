@@ -210,8 +210,6 @@ async fn the_trouble_of_a_machine_delays_no_other() {
 #[tokio::test]
 async fn a_removed_machine_leaves_nothing() {
     let (mut cluster, client) = start(&["jobs"], &[]).await;
-    let module = listed(&client).await;
-    let since = module[1].since;
     let active: Value = client.get("/machines/jobs").await.expect(200).json();
     let module = active["active"]["module"]
         .as_str()
@@ -230,8 +228,8 @@ async fn a_removed_machine_leaves_nothing() {
     client.delete("/machines/jobs").await.problem(404);
     assert_eq!(add(&client, "jobs", &module).await, 201);
     assert_eq!(apply(&client, "jobs", "add").await, "1");
-    assert!(listed(&client).await[1].since > since);
-    client.delete("/machines/jobs").await.expect(200);
+    client.delete("/machines/jobs?force=true").await.expect(200);
+    client.delete("/kept/jobs").await.expect(200);
     client.delete(&uploaded).await.expect(200);
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {

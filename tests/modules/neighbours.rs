@@ -22,8 +22,12 @@ async fn start_one(name: &str, flags: &[&str]) -> (Cluster, Client) {
 
 /// Makes the leader ask for a snapshot, as it does after each activation in the main machine. Returns the index of that.
 pub(crate) async fn ask_for_snapshot(client: &Client) -> u64 {
-    let module = fsm(client).await.active.module;
-    let target = format!("/fsm/activate?module={module}");
+    let overview: Value = client.get("/fsm").await.expect(200).json();
+    let module = overview["active"]["module"].as_str().expect("a module");
+    let fuel = overview["active"]["limits"]["fuel_per_entry"]
+        .as_u64()
+        .expect("a limit");
+    let target = format!("/fsm/activate?module={module}&fuel={}", fuel + 1);
     let switched: Value = client.post_ok(&target, "").await.json();
     switched["index"].as_u64().expect("an index")
 }

@@ -33,7 +33,11 @@ async fn a_rollback_to_the_previous_state_reports_the_dropped_commands() {
     // The dropped state is now the previous one, also on a new node.
     cluster.grow_to(4).await;
     let leader = cluster.leader().await;
-    let switched: Value = cluster.client(leader).post_ok(path, "").await.json();
+    let switched: Value = cluster
+        .client(leader)
+        .post_ok("/kept/main/restore", "")
+        .await
+        .json();
     assert_eq!(switched["dropped_commands"], 0, "{switched}");
     for id in cluster.ids() {
         let client = cluster.client(id);
@@ -92,9 +96,7 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
     let client = cluster.client(leader);
     client.delete("/fsm/previous").await.expect(200);
     assert!(fsm(&client).await.previous.is_none());
-    let gone = client
-        .post_until_final("/fsm/rollback?state=previous", "")
-        .await;
+    let gone = client.get("/fsm/previous").await;
     rkv_tests::assert_contains!(gone.problem(409).detail, "no state was kept", "undo.md");
     client
         .post_until_final("/fsm/rollback?state=half", "")

@@ -245,22 +245,6 @@ async fn a_key_outlasts_many_large_answers() {
 }
 
 #[tokio::test]
-async fn a_repeated_rollback_does_not_undo_the_first() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-faulty"), "").await;
-    let next = upload(&client, "rkv-faulty-next").await;
-    let activate = format!("/machines/x/activate?module={next}");
-    client.post_ok(&activate, "").await;
-    for status in [200, 409] {
-        client
-            .post(&format!("/machines/x/rollback?expect={next}"), "")
-            .await
-            .expect(status);
-    }
-}
-
-#[tokio::test]
 async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

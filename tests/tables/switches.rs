@@ -24,16 +24,19 @@ async fn a_switch_that_deletes_rows_needs_confirmation() {
 
     activate(&client, "rkv-example-seats").await.expect(200);
     hold(&client, 1, ["new"]).await;
-    for path in ["rollback".to_owned(), format!("activate?module={dropping}")] {
+    for (path, status) in [
+        ("rollback".to_owned(), 409),
+        (format!("activate?module={dropping}"), 422),
+    ] {
         let refused = client
+            .with_trials()
             .post(&format!("{SEATS}/{path}"), "")
             .await
-            .problem(409);
-        assert!(
-            refused
-                .detail
-                .ends_with("confirm=true: deletes the table bookings (1 row)"),
-            "{refused:?}"
+            .problem(status);
+        rkv_tests::assert_contains!(
+            refused.detail,
+            "deletes the table bookings (1 row)",
+            "confirm=true"
         );
     }
     warned(&nodes, &["machine", "rollback", "seats"], 1).await;
@@ -111,10 +114,11 @@ async fn a_state_that_comes_back_knows_its_idempotency_keys() {
             .status
     };
     assert_eq!(hold_once().await, 200);
-    for expected_rows in [0, 1] {
-        client
-            .post_ok(&format!("{SEATS}/rollback?state=previous"), "")
-            .await;
+    for (path, expected_rows) in [
+        (&*format!("{SEATS}/rollback?state=previous"), 0),
+        ("/kept/seats/restore", 1),
+    ] {
+        client.post_ok(path, "").await;
         cluster.node_mut(1).kill9();
         cluster.restart(1).await;
         assert_eq!(rows(&client).await.len(), expected_rows);

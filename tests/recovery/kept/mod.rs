@@ -219,6 +219,7 @@ async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
         .await
         .problem(409);
     client.delete("/machines/side?force=true").await.expect(200);
+    cluster.node_mut(1).kill9();
     cluster.restart(1).await;
     assert_eq!(causes(&client).await, ["removal"]);
     assert_eq!(
