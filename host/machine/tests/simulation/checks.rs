@@ -156,6 +156,12 @@ fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
         &status.paused_ms,
         &machine.rows.paused_ms,
     )?;
+    if let Some(lost) = machine
+        .protected()
+        .find(|kept| !status.protected.contains(&kept.until))
+    {
+        return Err(format!("{name} lacks the kept state {}", lost.until));
+    }
     let kept = machine.kept.as_ref().map(|kept| kept.until);
     equal(&format!("the kept state of {name}"), &status.kept, &kept)
 }

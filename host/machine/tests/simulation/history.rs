@@ -15,7 +15,7 @@ pub(crate) const KINDS: &[&str] = &[
     // Administration.
     "upload", "remove module", "add machine", "add machine again", "remove machine", "migrate", "reset", "forced reset",
     "roll back", "previous", "from snapshot", "foreign engine", "drop previous", "rights", "checkpoint", "hold",
-    "raise",
+    "raise", "set aside", "restore kept", "delete kept",
     // Events on a single replica.
     "new leader", "hand over", "work", "settle", "trapping query", "shutdown", "kill", "power failure", "start",
     "begin snapshot", "begin backup", "snapshot", "snapshot held", "restore", "install",

@@ -83,9 +83,13 @@ impl Keys {
         for first in self.current.values_mut() {
             first.memory = match (state, first.memory) {
                 (StateSource::Reset, _) => Memory::Forgotten,
-                (StateSource::Previous, _) if first.index >= until => Memory::Forgotten,
+                (StateSource::Previous | StateSource::Kept(_), _) if first.index >= until => {
+                    Memory::Forgotten
+                }
                 // The command's effect is restored, but its key is not guaranteed to be.
-                (StateSource::Previous, Memory::Forgotten) => Memory::Uncertain,
+                (StateSource::Previous, Memory::Forgotten) | (StateSource::Kept(_), _) => {
+                    Memory::Uncertain
+                }
                 // The replay skips a command that trapped, so the new module has not seen it.
                 (StateSource::Snapshot(_), _) if matches!(first.reply, Reply::Trapped(_)) => {
                     Memory::Uncertain

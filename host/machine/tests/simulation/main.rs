@@ -19,6 +19,7 @@ mod disks;
 mod fates;
 mod golden;
 mod history;
+mod kept;
 mod keys;
 mod maps;
 mod model;

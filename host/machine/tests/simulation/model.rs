@@ -91,6 +91,10 @@ pub(crate) struct Kept {
     pub(crate) is_in_map: bool,
     /// Whether a rollback has left this state, which may then have rows that are added again.
     pub(crate) is_newer: bool,
+    /// Whether only an entry can end the state.
+    pub(crate) is_protected: bool,
+    /// Whether a plain rollback has exempted the state from the limits, at least while it is the rollback state.
+    is_spared: bool,
     was_empty: bool,
     /// Whether the present state does not descend from this one.
     is_set_aside: bool,
@@ -99,10 +103,14 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
+    fn can_give_way(&self) -> bool {
+        self.is_in_map && !self.is_protected && !self.is_spared
+    }
+
     /// Whether the rollback state has expired at a command at `steady_ms`. The first call starts the
     /// period.
     fn has_expired(&mut self, steady_ms: u64) -> bool {
-        self.is_in_map && steady_ms - *self.first_ms.get_or_insert(steady_ms) >= DAY_MS
+        self.can_give_way() && steady_ms - *self.first_ms.get_or_insert(steady_ms) >= DAY_MS
     }
 }
 
@@ -115,10 +123,14 @@ pub(crate) struct Machine {
     history: Vec<(ModuleId, LogIndex)>,
     activated_at: LogIndex,
     /// Whether the state has had no command since a reset.
-    is_empty: bool,
+    pub(crate) is_empty: bool,
     pub(crate) memory_limit: u64,
     pub(crate) rows: Rows,
     pub(crate) kept: Option<Kept>,
+    /// The protected states other than the rollback state.
+    pub(crate) others: Vec<Kept>,
+    /// See `World::go_back`.
+    pub(crate) may_be_far: bool,
     /// The last activation that did not migrate the state, or has replaced a stored machine.
     pub(crate) first_base: LogIndex,
     /// Set by an activation for another engine, the only cause of a quarantine that the model covers.
@@ -135,7 +147,80 @@ impl Machine {
     /// Whether a leader would refuse to remove `module` because of this machine.
     pub(crate) fn needs(&self, module: ModuleId) -> bool {
         let kept = self.kept.as_ref().map(|kept| kept.module);
-        self.is_quarantined || [self.module, self.before(), kept].contains(&Some(module))
+        self.is_quarantined
+            || [self.module, self.before(), kept].contains(&Some(module))
+            || self.others.iter().any(|other| other.module == module)
+    }
+
+    /// Takes the present state out of the machine, as an ordinary state that the switch at `until` has replaced.
+    fn take_present(&mut self, until: LogIndex, next: Rows) -> Option<Kept> {
+        let rows = std::mem::replace(&mut self.rows, next);
+        Some(Kept {
+            module: self.module?,
+            until,
+            rows,
+            commands: self.commands,
+            is_in_map: false,
+            is_newer: false,
+            is_protected: false,
+            is_spared: false,
+            was_empty: self.is_empty,
+            is_set_aside: true,
+            first_ms: None,
+        })
+    }
+
+    pub(crate) fn remove(&mut self, index: LogIndex) {
+        let present = self.take_present(index, Rows::default());
+        self.displace_kept();
+        self.others
+            .iter_mut()
+            .for_each(|other| other.is_in_map = false);
+        self.kept = present.map(|kept| Kept {
+            is_protected: true,
+            ..kept
+        });
+        (self.module, self.history, self.is_empty) = Default::default();
+        self.first_base = index;
+    }
+
+    /// Updates the kept states and the rows for an activation that succeeds.
+    fn switch(&mut self, activation: &Activation, index: LogIndex, rows: Rows, stays: bool) {
+        let source = self
+            .source(activation.state)
+            .map(|kept| (kept.until, kept.is_in_map));
+        let is_set_aside = activation.state != StateSource::Migrate;
+        let is_in_map = source.map_or(
+            !is_set_aside && self.rows.is_stored() && rows.is_stored(),
+            |(_, is_in_map)| is_in_map,
+        );
+        let protects = activation.keeping.ends_ms.is_some();
+        let present = self
+            .take_present(index, rows)
+            .filter(|_| activation.keep_previous);
+        if let Some((id, _)) = source {
+            self.delete_kept(id);
+        }
+        if let Some(kept) = self.kept.as_mut().filter(|_| stays) {
+            kept.is_in_map &= is_in_map;
+            kept.is_set_aside |= is_set_aside;
+            kept.is_spared |= protects && activation.is_rollback && !kept.was_empty;
+        } else if !stays {
+            self.displace_kept();
+            self.kept = present.map(|kept| Kept {
+                is_in_map,
+                is_set_aside,
+                is_newer: source.is_some(),
+                is_protected: protects && is_set_aside && !kept.was_empty,
+                ..kept
+            });
+        }
+        self.others
+            .iter_mut()
+            .for_each(|other| other.is_in_map &= is_in_map);
+        if !activation.keep_previous && activation.state == StateSource::Reset && !protects {
+            self.others.clear();
+        }
     }
 
     fn earlier(&self) -> Option<&(ModuleId, LogIndex)> {
@@ -170,20 +255,20 @@ impl Machine {
         if activation.expect.is_some() && activation.expect != self.module {
             return Err(Expected::Rejected);
         }
-        let kept = self.kept.as_ref();
+        let kept = self.source(activation.state);
         let kept = kept.filter(|kept| kept.module == activation.module);
         // From one stored machine to another, the pairs move without a snapshot.
         let is_stuck = |rows: &Rows| rows.is_broken() && !(rows.is_stored() && quota.is_some());
         let cannot_be_kept = !stays && self.rows.is_unwritable && !self.rows.is_stored();
         let rows = match (activation.state, kept) {
-            (StateSource::Previous, None) | (StateSource::Kept(_), _) => Err(Expected::Rejected),
+            (StateSource::Previous | StateSource::Kept(_), None) => Err(Expected::Rejected),
             (StateSource::Snapshot(base), _) if self.rows.is_stored() || base < self.first_base => {
                 Err(Expected::Rejected)
             }
             _ if activation.keep_previous && cannot_be_kept => Err(Expected::Refused),
             (StateSource::Migrate, _) if is_stuck(&self.rows) => Err(Expected::Refused),
-            (StateSource::Previous, Some(kept)) if is_stuck(&kept.rows) => Err(Expected::Refused),
-            (StateSource::Previous, Some(kept)) => Ok(kept.rows.clone()),
+            (_, Some(kept)) if is_stuck(&kept.rows) => Err(Expected::Refused),
+            (_, Some(kept)) => Ok(kept.rows.clone()),
             (StateSource::Reset, _) => Ok(Rows::default()),
             // All versions compute the same, so a replay must arrive at the state that was acknowledged.
             (StateSource::Migrate | StateSource::Snapshot(_), _) => Ok(self.rows.clone()),
@@ -294,7 +379,7 @@ impl Model {
             DiskPressure::LimitedGrowth(0) => {
                 return Expected::Exactly(Reply::Trapped(TrapKind::OverQuota));
             }
-            DiskPressure::Room(0) => drop(machine.kept.take_if(|kept| kept.is_in_map)),
+            DiskPressure::Room(0) => drop(machine.kept.take_if(|kept| kept.can_give_way())),
             DiskPressure::Room(_) | DiskPressure::LimitedGrowth(_) | DiskPressure::None => {}
         }
         let of_module = Context {
@@ -322,47 +407,24 @@ impl Model {
             Ok(rows) => rows,
             Err(expected) => return expected,
         };
-        let (until, dropped) = match (activation.state, &machine.kept) {
-            (StateSource::Previous, Some(kept)) => (kept.until, machine.commands - kept.commands),
-            _ => (0, 0),
-        };
-        let is_in_map = match activation.state {
-            StateSource::Migrate => machine.rows.is_stored() && rows.is_stored(),
-            StateSource::Previous => machine.kept.as_ref().is_some_and(|kept| kept.is_in_map),
-            StateSource::Reset | StateSource::Snapshot(_) | StateSource::Kept(_) => false,
+        let source = machine.source(activation.state);
+        let (until, dropped) = source.map_or((0, 0), |kept| {
+            (kept.until, machine.commands - kept.commands)
+        });
+        let is_previous = machine
+            .kept
+            .as_ref()
+            .is_some_and(|kept| kept.until == until);
+        let is_empty = match activation.state {
+            StateSource::Reset => true,
+            StateSource::Migrate => machine.is_empty || machine.module.is_none(),
+            _ => source.is_some_and(|kept| kept.was_empty),
         };
         if activation.state != StateSource::Migrate || machine.rows.is_stored() {
             machine.first_base = index;
         }
-        let replaced = std::mem::replace(&mut machine.rows, rows);
-        let is_set_aside = activation.state != StateSource::Migrate;
-        let was_empty = machine.is_empty;
-        machine.is_empty = has_new_rules
-            && match activation.state {
-                StateSource::Reset => true,
-                StateSource::Migrate => was_empty || machine.module.is_none(),
-                StateSource::Previous => machine.kept.as_ref().is_some_and(|kept| kept.was_empty),
-                StateSource::Snapshot(_) | StateSource::Kept(_) => false,
-            };
-        let staying = machine.kept.take().filter(|_| stays).map(|kept| Kept {
-            is_in_map: kept.is_in_map && is_in_map,
-            is_set_aside: kept.is_set_aside || is_set_aside,
-            ..kept
-        });
-        let kept = machine
-            .module
-            .filter(|_| activation.keep_previous && !stays);
-        machine.kept = staying.or(kept.map(|module| Kept {
-            was_empty,
-            is_set_aside,
-            module,
-            until: index,
-            rows: replaced,
-            commands: machine.commands,
-            is_in_map,
-            is_newer: activation.state == StateSource::Previous,
-            first_ms: None,
-        }));
+        machine.switch(activation, index, rows, stays);
+        machine.is_empty = has_new_rules && is_empty;
         let before = machine.module.replace(activation.module);
         let since = std::mem::replace(&mut machine.activated_at, index);
         machine.history.extend(before.map(|module| (module, since)));
@@ -373,7 +435,12 @@ impl Model {
         machine.is_quarantined = false;
         let keeps_keys = machine.kept.is_some() && self.state.has_new_rules;
         let keys = self.keys.get_mut(name).unwrap();
-        keys.activate(activation.state, until, (!stays).then_some(keeps_keys));
+        let state = if is_previous {
+            StateSource::Previous
+        } else {
+            activation.state
+        };
+        keys.activate(state, until, (!stays).then_some(keeps_keys));
         Expected::Exactly(Reply::Activated { dropped })
     }
 }

@@ -51,6 +51,8 @@ pub(crate) struct Status {
     pub(crate) paused_ms: Option<u64>,
     /// The activation whose rollback state this node has.
     pub(crate) kept: Option<LogIndex>,
+    /// The protected states that this node has.
+    pub(crate) protected: Vec<LogIndex>,
     /// The bases that this node offers for `from=snapshot`.
     pub(crate) snapshots: Vec<LogIndex>,
     pub(crate) is_loading: bool,
@@ -375,6 +377,10 @@ impl Node {
         let machine = self.machine(machine)?;
         let status = MachineStatus::of(&machine);
         let divergence = *machine.divergences().borrow();
+        let view = machine.view();
+        let protected = view
+            .kept()
+            .filter(|kept| kept.is_protected() && !view.missing.contains(&kept.until));
         Ok(Status {
             digest: status.digest,
             quarantine: status.quarantine,
@@ -384,6 +390,7 @@ impl Node {
             wake_ms: machine.view().usage.wake_ms,
             paused_ms: machine.view().paused_ms,
             kept: status.previous,
+            protected: protected.map(|kept| kept.until).collect(),
             snapshots: status.snapshots,
             is_loading: status.loading,
         })

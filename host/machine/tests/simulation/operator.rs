@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::kept::END_MS;
 use rkv_auth::{Change, Kind};
 use rkv_types::{Limits, LogIndex, MAIN_MACHINE, ModuleId};
-use rkv_wire::{Activation, Checkpoint, Proposal, StateSource, versions};
+use rkv_wire::{Activation, Checkpoint, Keeping, Proposal, StateSource, versions};
 
 use crate::Checked;
 use crate::model::{Expected, Name};
@@ -37,6 +38,11 @@ impl World<'_> {
     pub(crate) fn operator_step(&mut self) -> Checked {
         let name = self.some_machine();
         let machine = self.model.machine(name);
+        if machine.protected().count() > 0 && !machine.is_quarantined && self.chance(20) {
+            self.kept_step(name);
+            return Ok(());
+        }
+        let machine = self.model.machine(name);
         if machine.module.is_none() {
             return self.give_first_module(name);
         }
@@ -63,6 +69,7 @@ impl World<'_> {
             92..97 if self.troubles.faulty_disks && self.model.state.has_new_rules => {
                 self.switch_alarm();
             }
+            97.. if self.model.state.has_new_rules => self.kept_step(name),
             86..92 => return self.checkpoint_with_snapshot(),
             _ => {
                 let checkpoint = Proposal::Checkpoint(self.lead()?.checkpoint(name)?);
@@ -195,10 +202,13 @@ impl World<'_> {
 
     fn reset(&mut self, name: Name, keep_previous: bool) -> Checked {
         let module = self.some_module()?;
-        let activation = Activation {
+        let mut activation = Activation {
             keep_previous,
             ..self.activation(module, StateSource::Reset, 0)
         };
+        if self.model.machine(name).is_quarantined {
+            activation.keeping.ends_ms = None;
+        }
         if keep_previous {
             // A client repeats its request.
             if self.record.end().is_multiple_of(2) {
@@ -229,24 +239,13 @@ impl World<'_> {
     }
 
     fn go_to_previous(&mut self, name: Name) {
-        let machine = self.model.machine(name);
-        let expect = machine.module;
-        if let Some(kept) = machine.kept.clone() {
-            let activation =
-                self.activation(kept.module, StateSource::Previous, kept.rows.peak_bytes);
-            self.activate(
-                "previous",
-                name,
-                Activation {
-                    expect,
-                    ..activation
-                },
-            );
+        if let Some(kept) = self.model.machine(name).kept.clone() {
+            self.go_back(name, &kept, StateSource::Previous);
         }
     }
 
     fn drop_previous(&mut self, name: Name) {
-        self.model.machine(name).kept = None;
+        self.model.machine(name).displace_kept();
         self.propose(
             "drop previous",
             name,
@@ -345,7 +344,12 @@ impl World<'_> {
     }
 
     /// An activation with enough memory for rows of `bytes`.
-    fn activation(&mut self, module: ModuleId, state: StateSource, bytes: u64) -> Activation {
+    pub(crate) fn activation(
+        &mut self,
+        module: ModuleId,
+        state: StateSource,
+        bytes: u64,
+    ) -> Activation {
         let is_tight = is_light(bytes, TIGHT) && self.chance(65);
         let mut limits = Limits {
             memory_bytes: if is_tight { TIGHT } else { ROOMY },
@@ -370,11 +374,16 @@ impl World<'_> {
             state,
             keep_previous: true,
             skip: Vec::new(),
-            keeping: rkv_wire::Keeping::default(),
+            keeping: Keeping {
+                ends_ms: END_MS.filter(|_| {
+                    self.model.state.has_new_rules && !self.record.end().is_multiple_of(4)
+                }),
+                ..Keeping::default()
+            },
         }
     }
 
-    fn activate(&mut self, kind: &'static str, name: Name, activation: Activation) {
+    pub(crate) fn activate(&mut self, kind: &'static str, name: Name, activation: Activation) {
         let was_stored = self.model.machine(name).rows.is_stored();
         let expected = self.model.activate(name, &activation, self.record.end());
         let is_stored = self.record.modules.is_stored(activation.module);
