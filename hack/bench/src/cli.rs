@@ -41,6 +41,8 @@ pub(crate) enum Scenario {
     Failover,
     /// The longest interruption of a writer while the state machine is replaced and rolled back
     Switch(LoadArgs),
+    /// What a rollback, a reset and a removal of large machines cost
+    Kept(KeptArgs),
     /// What the trouble of a state machine costs the other machines, and its own other clients
     Machines(MachinesArgs),
     /// Writes of 64 clients with states of several sizes: rate, latency, snapshots, restart
@@ -113,6 +115,13 @@ pub(crate) struct LoadArgs {
     pub(crate) rounds: u64,
 }
 
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct KeptArgs {
+    /// Size of the store's values in MB, 10 to 10,000
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(10..=10_000))]
+    pub(crate) megabytes: u64,
+}
+
 impl LoadArgs {
     /// The arguments to which the bars apply, for this number of keys.
     pub(crate) fn with_keys(keys: u64) -> Self {
@@ -130,6 +139,7 @@ impl Scenario {
         let fixed = Duration::from_secs(180);
         let loading = |keys: u64| LOAD_TIME_PER_1000_KEYS * (keys / 1000) as u32;
         match self {
+            Self::Kept(args) => fixed + Duration::from_secs(300 + args.megabytes),
             Self::Switch(args) => {
                 fixed + Duration::from_secs(30 * args.rounds) + loading(args.keys)
             }

@@ -62,6 +62,10 @@ impl Connection {
         self.send(Method::GET, path, b"").await
     }
 
+    pub(crate) async fn delete(&mut self, path: &str) -> Result<Response> {
+        self.send(Method::DELETE, path, b"").await
+    }
+
     pub(crate) async fn post(&mut self, path: &str, body: &[u8]) -> Result<Response> {
         self.send(Method::POST, path, body).await
     }

@@ -66,6 +66,7 @@ async fn measure(cli: &Cli) -> Result<()> {
                 Scenario::Snapshot(args) => scenarios::snapshot(&launch, seconds, *args).await,
                 Scenario::Failover => scenarios::failover(&launch).await,
                 Scenario::Switch(args) => scenarios::switch(&launch, *args).await,
+                Scenario::Kept(args) => scenarios::kept(&launch, *args).await,
                 Scenario::Machines(args) => scenarios::machines(&launch, seconds, *args).await,
                 Scenario::Proportion(args) => scenarios::proportion(&launch, args).await,
                 Scenario::All(_) => bail!("not a single scenario"),

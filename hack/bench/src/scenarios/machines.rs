@@ -1,6 +1,6 @@
 //! Measures what the trouble of a state machine costs the other machines, and its own other clients.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
@@ -41,7 +41,7 @@ pub(crate) async fn machines(
     let queue = modules::upload(leader, &queue).await?;
     let job = json!({ "add": { "payload": "x".repeat(JOB_BYTES) } }).to_string();
     for name in HEALTHY.iter().chain(&TROUBLED) {
-        let target = format!("/machines/{name}?module={module}&memory_mb={MEMORY_MB}");
+        let target = format!("/machines/{name}?module={module}&memory_mb={MEMORY_MB}&check=false");
         leader.connect()?.put(&target, b"").await?.success()?;
     }
 
@@ -82,8 +82,9 @@ pub(crate) async fn machines(
         {
             let quota = if hungry == fills { "&quota_mb=32" } else { "" };
             let (hungry, allocate) = hungry.unwrap_or((&module, "add"));
-            let reset =
-                format!("/machines/{full}/activate?module={hungry}&state=reset&force=true{quota}");
+            let reset = format!(
+                "/machines/{full}/activate?module={hungry}&state=reset&force=true&check=false{quota}"
+            );
             modules::switch(leader, &reset).await?;
             let switching = if switches { seconds } else { Duration::ZERO };
             let (troubled, ..) = tokio::try_join!(
@@ -181,8 +182,11 @@ async fn send(leader: &Node, machine: &str, command: &str, time: Duration) -> Re
 
 /// Activates a module every second.
 async fn activate(leader: &Node, machine: &str, module: &str, time: Duration) -> Result<()> {
-    let target = format!("/machines/{machine}/activate?module={module}");
     for _ in 0..time.as_secs() {
+        // Another limit each time, because a switch that changes nothing does nothing.
+        let fuel = 1_000_000_000 + UNIX_EPOCH.elapsed()?.as_millis() % 1_000_000;
+        let target =
+            format!("/machines/{machine}/activate?module={module}&fuel={fuel}&check=false");
         let took = modules::switch(leader, &target).await?;
         tokio::time::sleep(SECOND.saturating_sub(took)).await;
     }

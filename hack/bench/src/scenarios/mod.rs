@@ -2,6 +2,7 @@
 
 mod blocks;
 mod failover;
+mod kept;
 mod latency;
 mod machines;
 mod modules;
@@ -12,6 +13,7 @@ mod switch;
 mod writers;
 
 pub(crate) use failover::failover;
+pub(crate) use kept::kept;
 pub(crate) use latency::latency;
 pub(crate) use machines::machines;
 pub(crate) use proportion::proportion;
