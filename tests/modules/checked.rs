@@ -228,3 +228,25 @@ async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
     let report = &stopped(&client, &old).await["dry_run"];
     assert_eq!(report["probes"][1]["failures"], 1, "{report}");
 }
+
+#[tokio::test]
+async fn a_switch_is_tried_by_default_with_the_limits_that_it_will_have() {
+    let (mut cluster, client) = start().await;
+    let (client, store) = (client.with_trials(), client.active_module().await);
+    let unlisted = upload(&mut cluster, guest("unlisted-slips")).await.module;
+    let next = upload(&mut cluster, guest("next-store")).await.module;
+    for query in [
+        unlisted.clone(),
+        format!("{store}&fuel=1000&confirm=true"),
+        format!("{next}&fuel=1000"),
+        format!("{next}&strict=true"),
+    ] {
+        let target = format!("/fsm/activate?module={query}");
+        client.post(&target, "").await.problem(422);
+        assert_eq!(client.active_module().await, store);
+    }
+    client.put("key", "value").await;
+    client
+        .post_ok(&format!("/fsm/activate?module={unlisted}&confirm=true"), "")
+        .await;
+}

@@ -43,7 +43,12 @@ pub(crate) fn end_of_week(voters: &[NodeStatus]) -> u64 {
     let mut times: Vec<u64> = voters.iter().filter_map(|voter| voter.time_ms).collect();
     times.sort_unstable();
     let median = times.get(times.len() / 2).copied().unwrap_or_default();
-    median.max(clock::now_ms()).saturating_add(KEPT_FOR_MS)
+    let week_ms = if failpoint::is_armed("short-week") {
+        1_000
+    } else {
+        KEPT_FOR_MS
+    };
+    median.max(clock::now_ms()).saturating_add(week_ms)
 }
 
 impl Target<'_> {

@@ -273,3 +273,51 @@ async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
     client.delete("/kept/main").await.expect(200);
     assert!(!client.get("/machines").await.text().contains("kept states"));
 }
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn a_kept_state_ends_on_every_node_when_its_week_is_over() {
+    let mut cluster = Cluster::empty(&[]);
+    cluster.set_failpoints(Some("short-week=return".to_owned()));
+    cluster.grow_to(3).await;
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    client.add_machine("side", guest("next-store"), "").await;
+    let removed: Value = client.delete("/machines/side").await.expect(200).json();
+    assert_eq!(removed["kept"]["cause"], "removal");
+    for id in cluster.ids() {
+        until("the machine is gone", TIMEOUT, async || {
+            let stats: Value = cluster.client(id).get("/stats").await.json();
+            check(stats["machines"]["side"].is_null(), || stats.to_string())
+        })
+        .await;
+        assert_eq!(list(&cluster.client(id)).await.len(), 0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn on_a_full_disk_a_kept_state_stays_and_the_refusals_name_it() {
+    let (cluster, disk) = Cluster::start_on_disk(200, &[]).await;
+    let client = cluster.client(1);
+    let next = client.upload("next-store").await.module();
+    switch(&client, &format!("activate?module={next}")).await;
+    for number in 0..50 {
+        client
+            .put(&format!("key-{number}"), "x".repeat(100_000))
+            .await;
+    }
+    let kept = switch(&client, "rollback?state=previous").await["kept"].clone();
+    let filler = disk.fill();
+    until("writes are refused", TIMEOUT, async || {
+        let answer = client.post("/keys/more?val=x", "").await;
+        check(
+            answer.status == 507 && answer.text().contains("rkv kept rm"),
+            || answer.to_string(),
+        )
+    })
+    .await;
+    client.post("/kept/main/restore", "").await.problem(409);
+    std::fs::remove_file(filler).expect("the file");
+    assert_eq!(pairs_of(&client, &kept).await.len(), 50);
+}

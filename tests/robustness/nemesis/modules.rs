@@ -71,7 +71,6 @@ impl Nemesis {
         self.activate(&there, &uploaded).await?;
         self.long_pause().await;
         if self.random.bool() {
-            // Not repeated: a second rollback would go back further.
             let client = self.random_client();
             let _ = post(&client, "/fsm/rollback", Bytes::new()).await;
         }
