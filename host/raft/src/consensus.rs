@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backup::Backups;
 use crate::machines::{RaftMachine, Shared};
 use crate::members::{Elections, LeadershipTransfer, Members};
 use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
-use crate::status::Status;
 use parking_lot::Mutex;
 use rkv_auth::Auth;
 use rkv_types::MachineName;
@@ -24,10 +22,6 @@ pub struct Consensus {
     pub leadership: LeadershipTransfer,
     /// Starts elections.
     pub elections: Elections,
-    /// Reports status, health and metrics.
-    pub status: Status,
-    /// Writes backups.
-    pub backups: Backups,
     /// The state machine that every cluster has.
     pub main: Arc<RaftMachine>,
     shared: Shared,
@@ -48,21 +42,8 @@ impl Consensus {
             .spawn("absences", follow_absences(Arc::clone(&node)));
         let catch_up = CatchUp::start(&node);
         let leadership = LeadershipTransfer { node: node.clone() };
-        let status = Status {
-            node: node.clone(),
-            contacts: Arc::default(),
-            server: Arc::default(),
-            files: Arc::default(),
-            warnings: Arc::default(),
-        };
-        let backups = Backups {
-            node: node.clone(),
-            catch_up: catch_up.clone(),
-        };
-
         let shared = Shared {
             node: node.clone(),
-            status: status.clone(),
             leadership: leadership.clone(),
             forward_pool: Arc::default(),
             snapshot_deadline,
@@ -80,10 +61,8 @@ impl Consensus {
                 node: node.clone(),
                 leadership: leadership.clone(),
             },
-            backups,
             node,
             leadership,
-            status,
             machines: Mutex::new(BTreeMap::from([(MachineName::main(), Arc::clone(&main))])),
             main,
             shared,

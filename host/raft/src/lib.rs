@@ -4,9 +4,8 @@
 //!
 //! ```text
 //! serve/      answers other nodes
-//! consensus   the assembled parts; with backup, committed and module_log
+//! consensus   the assembled parts; with module_log
 //! machines/   what each state machine has: commands, reads, repairs
-//! status/     status, health and metrics
 //! joining/    how a node with a name founds or joins its cluster
 //! members/    adding and removing members, elections, leadership, certificates
 //! node/       openraft's handle, proposals, checkpoints, read indexes, progress, checks of the disk and the data directory
@@ -16,9 +15,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
-mod backup;
 mod base;
-mod committed;
 mod consensus;
 mod joining;
 mod machines;
@@ -27,28 +24,25 @@ mod module_log;
 mod node;
 mod peers;
 mod serve;
-mod status;
 
-pub use backup::{BackupError, BackupFile, Backups};
 pub use base::{
     ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
-    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Role, Security,
+    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Receiving, Role, Security,
     ServerStatus, Serving, SetBack, serve_in_rounds,
 };
-pub use committed::{LogPage, PageError, Position};
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};
 pub use machines::{Commands, DigestChecker, RaftMachine, Reads};
-pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal};
+pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal, why_learner};
 pub use module_log::LogError;
 pub use node::{
-    Checkpoints, EARLIER_DISK_SHARE, NodeParts, RaftNode, ReadError, SnapshotTurn, start,
+    Checkpoints, EARLIER_DISK_SHARE, NodeParts, OwnStatus, PeerSample, RaftNode, ReadError, Sample, SnapshotTurn, start,
 };
 #[doc(hidden)]
 pub use peers::fuzz;
-pub use peers::{History, Network};
+pub use peers::connect::{ConnectError, connect};
+pub use peers::{Cause, History, Network, Reach};
 pub use serve::serve;
-pub use status::{Check, Condition, Outage, ServerReport, Status};
 
 pub use rkv_machine::{
     Accounts, ActiveModule, CallTotals, Cluster, EmittedEvent, EventId, EventNews, EventReader,

@@ -10,7 +10,8 @@ use crate::request::{Action, DryRunView, Problem, Remedy};
 use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
 use rkv_kv_api::Refusal;
-use rkv_raft::{BackupError, LiveError, MAX_LIVE_BYTES, MembershipError, ProposeError, ReadError};
+use rkv_backup::{BackupError};
+use rkv_raft::{LiveError, MAX_LIVE_BYTES, MembershipError, ProposeError, ReadError};
 use rkv_types::Failure;
 
 impl From<kv::Error> for Problem {

@@ -51,7 +51,7 @@ impl Target<'_> {
                 })?;
         let kept = self.info(applied.index).await.filter(|kept| kept.protected);
         let warnings = [
-            self.switches.consensus.status.memory_warning(),
+            self.switches.status.memory_warning(),
             self.warning_of_missing(plan),
         ];
         Ok(Some(Outcome {

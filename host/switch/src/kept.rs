@@ -155,7 +155,7 @@ impl Switches {
         if !force {
             target.expect_removable(&view)?;
         }
-        let members = self.consensus.status.cluster().await.into_iter();
+        let members = self.consensus.node.member_statuses().await.into_iter();
         let members: Vec<NodeStatus> = members.filter_map(|member| member.stats).collect();
         let keeping = Keeping {
             ends_ms: Some(end_of_week(&members)),
@@ -285,7 +285,7 @@ impl Switches {
             .collect();
         for (id, ends_ms) in due {
             // The clock of this node alone may be wrong.
-            if self.consensus.status.time_of_majority().await < Some(ends_ms) {
+            if self.consensus.node.time_of_majority().await < Some(ends_ms) {
                 continue;
             }
             match self

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use rkv_machine::{MAX_MACHINES, MachineHandle};
 use rkv_raft::{Consensus, RaftMachine, RaftNode};
+use rkv_status::Status;
 use rkv_types::MachineName;
 use rkv_wire::Proposal;
 use tokio::sync::{Mutex, Semaphore};
@@ -24,6 +25,8 @@ const MAX_TRIALS: usize = 2;
 pub struct Switches {
     /// The node.
     pub consensus: Arc<Consensus>,
+    /// The status of the node.
+    pub status: Arc<Status>,
     /// Uploads and removes modules.
     pub modules: Modules,
     pub(crate) trials: Arc<Semaphore>,
@@ -43,10 +46,11 @@ pub(crate) struct Target<'a> {
 
 impl Switches {
     /// Starts the task that ends kept states. A node needs exactly one instance.
-    pub fn start(consensus: Arc<Consensus>) -> Self {
+    pub fn start(consensus: Arc<Consensus>, status: Arc<Status>) -> Self {
         let switches = Self {
             modules: Modules::new(&consensus.node),
             consensus,
+            status,
             trials: Arc::new(Semaphore::new(MAX_TRIALS)),
             turns: Arc::default(),
             adding: Arc::default(),

@@ -103,7 +103,7 @@ impl Target<'_> {
         loop {
             let voters = self.node.view().voters();
             let (mut all, mut ready, mut missing) = (Vec::new(), Vec::new(), Vec::new());
-            for node in self.switches.consensus.status.cluster().await {
+            for node in self.switches.consensus.node.member_statuses().await {
                 if !voters.contains(&node.id) {
                     continue;
                 }

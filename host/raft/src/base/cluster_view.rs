@@ -53,7 +53,7 @@ impl ClusterView {
     }
 
     /// The leader that reports name. A leader without a quorum refuses requests, and steps down only later.
-    pub(crate) fn leader_with_quorum(&self) -> Option<NodeId> {
+    pub fn leader_with_quorum(&self) -> Option<NodeId> {
         let (id, _) = self.leader()?;
         self.has_quorum().then_some(id)
     }
@@ -72,29 +72,29 @@ impl ClusterView {
     }
 
     /// Whether this node, if it leads, has heard from a majority within the quorum deadline.
-    pub(crate) fn has_quorum(&self) -> bool {
+    pub fn has_quorum(&self) -> bool {
         has_quorum(&self.metrics, self.quorum_deadline)
     }
 
     /// The time since this leader sent the newest message that a majority has answered.
-    pub(crate) fn quorum_contact_age(&self) -> Option<Duration> {
+    pub fn quorum_contact_age(&self) -> Option<Duration> {
         quorum_contact_age(&self.metrics)
     }
 
     /// When this leader sent the newest message that a node has answered.
-    pub(crate) fn acked(&self, id: NodeId) -> Option<InstantOf<TypeConfig>> {
+    pub fn acked(&self, id: NodeId) -> Option<InstantOf<TypeConfig>> {
         let sent = self.metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;
         Some(**sent)
     }
 
     /// Whether a node has answered this leader within the quorum deadline.
-    pub(crate) fn is_reachable(&self, id: NodeId) -> bool {
+    pub fn is_reachable(&self, id: NodeId) -> bool {
         self.acked(id)
             .is_some_and(|sent| sent.elapsed() < self.quorum_deadline)
     }
 
     /// The last entry that a node is known to share with this leader.
-    pub(crate) fn matched(&self, id: NodeId) -> Option<LogIndex> {
+    pub fn matched(&self, id: NodeId) -> Option<LogIndex> {
         let matched = self.metrics.replication.as_ref()?.get(&id)?.as_ref()?;
         Some(matched.index)
     }

@@ -39,7 +39,7 @@ pub struct Local {
     pub listed: Option<InitialCluster>,
     /// The certificate that this node presents to its peers.
     pub tls: NodeTls,
-    pub(crate) traffic: PeerTraffic,
+    pub traffic: PeerTraffic,
     /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,
     /// When the node's certificates and CAs expire. Updated by the daemon's task `expiries`.

@@ -19,7 +19,7 @@ pub use kept::KeptStatus;
 pub use local::{Local, Security};
 pub use member_change::{ChangeError, Declined, MemberChange, Newcomer};
 pub use membership_error::MembershipError;
-pub(crate) use node_status::Receiving;
+pub use node_status::Receiving;
 pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
 pub use propose_error::ProposeError;
 pub use rkv_storage::SetBack;

@@ -16,7 +16,6 @@ use std::time::Duration;
 use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode, ReadError};
 use crate::peers::ForwardPool;
-use crate::status::Status;
 use rkv_machine::MachineHandle;
 
 pub use commands::Commands;
@@ -47,8 +46,6 @@ pub struct RaftMachine {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) node: Arc<RaftNode>,
-    pub(crate) status: Status,
-
     pub(crate) leadership: LeadershipTransfer,
     pub(crate) forward_pool: Arc<ForwardPool>,
     /// How long the receiver of a snapshot may make no progress.
@@ -60,7 +57,6 @@ impl RaftMachine {
     pub(crate) fn new(shared: &Shared, handle: MachineHandle) -> Self {
         let Shared {
             node,
-            status,
             leadership,
             snapshot_deadline,
             ..
@@ -74,7 +70,6 @@ impl RaftMachine {
         let repairs = Repairs {
             node: node.clone(),
             handle: handle.clone(),
-            status: status.clone(),
             checkpoints: checkpoints.clone(),
             leadership: leadership.clone(),
             snapshot_deadline: *snapshot_deadline,

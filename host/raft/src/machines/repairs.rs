@@ -11,7 +11,6 @@ use crate::base::NodeStatus;
 use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode};
 use crate::peers::{ControlRequest, ControlResponse};
-use crate::status::Status;
 use rkv_machine::{MachineError, MachineHandle, Quarantine};
 use rkv_storage::SnapshotFile;
 use rkv_types::{Crash, LogIndex, NodeId};
@@ -28,7 +27,6 @@ const REPAIR_DEADLINE: Duration = Duration::from_secs(120);
 pub(crate) struct Repairs {
     pub(super) node: Arc<RaftNode>,
     pub(super) handle: MachineHandle,
-    pub(super) status: Status,
     pub(super) checkpoints: Checkpoints,
     pub(super) leadership: LeadershipTransfer,
     /// How long the receiver of a snapshot may make no progress.
@@ -116,7 +114,7 @@ impl Repairs {
     /// The other members with a usable state, the leader first.
     pub(super) async fn donors(&self) -> Vec<NodeId> {
         let leader = self.node.view().metrics.current_leader;
-        let members = self.status.cluster().await.into_iter();
+        let members = self.node.member_statuses().await.into_iter();
         let donors = members.filter_map(|member| {
             let stats = member.stats?;
             let status = stats.machine(self.handle.name())?;
@@ -230,7 +228,7 @@ impl Repairs {
     async fn skip_crashing_entry(&self, crash: Crash) {
         let index = crash.index;
         let (mut applied, mut missing) = (Vec::new(), Vec::<NodeId>::new());
-        for member in self.status.cluster().await {
+        for member in self.node.member_statuses().await {
             let crashed_at = |stats: NodeStatus| stats.machine(self.handle.name())?.crashed_at;
             match member.stats.and_then(crashed_at) {
                 Some(theirs) if theirs.index != index => missing.push(member.id),

@@ -7,7 +7,7 @@ mod enrolment;
 pub(crate) mod formation;
 mod leadership;
 pub(crate) mod placement;
-pub(crate) mod promotion;
+mod promotion;
 mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,7 @@ pub(crate) use changes::CHANGE_DEADLINE;
 pub use elections::Elections;
 pub use leadership::LeadershipTransfer;
 use promotion::{Promotion, stays_learner};
+pub use promotion::why_learner;
 pub use removal::watch_for_removal;
 
 /// A learner that lacks at most this many entries is promoted: it will not delay commits for long.

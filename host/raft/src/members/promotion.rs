@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::ClusterView;
+use crate::node::RaftNode;
+use rkv_machine::MachineHandle;
 use crate::base::NodeStatus;
 use crate::node::Disk;
 use rkv_machine::MachineStatus;
@@ -15,13 +18,13 @@ use rkv_types::{LogIndex, MachineName, NodeId};
 const FLUSHES_TO_WAIT: u64 = 2;
 
 /// The message for an operator, on the learner and on the leader.
-pub(crate) fn stays_learner(id: NodeId, obstacle: &str) -> String {
+pub(super) fn stays_learner(id: NodeId, obstacle: &str) -> String {
     format!("node {id} stays a learner for now, because {obstacle}")
 }
 
 /// Why a state machine keeps its node from becoming a voter, regardless of how much of the log it
 /// has applied.
-pub(crate) fn obstacle_in(name: &MachineName, machine: &MachineStatus) -> Option<String> {
+fn obstacle_in(name: &MachineName, machine: &MachineStatus) -> Option<String> {
     if machine.map.as_ref().is_some_and(|map| map.waits_for_room) {
         return Some(format!(
             "its disk has no room for the state of the machine {name}: free some space there, or enlarge the disk"
@@ -43,6 +46,16 @@ pub(super) struct Promotion {
     machines: Vec<MachineName>,
     /// For each map, the number of its flushes when its machine was first seen at the target.
     flushes: BTreeMap<MachineName, u64>,
+}
+
+/// What keeps this node from becoming a voter, if it is a learner and knows a reason.
+pub fn why_learner(node: &RaftNode, view: &ClusterView) -> Option<String> {
+    let mut learners = view.membership().non_write_voter_ids();
+    let id = learners.find(|learner| *learner == node.local.id)?;
+    let of_machine = |handle: &MachineHandle| obstacle_in(handle.name(), &MachineStatus::of(handle));
+    let shortage = node.disk().and_then(Disk::shortage);
+    let obstacle = shortage.or_else(|| node.machines.all().iter().find_map(of_machine))?;
+    Some(stays_learner(id, &obstacle))
 }
 
 impl Promotion {

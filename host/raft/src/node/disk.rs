@@ -87,7 +87,7 @@ impl RaftNode {
     }
 
     /// The warnings about the disk of this node, one line each.
-    pub(crate) fn disk_warnings(&self) -> impl Iterator<Item = String> {
+    pub fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let of_disk = |disk: Disk| {
             // A leader also refuses commands if only the disks of the other voters are short.
             let shortage = disk

@@ -74,18 +74,18 @@ impl RaftNode {
 
     /// Fails if this node is the only voter, and a listed node belongs to another cluster. A larger cluster only warns, so
     /// that one stray node cannot stop it.
-    pub(crate) fn expect_no_rival(&self) -> Result<(), String> {
+    pub fn expect_no_rival(&self) -> Result<(), String> {
         let rival = self
             .rival_warning()
             .filter(|_| self.view().voters().len() == 1);
         rival.map_or(Ok(()), Err)
     }
 
-    pub(crate) fn rival_warning(&self) -> Option<String> {
+    pub fn rival_warning(&self) -> Option<String> {
         self.rivals.lock().values().next().cloned()
     }
 
-    pub(crate) fn claim_warning(&self) -> Option<String> {
+    pub fn claim_warning(&self) -> Option<String> {
         let last = *self.foreign_calls.last.lock();
         let (cluster, _) = last.filter(|(_, at)| at.elapsed() < WARNED_FOR)?;
         Some(format!(

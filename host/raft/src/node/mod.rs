@@ -19,9 +19,10 @@ mod read_index;
 mod relay;
 mod set_back;
 mod start;
+mod statuses;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -55,12 +56,13 @@ pub(crate) use disk_space::Shortage;
 pub(crate) use flush_room::{InFlight, Queueing};
 use foreign_cluster::ForeignCalls;
 use progress::Progress;
-pub(crate) use progress::Sample;
+pub use progress::{PeerSample, Sample};
 use proposer::Proposer;
 pub use read_index::ReadError;
 pub(crate) use read_index::ReadIndex;
 use set_back::Directory;
 pub use start::start;
+pub use statuses::OwnStatus;
 
 /// How long another node may take to report its status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
@@ -118,7 +120,7 @@ pub struct RaftNode {
     /// How long a request may wait for the cluster.
     pub request_timeout: Duration,
     /// A leader that has not heard from a majority for this long refuses proposals.
-    pub(crate) quorum_deadline: Duration,
+    pub quorum_deadline: Duration,
     /// Whether so many voters have refused this node that it counts as removed: see
     /// [`crate::members::removal`].
     pub(crate) is_refused: AtomicBool,
@@ -131,6 +133,7 @@ pub struct RaftNode {
     pub(crate) disks: Disks,
     progress: Progress,
     pub(crate) receiving: Mutex<Option<Receiving>>,
+    own_status: OnceLock<Weak<dyn OwnStatus>>,
     has_caught_up: AtomicBool,
     has_joined: watch::Sender<bool>,
     proposer: Proposer,
@@ -168,6 +171,7 @@ impl RaftNode {
             disks: Disks::default(),
             progress: Progress::default(),
             receiving: Mutex::default(),
+            own_status: OnceLock::new(),
             has_caught_up: AtomicBool::default(),
             has_joined: watch::Sender::new(parts.machines.dispatched().is_some()),
             machines: parts.machines,
@@ -275,7 +279,7 @@ impl RaftNode {
 
     /// Whether this process has ever been up to date. Until then, its log may contain committed
     /// entries that it does not know to be committed.
-    pub(crate) fn has_caught_up(&self) -> bool {
+    pub fn has_caught_up(&self) -> bool {
         self.has_caught_up.load(Ordering::Relaxed)
     }
 
@@ -335,7 +339,7 @@ impl RaftNode {
     }
 
     /// Time since a leader last sent something to this node.
-    pub(crate) fn leader_contact_age(&self) -> Duration {
+    pub fn leader_contact_age(&self) -> Duration {
         self.last_leader_contact.lock().elapsed()
     }
 
@@ -376,6 +380,16 @@ impl RaftNode {
         let is_refused = self.is_refused.load(Ordering::Relaxed)
             && self.leader_contact_age() > self.quorum_deadline;
         (self.is_retired(id) || is_refused).then(|| self.local.removal_advice())
+    }
+
+    /// Whether this node had lost contact with its leader for a while, and has not caught up since.
+    pub fn is_catching_up(&self) -> bool {
+        self.absences.is_catching_up()
+    }
+
+    /// How many more bytes of commands the disk of this node has room for. `None` if the size of the disk is unknown.
+    pub fn disk_room(&self) -> Option<i64> {
+        self.disk().map(|disk| disk.room)
     }
 
     /// Asks another node for its status.

@@ -104,7 +104,7 @@ impl RaftNode {
     }
 
     /// Proposals of this node that are in flight.
-    pub(crate) fn proposals_pending(&self) -> usize {
+    pub fn proposals_pending(&self) -> usize {
         let permits = self.in_flight.available_permits();
         self.max_in_flight.saturating_sub(permits)
     }

@@ -74,7 +74,7 @@ impl RaftNode {
         });
     }
 
-    pub(crate) fn set_back(&self) -> Option<SetBack> {
+    pub fn set_back(&self) -> Option<SetBack> {
         match *self.directory.borrow() {
             Directory::SetBack(found) => Some(found),
             Directory::Unchecked | Directory::Current => None,
@@ -206,7 +206,7 @@ impl RaftNode {
     }
 
     /// A warning for each member that must not take part any more.
-    pub(crate) fn set_back_warnings(&self) -> Vec<String> {
+    pub fn set_back_warnings(&self) -> Vec<String> {
         let lanes = self.other_members(&self.view());
         let others = lanes
             .iter()

@@ -12,7 +12,7 @@ const LOOKUP_PATIENCE: Duration = Duration::from_millis(50);
 
 /// Why there is no TCP connection.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectError {
+pub enum ConnectError {
     #[error("the name in {addr} does not resolve in DNS: {source}")]
     Resolve { addr: String, source: io::Error },
     #[error("cannot reach {addr}: {failures}")]
@@ -25,7 +25,7 @@ pub(crate) enum ConnectError {
 }
 
 /// Connects to `addr`, `host:port`, within `deadline`, name resolution included.
-pub(crate) async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream, ConnectError> {
+pub async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream, ConnectError> {
     let until = Instant::now() + deadline;
     let found = timeout_at(until, NAMES.resolve(addr, LOOKUP_PATIENCE)).await;
     let late = |_| {

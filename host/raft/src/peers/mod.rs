@@ -31,5 +31,6 @@ pub use history::History;
 pub(crate) use history::term_changes;
 pub(crate) use message::{ControlRequest, ControlResponse};
 pub use peer::Network;
-pub(crate) use probe::{Cause, Reach, Vitals};
+pub(crate) use probe::Vitals;
+pub use probe::{Cause, Reach};
 pub(crate) use witness::{Durable, Witness};

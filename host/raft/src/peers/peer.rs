@@ -64,7 +64,7 @@ impl Network {
         }
     }
 
-    pub(crate) fn metrics(&self) -> &NetworkMetrics {
+    pub fn metrics(&self) -> &NetworkMetrics {
         &self.metrics
     }
 

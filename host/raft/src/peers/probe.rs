@@ -48,7 +48,7 @@ pub(crate) struct Vitals {
 
 /// Why a peer makes no progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
     Dns,
     Refused,
     Unreachable,
@@ -84,15 +84,15 @@ impl Cause {
 
 /// The results of the probes of one peer, at one moment.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reach {
+pub struct Reach {
     /// How long small probes have had no answer, beyond the round trips. The vitals are that much out of date.
     pub(crate) silence: Duration,
     /// The same for probes of either kind.
     pub(crate) unanswered: Duration,
     /// The same, but full probes count only after a real request has failed or been slow. A firewall that drops only new
     /// connections does no harm while the open connections suffice.
-    pub(crate) blocked: Duration,
-    pub(crate) cause: Cause,
+    pub blocked: Duration,
+    pub cause: Cause,
     /// The last error, with addresses.
     pub(crate) error: Option<String>,
     /// Zero until the first answer.

@@ -223,7 +223,7 @@ impl SnapshotCopies {
     }
 
     /// Whether a copy takes disk space, or is being written.
-    pub(crate) fn has_copy(&self) -> bool {
+    pub fn has_copy(&self) -> bool {
         self.writing.try_lock().is_err() || self.last.lock().is_some()
     }
 

@@ -129,7 +129,10 @@ async fn answer(
             Ok(ControlResponse::Vitals { vitals, padding })
         }
         ControlRequest::Unknown => Err("this node's build does not know the question".to_owned()),
-        ControlRequest::Status => Ok(ControlResponse::Status(Box::new(consensus.status.node()))),
+        ControlRequest::Status => match node.own_status() {
+            Some(status) => Ok(ControlResponse::Status(Box::new(status))),
+            None => Err("it is starting or stopping".to_owned()),
+        },
     };
     answered.unwrap_or_else(ControlResponse::Failed)
 }

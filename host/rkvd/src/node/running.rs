@@ -18,6 +18,7 @@ use super::open::open;
 use super::serve::{self, serve};
 use super::{Secrets, found, inspect, old_data, secure};
 use rkv_raft::Consensus;
+use rkv_status::Status;
 use rkv_server::Settings;
 use rkv_storage::DataDir;
 use rkv_types::config::Config;
@@ -35,6 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct Node {
     consensus: Arc<Consensus>,
+    status: Arc<Status>,
     /// Stops the server for clients, and waits for it. `None` until the node serves clients.
     http: Option<(CancellationToken, JoinHandle<()>)>,
     data_dir: DataDir,
@@ -66,6 +68,7 @@ impl Node {
         data_dir.room_wait().set_enabled(true);
         let (fail, failures) = mpsc::unbounded_channel();
         let mut node = Self {
+            status: Status::of(&consensus.node),
             consensus,
             http: None,
             data_dir,
@@ -118,7 +121,7 @@ impl Node {
             );
         }
         let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
-        let switches = Switches::start(Arc::clone(consensus));
+        let switches = Switches::start(Arc::clone(consensus), Arc::clone(&self.status));
         // Before the node joins, because the leader calls it before it answers.
         self.http = Some(serve(config, &switches, addresses, settings, markers, &fail).await?);
 
@@ -136,6 +139,11 @@ impl Node {
     /// The Raft node and its state machine.
     pub fn consensus(&self) -> &Arc<Consensus> {
         &self.consensus
+    }
+
+    /// The status and health of the node.
+    pub fn status(&self) -> &Arc<Status> {
+        &self.status
     }
 
     /// Waits until this node cannot go on.
@@ -188,7 +196,7 @@ impl Node {
         if let Ok(Err(error)) = closed {
             tracing::error!(%error, "the log was not closed cleanly");
         }
-        drop(self.consensus);
+        drop((self.consensus, self.status));
         if tokio::time::timeout(STOP_TIMEOUT, machines.close())
             .await
             .is_err()

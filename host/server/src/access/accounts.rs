@@ -84,7 +84,7 @@ impl Access {
         token: Token,
         client: ClientCommand,
     ) -> Result<String, AccessError> {
-        let agreed_ms = self.consensus.status.time_of_majority().await;
+        let agreed_ms = self.consensus.node.time_of_majority().await;
         let now_ms = clock::now_ms();
         if token.expires_ms > 0
             && agreed_ms.is_some_and(|agreed| now_ms.saturating_sub(agreed) > CLOCK_ERROR_MS)

@@ -1,4 +1,5 @@
-use rkv_raft::{BackupError, MembershipError, ProposeError, ReadError};
+use rkv_backup::{BackupError};
+use rkv_raft::{MembershipError, ProposeError, ReadError};
 use rkv_switch::SwitchError;
 
 /// Why an administrative call failed.

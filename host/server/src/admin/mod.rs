@@ -16,10 +16,8 @@ use rkv_trial::DryRun;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
-use rkv_raft::{
-    BackupError, BackupFile, ChangeError, Consensus, Leadership, MemberChange, ProposeError,
-    RaftMachine,
-};
+use rkv_backup::{BackupError, BackupFile, Backups};
+use rkv_raft::{ChangeError, Consensus, Leadership, MemberChange, ProposeError, RaftMachine};
 use rkv_types::{LogIndex, ModuleId, NodeId};
 
 pub(crate) use download::Download;
@@ -47,7 +45,8 @@ const OWN_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Service {
     consensus: Arc<Consensus>,
     pub(crate) switches: Switches,
-    backups: Arc<Semaphore>,
+    pub(crate) backups: Backups,
+    running_backups: Arc<Semaphore>,
     waiting_backups: Semaphore,
     dry_runs: Arc<Semaphore>,
     cluster_requests: Semaphore,
@@ -62,9 +61,10 @@ impl Service {
     pub(crate) fn new(switches: Switches, body_timeout: Duration, has_etcd_health: bool) -> Self {
         Self {
             consensus: Arc::clone(&switches.consensus),
+            backups: Backups::of(&switches.consensus),
             switches,
             archived_ms: AtomicU64::new(0),
-            backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
+            running_backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             waiting_backups: Semaphore::new(MAX_WAITING_BACKUPS),
             dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
             cluster_requests: Semaphore::new(MAX_CLUSTER_REQUESTS),
@@ -131,14 +131,14 @@ impl Service {
 
     /// Writes a backup that shows a kept state.
     pub(crate) async fn backup_of_kept(&self, id: LogIndex) -> Result<Download, Error> {
-        let backups = self.consensus.backups.clone();
+        let backups = self.backups.clone();
         self.download(async move { backups.write_of_kept(id).await })
             .await
     }
 
     /// Writes a backup to a file.
     pub(crate) async fn backup(&self, is_stale: bool) -> Result<Download, Error> {
-        let backups = self.consensus.backups.clone();
+        let backups = self.backups.clone();
         self.download(async move { backups.write(is_stale).await })
             .await
     }
@@ -150,7 +150,7 @@ impl Service {
 
     /// Writes a snapshot for etcd to a file.
     pub(crate) async fn backup_for_etcd(&self) -> Result<Download, Error> {
-        let backups = self.consensus.backups.clone();
+        let backups = self.backups.clone();
         self.download(async move { backups.write_for_etcd().await })
             .await
     }
@@ -165,7 +165,7 @@ impl Service {
         };
         let place = self.waiting_backups.try_acquire().map_err(|_| too_many())?;
         // Outside of `finish`, so that a client that disconnects leaves the queue.
-        let turn = Arc::clone(&self.backups).acquire_owned().await;
+        let turn = Arc::clone(&self.running_backups).acquire_owned().await;
         let _permit = turn.map_err(|_| too_many())?;
         drop(place);
         let work = async move { write.await.map(|file| Download { file, _permit }) };

@@ -4,7 +4,8 @@ use std::sync::{Arc, Weak};
 
 use rkv_metrics::HttpMetrics;
 use rkv_net::authority::now;
-use rkv_raft::{Consensus, ServerReport, Serving};
+use rkv_status::{ServerReport};
+use rkv_raft::{Consensus, Serving};
 
 use crate::access::open_warning;
 use crate::audit::Audit;

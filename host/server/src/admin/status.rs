@@ -8,10 +8,8 @@ use serde::Serialize;
 use rkv_metrics::Page;
 use rkv_types::{NodeId, NodeInfo};
 
-use rkv_raft::{
-    Check, ClusterStatus, Condition, MachineHandle, NodeStatus, Outage, ProposeError, ReadError,
-    Role, ServerStatus,
-};
+use rkv_status::{Check, Condition, Outage};
+use rkv_raft::{ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus};
 
 use super::{Error, MAX_CLUSTER_REQUESTS, Service};
 
@@ -43,7 +41,7 @@ pub(crate) struct Member {
 impl Service {
     pub(crate) fn node(&self) -> Node {
         Node {
-            status: self.consensus.status.node(),
+            status: self.switches.status.node(),
             removed: self.consensus.node.removal(),
         }
     }
@@ -95,17 +93,17 @@ impl Service {
             what: "too many requests for the status of the whole cluster at once",
             limit: MAX_CLUSTER_REQUESTS,
         })?;
-        Ok(self.consensus.status.cluster().await)
+        Ok(self.consensus.node.member_statuses().await)
     }
 
     /// The loss of the majority, if the result of [`Self::cluster`] shows one.
     pub(crate) async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
-        self.consensus.status.outage(nodes, has_tls).await
+        self.switches.status.outage(nodes, has_tls).await
     }
 
     /// The members, as this node sees them.
     pub(crate) async fn servers(&self) -> Vec<ServerStatus> {
-        self.consensus.status.servers().await
+        self.switches.status.servers().await
     }
 
     /// Fails on a node that was removed, because its view of the cluster is outdated.
@@ -137,7 +135,7 @@ impl Service {
 
     /// Problems of this node and its machines that do not stop it from serving requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = self.consensus.status.warnings();
+        let mut warnings = self.switches.status.warnings();
         for machine in self.consensus.machines() {
             let view = machine.handle.view();
             let Some(name) = machine.handle.name().beside_main() else {
@@ -155,12 +153,12 @@ impl Service {
 
     /// Whether there is a leader that can commit.
     pub(crate) fn has_leader(&self) -> bool {
-        self.consensus.status.has_leader()
+        self.switches.status.has_leader()
     }
 
     /// Whether writes that grow the store are refused, because the store or a disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.consensus.status.is_full()
+        self.switches.status.is_full()
     }
 
     /// The size of the store above which writes that grow it are refused, in bytes.
@@ -175,7 +173,7 @@ impl Service {
 
     /// Fails with the reason if a condition does not hold.
     pub(crate) fn check(&self, check: Check) -> Result<(), String> {
-        self.consensus.status.check(check)
+        self.switches.status.check(check)
     }
 
     /// Whether nodes connect to this node with TLS.
@@ -185,7 +183,7 @@ impl Service {
 
     /// The result of every check.
     pub(crate) fn condition(&self) -> Condition {
-        self.consensus.status.condition()
+        self.switches.status.condition()
     }
 
     /// Fails unless a linearizable read of the store is possible within `limit`. The checks notice a lost majority
@@ -203,7 +201,7 @@ impl Service {
 
     /// Adds the metrics of consensus and all layers below it.
     pub(crate) fn measure(&self, status: &NodeStatus, page: &mut Page) {
-        self.consensus.status.write_metrics(status, page);
+        self.switches.status.write_metrics(status, page);
         let archived_ms = self.archived_ms.load(std::sync::atomic::Ordering::Relaxed);
         page.gauges(
             "rkv_archive_timestamp_seconds",

@@ -40,14 +40,14 @@ pub(crate) struct Progress {
 
 /// The measurements at one moment. Zero stands for no wait.
 #[derive(Debug, Default)]
-pub(crate) struct Sample {
+pub struct Sample {
     /// The longest recent wait for this node's disk.
-    pub(crate) disk: Duration,
+    pub disk: Duration,
     /// How long the commit index has not moved, although the log has further entries.
-    pub(crate) commit: Duration,
+    pub commit: Duration,
     /// How long the machine `main` has applied nothing, although further entries are committed.
-    pub(crate) apply: Duration,
-    pub(crate) peers: BTreeMap<NodeId, PeerSample>,
+    pub apply: Duration,
+    pub peers: BTreeMap<NodeId, PeerSample>,
     /// See [`Vitals::delay`].
     delay: Duration,
     /// While this node is outclassed: the best successor, and since when.
@@ -56,15 +56,15 @@ pub(crate) struct Sample {
 
 /// The measurements of one peer.
 #[derive(Debug)]
-pub(crate) struct PeerSample {
-    pub(crate) reach: Reach,
+pub struct PeerSample {
+    pub reach: Reach,
     /// On a leader, how long the peer has stored no entry, although it lacks entries.
     pub(crate) replication: Duration,
 }
 
 impl PeerSample {
     /// The longest wait for this peer, and its most specific cause among the waits above `limit`.
-    pub(crate) fn stall(&self, limit: Duration) -> (Duration, Cause) {
+    pub fn stall(&self, limit: Duration) -> (Duration, Cause) {
         let Reach {
             unanswered,
             cause,
@@ -212,7 +212,7 @@ impl RaftNode {
     }
 
     /// The latest measurements.
-    pub(crate) fn progress(&self) -> Arc<Sample> {
+    pub fn progress(&self) -> Arc<Sample> {
         Arc::clone(&self.progress.latest.borrow())
     }
 
@@ -222,7 +222,7 @@ impl RaftNode {
     }
 
     /// The wait after which checks and warnings report a stall. A leader hands over at about the same time.
-    pub(crate) fn stall_reported_after(&self) -> Duration {
+    pub fn stall_reported_after(&self) -> Duration {
         2 * self.stall_limit()
     }
 
@@ -251,7 +251,7 @@ impl RaftNode {
     }
 
     /// Whether another voter would lead much better than this node.
-    pub(crate) fn is_outclassed(&self) -> bool {
+    pub fn is_outclassed(&self) -> bool {
         self.progress.latest.borrow().outclassed.is_some()
     }
 

@@ -83,7 +83,7 @@ pub(super) async fn apply(switches: Switches, started_ms: u64) {
         }
         let mut answers: Vec<Option<NodeStatus>> = Vec::new();
         if is_leader || round.is_multiple_of(FOLLOWER_ROUNDS) || lacks_voter(&consensus, &known) {
-            let members = consensus.status.cluster().await;
+            let members = consensus.node.member_statuses().await;
             known.retain(|id, _| members.iter().any(|it| it.id == *id));
             answers.extend(members.into_iter().map(|it| it.stats));
             let reported = answers.iter().flatten();

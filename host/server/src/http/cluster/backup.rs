@@ -13,7 +13,7 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::machines::Consistency;
 use crate::request::Problem;
-use rkv_raft::{BackupFile, PageError, Position};
+use rkv_backup::{BackupFile, PageError, Position};
 
 pub(crate) async fn backup(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     let is_stale = parameters.consistency()? == Consistency::Stale;
@@ -32,7 +32,7 @@ pub(crate) async fn backup(api: Api, parameters: Parameters) -> Result<Response,
             format!("attachment; filename=\"{}\"", file_name(backup)),
         ),
     ];
-    let position = (api.consensus.backups).position(backup.index().unwrap_or_default())?;
+    let position = (api.admin.backups).position(backup.index().unwrap_or_default())?;
     let body = Body::from_stream(api.admin.pieces(download));
     Ok((headers, headers_of(&position), body).into_response())
 }
@@ -43,7 +43,7 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
         number.map_err(|_| Problem::bad_request(format!("`{name}` must not be negative")))
     };
     let (after, archived_ms) = (number("after")?, number("archived")?);
-    let page = api.consensus.backups.log_after(after).await;
+    let page = api.admin.backups.log_after(after).await;
     // Catching up may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
     (api.admin.archived_ms).fetch_max(
@@ -85,7 +85,7 @@ fn headers_of(position: &Position) -> [(&'static str, String); 4] {
 /// A backup that 0.4.0 has kept on this node, or else a new one of the kept state whose id begins `name`.
 async fn kept(api: &Api, name: &str) -> Result<Download, Problem> {
     let name = name.trim_start_matches("kept/");
-    let found = api.consensus.backups.kept(name.to_owned()).await;
+    let found = api.admin.backups.kept(name.to_owned()).await;
     if let Some(file) = found.map_err(admin::Error::from)? {
         return Ok(api.admin.offer(file).await?);
     }

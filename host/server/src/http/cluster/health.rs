@@ -12,7 +12,7 @@ use super::etcd_health;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::Problem;
-use rkv_raft::Check;
+use rkv_status::{Check};
 
 pub(crate) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     if api.admin.has_etcd_health() {
@@ -29,7 +29,7 @@ pub(crate) async fn ready(api: Api, parameters: Parameters) -> Result<Response, 
     let mut probe = Probe::parse(Check::READY, &parameters)?;
     probe.warnings = api.admin.warnings();
     if probe.verbose {
-        probe.warnings.extend(api.consensus.status.stalls());
+        probe.warnings.extend(api.admin.switches.status.stalls());
         probe.warnings.extend(api.report.warnings());
     }
     Ok(probe.answer("readyz", |check| api.admin.check(check)))

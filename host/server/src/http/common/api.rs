@@ -103,7 +103,7 @@ impl Api {
             metrics: metrics.clone(),
             audit: audit.clone(),
         };
-        consensus.status.include(Box::new(report.clone()));
+        services.admin.switches.status.include(Box::new(report.clone()));
         let shared = Shared {
             machines: services.machines,
             functions: services.functions,

@@ -6,10 +6,10 @@ use rkv_metrics::Page;
 use rkv_net::names::NAMES;
 use rkv_types::NodeId;
 
-use super::Status;
-use crate::base::ClusterView;
-use crate::node::Sample;
-use crate::peers::Cause;
+use crate::Status;
+use rkv_raft::ClusterView;
+use rkv_raft::Sample;
+use rkv_raft::Cause;
 
 /// The label of a cause in the metrics, and its description with the way out.
 fn describe(cause: Cause) -> (&'static str, &'static str) {
@@ -46,7 +46,7 @@ fn describe(cause: Cause) -> (&'static str, &'static str) {
 
 impl Status {
     /// Fails if the requests of this node do not reach its leader, or if the cluster commits nothing.
-    pub(super) fn expect_commits(&self, view: &ClusterView) -> Result<(), String> {
+    pub(crate) fn expect_commits(&self, view: &ClusterView) -> Result<(), String> {
         let (sample, limit) = (self.node.progress(), self.node.stall_reported_after());
         if let Some((id, _)) = view.leader()
             && let Some(leader) = sample.peers.get(&id)
@@ -68,7 +68,7 @@ impl Status {
     }
 
     /// Fails if linearizable reads time out, because this node does not get or apply the committed entries.
-    pub(super) fn expect_applying(&self) -> Result<(), String> {
+    pub(crate) fn expect_applying(&self) -> Result<(), String> {
         let apply = self.node.progress().apply;
         match apply
             > self
@@ -119,7 +119,7 @@ impl Status {
         warnings
     }
 
-    pub(super) fn write_stalls(&self, page: &mut Page) {
+    pub(crate) fn write_stalls(&self, page: &mut Page) {
         let (sample, limit) = (self.node.progress(), self.node.stall_reported_after());
         let row = |id: &NodeId, (wait, cause): (Duration, Cause)| {
             let cause = if wait > limit {

@@ -4,9 +4,9 @@ use rkv_machine::{Backlog, CallTotals};
 use rkv_metrics::Page;
 use rkv_types::clock::now_ms;
 
-use crate::node::RaftNode;
+use rkv_raft::RaftNode;
 
-pub(super) fn write(node: &RaftNode, page: &mut Page) {
+pub(crate) fn write(node: &RaftNode, page: &mut Page) {
     write_functions(node, page);
     let services = node
         .machines

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::Check;
+use crate::Check;
 
 /// The result of every check. Probes, the status and the metrics are views of this account.
 #[derive(Debug, Clone, Default)]
 pub struct Condition {
     /// The failed checks, each with its reason.
-    pub(super) failures: Vec<(Check, String)>,
+    pub(crate) failures: Vec<(Check, String)>,
     /// Whether writes that grow the store are refused, for lack of room or because a client has raised `NOSPACE`.
-    pub(super) refuses_puts: bool,
+    pub(crate) refuses_puts: bool,
     /// Whether this node was added as a learner, and votes only when an operator promotes it.
-    pub(super) awaits_promotion: bool,
+    pub(crate) awaits_promotion: bool,
 }
 
 impl Condition {
@@ -22,7 +22,7 @@ impl Condition {
     }
 
     /// Each check by its name, with the reason if it fails.
-    pub(super) fn by_name(&self) -> BTreeMap<String, Option<String>> {
+    pub(crate) fn by_name(&self) -> BTreeMap<String, Option<String>> {
         let entry = |check: &Check| (check.name().to_owned(), self.failure(*check).cloned());
         Check::READY.iter().map(entry).collect()
     }

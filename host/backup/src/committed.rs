@@ -4,8 +4,8 @@ use rkv_types::{ClusterId, LogIndex, clock};
 use rkv_wire::{Entry, time_of, write_page};
 use sha2::{Digest, Sha256};
 
-use crate::backup::Backups;
-use crate::node::{RaftNode, ReadError};
+use crate::file::Backups;
+use rkv_raft::{RaftNode, ReadError};
 
 /// A page ends with the first read that reaches this size.
 const PAGE_BYTES: usize = 4 << 20;
@@ -71,7 +71,7 @@ impl Backups {
     /// Why no entries were read.
     pub async fn log_after(&self, after: Option<LogIndex>) -> Result<LogPage, PageError> {
         let asked_ms = clock::now_ms();
-        self.catch_up.wait().await?;
+        self.consensus.catch_up().await?;
         let committed = self.node.machines.dispatched().unwrap_or_default();
         let (after, now) = (after.unwrap_or(committed), self.position(committed)?);
         if after > committed {

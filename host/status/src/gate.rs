@@ -21,7 +21,7 @@ struct State<T> {
 
 impl<T: Clone> Gate<T> {
     /// Runs `measure`. Fails with the last result instead, while an earlier measurement hangs.
-    pub(super) fn run(&self, measure: impl FnOnce() -> T) -> Result<T, T> {
+    pub(crate) fn run(&self, measure: impl FnOnce() -> T) -> Result<T, T> {
         self.run_at(Instant::now(), measure)
     }
 

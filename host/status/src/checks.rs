@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::metrics::lag;
-use super::{Check, Condition, Status};
-use crate::base::{ClusterView, SetBack};
+use crate::metrics::lag;
+use crate::{Check, Condition, Status};
+use rkv_raft::{ClusterView, SetBack};
 
 /// Committed entries that may wait to be applied. etcd refuses requests above the same number.
 const MAX_APPLY_LAG: u64 = 5_000;
@@ -150,7 +150,7 @@ impl Status {
         if lag > MAX_APPLY_LAG {
             return Err(format!("{lag} committed entries are not applied here yet"));
         }
-        if self.node.absences.is_catching_up() {
+        if self.node.is_catching_up() {
             return Err(
                 "this node has lost contact with its leader for a while, and is catching up"
                     .to_owned(),

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use openraft::Instant as _;
 use tokio::time::timeout;
 
-use crate::base::ClusterView;
-use crate::node::RaftNode;
+use rkv_raft::ClusterView;
+use rkv_raft::RaftNode;
 use rkv_types::NodeId;
 
 /// A follower asks its peers at most this often, whatever the number of requests.
@@ -32,15 +32,15 @@ struct Answers {
 
 /// The connection of this node to a member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Contact {
-    pub(super) is_reachable: bool,
+pub(crate) struct Contact {
+    pub(crate) is_reachable: bool,
     /// Time since the member last answered; `None` if it never has.
-    pub(super) age: Option<Duration>,
+    pub(crate) age: Option<Duration>,
 }
 
 impl Contacts {
     /// Returns whether each member answers. A leader with a quorum knows that from its heartbeats, and other nodes ask.
-    pub(super) async fn get(
+    pub(crate) async fn get(
         &self,
         node: &RaftNode,
         view: &ClusterView,
@@ -61,8 +61,8 @@ impl Contacts {
             {
                 let now = Instant::now();
                 let ask = others.map(async |(id, peer)| {
-                    let answer = timeout(ASK_DEADLINE, node.peer_status(*id, peer)).await;
-                    matches!(answer, Ok(Ok(_))).then(|| (*id, Instant::now()))
+                    let answer = timeout(ASK_DEADLINE, node.member_status(*id, peer)).await;
+                    matches!(answer, Ok(Some(_))).then(|| (*id, Instant::now()))
                 });
                 let answered = join_all(ask).await.into_iter().flatten();
                 answers.answered.extend(answered);

@@ -1,48 +1,34 @@
 //! The status and health of this node and of the cluster.
 
-mod checks;
-mod condition;
-mod contacts;
-mod etcd_metrics;
-mod gate;
-mod health;
-mod metrics;
-mod outage;
-mod service_metrics;
-mod stalls;
-
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use futures::future::join_all;
-
-use crate::base::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving};
-use crate::members::promotion;
-use crate::node::{Disk, RaftNode};
+use rkv_raft::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving};
+use rkv_raft::{KeptStatus, OwnStatus, RaftNode, why_learner};
 use rkv_machine::{MachineHandle, MachineStatus};
 use rkv_metrics::{Page, Resources};
 use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
 use rkv_wire::versions;
 
-pub use condition::Condition;
-use contacts::Contacts;
-use gate::Gate;
-pub use health::Check;
-pub use outage::Outage;
-
-/// How long a peer may take to report its time. A login waits for the answer.
-const TIME_DEADLINE: Duration = Duration::from_millis(300);
+use crate::contacts::Contacts;
+use crate::gate::Gate;
+use crate::{Outage, etcd_metrics, metrics};
 
 /// Reports the status of this node and of the cluster.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Status {
     pub(crate) node: Arc<RaftNode>,
-    pub(crate) contacts: Arc<Contacts>,
-    pub(crate) server: Arc<OnceLock<Box<dyn ServerReport>>>,
-    pub(crate) files: Arc<Gate<NodeStatus>>,
-    pub(crate) warnings: Arc<Gate<Vec<String>>>,
+    contacts: Contacts,
+    server: OnceLock<Box<dyn ServerReport>>,
+    files: Gate<NodeStatus>,
+    warnings: Gate<Vec<String>>,
+}
+
+impl OwnStatus for Status {
+    fn own_status(&self) -> NodeStatus {
+        self.node()
+    }
 }
 
 /// Lets the HTTP server, which is in a higher layer, contribute to the node's status.
@@ -52,6 +38,19 @@ pub trait ServerReport: Debug + Send + Sync {
 }
 
 impl Status {
+    /// From now on, the node also answers its peers with this status.
+    pub fn of(node: &Arc<RaftNode>) -> Arc<Self> {
+        let status = Arc::new(Self {
+            node: Arc::clone(node),
+            contacts: Contacts::default(),
+            server: OnceLock::new(),
+            files: Gate::default(),
+            warnings: Gate::default(),
+        });
+        node.set_own_status(Arc::<Self>::downgrade(&status));
+        status
+    }
+
     /// Adds the server to the status from now on. Only the first call has an effect.
     pub fn include(&self, server: Box<dyn ServerReport>) {
         self.server.get_or_init(|| server);
@@ -89,7 +88,7 @@ impl Status {
             ca_steps,
             warnings,
             checks: self.condition().by_name(),
-            receiving: *self.node.receiving.lock(),
+            receiving: self.node.receiving(),
             store_flags: Some(self.node.store_flags).filter(|it| *it != Default::default()),
             server: self.server.get().map(|server| server.report()),
             ..of_files.unwrap_or_else(|last| last)
@@ -118,7 +117,7 @@ impl Status {
             data_dir: self.data_dir(),
             snapshot_bytes: self.node.snapshots.sizes().pop(),
             resources: Some(Resources::of(self.node.snapshots.path())),
-            disk_room_bytes: self.node.disk().map(|disk| disk.room),
+            disk_room_bytes: self.node.disk_room(),
             disk_foreign_bytes: Some(self.node.own_disk().foreign),
             replaceable_bytes: Some(
                 self.node.machines.replaceable_bytes() + self.node.snapshots.partial_bytes(),
@@ -135,9 +134,9 @@ impl Status {
         )
     }
 
-    fn kept_backups(&self) -> Vec<crate::base::KeptStatus> {
+    fn kept_backups(&self) -> Vec<KeptStatus> {
         let all = self.node.kept.list().into_iter();
-        all.map(|it| crate::base::KeptStatus {
+        all.map(|it| KeptStatus {
             file: it.name,
             machine: it.machine,
             bytes: it.bytes,
@@ -180,7 +179,7 @@ impl Status {
         }
         let view = self.node.view();
         let rival = self.node.rival_warning();
-        let of_members = [self.why_learner(&view), shared_address(&view), rival];
+        let of_members = [why_learner(&self.node, &view), shared_address(&view), rival];
         warnings.extend(
             of_members
                 .iter()
@@ -188,21 +187,6 @@ impl Status {
                 .map(|reason| format!("members: {reason}")),
         );
         warnings
-    }
-
-    /// What keeps this node from becoming a voter, if it is a learner and knows a reason.
-    fn why_learner(&self, view: &ClusterView) -> Option<String> {
-        let id = self.node.local.id;
-        view.membership()
-            .non_write_voter_ids()
-            .find(|it| *it == id)?;
-        let machines = self.node.machines.all();
-        let of_machine = |handle: &MachineHandle| {
-            promotion::obstacle_in(handle.name(), &MachineStatus::of(handle))
-        };
-        let shortage = self.node.disk().and_then(Disk::shortage);
-        let obstacle = shortage.or_else(|| machines.iter().find_map(of_machine))?;
-        Some(promotion::stays_learner(id, &obstacle))
     }
 
     /// A warning, if the state machines may together use more memory than this node has.
@@ -223,52 +207,12 @@ impl Status {
         })
     }
 
-    /// The status of every member.
-    pub async fn cluster(&self) -> Vec<ClusterStatus> {
-        let view = self.node.view();
-        let members = view.membership().nodes();
-        let ask = members.map(async |(id, node)| {
-            let stats = if *id == self.node.local.id {
-                Some(self.node())
-            } else {
-                self.node.peer_status(*id, node).await.ok()
-            };
-            ClusterStatus {
-                id: *id,
-                reachable: stats.is_some(),
-                stats,
-            }
-        });
-        join_all(ask).await
-    }
-
-    /// The loss of the majority, if the result of [`Self::cluster`] shows one. `has_tls` is whether the client needs TLS.
+    /// The loss of the majority, if the result of [`RaftNode::member_statuses`] shows one. `has_tls` is whether the client needs TLS.
     pub async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
         let view = self.node.view();
         let members = view.membership().nodes();
         let addrs = members.map(|(id, node)| (*id, node.http_addr.clone()));
         Outage::find(self.node.local.id, nodes, &addrs.collect(), has_tls).await
-    }
-
-    /// The time that the wall clocks of a majority of the voters have reached, in ms since 1970.
-    /// `None` if too few voters answer.
-    pub async fn time_of_majority(&self) -> Option<u64> {
-        let view = self.node.view();
-        let voters = view.voters();
-        let ask = voters.iter().map(async |id| {
-            if *id == self.node.local.id {
-                return Some(clock::now_ms());
-            }
-            let asked = self.node.peer_status(*id, view.membership().get_node(id)?);
-            tokio::time::timeout(TIME_DEADLINE, asked)
-                .await
-                .ok()?
-                .ok()?
-                .time_ms
-        });
-        let mut times = join_all(ask).await;
-        times.sort_unstable();
-        times.into_iter().rev().nth(voters.len() / 2)?
     }
 
     /// Every member, and whether it answers this node.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 
-use crate::base::{ClusterView, NodeStatus};
-use crate::node::RaftNode;
+use rkv_raft::{ClusterView, NodeStatus};
+use rkv_raft::RaftNode;
 use rkv_machine::{MachineHandle, MachineStatus, MapStatus};
 use rkv_metrics::Page;
 use rkv_storage::LogStore;
@@ -21,7 +21,7 @@ struct Follower {
 }
 
 /// Writes the metrics of a node.
-pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
+pub(crate) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     page.flag(
         "rkv_ready",
         "Whether this node passes all checks of /readyz.",
@@ -31,7 +31,7 @@ pub(super) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus
     write_log(&node.log, page);
     write_disk(status, page);
     write_machines(handle, status, page);
-    super::service_metrics::write(node, page);
+    crate::service_metrics::write(node, page);
     write_snapshots(node, handle, page);
 }
 
@@ -313,7 +313,7 @@ fn write_snapshots(node: &RaftNode, handle: &MachineHandle, page: &mut Page) {
 }
 
 /// The number of entries after `reached`, up to `last`.
-pub(super) fn lag(last: Option<LogIndex>, reached: Option<LogIndex>) -> u64 {
+pub(crate) fn lag(last: Option<LogIndex>, reached: Option<LogIndex>) -> u64 {
     let count = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
     count(last).saturating_sub(count(reached))
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use crate::node::{CatchUp, RaftNode, ReadError};
+use rkv_raft::{Consensus, RaftNode, ReadError};
 use rkv_etcd_file::{Export, Now, Source, without_bcrypt};
 use rkv_machine::{MachineError, MainState, Operation, Provenance, Purpose, Shortage};
 use rkv_storage::SnapshotFile;
@@ -72,10 +72,18 @@ enum Content {
 #[derive(Debug, Clone)]
 pub struct Backups {
     pub(crate) node: Arc<RaftNode>,
-    pub(super) catch_up: CatchUp,
+    pub(crate) consensus: Arc<Consensus>,
 }
 
 impl Backups {
+    /// Writes the backups of this node.
+    pub fn of(consensus: &Arc<Consensus>) -> Self {
+        Self {
+            node: Arc::clone(&consensus.node),
+            consensus: Arc::clone(consensus),
+        }
+    }
+
     /// Writes a backup of this node's state. Unless `is_stale`, it contains every write acknowledged before this
     /// call.
     ///
@@ -110,7 +118,7 @@ impl Backups {
 
     async fn try_write(&self, is_stale: bool) -> Result<(SnapshotFile, ClusterId), BackupError> {
         if !is_stale {
-            self.catch_up.wait().await?;
+            self.consensus.catch_up().await?;
         }
         let provenance = self.provenance()?;
         let (cluster, purpose) = (provenance.cluster, Purpose::Copy(Some(provenance)));
@@ -159,7 +167,7 @@ impl Backups {
     }
 
     async fn try_write_for_etcd(&self) -> Result<BackupFile, BackupError> {
-        if let Err(error) = self.catch_up.wait().await {
+        if let Err(error) = self.consensus.catch_up().await {
             tracing::warn!(%error, "a snapshot for etcd may lack the latest writes");
         }
         let (machines, provenance) = (&self.node.machines, self.provenance()?);

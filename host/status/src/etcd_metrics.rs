@@ -1,7 +1,7 @@
 //! The series that published dashboards and alert rules for etcd use, for the machine `main`.
 
-use crate::base::NodeStatus;
-use crate::node::RaftNode;
+use rkv_raft::NodeStatus;
+use rkv_raft::RaftNode;
 use rkv_machine::MachineHandle;
 use rkv_metrics::Page;
 use rkv_types::NodeId;
@@ -39,7 +39,7 @@ const SAME: [(&str, &str); 8] = [
 ];
 
 /// Adds etcd's series to a page that has the metrics of rkv.
-pub(super) fn write(node: &RaftNode, main: &MachineHandle, status: &NodeStatus, page: &mut Page) {
+pub(crate) fn write(node: &RaftNode, main: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     for (name, alias) in SAME {
         page.repeat(name, alias);
     }

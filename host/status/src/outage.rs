@@ -7,9 +7,9 @@ use futures::future::join_all;
 use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::Check;
-use crate::base::{ClusterStatus, NodeStatus, Role};
-use crate::peers::connect::{ConnectError, connect};
+use crate::Check;
+use rkv_raft::{ClusterStatus, NodeStatus, Role};
+use rkv_raft::{ConnectError, connect};
 use rkv_types::NodeId;
 
 /// How long a silent node may take for the connection to its address for clients, and then for an answer.
@@ -32,7 +32,7 @@ struct Step {
 
 impl Outage {
     /// Judges the answers that the node `own` got. `addrs` are the members' addresses for clients.
-    pub(super) async fn find(
+    pub(crate) async fn find(
         own: NodeId,
         nodes: &[ClusterStatus],
         addrs: &BTreeMap<NodeId, String>,
