@@ -87,7 +87,7 @@ impl Streams {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 let unfit = admin.health().err().map(|error| error.to_string());
                 let has_leader = admin.has_leader();
-                let is_left_behind = own.status.is_left_behind(BRIEF);
+                let is_left_behind = admin.switches.status.is_left_behind(BRIEF);
                 sender.send_if_modified(|last| {
                     let next = Health {
                         unfit,
