@@ -146,3 +146,42 @@ async fn a_migration_takes_the_kept_backups_and_the_folder_for_credentials_along
     cluster.restart(1).await;
     expect_kept_backup(&cluster).await;
 }
+
+#[tokio::test]
+async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
+    let mut cluster = unstarted();
+    unpack("7", &cluster.data_dir(1)).await;
+    cluster.restart(1).await;
+    let client = cluster.client(1);
+    expect_answers(&client, "7").await;
+    let module = client.active_module().await;
+    let activate = format!("/fsm/activate?module={module}");
+    client.put("changed", "before").await;
+    client.post_ok(&format!("{activate}&fuel=900000000"), "").await;
+    client.put("changed", "after").await;
+    let refusals = [
+        client.delete("/machines/post").await,
+        client.post(&format!("{activate}&state=reset"), "").await,
+        client.post("/fsm/rollback?state=previous", "").await,
+    ];
+    for refusal in refusals {
+        assert_contains!(refusal.problem(409).detail, "rkv upgrade finish");
+    }
+    assert_eq!(client.value("changed").await.expect("a value"), "after");
+
+    client.post_ok("/upgrade", "").await;
+    client.delete("/machines/post").await.expect(200);
+    // The rollback state is from before the upgrade.
+    client.post_ok("/fsm/rollback?state=previous", "").await;
+    assert_eq!(client.value("changed").await.expect("a value"), "before");
+    cluster.kill(1).await;
+    cluster.restart(1).await;
+    let client = cluster.client(1);
+    for machine in ["main", "post"] {
+        let path = format!("/kept/{machine}/restore");
+        client.post_until_final(&path, "").await.expect(200);
+    }
+    assert_eq!(client.value("changed").await.expect("a value"), "after");
+    let taken = client.post_ok("/machines/post/commands/mail_take", "{}");
+    assert_contains!(taken.await.text(), "hello ann", "hello bob");
+}
