@@ -298,6 +298,7 @@ fn finding(doing: &'static str, applied: usize, size: usize, error: StateError) 
         }
         StateError::Unreadable(Refusal::Fault(fault)) | StateError::Node(fault) => fault,
         StateError::Unwritable(kind) => Fault::Trap(kind),
+        StateError::Changed(_) => return Finding::of_call(doing)(error),
         error => Fault::Node(error.to_string()),
     };
     Finding::Fault {
