@@ -31,7 +31,7 @@ impl Target<'_> {
         tried: Tried,
         request: &Request,
     ) -> Result<Option<Outcome>, SwitchError> {
-        let turn = self.switches.turn_of(self.handle.name());
+        let turn = self.switches.turns.of(self.handle.name());
         let _turn = turn.lock().await;
         self.node.wait_for_machine(self.handle).await?;
         if last_switch(&self.handle.view()) != last_switch(&plan.view) {

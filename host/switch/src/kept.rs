@@ -133,7 +133,7 @@ impl Switches {
         machine: &RaftMachine,
         force: bool,
     ) -> Result<Option<KeptInfo>, SwitchError> {
-        let (target, turn) = (self.target(machine), self.turn_of(machine.handle.name()));
+        let (target, turn) = (self.target(machine), self.turns.of(machine.handle.name()));
         let _turn = turn.lock().await;
         target.node.expect_leader()?;
         let term = target.node.term();
@@ -180,7 +180,7 @@ impl Switches {
         machine: &RaftMachine,
         force: bool,
     ) -> Result<Option<KeptInfo>, SwitchError> {
-        let (target, turn) = (self.target(machine), self.turn_of(machine.handle.name()));
+        let (target, turn) = (self.target(machine), self.turns.of(machine.handle.name()));
         let _turn = turn.lock().await;
         let term = target.catch_up().await?;
         let view = target.handle.view();
@@ -205,7 +205,7 @@ impl Switches {
     pub async fn delete_kept(&self, which: &Which) -> Result<KeptInfo, SwitchError> {
         let (target, turn) = (
             self.target(&which.machine),
-            self.turn_of(which.machine.handle.name()),
+            self.turns.of(which.machine.handle.name()),
         );
         let turn = turn.lock().await;
         let term = target.catch_up().await?;
@@ -328,7 +328,7 @@ impl Target<'_> {
         let view = self.handle.view();
         if view.is_removed()
             && view.kept().next().is_none()
-            && let Ok(_adding) = self.switches.adding.try_lock()
+            && let Ok(_adding) = self.switches.adding.of(self.handle.name()).try_lock_owned()
             && let Err(error) = self.remove_if_empty().await
         {
             tracing::debug!(%error, "a removed machine is not deleted yet");
@@ -338,7 +338,7 @@ impl Target<'_> {
     /// Deletes the machine unless it has a module or a kept state.
     pub(crate) async fn remove_if_empty(&self) -> Result<(), ProposeError> {
         // The lock excludes switches by this leader. The term excludes those by other leaders.
-        let turn = self.switches.turn_of(self.handle.name());
+        let turn = self.switches.turns.of(self.handle.name());
         let _turn = turn.lock().await;
         let term = self.catch_up().await?;
         let (machine, view) = (self.handle.name().clone(), self.handle.view());

@@ -30,9 +30,26 @@ pub struct Switches {
     /// Uploads and removes modules.
     pub modules: Modules,
     pub(crate) trials: Arc<Semaphore>,
-    turns: Arc<parking_lot::Mutex<BTreeMap<MachineName, Weak<Mutex<()>>>>>,
-    /// Locked while a state machine is added, and so has no module for a moment.
-    pub(crate) adding: Arc<Mutex<()>>,
+    /// Order the entries about a machine's module and kept states.
+    pub(crate) turns: Arc<Locks>,
+    /// Locked while a machine is added, and so has no module for a moment.
+    pub(crate) adding: Arc<Locks>,
+    /// Locked from counting the machines until one more exists.
+    counting: Arc<Mutex<()>>,
+}
+
+/// One lock for each machine, so that a slow switch delays no other machine.
+#[derive(Debug, Default)]
+pub(crate) struct Locks(parking_lot::Mutex<BTreeMap<MachineName, Weak<Mutex<()>>>>);
+
+impl Locks {
+    pub(crate) fn of(&self, name: &MachineName) -> Arc<Mutex<()>> {
+        let mut locks = self.0.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(name.clone(), Arc::downgrade(&lock));
+        lock
+    }
 }
 
 /// The machine of a switch.
@@ -54,6 +71,7 @@ impl Switches {
             trials: Arc::new(Semaphore::new(MAX_TRIALS)),
             turns: Arc::default(),
             adding: Arc::default(),
+            counting: Arc::default(),
         };
         let tasks = &switches.consensus.node.tasks;
         tasks.spawn("kept states", switches.clone().sweep());
@@ -67,15 +85,6 @@ impl Switches {
             machine,
             handle: &machine.handle,
         }
-    }
-
-    /// The lock that orders the entries about one machine's module and kept states.
-    pub(crate) fn turn_of(&self, name: &MachineName) -> Arc<Mutex<()>> {
-        let mut turns = self.turns.lock();
-        turns.retain(|_, turn| turn.strong_count() > 0);
-        let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
-        turns.insert(name.clone(), Arc::downgrade(&turn));
-        turn
     }
 
     /// Switches a machine, on every node at the same log index.
@@ -104,9 +113,10 @@ impl Switches {
         name: &MachineName,
         request: &Request,
     ) -> Result<Outcome, SwitchError> {
-        let _adding = self.adding.lock().await;
+        let _adding = self.adding.of(name).lock_owned().await;
         let node = &self.consensus.node;
         node.expect_leader()?;
+        let counting = self.counting.lock().await;
         let mut others = node.machines.all();
         others.retain(|other| {
             other.name() != name && !other.name().is_main() && !other.view().is_removed()
@@ -121,6 +131,7 @@ impl Switches {
             },
         )
         .await?;
+        drop(counting);
         let machine = self.consensus.machine(name);
         let machine = machine.ok_or_else(|| Conflict::Removed(name.clone()))?;
         let added = self.switch(&machine, request).await;
