@@ -14,7 +14,6 @@ const LIMITS: &str = "fuel=50000000&memory_mb=64";
 #[derive(Debug, Deserialize)]
 struct Listed {
     machine: String,
-    since: u64,
     name: Option<String>,
 }
 

@@ -7,7 +7,7 @@ use rkv_tests::{Client, Cluster};
 use serde_json::{Value, json};
 
 use crate::deadly::{POISON, supervise};
-use crate::guests::{Fsm, faulty, fsm, jobs};
+use crate::guests::{Fsm, faulty, jobs};
 use crate::machines::{apply, query, start};
 
 const ROOT: [(&str, &str); 1] = [("authorization", "Basic cm9vdDpzZWNyZXQ=")];

@@ -13,7 +13,11 @@ async fn a_switch_that_deletes_rows_needs_confirmation() {
     let (nodes, dropping) = (addresses(&cluster), upload(&client, "rkv-seats-0").await);
     hold(&client, 1, ["a", "b"]).await;
     let told = warned(&nodes, &["machine", "activate", "seats", &dropping], 1).await;
-    assert_contains!(told, "(--yes): deletes the table bookings (2 rows)");
+    assert_contains!(
+        told,
+        "deletes the table bookings (2 rows)",
+        "--yes accepts that"
+    );
     assert_eq!(rows(&client).await.len(), 2);
     said(
         &nodes,

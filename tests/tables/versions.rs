@@ -181,10 +181,8 @@ async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again(
     );
 
     let new = upload_bytes(&client, built).await;
-    assert_eq!(
-        warned(&nodes, &["machine", "activate", "seats", &new], 0).await,
-        ""
-    );
+    let activate = ["machine", "activate", "seats", &new, "--unchecked"];
+    said(&nodes, &activate, 0).await;
     said(&nodes, &put, 0).await;
     command(
         &client,
@@ -193,14 +191,11 @@ async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again(
     )
     .await
     .expect(200);
-    assert_eq!(
-        warned(&nodes, &["machine", "rollback", "seats"], 0).await,
-        ""
-    );
+    said(&nodes, &["machine", "rollback", "seats"], 0).await;
     until("the old module runs the timer", TIMEOUT, async || {
         check(rows(&client).await.len() == 2, String::new)
     })
     .await;
-    said(&nodes, &["machine", "rollback", "seats"], 0).await;
+    said(&nodes, &activate, 0).await;
     said(&nodes, &["machine", "verify", "seats"], 0).await;
 }

@@ -49,7 +49,10 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
         "replayed no command"
     );
     said(&nodes, &call, 0).await;
-    assert_contains!(ship(&picky, &["--unchecked"], 1).await, "--yes ships it");
+    assert_contains!(
+        ship(&picky, &["--unchecked"], 1).await,
+        "--yes accepts that"
+    );
 
     let load = async {
         loop {
