@@ -157,7 +157,9 @@ async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
     let module = client.active_module().await;
     let activate = format!("/fsm/activate?module={module}");
     client.put("changed", "before").await;
-    client.post_ok(&format!("{activate}&fuel=900000000"), "").await;
+    client
+        .post_ok(&format!("{activate}&fuel=900000000"), "")
+        .await;
     client.put("changed", "after").await;
     let refusals = [
         client.delete("/machines/post").await,
@@ -174,7 +176,7 @@ async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
     // The rollback state is from before the upgrade.
     client.post_ok("/fsm/rollback?state=previous", "").await;
     assert_eq!(client.value("changed").await.expect("a value"), "before");
-    cluster.kill(1).await;
+    cluster.kill_together(&[1]);
     cluster.restart(1).await;
     let client = cluster.client(1);
     for machine in ["main", "post"] {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use rkv_raft::{Consensus, RaftNode, ReadError};
 use rkv_etcd_file::{Export, Now, Source, without_bcrypt};
 use rkv_machine::{MachineError, MainState, Operation, Provenance, Purpose, Shortage};
+use rkv_raft::{Consensus, RaftNode, ReadError};
 use rkv_storage::SnapshotFile;
 use rkv_types::clock;
 use rkv_types::{ClusterId, LogIndex};

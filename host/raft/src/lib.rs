@@ -27,8 +27,8 @@ mod serve;
 
 pub use base::{
     ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
-    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Receiving, Role, Security,
-    ServerStatus, Serving, SetBack, serve_in_rounds,
+    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Receiving,
+    Role, Security, ServerStatus, Serving, SetBack, serve_in_rounds,
 };
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};
@@ -36,11 +36,12 @@ pub use machines::{Commands, DigestChecker, RaftMachine, Reads};
 pub use members::{Elections, LeadershipTransfer, Members, watch_for_removal, why_learner};
 pub use module_log::LogError;
 pub use node::{
-    Checkpoints, EARLIER_DISK_SHARE, NodeParts, OwnStatus, PeerSample, RaftNode, ReadError, Sample, SnapshotTurn, start,
+    Checkpoints, EARLIER_DISK_SHARE, NodeParts, OwnStatus, PeerSample, RaftNode, ReadError, Sample,
+    SnapshotTurn, start,
 };
+pub use peers::connect::{ConnectError, connect};
 #[doc(hidden)]
 pub use peers::fuzz;
-pub use peers::connect::{ConnectError, connect};
 pub use peers::{Cause, History, Network, Reach};
 pub use serve::serve;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::anyhow;
 use rkv_net::tls::Certificate;
-use rkv_status::{Check};
+use rkv_status::Check;
 use rkv_types::config::Config;
 use rkvd::check::{self, Verdict};
 use rkvd::cli::{self, FsmTool, Invocation, Settings, Tool, UsageError};
@@ -210,11 +210,7 @@ async fn serve(config: Config) -> anyhow::Result<ExitCode> {
     };
     supervisor::ready();
     let status = Arc::clone(node.status());
-    let is_alive = move || {
-        Check::LIVE
-            .iter()
-            .all(|check| status.check(*check).is_ok())
-    };
+    let is_alive = move || Check::LIVE.iter().all(|check| status.check(*check).is_ok());
     let ended = tokio::select! {
         () = signalled => Ok(ExitCode::SUCCESS),
         reason = node.failed() => Err(reason),

@@ -9,8 +9,8 @@ use crate::access::{AccessError, Refused};
 use crate::request::{Action, DryRunView, Problem, Remedy};
 use crate::{admin, kv, machines};
 use rkv_auth::AuthError;
+use rkv_backup::BackupError;
 use rkv_kv_api::Refusal;
-use rkv_backup::{BackupError};
 use rkv_raft::{LiveError, MAX_LIVE_BYTES, MembershipError, ProposeError, ReadError};
 use rkv_types::Failure;
 

@@ -1,9 +1,9 @@
 //! The series that published dashboards and alert rules for etcd use, for the machine `main`.
 
-use rkv_raft::NodeStatus;
-use rkv_raft::RaftNode;
 use rkv_machine::MachineHandle;
 use rkv_metrics::Page;
+use rkv_raft::NodeStatus;
+use rkv_raft::RaftNode;
 use rkv_types::NodeId;
 
 /// Metrics of rkv, and the names of etcd's metrics with the same meaning.

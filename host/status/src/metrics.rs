@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 
-use rkv_raft::{ClusterView, NodeStatus};
-use rkv_raft::RaftNode;
 use rkv_machine::{MachineHandle, MachineStatus, MapStatus};
 use rkv_metrics::Page;
+use rkv_raft::RaftNode;
+use rkv_raft::{ClusterView, NodeStatus};
 use rkv_storage::LogStore;
 use rkv_types::{LogIndex, NodeId};
 

@@ -3,10 +3,10 @@
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
-use rkv_raft::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving};
-use rkv_raft::{KeptStatus, OwnStatus, RaftNode, why_learner};
 use rkv_machine::{MachineHandle, MachineStatus};
 use rkv_metrics::{Page, Resources};
+use rkv_raft::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving};
+use rkv_raft::{KeptStatus, OwnStatus, RaftNode, why_learner};
 use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
 use rkv_wire::versions;
@@ -150,7 +150,7 @@ impl Status {
         Some(dir.display().to_string())
     }
 
-    fn main(&self) -> &MachineHandle {
+    pub(crate) fn main(&self) -> &MachineHandle {
         self.node.machines.main()
     }
 

@@ -7,9 +7,9 @@ use rkv_net::names::NAMES;
 use rkv_types::NodeId;
 
 use crate::Status;
+use rkv_raft::Cause;
 use rkv_raft::ClusterView;
 use rkv_raft::Sample;
-use rkv_raft::Cause;
 
 /// The label of a cause in the metrics, and its description with the way out.
 fn describe(cause: Cause) -> (&'static str, &'static str) {

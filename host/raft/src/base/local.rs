@@ -39,6 +39,7 @@ pub struct Local {
     pub listed: Option<InitialCluster>,
     /// The certificate that this node presents to its peers.
     pub tls: NodeTls,
+    /// The bytes exchanged with each peer.
     pub traffic: PeerTraffic,
     /// Updated by the daemon's task `certificates`.
     pub security: Mutex<Security>,

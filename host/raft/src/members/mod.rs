@@ -30,8 +30,8 @@ use rkv_wire::{StoredMembership, TypeConfig};
 pub(crate) use changes::CHANGE_DEADLINE;
 pub use elections::Elections;
 pub use leadership::LeadershipTransfer;
-use promotion::{Promotion, stays_learner};
 pub use promotion::why_learner;
+use promotion::{Promotion, stays_learner};
 pub use removal::watch_for_removal;
 
 /// A learner that lacks at most this many entries is promoted: it will not delay commits for long.

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use crate::base::ClusterView;
-use crate::node::RaftNode;
-use rkv_machine::MachineHandle;
 use crate::base::NodeStatus;
 use crate::node::Disk;
+use crate::node::RaftNode;
+use rkv_machine::MachineHandle;
 use rkv_machine::MachineStatus;
 use rkv_types::{LogIndex, MachineName, NodeId};
 
@@ -52,7 +52,8 @@ pub(super) struct Promotion {
 pub fn why_learner(node: &RaftNode, view: &ClusterView) -> Option<String> {
     let mut learners = view.membership().non_write_voter_ids();
     let id = learners.find(|learner| *learner == node.local.id)?;
-    let of_machine = |handle: &MachineHandle| obstacle_in(handle.name(), &MachineStatus::of(handle));
+    let of_machine =
+        |handle: &MachineHandle| obstacle_in(handle.name(), &MachineStatus::of(handle));
     let shortage = node.disk().and_then(Disk::shortage);
     let obstacle = shortage.or_else(|| node.machines.all().iter().find_map(of_machine))?;
     Some(stays_learner(id, &obstacle))

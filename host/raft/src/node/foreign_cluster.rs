@@ -81,10 +81,12 @@ impl RaftNode {
         rival.map_or(Ok(()), Err)
     }
 
+    /// A warning if a listed host belongs to another cluster.
     pub fn rival_warning(&self) -> Option<String> {
         self.rivals.lock().values().next().cloned()
     }
 
+    /// A warning if nodes of another cluster have recently called this node.
     pub fn claim_warning(&self) -> Option<String> {
         let last = *self.foreign_calls.last.lock();
         let (cluster, _) = last.filter(|(_, at)| at.elapsed() < WARNED_FOR)?;

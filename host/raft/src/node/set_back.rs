@@ -74,6 +74,7 @@ impl RaftNode {
         });
     }
 
+    /// Whose data directory was found to be set back, if any.
     pub fn set_back(&self) -> Option<SetBack> {
         match *self.directory.borrow() {
             Directory::SetBack(found) => Some(found),

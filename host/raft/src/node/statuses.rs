@@ -68,7 +68,10 @@ impl RaftNode {
                 return Some(clock::now_ms());
             }
             let asked = self.member_status(*id, view.membership().get_node(id)?);
-            tokio::time::timeout(TIME_DEADLINE, asked).await.ok()??.time_ms
+            tokio::time::timeout(TIME_DEADLINE, asked)
+                .await
+                .ok()??
+                .time_ms
         });
         let mut times = join_all(ask).await;
         times.sort_unstable();

@@ -13,11 +13,20 @@ const LOOKUP_PATIENCE: Duration = Duration::from_millis(50);
 /// Why there is no TCP connection.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
+    /// The lookup has failed, or has taken too long.
     #[error("the name in {addr} does not resolve in DNS: {source}")]
-    Resolve { addr: String, source: io::Error },
+    Resolve {
+        /// As `host:port`.
+        addr: String,
+        /// The error of the lookup.
+        source: io::Error,
+    },
+    /// No address of the host accepts the connection.
     #[error("cannot reach {addr}: {failures}")]
     Unreachable {
+        /// As `host:port`.
         addr: String,
+        /// The error for each address.
         failures: String,
         /// Whether a host has answered that nothing listens.
         is_refused: bool,

@@ -64,6 +64,7 @@ impl Network {
         }
     }
 
+    /// The metrics of the connections to peers.
     pub fn metrics(&self) -> &NetworkMetrics {
         &self.metrics
     }

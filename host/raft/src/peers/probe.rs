@@ -49,16 +49,24 @@ pub(crate) struct Vitals {
 /// Why a peer makes no progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Cause {
+    /// Its name does not resolve.
     Dns,
+    /// Its host refuses connections.
     Refused,
+    /// Connections get no answer.
     Unreachable,
+    /// The TLS handshake fails.
     Tls,
+    /// It rejects the handshake of rkv.
     Rejected,
     /// Small probes succeed, but full probes get no answer.
     LargeOrNew,
+    /// Requests get no answer.
     #[default]
     Silent,
+    /// It waits for its disk.
     Disk,
+    /// It answers, but stores no entries.
     Log,
 }
 
@@ -92,6 +100,7 @@ pub struct Reach {
     /// The same, but full probes count only after a real request has failed or been slow. A firewall that drops only new
     /// connections does no harm while the open connections suffice.
     pub blocked: Duration,
+    /// The reason for the last failure.
     pub cause: Cause,
     /// The last error, with addresses.
     pub(crate) error: Option<String>,

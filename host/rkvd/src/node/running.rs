@@ -18,8 +18,8 @@ use super::open::open;
 use super::serve::{self, serve};
 use super::{Secrets, found, inspect, old_data, secure};
 use rkv_raft::Consensus;
-use rkv_status::Status;
 use rkv_server::Settings;
+use rkv_status::Status;
 use rkv_storage::DataDir;
 use rkv_types::config::Config;
 

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use futures::stream::{self, Stream};
-use rkv_backup::{BackupFile};
+use rkv_backup::BackupFile;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::Service;

@@ -1,4 +1,4 @@
-use rkv_backup::{BackupError};
+use rkv_backup::BackupError;
 use rkv_raft::{MembershipError, ProposeError, ReadError};
 use rkv_switch::SwitchError;
 

@@ -4,8 +4,8 @@ use std::sync::{Arc, Weak};
 
 use rkv_metrics::HttpMetrics;
 use rkv_net::authority::now;
-use rkv_status::{ServerReport};
 use rkv_raft::{Consensus, Serving};
+use rkv_status::ServerReport;
 
 use crate::access::open_warning;
 use crate::audit::Audit;

@@ -8,8 +8,10 @@ use serde::Serialize;
 use rkv_metrics::Page;
 use rkv_types::{NodeId, NodeInfo};
 
+use rkv_raft::{
+    ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
+};
 use rkv_status::{Check, Condition, Outage};
-use rkv_raft::{ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus};
 
 use super::{Error, MAX_CLUSTER_REQUESTS, Service};
 

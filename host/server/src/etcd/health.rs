@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use rkv_etcd_api::DESCRIPTORS;
 use rkv_etcd_api::store::RangeRequest;
-use rkv_status::{Check};
+use rkv_status::Check;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;

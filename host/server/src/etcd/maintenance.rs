@@ -9,8 +9,8 @@ use rkv_etcd_api::server::{
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
     StatusResponse,
 };
-use rkv_status::{Check};
 use rkv_raft::{MemberChange, Role};
+use rkv_status::Check;
 use tonic::{Request, Response, Status};
 
 use super::errors::{NO_LEADER, admin_status, refused_access};

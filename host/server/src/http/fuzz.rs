@@ -23,7 +23,7 @@ use super::services::modules::module_id;
 use super::store::keys::Key;
 use super::store::lists;
 use crate::request::Problem;
-use rkv_status::{Check};
+use rkv_status::Check;
 use rkv_types::NodeInfo;
 
 /// Runs the parsers of all handlers on a request target. Then uses the same bytes as a key, which must survive encoding

@@ -47,6 +47,7 @@ pub struct Sample {
     pub commit: Duration,
     /// How long the machine `main` has applied nothing, although further entries are committed.
     pub apply: Duration,
+    /// The other members.
     pub peers: BTreeMap<NodeId, PeerSample>,
     /// See [`Vitals::delay`].
     delay: Duration,
@@ -57,6 +58,7 @@ pub struct Sample {
 /// The measurements of one peer.
 #[derive(Debug)]
 pub struct PeerSample {
+    /// What the probes have found.
     pub reach: Reach,
     /// On a leader, how long the peer has stored no entry, although it lacks entries.
     pub(crate) replication: Duration,

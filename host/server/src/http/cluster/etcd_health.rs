@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::Problem;
-use rkv_status::{Check};
+use rkv_status::Check;
 
 /// A check of etcd, and the checks of rkv that it stands for.
 pub(crate) type Group = (&'static str, &'static [Check]);

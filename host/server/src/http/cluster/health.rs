@@ -12,7 +12,7 @@ use super::etcd_health;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::Problem;
-use rkv_status::{Check};
+use rkv_status::Check;
 
 pub(crate) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     if api.admin.has_etcd_health() {

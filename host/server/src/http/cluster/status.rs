@@ -12,8 +12,8 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::tls::Tls;
 use crate::request::{Monitoring, Problem};
-use rkv_status::{Outage};
 use rkv_raft::{ClusterStatus, ServerStatus};
+use rkv_status::Outage;
 
 /// Without `--etcd-health`, ignores alarms, and asks for a leader only if the request asks for JSON or has etcd's
 /// parameters, or on an address for metrics.

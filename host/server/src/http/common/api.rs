@@ -103,7 +103,11 @@ impl Api {
             metrics: metrics.clone(),
             audit: audit.clone(),
         };
-        services.admin.switches.status.include(Box::new(report.clone()));
+        services
+            .admin
+            .switches
+            .status
+            .include(Box::new(report.clone()));
         let shared = Shared {
             machines: services.machines,
             functions: services.functions,
