@@ -108,3 +108,17 @@ async fn a_watch_from_a_compacted_revision_is_refused() {
         "4"
     );
 }
+
+#[tokio::test]
+async fn a_reset_of_the_store_ends_a_watch_without_another_write() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put("a", "1").await;
+    let path = "/keys/a?watch=true";
+    let mut stream = client.listen(path, None).await.expect("served");
+    stream.take(2).await;
+    let module = client.active_module().await;
+    let reset = format!("/fsm/activate?module={module}&state=reset");
+    client.post_ok(&reset, "").await;
+    assert_eq!(data(&stream.next().await)["code"], "compacted");
+}

@@ -148,7 +148,10 @@ impl LiveChanges {
         let request = self.0.recent.lock().request();
         let query = limited(query::Kind::Changes(request.clone()), READ_BYTES);
         let answer = reads.stale(None, query.encode_to_vec().into()).await.ok()?;
-        Some(self.hand_out(&request, &Page::parse(answer)?))
+        // If the state was set back, each watch must find that out from the history.
+        let page = Page::parse(answer)?;
+        let is_set_back = page.store_revision + 1 < request.from_revision;
+        (!is_set_back).then(|| self.hand_out(&request, &page))
     }
 
     /// Distributes the page that was read for `request`, unless the request is outdated. Returns whether more changes
