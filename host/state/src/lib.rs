@@ -32,7 +32,7 @@ use rkv_wasm::{Context, Event, Module};
 
 pub use active_calls::{ActiveCalls, Failing};
 pub use error::{Refusal, StateError};
-pub use memory::{Memory, Proof};
+pub use memory::{Memory, Proof, fuel_with_slack};
 pub use rkv_schema::EXCEPTION;
 pub use rules::Rules;
 pub use saved::{CHUNK_BYTES, Chunks, Saved};

@@ -25,6 +25,7 @@ use rkv_wasm::{Allowance, Context, Fault, Instance, Snapshot};
 pub use calls::Proof;
 use frozen::FrozenMemory;
 use past::Past;
+pub use room::fuel_with_slack;
 
 use crate::streak::Streak;
 use crate::{
@@ -173,7 +174,7 @@ impl Memory {
         if queries.len() == 1 && answers == Err(OUT_OF_FUEL) {
             // Another node may answer it from its caches.
             let live = room::live(&self.shared.setup.limits);
-            let fuel_per_entry = room::fuel_with_slack(&self.shared.setup.limits, 0);
+            let fuel_per_entry = room::fuel_after_restore(&self.shared.setup.limits, 0);
             answers = self.with_instance(|instance| {
                 instance.allow(Allowance {
                     fuel_per_entry,

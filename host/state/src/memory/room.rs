@@ -49,16 +49,20 @@ pub(super) fn spare(limits: &Limits) -> Allowance {
 
 /// The fuel for a call that may have succeeded on a node with full caches. A cache of the whole state costs about as much as
 /// reading that state, which has taken `restore_fuel`.
-pub(super) fn fuel_with_slack(limits: &Limits, restore_fuel: u64) -> u64 {
-    let limit = limits.fuel_per_entry;
+pub(super) fn fuel_after_restore(limits: &Limits, restore_fuel: u64) -> u64 {
+    fuel_with_slack(limits.fuel_per_entry).saturating_add(restore_fuel)
+}
+
+/// The fuel for the last attempt of a call, if the limit of an entry is `limit`.
+pub fn fuel_with_slack(limit: u64) -> u64 {
     let slack = limit.saturating_mul(SLACK_FACTOR).min(MAX_SLACK).max(limit);
-    limit.saturating_add(slack).saturating_add(restore_fuel)
+    limit.saturating_add(slack)
 }
 
 /// The allowance for replaying commands that have succeeded, in an instance that has used `restore_fuel` so far.
 pub(super) fn replay(limits: &Limits, restore_fuel: u64) -> Allowance {
     Allowance {
-        fuel_per_entry: fuel_with_slack(limits, restore_fuel).saturating_mul(REPEAT_FACTOR),
+        fuel_per_entry: fuel_after_restore(limits, restore_fuel).saturating_mul(REPEAT_FACTOR),
         ..spare(limits)
     }
 }
@@ -82,7 +86,7 @@ pub(super) fn last_attempt(
     if rules.retries_without_caches {
         // Without a saved state, the instance has replayed this node's own journal.
         let restore_fuel = state_bytes.map_or(0, |_| instance.fuel_burnt());
-        allowance.fuel_per_entry = fuel_with_slack(limits, restore_fuel);
+        allowance.fuel_per_entry = fuel_after_restore(limits, restore_fuel);
     }
     allowance
 }

@@ -23,7 +23,7 @@ pub(super) const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Limit on the size of a snapshot, which is held in memory.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 
-/// Limit on the fuel of one run, in multiples of the limit of one entry. Allows some minutes.
+/// Limit on the fuel of one run, in multiples of the fuel for the last attempt of one entry. Allows some minutes.
 const MAX_FUEL_OF_ENTRIES: u64 = 20;
 
 /// A state machine that applies a history.
@@ -272,7 +272,7 @@ impl<'a> Replica<'a> {
     fn check_fuel(&self) -> Result<(), Finding> {
         expect_waiter().map_err(|error| self.finding("the check", error))?;
         let fuel = (self.subject.fuel).max(self.subject.setup.limits.fuel_per_entry);
-        let limit = fuel.saturating_mul(MAX_FUEL_OF_ENTRIES);
+        let limit = rkv_state::fuel_with_slack(fuel).saturating_mul(MAX_FUEL_OF_ENTRIES);
         if self.fuel_burnt() > limit {
             return Err(Finding::TooSlow { limit });
         }
