@@ -42,7 +42,7 @@ async fn an_activation_from_a_snapshot_applies_them() {
 #[tokio::test]
 async fn a_dry_run_applies_them() {
     let (_cluster, client, module) = count_to_three(1).await;
-    let target = format!("/machines/small/modules/{module}/dry-run");
+    let target = format!("/machines/small/modules/{module}/dry-run?unchecked=true");
     let tried: Value = client.post(&target, "").await.expect(200).json();
     assert_eq!(tried["replay"]["commands"], 4, "{tried}");
     assert_eq!(tried["replay"]["differences"], 0, "{tried}");

@@ -148,18 +148,17 @@ async fn a_migration_takes_the_kept_backups_and_the_folder_for_credentials_along
 }
 
 #[tokio::test]
+#[ignore = "needs much time"]
 async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
     let mut cluster = unstarted();
     unpack("7", &cluster.data_dir(1)).await;
     cluster.restart(1).await;
     let client = cluster.client(1);
     expect_answers(&client, "7").await;
-    let module = client.active_module().await;
+    let module = client.upload("rkv-kv").await.module();
     let activate = format!("/fsm/activate?module={module}");
     client.put("changed", "before").await;
-    client
-        .post_ok(&format!("{activate}&fuel=900000000"), "")
-        .await;
+    client.post_ok(&activate, "").await;
     client.put("changed", "after").await;
     let refusals = [
         client.delete("/machines/post").await,

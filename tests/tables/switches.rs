@@ -30,7 +30,7 @@ async fn a_switch_that_deletes_rows_needs_confirmation() {
     hold(&client, 1, ["new"]).await;
     for (path, status) in [
         ("rollback".to_owned(), 409),
-        (format!("activate?module={dropping}"), 422),
+        (format!("activate?module={dropping}&unchecked=true"), 422),
     ] {
         let refused = client
             .with_trials()

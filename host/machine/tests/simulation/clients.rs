@@ -183,7 +183,8 @@ impl World<'_> {
     /// Adds rows until the leader would refuse them.
     fn fill(&mut self, name: Name) -> Checked {
         let machine = self.model.machine(name);
-        if machine.memory_limit != TIGHT || machine.is_quarantined || machine.rows.is_stored() {
+        let is_running = machine.module.is_some() && !machine.is_quarantined;
+        if machine.memory_limit != TIGHT || !is_running || machine.rows.is_stored() {
             return Ok(());
         }
         let soft_limit = TIGHT / 100 * 90;
