@@ -120,5 +120,5 @@ async fn a_reset_of_the_store_ends_a_watch_without_another_write() {
     let module = client.active_module().await;
     let reset = format!("/fsm/activate?module={module}&state=reset");
     client.post_ok(&reset, "").await;
-    assert_eq!(data(&stream.next().await)["code"], "compacted");
+    assert_eq!(stream.next().await.event, "failed");
 }
