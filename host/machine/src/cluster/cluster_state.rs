@@ -43,7 +43,7 @@ pub struct ClusterState {
     pub log_version: u32,
     /// The source of the random bytes of modules, from log version 12. No route shows it.
     pub secret: Option<Secret>,
-    /// The value of [`Self::family`], once the first secret has been replaced.
+    /// The value of `family()`, once the first secret has been replaced.
     pub family: Option<u64>,
     /// Uploaded modules with their sizes in bytes.
     pub modules: Arc<BTreeMap<ModuleId, u64>>,
