@@ -37,6 +37,8 @@ pub(crate) fn unstarted() -> Cluster {
 pub(crate) async fn expect_answers(client: &Client, sample: &str) {
     let recorded = fs::read(folder().join(format!("{sample}.json"))).expect("the answers");
     let recorded: BTreeMap<String, Value> = serde_json::from_slice(&recorded).expect("JSON");
+    // A machine that is still loading has no module.
+    client.wait_for("/readyz").await;
     for (path, expected) in recorded {
         client.wait_for(&path).await;
         let found: Value = client.get(&path).await.expect(200).json();

@@ -234,7 +234,7 @@ fn a_snapshot_that_goes_on_after_its_end_is_found() {
 
 #[test]
 fn a_check_gives_up_what_takes_too_long() {
-    let spin = "(local.set $from (i32.const 100000))
+    let spin = "(local.set $from (i32.const 1000000))
         (loop $l (br_if $l (local.tee $from (i32.sub (local.get $from) (i32.const 1)))))";
     let module = load(&counter(&[("read", spin)]));
     let limits = Limits {
@@ -244,7 +244,7 @@ fn a_check_gives_up_what_takes_too_long() {
     let entries = history(commands(3), &mut Rng::with_seed(1));
     let checked = rkv_trial::check::Subject::new(&module, &limits);
     let finding = on_guest_stack(|| Baseline::run(&checked, &entries).unwrap_err());
-    assert_eq!(finding, Finding::TooSlow { limit: 200_000 });
+    assert_eq!(finding, Finding::TooSlow { limit: 2_000_000 });
 }
 
 #[test]
