@@ -36,6 +36,11 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
         let listed = root(listing).await;
         assert!(!listed.contains("seats"), "{listed}");
     }
+    assert_eq!(
+        kept_id(&root("machine rm seats").await),
+        id,
+        "a repeated removal"
+    );
     let listed = root("kept ls").await;
     assert!(
         listed.starts_with(&format!("{id}\tseats\tremoval\tseats ")),
@@ -58,6 +63,8 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
         check(rows.contains("stays") && !rows.contains("expires"), || rows)
     })
     .await;
+    let kept = root(&format!("kept export {id} --table bookings")).await;
+    assert_contains!(kept, "expires");
     for state in [id, "seats"] {
         assert_contains!(
             root(&format!("kept restore {state}")).await,

@@ -140,7 +140,7 @@ impl Target<'_> {
         if protects {
             let stays_in_map =
                 plan.aim.state == StateSource::Migrate || source.is_some_and(KeptState::is_in_map);
-            self.expect_place(&self.handle.view(), stays_in_map, source)?;
+            self.expect_place(&self.handle.view(), stays_in_map)?;
         }
         let returning = match source {
             Some(kept) => self.handle.returning_to(kept).await?,
@@ -171,13 +171,8 @@ impl Target<'_> {
         }
     }
 
-    /// Fails if there are too many protected states for another one. The state `leaving` ends with the switch.
-    pub(crate) fn expect_place(
-        &self,
-        view: &View,
-        stays_in_map: bool,
-        leaving: Option<&KeptState>,
-    ) -> Result<(), Conflict> {
+    /// Fails if there are too many protected states for another one.
+    pub(crate) fn expect_place(&self, view: &View, stays_in_map: bool) -> Result<(), Conflict> {
         // The states from before plain rollbacks have a limit of their own.
         let counts = |kept: &&KeptState| kept.is_protected() && kept.cause != Cause::Rollback;
         let in_map = view
@@ -190,14 +185,14 @@ impl Target<'_> {
             .iter()
             .map(|machine| machine.view().kept().filter(counts).count())
             .sum();
-        let freed = leaving.filter(counts).is_some_and(|kept| !kept.is_in_map());
+
         let limit = bounds();
         if stays_in_map && in_map >= limit.in_map {
             Err(Conflict::NoRoomToKeep(format!(
                 "the map of {} has {in_map} kept states",
                 self.handle.name()
             )))
-        } else if in_cluster >= limit.in_cluster && !freed {
+        } else if in_cluster >= limit.in_cluster {
             Err(Conflict::NoRoomToKeep(format!(
                 "the cluster has {in_cluster} kept states"
             )))
@@ -222,7 +217,7 @@ impl Target<'_> {
                 "{removed} removed machines have kept states"
             )))
         } else {
-            self.expect_place(view, false, None)
+            self.expect_place(view, false)
         }
     }
 }

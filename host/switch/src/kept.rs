@@ -60,11 +60,7 @@ pub struct Which {
 impl Which {
     /// The state, if it has not ended.
     pub fn state(&self) -> Option<KeptState> {
-        let view = self.machine.handle.view();
-        let chosen = view
-            .kept()
-            .filter(|kept| self.id.is_none_or(|id| id == kept.until));
-        chosen.max_by_key(|kept| kept.until).cloned()
+        self.machine.handle.view().kept_state(self.id).cloned()
     }
 }
 
@@ -147,6 +143,10 @@ impl Switches {
             waited => waited?,
         }
         let view = target.handle.view();
+        if view.is_removed() && !force {
+            // The request is repeated.
+            return Ok(target.info(view.state_since).await);
+        }
         let has_others = view.kept().any(KeptState::is_protected) && view.quarantine().is_none();
         let is_empty = view.active.is_none() && view.quarantine().is_none();
         if (force || is_empty) && !has_others {

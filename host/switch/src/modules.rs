@@ -9,9 +9,12 @@ use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::{Description, ModuleId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
 use serde::{Deserialize, Serialize};
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, Semaphore};
 
 use crate::{Conflict, Refused, Relation, SwitchError, Switches};
+
+/// The most uploads that are compiled at once. With two, a small module does not wait for a large one.
+const MAX_COMPILATIONS: usize = 2;
 
 /// An uploaded module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,7 @@ pub struct Modules {
     handle: MachineHandle,
     /// Locked during an upload, so that the chunks of two uploads do not interleave.
     uploads: Arc<tokio::sync::Mutex<()>>,
+    compilers: Arc<Semaphore>,
     /// Locked while a module is removed.
     pub(crate) removals: Arc<RwLock<()>>,
 }
@@ -46,6 +50,7 @@ impl Modules {
             node: Arc::clone(node),
             handle: node.machines.main().clone(),
             uploads: Arc::default(),
+            compilers: Arc::new(Semaphore::new(MAX_COMPILATIONS)),
             removals: Arc::default(),
         }
     }
@@ -53,6 +58,7 @@ impl Modules {
     /// Checks on this node that `bytes` are a valid module.
     pub async fn check(&self, bytes: Bytes) -> Result<ModuleInfo, SwitchError> {
         let registry = self.handle.registry().clone();
+        let _compiler = self.compilers.acquire().await;
         let started = Instant::now();
         let checked = tokio::task::spawn_blocking(move || registry.check(&bytes)).await;
         let checked = checked.map_err(|panic| SwitchError::Invalid(panic.to_string()))?;
@@ -68,7 +74,6 @@ impl Modules {
     /// Distributes a module to every node. Also returns whether it was new.
     pub async fn upload(&self, bytes: Bytes) -> Result<(ModuleInfo, bool), SwitchError> {
         self.node.expect_leader()?;
-        let _guard = self.uploads.lock().await;
         let is_new = !self
             .node
             .cluster()
@@ -81,6 +86,7 @@ impl Modules {
         }
         let info = self.check(bytes.clone()).await?;
         let module = info.module;
+        let _guard = self.uploads.lock().await;
         if self.node.cluster().modules.contains_key(&module) {
             return Ok((info, false));
         }

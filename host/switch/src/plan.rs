@@ -32,6 +32,14 @@ pub(crate) struct Plan {
     pub(crate) term: u64,
 }
 
+impl Plan {
+    /// Whether the module differs from the active one.
+    pub(crate) fn has_new_module(&self) -> bool {
+        let active = self.view.active.as_ref();
+        active.is_none_or(|active| active.module != self.aim.module)
+    }
+}
+
 /// The module and the state that a request stands for.
 #[derive(Debug)]
 pub(crate) struct Aim {
@@ -84,12 +92,7 @@ impl Aim {
                 Self::back_to(&kept.active, StateSource::Previous, Some(kept))
             }
             Switch::Restore(id) => {
-                let chosen = view
-                    .kept()
-                    .filter(|kept| id.is_none_or(|id| id == kept.until));
-                let kept = chosen
-                    .max_by_key(|kept| kept.until)
-                    .ok_or(Conflict::Ended)?;
+                let kept = view.kept_state(id).ok_or(Conflict::Ended)?;
                 // Before log version 13, the only kept state is the rollback state.
                 let is_previous = kept.time_ms == 0 && view.previous.as_deref() == Some(kept);
                 let state = if is_previous {

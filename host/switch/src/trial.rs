@@ -77,10 +77,7 @@ impl Target<'_> {
         request: &Request,
     ) -> Result<Tried, SwitchError> {
         let Plan { aim, view, .. } = plan;
-        let is_new = view
-            .active
-            .as_ref()
-            .is_none_or(|active| active.module != aim.module);
+        let is_new = plan.has_new_module();
         let is_rollback = request.switch == Switch::RollBack;
         let checks = request.checks.filter(|_| !is_rollback);
         let may_delete = is_new && aim.state == StateSource::Migrate && view.has_tables();
@@ -189,11 +186,7 @@ impl Target<'_> {
 /// What to run for a plan, if anything. Even without `checks`, a memory machine must be able to read its own snapshots, and
 /// the node must know whether a service deletes rows.
 fn options_for(plan: &Plan, checks: Option<Checks>, may_delete: bool) -> Option<Options> {
-    let is_new = plan
-        .view
-        .active
-        .as_ref()
-        .is_none_or(|active| active.module != plan.aim.module);
+    let is_new = plan.has_new_module();
     let is_in_memory = plan.limits.quota_bytes == 0;
     let is_checked = is_new && checks.is_some_and(|checks| !checks.is_unchecked);
     let extent = match (plan.aim.state, checks) {

@@ -204,6 +204,14 @@ impl View {
         self.older.iter().chain(self.previous.as_deref())
     }
 
+    /// The kept state with this id, or the newest one.
+    pub fn kept_state(&self, id: Option<LogIndex>) -> Option<&KeptState> {
+        let chosen = self
+            .kept()
+            .filter(|kept| id.is_none_or(|id| id == kept.until));
+        chosen.max_by_key(|kept| kept.until)
+    }
+
     /// Whether the active module supports a protocol. `None` without a module.
     pub fn speaks(&self, protocol: &str) -> Option<bool> {
         Some(self.active.as_ref()?.description.speaks(protocol))

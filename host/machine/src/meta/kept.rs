@@ -203,7 +203,8 @@ impl Shelf {
         surplus.into_iter().for_each(|id| self.delete(id));
     }
 
-    /// Deletes the state to which the machine has returned, unless an ordinary state in the map depends on it.
+    /// Deletes the ordinary state to which the machine has returned, unless an ordinary state in the map depends on it. A
+    /// protected state stays, because the overdue timers of the live one may delete its rows at once.
     fn consume(&mut self, restored: &KeptState) {
         let earlier = self
             .iter()
@@ -309,7 +310,8 @@ impl MachineMeta {
                 shelf.previous = present.filter(|_| fate == Fate::Replaced);
             }
         }
-        if let Some(restored) = self.source(activation.state) {
+        let restored = self.source(activation.state);
+        if let Some(restored) = restored.filter(|kept| !kept.is_protected()) {
             shelf.consume(restored);
         }
         shelf

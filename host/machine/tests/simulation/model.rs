@@ -188,17 +188,17 @@ impl Machine {
     fn switch(&mut self, activation: &Activation, index: LogIndex, rows: Rows, stays: bool) {
         let source = self
             .source(activation.state)
-            .map(|kept| (kept.until, kept.is_in_map));
+            .map(|kept| (kept.until, kept.is_in_map, kept.is_protected));
         let is_set_aside = activation.state != StateSource::Migrate;
         let is_in_map = source.map_or(
             !is_set_aside && self.rows.is_stored() && rows.is_stored(),
-            |(_, is_in_map)| is_in_map,
+            |(_, is_in_map, _)| is_in_map,
         );
         let protects = activation.keeping.ends_ms.is_some();
         let present = self
             .take_present(index, rows)
             .filter(|_| activation.keep_previous);
-        if let Some((id, _)) = source {
+        if let Some((id, _, false)) = source {
             self.delete_kept(id);
         }
         if let Some(kept) = self.kept.as_mut().filter(|_| stays) {

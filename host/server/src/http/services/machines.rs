@@ -101,7 +101,11 @@ pub(crate) async fn remove(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let (name, force) = (machine_name(&name)?, parameters.force()?);
-    let machine = find(&api, name.as_str()).await?;
+    // A machine that is removed already still has its kept state, which answers a repeated request.
+    let machine = match find(&api, name.as_str()).await {
+        Err(problem) if !force => api.consensus.machine(&name).ok_or(problem)?,
+        found => found?,
+    };
     let switches = api.admin.switches.clone();
     let work = async move { switches.remove(&machine, force).await };
     Ok(discarded(api.admin.finish("remove-machine", work).await?))
