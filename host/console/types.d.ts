@@ -44,6 +44,8 @@ type Me = {
   roles: string[];
   rights: string[];
   machines: string[];
+  /** The machines whose outboxes it may use. */
+  outboxes?: string[];
   /** Single commands and queries, as `machine/name`. */
   commands?: string[];
   /** The prefix for each machine in which it may act for end users. */
@@ -56,6 +58,7 @@ type Role = {
   keys: { access: string; key: string; range_end: string }[];
   rights: string[];
   machines: string[];
+  outboxes?: string[];
   /** Single commands and queries, as `machine/name`. */
   commands?: string[];
   /** The prefix for each machine in which it may act for end users. */
@@ -146,7 +149,7 @@ type KeptState = {
   ends_ms: number | null;
 };
 
-type Switched = { changed: boolean; dropped_commands: number; kept?: KeptState; warnings?: string[] };
+type Switched = { module: string; changed: boolean; dropped_commands: number; kept?: KeptState; warnings?: string[] };
 
 type Overview = {
   active: Activation | null;
@@ -155,6 +158,11 @@ type Overview = {
   kept: KeptState[];
   nodes: { id: number; reachable: boolean; ready: string[]; compiling: string[]; failed: Record<string, string> }[];
 };
+
+/** What decides which views a state machine has. */
+type Kind = { isStore: boolean; hasTables: boolean; isStored: boolean };
+
+type Message = { id: number; time_ms: number; level: string; module: string; text: string };
 
 type Module = {
   module: string;
@@ -297,6 +305,10 @@ type Call = {
   subject?: string;
   /** The idempotency key, with which it can be repeated. */
   once?: string;
+  /** The revision of users and roles that must still be the present one. */
+  revision?: number;
+  /** Set if it must not replace anything. */
+  isCreation?: boolean;
   /** Whether an earlier attempt may have had an effect. */
   inDoubt?: boolean;
   /** For a POST that changes nothing. */
@@ -315,7 +327,12 @@ type Child = Node | string | number | false | null | undefined | Child[];
 type Field = {
   name: string;
   label: string;
-  type?: "text" | "password" | "textarea" | "checkbox";
+  /** A `line` looks like `text`, and keeps the line breaks of what is pasted. */
+  type?: "text" | "line" | "password" | "textarea" | "checkbox";
+  /** Whether line ends matter. */
+  isData?: boolean;
+  /** What stands between the items, if the text is a list. */
+  separator?: string;
   /** Pairs of value and label. */
   options?: [string, string][];
   value?: string;

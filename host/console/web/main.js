@@ -2,19 +2,29 @@
 
 import { fill, h } from "./lib/dom.js";
 import { session, start } from "./lib/session.js";
+import { discardWork } from "./lib/work.js";
 import { frame } from "./screens/frame.js";
 import { signInScreen } from "./screens/sign-in.js";
+import { parkDialogs } from "./ui/dialog.js";
 import { button, problem } from "./ui/parts.js";
 
-/** @type {{ user: string | null, element: HTMLElement } | null} */
+/** @type {HTMLElement | null} */
 let shown = null;
+
+/**
+ * Whose the unfinished work is. Null until somebody has signed in.
+ * @type {string | null}
+ */
+let owner = null;
 
 function show() {
   const [{ me }, before] = [session, shown];
-  shown = me && { user: me.user, element: frame(me) };
-  // If only the rights have changed, an open dialog stays.
-  if (shown && before?.user === shown.user) before.element.replaceWith(shown.element);
-  else fill(document.body, shown?.element ?? signInScreen());
+  if (me?.user && owner && me.user !== owner) discardWork();
+  owner = me?.user ?? owner;
+  parkDialogs(!me);
+  shown = me ? frame(me) : signInScreen();
+  if (before) before.replaceWith(shown);
+  else fill(document.body, shown);
 }
 
 async function begin() {

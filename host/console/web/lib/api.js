@@ -1,6 +1,7 @@
 // The only module that sends requests. `calls.js` has what can be sent.
 
 import { queryText, randomId, toArray } from "./bytes.js";
+import { parseJson } from "./exact.js";
 import { adviceFor } from "./remedies.js";
 import { wait } from "./time.js";
 
@@ -53,6 +54,15 @@ export function target(call) {
   return call.path.map(encodeURIComponent).join("/") + queryText(call.query ?? {});
 }
 
+/**
+ * The header with the precondition, if there is one.
+ * @param {Call} call @returns {[name: string, value: string][]}
+ */
+export function conditionOf({ revision, isCreation }) {
+  if (isCreation) return [["If-None-Match", "*"]];
+  return revision === undefined ? [] : [["If-Match", `"${revision}"`]];
+}
+
 /** @param {Call} call */
 const isWrite = (call) => call.method !== "GET" && !call.isRead;
 
@@ -86,6 +96,7 @@ async function attempt(call, read, signal, authorization) {
   if (call.once) headers.set("idempotency-key", call.once);
   if (call.subject) headers.set("rkv-act-as", encodeURIComponent(call.subject));
   if (call.accept) headers.set("accept", call.accept);
+  for (const [name, value] of conditionOf(call)) headers.set(name, value);
   const body =
     typeof call.body === "string" ? toArray(call.body) : call.body instanceof File ? call.body : call.body?.password;
   const [end, seconds] = [new AbortController(), call.seconds ?? 20];
@@ -103,7 +114,8 @@ async function attempt(call, read, signal, authorization) {
       redirect: "error",
     });
     if (response.ok) return await read(response);
-    if (response.headers.get("content-type") === "application/problem+json") throw new ApiError(await response.json());
+    if (response.headers.get("content-type") === "application/problem+json")
+      throw new ApiError(parseJson(await response.text()));
     throw ofProxy(call, response.status);
   } catch (error) {
     if (error instanceof ApiError) throw error;

@@ -74,6 +74,12 @@ export const shown = (key) =>
     .replace(/^ | $|(?<= ) /g, "\\x20")
     .replace(/(?! )[\p{Zs}\u00ad\u2060]/gu, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
+/**
+ * The same for the name of a user, a role or a token.
+ * @param {string} name
+ */
+export const shownName = (name) => shown(fromText(name));
+
 /** @param {string | undefined} text @param {string | undefined} base64 @returns {Bytes} */
 export const either = (text, base64) => (base64 === undefined ? fromText(text ?? "") : atob(base64));
 

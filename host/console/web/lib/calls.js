@@ -1,12 +1,9 @@
 // Every request of the console, each with the `rkv` command that does the same.
 
 import { field, fromText, randomId, toPlain } from "./bytes.js";
+import { call, flagIf } from "./call.js";
 
-/** @param {string} method @param {string[]} path @param {Query} query @param {string[]} [words] @param {(string | null)[]} args @returns {Call} */
-const call = (method, path, query = {}, words, ...args) => ({ method, path, query, rkv: words && { words, args } });
-
-/** @param {string} flag @param {unknown} isSet */
-const flagIf = (flag, isSet) => (isSet ? [flag] : []);
+export * from "./access-calls.js";
 
 /** @param {boolean} isStale */
 const consistency = (isStale) => (isStale ? "stale" : undefined);
@@ -85,19 +82,22 @@ export const put = (key, value) =>
 /**
  * Sets a key if it is still `base`, or still missing. Otherwise the answer has what it is.
  * @param {Bytes} key @param {Bytes} value @param {Entry | null} base
+ * @param {{ ttl?: string, lease?: string }} lifetime For a key that has no lease.
  */
-export function save(key, value, base, ttl = "") {
+export function save(key, value, base, { ttl, lease } = {}) {
   const name = field("key", key);
   const write = {
     ...name,
     ...field("value", value),
     keep_lease: base?.lease ? true : undefined,
     ttl: ttl || undefined,
+    lease,
   };
   const flags = [
     ...(base ? ["--if-revision", String(base.revision)] : ["--if-absent"]),
     ...flagIf("--keep-lease", base?.lease),
     ...(ttl ? ["--ttl", ttl] : []),
+    ...(lease ? [`--lease=${lease}`] : []),
   ];
   const transaction = {
     if: [{ ...name, revision: base?.revision ?? 0 }],
@@ -108,24 +108,24 @@ export function save(key, value, base, ttl = "") {
   return txn(transaction, ["put", ...flags], toPlain(key), value === "-" ? null : toPlain(value));
 }
 
-/** @param {{ key: Bytes, value: Bytes, ttl?: number | null }[]} keys */
-export const putAll = (keys) =>
-  txn({ then: keys.map(({ key, value, ttl }) => ({ put: { ...field("key", key), ...field("value", value), ttl } })) });
+/** @typedef {{ key: Bytes, value: Bytes, lease?: string, ttl?: number | null }} Write */
+
+/** @param {Write} write */
+const putOf = ({ key, value, lease, ttl }) => ({ put: { ...field("key", key), ...field("value", value), lease, ttl } });
+
+/** @param {Write[]} writes */
+export const putAll = (writes) => txn({ then: writes.map(putOf) });
 
 /**
  * Each result tells whether its key was missing.
- * @param {Entry[]} entries
+ * @param {Write[]} writes
  */
-export function createMissing(entries) {
-  /** @param {Entry} entry */
-  const create = ({ key, value, lease }) => ({
-    txn: {
-      if: [{ ...field("key", key), exists: false }],
-      then: [{ put: { ...field("key", key), ...field("value", value), lease } }],
-    },
+export const createMissing = (writes) =>
+  txn({
+    then: writes.map((write) => ({
+      txn: { if: [{ ...field("key", write.key), exists: false }], then: [putOf(write)] },
+    })),
   });
-  return txn({ then: entries.map(create) });
-}
 
 /**
  * Deletes a key if it has not changed.
@@ -153,8 +153,11 @@ export const exportPrefix = (prefix, isStale) => ({
   accept: "application/x-ndjson",
   saveAs: "keys.ndjson",
 });
-/** @param {string} file @returns {Call} */
-export const importFile = (file) => ({ ...call("POST", ["txn"], {}, ["import"], `./${file}`), isSeries: true });
+/** @param {string} file @param {boolean} replaces @returns {Call} */
+export const importFile = (file, replaces) => ({
+  ...call("POST", ["txn"], {}, ["import", ...flagIf("--missing-only", !replaces)], `./${file}`),
+  isSeries: true,
+});
 /** @param {string} from @param {string} to @returns {Call} */
 export const copyPrefix = (from, to) => ({ ...call("POST", ["txn"], {}, ["cp"], from, to), isSeries: true });
 
@@ -378,129 +381,3 @@ export const events = (machine, after) =>
 /** @param {string} machine @param {number} node @param {number} [after] */
 export const log = (machine, node, after) =>
   call("GET", ["machines", machine, "log"], { node, after }, ["machine", "logs", "--node", String(node)], machine);
-
-// Access
-
-export const whoami = () => ({ ...call("GET", ["whoami"], {}, ["whoami"]), seconds: 8 });
-export const auth = () => call("GET", ["auth"]);
-/** @param {string} user @param {string} password @returns {Call} */
-export const logIn = (user, password) => ({
-  ...call("POST", ["login"]),
-  body: fromText(JSON.stringify({ user, password })),
-  seconds: 4,
-});
-/** @param {boolean} enabled */
-export const setAuth = (enabled) => call("PUT", ["auth"], { enabled }, ["auth", enabled ? "on" : "off"]);
-export const users = () => call("GET", ["users"], {}, ["user", "ls"]);
-/** @param {string} name @param {string} password @returns {Call} */
-export const addUser = (name, password) => ({
-  ...call(
-    "POST",
-    ["users", name],
-    {},
-    ["user", "add", ...flagIf("--no-password", !password), ...flagIf("--whole-name", name.includes(":"))],
-    name,
-  ),
-  body: password ? { password } : undefined,
-});
-/** @param {string} name @param {string} password @returns {Call} */
-export const setPassword = (name, password) => ({
-  ...call("PUT", ["users", name], {}, ["user", "passwd"], name),
-  body: { password },
-});
-/** @param {string} name */
-export const removeUser = (name) => call("DELETE", ["users", name], {}, ["user", "rm"], name);
-/** @param {boolean} gives @param {string} user @param {string} role */
-export const setRole = (gives, user, role) =>
-  call(gives ? "PUT" : "DELETE", ["users", user, "roles", role], {}, ["user", gives ? "grant" : "revoke"], user, role);
-export const roles = () => call("GET", ["roles"], {}, ["role", "ls"]);
-/** @param {string} name */
-export const addRole = (name) => call("POST", ["roles", name], {}, ["role", "add"], name);
-/** @param {string} name */
-export const removeRole = (name) => call("DELETE", ["roles", name], {}, ["role", "rm"], name);
-
-/** @param {boolean} gives @param {string} role @param {string} access @param {string} keys A key, or a prefix with `*` after it. */
-export function setKeys(gives, role, access, keys) {
-  const range = keys.endsWith("*") ? { prefix: fromText(keys.slice(0, -1)) } : { key: fromText(keys) };
-  return call(
-    gives ? "PUT" : "DELETE",
-    ["roles", role, "keys"],
-    { access, ...range },
-    ["role", gives ? "grant" : "revoke"],
-    role,
-    access,
-    keys,
-  );
-}
-
-/** @param {boolean} gives @param {string} role @param {string} right @param {string} machine @param {string} only */
-export const setRight = (gives, role, right, machine = "", only = "") =>
-  call(
-    gives ? "PUT" : "DELETE",
-    ["roles", role, "rights", right],
-    { machine: fromText(machine) || undefined, only: fromText(only) || undefined },
-    ["role", gives ? "grant" : "revoke", ...(machine ? ["--machine", machine] : []), ...(only ? ["--only", only] : [])],
-    role,
-    right,
-  );
-/** @param {boolean} gives @param {string} role @param {string} machine @param {string} prefix */
-export const setActing = (gives, role, machine, prefix = "") =>
-  call(
-    gives ? "PUT" : "DELETE",
-    ["roles", role, "rights", "act"],
-    { machine: fromText(machine), prefix: fromText(prefix) || undefined },
-    ["role", gives ? "grant" : "revoke", `--machine=${machine}`, ...flagIf(`--prefix=${prefix}`, prefix)],
-    role,
-    "act",
-  );
-export const tokens = () => call("GET", ["tokens"], {}, ["token", "ls"]);
-/** @param {string} user @param {string} name @param {string} ttl */
-export const addToken = (user, name, ttl) =>
-  call(
-    "POST",
-    ["tokens"],
-    { user: fromText(user), name: fromText(name), ttl: fromText(ttl) || undefined },
-    ["token", "add", ...(ttl ? ["--ttl", ttl] : [])],
-    user,
-    name,
-  );
-/** @param {string} user @param {string} name */
-export const revokeToken = (user, name) =>
-  call("DELETE", ["tokens"], { user: fromText(user), name: fromText(name) }, ["token", "rm"], user, name);
-
-// End users
-
-export const issuers = () => call("GET", ["issuers"], {}, ["issuer", "ls"]);
-/**
- * With keys, it is shown as `rkv api`, because `--jwks` takes a file.
- * @param {string} name
- * @param {Pick<Issuer, "issuer" | "audiences" | "machines" | "claims"> & { subject_claim?: string, jwks_url?: string, jwks?: unknown }} all
- * @returns {Call}
- */
-export function addIssuer(name, { audiences, ...all }) {
-  const { issuer, machines, claims, subject_claim, jwks_url, jwks } = all;
-  const settings = { ...all, audience: audiences };
-  const words = [
-    ...["issuer", "add", `--issuer=${issuer}`, `--machine=${machines}`],
-    ...(audiences.length ? audiences.map((it) => `--audience=${it}`) : ["--no-audience"]),
-    ...flagIf(`--claims=${claims}`, claims.length),
-    ...flagIf(`--subject-claim=${subject_claim}`, subject_claim),
-    ...flagIf(`--jwks-url=${jwks_url}`, jwks_url),
-  ];
-  return {
-    ...call("PUT", ["issuers", name], {}, jwks === undefined ? words : undefined, name),
-    body: fromText(JSON.stringify(settings)),
-  };
-}
-/** @param {string} name */
-export const removeIssuer = (name) => call("DELETE", ["issuers", name], {}, ["issuer", "rm"], name);
-/** @param {string} machine */
-export const origins = (machine) => call("GET", ["machines", machine, "origins"], {}, ["machine", "origins"], machine);
-/** @param {string} machine @param {string[]} list @returns {Call} */
-export function setOrigins(machine, list) {
-  const words = ["machine", "origins", ...flagIf("--clear", !list.length)];
-  return {
-    ...call("PUT", ["machines", machine, "origins"], {}, words, machine, ...list),
-    body: fromText(JSON.stringify(list)),
-  };
-}

@@ -57,14 +57,21 @@ export function forCalls(machine, isStore) {
   return session.me?.machines.includes(machine) ? null : forRight("call");
 }
 
+/** @param {string} machine */
+function forOutboxes(machine) {
+  const { root, rights = [], outboxes = [] } = session.me ?? {};
+  return root || rights.includes("outbox") || outboxes.includes(machine) ? null : "the right outbox";
+}
+
 /**
  * A command or query of a service, or without a name any of them.
- * @param {string} machine @param {string} [name]
+ * @param {string} machine @param {string} [name] @param {boolean} isOfOutbox
  */
-export function forFunction(machine, name) {
+export function forFunction(machine, name, isOfOutbox = false) {
   /** @param {string} granted */
   const fits = (granted) => (name ? granted === `${machine}/${name}` : granted.startsWith(`${machine}/`));
-  return session.me?.commands?.some(fits) ? null : forCalls(machine, false);
+  if (session.me?.commands?.some(fits) || (!name && !forOutboxes(machine))) return null;
+  return isOfOutbox ? forOutboxes(machine) : forCalls(machine, false);
 }
 
 /**

@@ -2,6 +2,7 @@
 
 import { request } from "./api.js";
 import * as calls from "./calls.js";
+import { jsonText, parseJson } from "./exact.js";
 
 /** @param {{ protocols: string[] } | null} active */
 export const hasTables = (active) => Boolean(active?.protocols.includes("rkv:tables@1"));
@@ -65,7 +66,7 @@ export function sampleOf(schema, type, emptiesPartials = false) {
       return Object.fromEntries(fieldsOf(schema, inner).map(([name, it]) => [name, sample(it, depth + 1)]));
     return { string: "", integer: 0, number: 0, boolean: false }[inner.type ?? ""] ?? null;
   };
-  return JSON.stringify(sample(type, 0), null, 2);
+  return jsonText(sample(type, 0), 2);
 }
 
 /**
@@ -93,7 +94,7 @@ export function objectOf(json) {
 /** @param {string} machine @param {import("./api.js").Options} options @returns {Promise<Schema>} */
 export async function fetchSchema(machine, options) {
   const text = await request(calls.schema(machine), (response) => response.text(), options);
-  const [schema, members] = [JSON.parse(text), objectOf(text)];
+  const [schema, members] = [parseJson(text), objectOf(text)];
   /** @param {{ key: unknown }[]} rows @param {string} json */
   const keepKeys = (rows, json = "") =>
     membersOf(json).forEach((it, at) => {

@@ -13,7 +13,7 @@ const NAME = `rkv-session ${BASE.pathname}`;
  * @typedef {{ token: string, name?: string }} Token
  */
 
-/** Fires `change` when the user or its rights are different, and `end` at a sign-out. */
+/** Fires `change` when the user or its rights are different. */
 export const session = Object.assign(new EventTarget(), {
   /** @type {Me | null} */
   me: null,
@@ -86,14 +86,26 @@ async function identify() {
   }
 }
 
+/** Whether the user has signed in with a password. */
+export const knowsPassword = () => Boolean(pending || stored()?.name);
+
+/**
+ * Credentials that stand for the password. A token that is made with them ends with no other token.
+ * @param {string} user @param {string} password
+ */
+export async function logIn(user, password) {
+  const { token } = await send(calls.logIn(user, password), { authorization: "", retries: 0 });
+  return `Bearer ${token}`;
+}
+
 /**
  * A login lasts five minutes, so it is traded for a token of the console's own.
  * @param {string} user @param {string} password
  */
 async function makeToken(user, password) {
-  const login = await send(calls.logIn(user, password), { authorization: "", retries: 0 });
+  const authorization = await logIn(user, password);
   const name = `console-${randomId().slice(0, 12)}`;
-  const { token } = await send(calls.addToken(user, name, "8h"), { authorization: `Bearer ${login.token}` });
+  const { token } = await send(calls.addToken(user, name, "8h"), { authorization });
   return { token, name };
 }
 
@@ -125,12 +137,6 @@ export async function signInWithToken(token) {
   await share({ token });
 }
 
-/** @param {string} notice */
-function end(notice) {
-  forget(notice);
-  session.dispatchEvent(new Event("end"));
-}
-
 export async function signOut() {
   const [name, user] = [stored()?.name, session.me?.user];
   let notice = "You have signed out.";
@@ -145,12 +151,12 @@ export async function signOut() {
     });
   }
   channel.postMessage({ end: notice });
-  end(notice);
+  forget(notice);
 }
 
 channel.addEventListener("message", ({ data }) => {
   if (data.asks && stored()) channel.postMessage({ token: stored() });
-  if (data.end && session.by !== "certificate") end(data.end);
+  if (data.end && session.by !== "certificate") forget(data.end);
   if (data.token && !stored()) {
     use(data.token);
     identify().catch(() => {});

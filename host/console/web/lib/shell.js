@@ -1,6 +1,6 @@
 // The command lines that do the same as a request.
 
-import { BASE, target } from "./api.js";
+import { BASE, conditionOf, target } from "./api.js";
 import { escaped, toPlain } from "./bytes.js";
 import { monitor } from "./monitor.js";
 import { session } from "./session.js";
@@ -62,6 +62,7 @@ export function commandLines(call) {
     call.method === "GET" ? "" : ` -X ${call.method}`,
     call.accept ? ` -H ${quoted(`Accept: ${call.accept}`)}` : "",
     call.subject ? ` -H ${quoted(`Rkv-Act-As: ${encodeURIComponent(call.subject)}`)}` : "",
+    ...conditionOf(call).map(([name, value]) => ` -H ${quoted(`${name}: ${value}`)}`),
     call.saveAs ? " -f" : "",
   ];
   const own = call.rkv && all.every(isFit) && `rkv${endpoint()} ${all.map(quoted).join(" ")}`;

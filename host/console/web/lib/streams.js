@@ -9,6 +9,9 @@ import { visible, wait } from "./time.js";
 const BRIEF_MS = 250;
 export const PAUSE_MS = 2000;
 
+/** A node sends something every 15 s. A stream that is silent for this long is opened again. */
+const SILENT_MS = 40_000;
+
 const channel = new BroadcastChannel(`rkv-streams ${BASE.pathname}`);
 const turns = new EventTarget();
 let hasTurn = false;
@@ -28,11 +31,15 @@ takeTurn();
 
 /** @typedef {{ event?: string, id?: string, data?: string }} Sent */
 
-/** @param {Response} response @param {(sent: Sent) => boolean} hear */
-async function readEvents(response, hear) {
+/** @param {Response} response @param {(sent: Sent) => boolean} hear @param {() => void} giveUp */
+async function readEvents(response, hear, giveUp) {
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  const next = () => {
+    const timer = setTimeout(giveUp, SILENT_MS);
+    return reader?.read().finally(() => clearTimeout(timer));
+  };
   let rest = "";
-  for (let piece = await reader?.read(); piece && !piece.done; piece = await reader?.read()) {
+  for (let piece = await next(); piece && !piece.done; piece = await next()) {
     const blocks = (rest + piece.value).split("\n\n");
     rest = blocks.pop() ?? "";
     for (const block of blocks) {
@@ -57,7 +64,7 @@ export async function listen(call, signal, hear) {
   /** @param {Response} response */
   const read = (response) => {
     if (isBrief) setTimeout(stop, BRIEF_MS);
-    return readEvents(response, hear);
+    return readEvents(response, hear, stop);
   };
   try {
     await request({ ...call, seconds: 3600 }, read, { signal: end.signal, retries: 0 });

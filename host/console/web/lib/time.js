@@ -52,7 +52,8 @@ export async function refresh(signal, source, read, factor = 10) {
     const began = performance.now();
     heard.clear();
     const isDone = await read();
-    const pause = Math.min(30_000, Math.max(isDone ? 100 : 1000, factor * (performance.now() - began)));
+    const [least, most] = isDone ? [100, 30_000] : [1000, 5000];
+    const pause = Math.min(most, Math.max(least, factor * (performance.now() - began)));
     if (!heard.has("write")) await wait(signal, pause, [[source, "write"]]);
     while (isDone && !heard.has("change") && !signal.aborted) await wait(signal, 60_000, [[source, "change"]]);
   } while (await visible(signal));

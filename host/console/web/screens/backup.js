@@ -5,7 +5,11 @@ import * as calls from "../lib/calls.js";
 import { download, fill, h, patch, view } from "../lib/dom.js";
 import { size } from "../lib/formats.js";
 import { answering, onLook } from "../lib/monitor.js";
+import { once } from "../lib/once.js";
 import { forRoot } from "../lib/rights.js";
+import { route } from "../lib/route.js";
+import { running } from "../lib/work.js";
+import { tell } from "../ui/dialog.js";
 import { button, commands, copyable, loading, notice, problem } from "../ui/parts.js";
 
 /** A page has to hold a download in memory. */
@@ -18,43 +22,60 @@ const tooLarge = (bytes) =>
     `The backup has about ${size(bytes)}. A browser takes at most ${size(MAX_DOWNLOAD)}: use the command.`,
   );
 
+/**
+ * The newest download. It goes on while the user is on another screen.
+ * @type {{ outcome: () => Child, name: string }}
+ */
+const last = { outcome: () => null, name: "backup.rkv" };
+const progress = new EventTarget();
+
+/** @param {() => Child} outcome */
+function report(outcome) {
+  last.outcome = outcome;
+  progress.dispatchEvent(new Event("change"));
+}
+
+/** @param {Response} response @returns {Promise<() => Child>} */
+async function save(response) {
+  const bytes = Number(response.headers.get("content-length"));
+  if (bytes > MAX_DOWNLOAD) return () => tooLarge(bytes);
+  const file = await response.blob();
+  last.name = /filename="([\w.-]+)"/.exec(response.headers.get("content-disposition") ?? "")?.[1] ?? "backup.rkv";
+  download(last.name, [file]);
+  const text = `Downloaded ${last.name}, ${size(file.size)}.`;
+  return () => notice("good", text);
+}
+
+const staleOffer = () => [
+  h("p", "", "This node can still write a backup of its own state. That may miss the latest writes."),
+  button("Download a stale backup", () => start(true)),
+  commands([calls.backup(true)]),
+];
+
+const start = once((/** @type {boolean} */ isStale) =>
+  running("The backup is still being downloaded.", async (signal) => {
+    report(() => loading("Writing the backup"));
+    /** @type {() => Child} */
+    const outcome = await request(calls.backup(isStale), save, { signal }).catch((error) => () => [
+      problem(error),
+      !isStale && lacksMajority(error) && staleOffer(),
+    ]);
+    report(signal.aborted ? () => null : outcome);
+    if (route().screen !== "backup" && !signal.aborted) tell("Backup", outcome());
+  }),
+);
+
 export const backupScreen = () =>
   view("page narrow", (signal) => {
     const [offer, outcome, restore] = [h("div", "bar"), h("div", { class: "stack", "aria-live": "polite" }), h("div")];
-    /** @param {string} name */
-    const showRestore = (name) =>
-      fill(restore, copyable(`rkvd restore ${name} --data-dir new --id 1`, "the restore command"));
-
-    /** @param {Response} response */
-    const save = async (response) => {
-      const bytes = Number(response.headers.get("content-length"));
-      if (bytes > MAX_DOWNLOAD) return tooLarge(bytes);
-      const name = /filename="([\w.-]+)"/.exec(response.headers.get("content-disposition") ?? "")?.[1] ?? "backup.rkv";
-      const file = await response.blob();
-      download(name, [file]);
-      showRestore(name);
-      return notice("good", `Downloaded ${name}, ${size(file.size)}.`);
+    const draw = () => {
+      fill(outcome, last.outcome());
+      fill(restore, copyable(`rkvd restore ${last.name} --data-dir new --id 1`, "the restore command"));
     };
-
-    /** @param {boolean} isStale */
-    const start = async (isStale) => {
-      fill(outcome, loading("Writing the backup"));
-      const staleOffer = [
-        h("p", "", "This node can still write a backup of its own state. That may miss the latest writes."),
-        button("Download a stale backup", () => start(true)),
-        commands([calls.backup(true)]),
-      ];
-      fill(
-        outcome,
-        await request(calls.backup(isStale), save, { signal }).catch((error) => [
-          problem(error),
-          !isStale && lacksMajority(error) && staleOffer,
-        ]),
-      );
-    };
-
+    progress.addEventListener("change", draw, { signal });
+    draw();
     onLook(signal, () => {
-      const bytes = Math.max(0, ...answering().map((it) => it.snapshot_bytes ?? 0));
+      const bytes = Math.max(0, ...answering().map((stats) => stats.snapshot_bytes ?? 0));
       const lacks = forRoot();
       patch(
         offer,
@@ -64,7 +85,6 @@ export const backupScreen = () =>
         lacks && h("span", "hint", `Needs ${lacks}`),
       );
     });
-    showRestore("backup.rkv");
     return [
       h(
         "section",

@@ -1,14 +1,16 @@
 // Whether the cluster is well, what is wrong, and its nodes.
 
-import { ApiError, request } from "../lib/api.js";
+import { ApiError, BASE, request } from "../lib/api.js";
 import * as calls from "../lib/calls.js";
 import { h, patch, view } from "../lib/dom.js";
 import { counted, digits, size } from "../lib/formats.js";
 import { failedChecks, findings, leader, missingMajority, verdict } from "../lib/health.js";
 import { KEPT_MS, lagOf, look, monitor, onLook } from "../lib/monitor.js";
 import { forRight } from "../lib/rights.js";
+import { session } from "../lib/session.js";
 import { quoted } from "../lib/shell.js";
-import { ask, showOnce, tell } from "../ui/dialog.js";
+import { ask } from "../ui/ask.js";
+import { showOnce, tell } from "../ui/dialog.js";
 import { graph } from "../ui/graph.js";
 import { asCommand, badge, button, copyable, notice, problem, table } from "../ui/parts.js";
 
@@ -63,22 +65,38 @@ async function addNode() {
     });
     return;
   }
-  const address = monitor.members.find((it) => it.id === leader()?.id)?.http_addr ?? "HOST:PORT";
-  const line = `rkvd --id NEW_ID --raft-addr HOST:10001 --server-addr HOST:10002 --join ${quoted(address)}`;
-  tell(
-    "Add a node",
+  tell("Add a node", joining(monitor.members.find(({ id }) => id === leader()?.id)?.http_addr ?? "HOST:PORT"));
+}
+
+/**
+ * How a node joins a cluster without certificates of its own.
+ * @param {string} address The leader's.
+ */
+function joining(address) {
+  const isLocal = /^(https?:\/\/)?(127\.[\d.]+|\[::1\]|([\w.-]+\.)?localhost):/.test(address);
+  const hasTls = address.startsWith("https://") || (BASE.protocol === "https:" && BASE.pathname === "/");
+  const isOpen = !isLocal && !(hasTls && session.me?.user);
+  const host = isLocal ? "127.0.0.1" : "HOST";
+  const words = [
+    `rkvd --id NEW_ID --raft-addr ${host}:RAFT_PORT --server-addr ${host}:HTTP_PORT --join ${quoted(address)}`,
+    session.me?.user && "--join-token-file FILE",
+    isOpen && "--insecure",
+  ];
+  return [
     h(
       "p",
       "",
       "This cluster has no certificates, so a node needs no invitation. Start it with an empty directory, its own addresses, and an id that was never used:",
     ),
-    copyable(line, "the command"),
-    h(
-      "p",
-      "hint",
-      "While authentication is on, it also needs --join-token-file with a token that has the right members.",
-    ),
-  );
+    copyable(words.filter(Boolean).join(" "), "the command"),
+    session.me?.user && h("p", "hint", "The file has a token with the right members."),
+    hasTls && h("p", "hint", "Add the flags for TLS that the other nodes have."),
+    isOpen &&
+      notice(
+        "warn",
+        "--insecure lets it serve other hosts without TLS and authentication. Use it only in a network that you trust.",
+      ),
+  ];
 }
 
 /** @param {Stats | null} stats */

@@ -9,8 +9,9 @@ import { rangeText } from "../lib/rights.js";
 import { go, link, route } from "../lib/route.js";
 import { refresh, session, signOut } from "../lib/session.js";
 import { every } from "../lib/time.js";
-import { tell } from "../ui/dialog.js";
-import { badge, button, empty, facts } from "../ui/parts.js";
+import { discardWork, unfinished } from "../lib/work.js";
+import { closeIdleDialogs, confirmLoss, tell } from "../ui/dialog.js";
+import { badge, button, empty, facts, notice } from "../ui/parts.js";
 import { accessScreen } from "./access/screen.js";
 import { backupScreen } from "./backup.js";
 import { clusterScreen } from "./cluster.js";
@@ -51,6 +52,7 @@ const RIGHTS_MS = 5000;
 function showRights(me) {
   const keys = me.keys.map((it) => h("div", "", `${it.access} `, h("code", "", rangeText(it))));
   const others = [...me.rights, ...[...me.machines, ...(me.commands ?? [])].map((name) => `call ${name}`)];
+  for (const machine of me.outboxes ?? []) others.push(`outbox ${machine}`);
   for (const [machine, prefix] of Object.entries(me.acts ?? {})) others.push(`act ${machine} as ${prefix}`);
   tell(
     `Signed in as ${me.user}`,
@@ -63,17 +65,57 @@ function showRights(me) {
   );
 }
 
+const leave = () =>
+  confirmLoss(unfinished(), "Discard and sign out", () => {
+    discardWork();
+    return signOut();
+  });
+
 /** @param {Me} me */
 function userPart(me) {
   if (!me.user) return h("a", { href: link("access"), class: "hint" }, "Authentication is off");
   const name = button(me.user, () => showRights(me), { kind: "quiet user", name: `${me.user}: show rights` });
-  return [name, session.by !== "certificate" && button("Sign out", signOut)];
+  return [name, session.by !== "certificate" && button("Sign out", leave)];
 }
 
 function search() {
   const box = document.querySelector("input[type=search]");
   if (box instanceof HTMLElement) box.focus();
   else go("keys", { search: "" });
+}
+
+/** @param {Member} member */
+function consoleOf({ id, http_addr: address }) {
+  const own = session.isPermanent || (BASE.pathname === "/" && BASE.protocol === "https:") ? "https://" : "http://";
+  const href = `${/^https?:\/\//.test(address) ? "" : own}${address}/console/${location.hash}`;
+  // In a new tab, so that this one keeps what the user has typed.
+  return h("a", { href, target: "_blank", rel: "noreferrer" }, `Open node ${id}`);
+}
+
+/** Says that no screen can be trusted, and where to go instead. */
+function lostTouch() {
+  if (!monitor.time || !(monitor.error || monitor.outage)) return null;
+  const cause = monitor.error ? "tells no status" : "reaches no majority";
+  const others = monitor.members.filter(({ id }) => id !== monitor.own);
+  const text = h("p", "", `Node ${monitor.own} ${cause}, so this page may be out of date.`);
+  return notice("warn", h("div", "bar", text, others.map(consoleOf)));
+}
+
+/** @param {AbortSignal} signal */
+function clusterParts(signal) {
+  const [status, banner] = [h("div", "bar"), h("div", { class: "banner", role: "status" })];
+  const draw = () => {
+    const { tone, word } = verdict();
+    patch(
+      status,
+      monitor.own !== null && h("span", "node", `Node ${monitor.own}`),
+      h("a", { href: link("cluster"), class: "plain" }, badge(tone, word)),
+    );
+    patch(banner, lostTouch());
+  };
+  onLook(signal, draw);
+  addEventListener("hashchange", draw, { signal });
+  return [status, banner];
 }
 
 /** @param {Me} me */
@@ -84,14 +126,14 @@ export const frame = (me) =>
       "links",
       SCREENS.map(([id, title]) => h("a", { href: link(id) }, icon(id), title)),
     );
-    const [status, main] = [h("div", "bar"), h("main")];
+    const [[status, banner], main] = [clusterParts(signal), h("main")];
     const jumpAnywhere = () => jump(SCREENS.map(([id, title]) => [title, link(id)]));
     let shown = "";
     const show = () => {
       const id = route().screen || "cluster";
       if (id === shown) return;
-      // A new frame after a change of rights keeps the dialog, and what the user has typed into it.
-      if (shown) for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+      // A new frame after a change of rights keeps all dialogs.
+      if (shown) closeIdleDialogs();
       shown = id;
       const [, title, build] = SCREENS.find(([known]) => known === id) ?? [
         id,
@@ -115,14 +157,6 @@ export const frame = (me) =>
     addEventListener("keydown", press, { signal });
     watchCluster(signal);
     every(signal, RIGHTS_MS, refresh);
-    onLook(signal, () => {
-      const { tone, word } = verdict();
-      patch(
-        status,
-        monitor.own !== null && h("span", "node", `Node ${monitor.own}`),
-        h("a", { href: link("cluster"), class: "plain" }, badge(tone, word)),
-      );
-    });
     keepFocus(main, signal);
     // Below a path, the commands that a screen shows need the address of the node.
     if (BASE.pathname === "/" || monitor.time) show();
@@ -145,6 +179,7 @@ export const frame = (me) =>
           userPart(me),
         ),
       ),
+      banner,
       main,
     ];
   });

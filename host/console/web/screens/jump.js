@@ -8,6 +8,7 @@ import { focusPlace } from "../lib/focus.js";
 import { machines } from "../lib/monitor.js";
 import { link } from "../lib/route.js";
 import { open } from "../ui/dialog.js";
+import { distinct } from "../ui/parts.js";
 
 /** @typedef {[text: string, href: string, kind: string]} Place */
 
@@ -52,7 +53,14 @@ export function jump(screens) {
       });
       fill(
         list,
-        places.map(([text, , kind], at) => h("div", state(at), h("span", "name", text), h("span", "hint", kind))),
+        places.map(([text, , kind], at) =>
+          h(
+            "div",
+            state(at),
+            distinct(text, [places[at - 1]?.[0], places[at + 1]?.[0]], "name"),
+            h("span", "hint", kind),
+          ),
+        ),
       );
       box.setAttribute("aria-activedescendant", `place-${active}`);
     };
@@ -94,5 +102,5 @@ export function jump(screens) {
     draw();
     return [box, list];
   };
-  open("Go to", build, "palette");
+  open("Go to", build, { kind: "palette" });
 }

@@ -8,7 +8,7 @@ import { counted, duration } from "../lib/formats.js";
 import { forKey, forPrefix } from "../lib/rights.js";
 import { follow, link } from "../lib/route.js";
 import { every } from "../lib/time.js";
-import { ask } from "../ui/dialog.js";
+import { ask } from "../ui/ask.js";
 import { asCommand, button, commands, empty, facts, forbidden, loading, problem, table } from "../ui/parts.js";
 
 const INTERVAL_MS = 2000;

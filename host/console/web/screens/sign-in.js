@@ -3,14 +3,15 @@
 import { ApiError, BASE } from "../lib/api.js";
 import { fill, h, view } from "../lib/dom.js";
 import { session, signIn, signInWithToken } from "../lib/session.js";
-import { button, input, loading, notice, problem, valuesOf } from "../ui/parts.js";
+import { unfinished } from "../lib/work.js";
+import { actionForm, input, valuesOf } from "../ui/form.js";
+import { button, loading, notice, problem } from "../ui/parts.js";
 
 /** @param {boolean} withToken @param {() => void} other */
 function form(withToken, other) {
   const outcome = h("div", { "aria-live": "polite" });
-  /** @param {Event} event */
-  const submit = async (event) => {
-    event.preventDefault();
+  /** @returns {Promise<undefined>} */
+  const submit = async () => {
     const { user, password, token } = valuesOf(element);
     fill(outcome, loading("Signing in"));
     try {
@@ -32,7 +33,7 @@ function form(withToken, other) {
     h("button", { type: "submit", class: "primary" }, "Sign in"),
     button(withToken ? "Use a password" : "Use a token", other, { kind: "quiet" }),
   ];
-  const element = h("form", { submit }, fields, outcome, h("div", "bar", buttons));
+  const element = actionForm({}, submit, fields, outcome, h("div", "bar", buttons));
   const inputs = element.querySelectorAll("input");
   if (!withToken) [inputs[0].autocomplete, inputs[1].autocomplete] = ["username", "current-password"];
   setTimeout(() => inputs[0].focus());
@@ -62,6 +63,7 @@ export function signInScreen() {
       h("h1", "", h("img", { src: "icon.svg", alt: "", width: 24, height: 24 }), "Sign in to rkv"),
       h("p", "hint", BASE.host),
       session.notice && notice("plain", session.notice),
+      unfinished().length > 0 && notice("plain", "Your unfinished work returns if you sign in as the same user."),
       isExposed,
       place,
       hint,

@@ -2,14 +2,13 @@
 
 import { ApiError, lacksMajority } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
+import { jsonText } from "../lib/exact.js";
 import { missingMajority } from "../lib/health.js";
+import { once } from "../lib/once.js";
 import { commandLines } from "../lib/shell.js";
 
 /** Characters of a command that are shown. Copying takes all of them. */
 const MAX_COMMAND = 4000;
-
-/** Numbers the fields of forms, for their labels. */
-let fields = 0;
 
 const toasts = h("div", { class: "toasts", role: "status" });
 
@@ -54,23 +53,21 @@ export const loading = (what = "Loading") => h("p", "loading", `${what}…`);
 export function button(label, act, { kind, lacks, name } = {}) {
   const reason = lacks ? `Needs ${lacks}` : null;
   // Not `disabled`: then the keyboard could not reach the reason.
-  /** @param {{ currentTarget: HTMLElement }} event */
-  const click = async ({ currentTarget: self }) => {
-    if (reason) return toast(reason);
-    // An action may need seconds to open its dialog. A second click must not open another one.
-    if (self.ariaBusy) return;
-    self.ariaBusy = "true";
+  const run = async () => {
+    element.ariaBusy = "true";
     try {
       await act();
     } finally {
-      self.ariaBusy = null;
+      element.ariaBusy = null;
     }
   };
-  return h(
+  const click = reason ? () => toast(reason) : once(run);
+  const element = h(
     "button",
     { type: "button", class: kind, "aria-label": name, "aria-disabled": Boolean(reason), title: reason, click },
     label,
   );
+  return element;
 }
 
 /**
@@ -192,7 +189,7 @@ export function problem(error, ...actions) {
       "",
       message.replace(/^[a-z](?![\w-]*[_/.=])/, (letter) => letter.toUpperCase()),
     ),
-    known.data !== undefined && h("p", "", "Data: ", h("code", "", JSON.stringify(known.data))),
+    known.data !== undefined && h("p", "", "Data: ", h("code", "", jsonText(known.data))),
     known.advice.map((it) => h("p", "", it)),
     missing
       ? h("p", "", "The screen Cluster tells which nodes are missing.")
@@ -237,56 +234,26 @@ export const facts = (pairs) =>
     pairs.map(([name, value]) => h("div", "", h("dt", "", name), h("dd", "", value))),
   );
 
-/** @param {Field} field */
-export function input({ name, label, type = "text", options, value = "", hint, required }) {
-  const shared = {
-    name,
-    required,
-    spellcheck: "false",
-    autocapitalize: "off",
-    autocomplete: type === "password" ? "new-password" : "off",
-  };
-  const control = options
-    ? h(
-        "select",
-        { name, required },
-        options.map(([id, text]) => h("option", { value: id }, text)),
-      )
-    : type === "textarea"
-      ? h("textarea", { ...shared, rows: 6 })
-      : h("input", { ...shared, type });
-  // As a property, since an attribute would have invisible characters escaped.
-  if (control instanceof HTMLSelectElement)
-    for (const [at, [id]] of (options ?? []).entries()) control.options[at].value = id;
-  if (value && type !== "checkbox") control.value = value;
-  const id = `field-${++fields}`;
-  control.id = id;
-  if (hint) control.setAttribute("aria-describedby", `${id}-hint`);
-  const parts = [h("label", { for: id }, label), control];
-  return h(
-    "div",
-    `field ${type}`,
-    type === "checkbox" ? parts.reverse() : parts,
-    hint && h("p", { class: "hint", id: `${id}-hint` }, hint),
-  );
-}
-
-/** @param {HTMLFormElement} form @returns {Values} */
-export const valuesOf = (form) =>
-  Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+/** Characters that two names may share before their rest could be out of sight, and those that stay before the difference. */
+const [MAX_SHARED, LEAD] = [16, 4];
 
 /**
- * Fills an element with what `load` makes, or with its error. Returns a function that does it again.
- * @param {HTMLElement} element @param {AbortSignal} signal @param {() => Promise<Child>} load
+ * A name in one line of a sorted list. If it is too long, the part that it shares with a neighbour is cut first.
+ * @param {string} name @param {(string | undefined)[]} neighbours
  */
-export function loadInto(element, signal, load) {
-  let newest = 0;
-  const reload = async () => {
-    const own = ++newest;
-    const content = await load().catch((error) => problem(error, button("Try again", reload)));
-    if (!signal.aborted && own === newest) fill(element, content);
+export function distinct(name, neighbours, kind = "") {
+  const sharedWith = (other = "") => {
+    let length = 0;
+    while (length < name.length && name[length] === other[length]) length++;
+    return other === name ? 0 : length;
   };
-  fill(element, loading());
-  reload();
-  return reload;
+  const shared = Math.max(0, ...neighbours.map(sharedWith));
+  if (shared <= MAX_SHARED) return h("span", kind, name);
+  const start = [...name.slice(0, shared)].slice(0, -LEAD).join("");
+  return h(
+    "span",
+    { class: `${kind} distinct`, title: name },
+    h("span", "", start),
+    h("span", "", name.slice(start.length)),
+  );
 }

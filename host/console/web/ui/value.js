@@ -3,6 +3,7 @@
 import { readable, toPlain, toText } from "../lib/bytes.js";
 import { diff } from "../lib/diff.js";
 import { fill, h } from "../lib/dom.js";
+import { isCrlf } from "../lib/exact.js";
 import { counted, hexDump, hexText, indented, protobuf, size } from "../lib/formats.js";
 import { copyButton } from "./parts.js";
 
@@ -14,12 +15,6 @@ const MAX_COLOURED = 32 << 10;
 
 /** Of a diff: unchanged lines around a change, and all lines. */
 const [CONTEXT, MAX_LINES] = [3, 400];
-
-/**
- * Whether all lines end as on Windows.
- * @param {string} text
- */
-export const isCrlf = (text) => text.includes("\r\n") && !/[\r\n]/.test(text.replaceAll("\r\n", ""));
 
 /**
  * Each returns null for bytes that it cannot show.

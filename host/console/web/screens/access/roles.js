@@ -1,26 +1,34 @@
 // Roles and what they may do.
 
 import { send } from "../../lib/api.js";
-import { fromText, prefixEnd, toArray } from "../../lib/bytes.js";
+import { fromText, prefixEnd, shownName, toArray } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { h } from "../../lib/dom.js";
-import { ask } from "../../ui/dialog.js";
+import { parseKeys, parseName } from "../../lib/exact.js";
+import { wordsOf } from "../../lib/formats.js";
 import { asCommand, button, chip, commands, empty, table } from "../../ui/parts.js";
+import { askVersioned, followingVersioned } from "../../ui/versioned.js";
+
+/** @typedef {import("../../ui/versioned.js").Versioned<Role[]>} Seen */
 
 /** @type {[string, string][]} */
 export const ACCESS = [
-  ["readwrite", "Read and write"],
   ["read", "Read"],
+  ["readwrite", "Read and write"],
   ["write", "Write"],
 ];
 
 /** @type {[string, string][]} */
 const RIGHTS = [
-  ["call", "call: send commands and queries to state machines"],
+  ["call", "call: send commands and queries to a state machine"],
+  ["outbox", "outbox: read, deliver and discard the messages of a service"],
   ["act", "act: call a service on behalf of its end users"],
-  ["members", "members: add and remove nodes, choose the leader"],
+  ["members", "members: add and remove nodes, which is as much as root"],
   ["modules", "modules: replace modules, which is as much as root"],
 ];
+
+/** @param {Role[]} roles @param {string} name */
+export const roleNamed = (roles, name) => roles.find((role) => role.name === name);
 
 /**
  * A key, or a prefix with `*` after it. Null for another range, which only etcd's API can name.
@@ -34,124 +42,146 @@ function keysOf({ key, range_end: end }) {
   return key.endsWith("*") ? null : key;
 }
 
-/** @type {import("./screen.js").Tab} */
-export async function rolesTab(done) {
-  /** @type {Role[]} */
-  const roles = await send(calls.roles());
-  const add = () =>
-    ask({
-      title: "Add a role",
-      fields: [{ name: "name", label: "Name", required: true }],
-      calls: ({ name }) => [calls.addRole(name)],
-      submit: "Add role",
-      done: (_, { name }) => done(`The role ${name} is added.`),
-    });
-  /** @param {Role} role */
-  const grantKeys = (role) =>
-    ask({
-      title: `Let ${role.name} use keys`,
-      fields: [
-        {
-          name: "keys",
-          label: "Keys",
-          required: true,
-          hint: "One key, or a prefix with * after it, such as shop/*. A * alone is all keys.",
-        },
-        { name: "access", label: "Access", options: ACCESS },
-      ],
-      calls({ keys, access }) {
-        // As with `rkv role grant`, read and write add up.
-        const had = role.keys.find((it) => keysOf(it) === keys)?.access ?? "readwrite";
-        return [calls.setKeys(true, role.name, had === "readwrite" || had === access ? access : "readwrite", keys)];
+/** @param {Seen} seen */
+const add = (seen) =>
+  askVersioned(seen, {
+    title: "Add a role",
+    fields: () => [{ name: "name", label: "Name", required: true }],
+    basis: (roles, { name }) => roleNamed(roles, name),
+    calls: ({ name }) => [calls.addRole(parseName(name))],
+    submit: "Add role",
+    done: (_, { name }) => `The role ${name} is added.`,
+  });
+
+/** @param {Seen} seen @param {string} role */
+const grantKeys = (seen, role) =>
+  askVersioned(seen, {
+    title: `Let ${shownName(role)} use keys`,
+    fields: () => [
+      {
+        name: "keys",
+        label: "Keys",
+        required: true,
+        hint: "One key, or a prefix with * after it, such as shop/*. A * alone is all keys.",
       },
-      submit: "Grant",
-      done: () => done("The keys are granted."),
-    });
-  /** @param {string} role */
-  const grantRight = (role) =>
-    ask({
-      title: `Give ${role} a right`,
-      fields: [
-        { name: "right", label: "Right", options: RIGHTS },
-        {
-          name: "machine",
-          label: "Only this state machine",
-          hint: "For call, leave it empty for all. The right act needs one.",
-        },
-        {
-          name: "only",
-          label: "Only these commands and queries",
-          hint: "Of a service with tables, separated by commas.",
-        },
-        { name: "prefix", label: "Prefix of the end users", hint: "For act. Leave it empty for user." },
-      ],
-      calls({ right, machine, only, prefix }) {
-        if (right === "act") {
-          if (!machine || only) throw new Error("The right act is for one whole state machine.");
-          return [calls.setActing(true, role, machine, prefix)];
-        }
-        if (prefix) throw new Error("Only the right act has a prefix.");
-        return [calls.setRight(true, role, right, machine, only.replaceAll(" ", ""))];
+      { name: "access", label: "Access", options: ACCESS, hint: "It adds to the access that the role has." },
+    ],
+    basis: (roles) => roleNamed(roles, role),
+    calls({ keys, access }, roles) {
+      // The node replaces the access to a range.
+      const had = roleNamed(roles, role)?.keys.find((range) => keysOf(range) === keys)?.access;
+      if (had?.includes(access))
+        throw new Error(`The role has ${had} ${keys} already. To give it less, revoke that first.`);
+      return [calls.setKeys(true, role, had ? "readwrite" : access, parseKeys(keys))];
+    },
+    submit: "Grant",
+    done: () => "The keys are granted.",
+  });
+
+/** @param {string} role @param {Values} values */
+function granting(role, { right, machine, only, prefix }) {
+  const isForMachine = ["call", "outbox", "act"].includes(right);
+  if (isForMachine !== Boolean(parseName(machine, "The state machine")))
+    throw new Error(`The right ${right} ${isForMachine ? "needs a" : "is not for one"} state machine.`);
+  if (only && (right !== "call" || machine === "*"))
+    throw new Error("Only the right call for one state machine can name commands and queries.");
+  if (only && !wordsOf(only).length) throw new Error("Name a command or query, or leave that field empty.");
+  if (prefix && right !== "act") throw new Error("Only the right act has a prefix.");
+  if (right === "act") return calls.setActing(true, role, machine, parseName(prefix, "The prefix"));
+  return calls.setRight(true, role, right, machine === "*" ? "" : machine, wordsOf(only).join(","));
+}
+
+/** @param {Seen} seen @param {string} role */
+const grantRight = (seen, role) =>
+  askVersioned(seen, {
+    title: `Give ${shownName(role)} a right`,
+    fields: () => [
+      { name: "right", label: "Right", options: RIGHTS },
+      {
+        name: "machine",
+        label: "State machine",
+        hint: "For call, outbox and act. With call and outbox, * is all of them, also future ones.",
       },
-      submit: "Grant",
-      done: () => done("The right is granted."),
-    });
-  /** @param {string} role @param {string} text @param {() => Call} call */
-  const granted = (role, text, call) => {
-    const title = `Take ${text} from ${role}`;
+      { name: "only", label: "Only these commands and queries", hint: "For call, separated by commas." },
+      { name: "prefix", label: "Prefix of the end users", hint: "For act. Leave it empty for user." },
+    ],
+    basis: (roles) => roleNamed(roles, role),
+    calls: (values) => [granting(role, values)],
+    submit: "Grant",
+    done: () => "The right is granted.",
+  });
+
+/** @param {Seen} seen @param {string} role */
+const remove = (seen, role) =>
+  askVersioned(seen, {
+    title: `Delete the role ${shownName(role)}`,
+    content: h("p", "", "All users that have it lose its rights."),
+    basis: (roles) => roleNamed(roles, role),
+    calls: () => [calls.removeRole(role)],
+    submit: "Delete role",
+    isDangerous: true,
+    done: () => `The role ${role} is deleted.`,
+  });
+
+/** @param {Seen} seen @param {Role} role */
+function rightsOf(seen, { name, keys, rights, machines, outboxes = [], commands: single = [], acts = {} }) {
+  /** @param {string} text @param {Call} revocation */
+  const granted = (text, revocation) => {
+    const title = `Take ${text} from ${shownName(name)}`;
     return chip(text, title, () =>
-      ask({ title, calls: () => [call()], submit: "Revoke", isDangerous: true, done: () => done("It is revoked.") }),
+      askVersioned(seen, {
+        title,
+        basis: (roles) => roleNamed(roles, name),
+        calls: () => [revocation],
+        submit: "Revoke",
+        isDangerous: true,
+        done: () => "It is revoked.",
+      }),
     );
   };
-  /** @param {string} name */
-  const remove = (name) =>
-    ask({
-      title: `Delete the role ${name}`,
-      content: h("p", "", "All users that have it lose its rights."),
-      calls: () => [calls.removeRole(name)],
-      submit: "Delete role",
-      isDangerous: true,
-      done: () => done(`The role ${name} is deleted.`),
-    });
-
-  /** @param {Role} role */
-  const rightsOf = ({ name, keys, rights, machines, commands: single = [], acts = {} }) => [
-    ...keys.map((range) => {
-      const text = keysOf(range);
-      if (text === null)
-        return h(
-          "span",
-          { class: "chip", title: "etcdctl can revoke this range" },
-          `${range.access} ${range.key} .. ${range.range_end}`,
-        );
-      return granted(name, `${range.access} ${text}`, () => calls.setKeys(false, name, range.access, text));
-    }),
-    ...rights.map((right) => granted(name, right, () => calls.setRight(false, name, right))),
-    ...machines.map((machine) => granted(name, `call ${machine}`, () => calls.setRight(false, name, "call", machine))),
-    ...single.map((it) => granted(name, `call ${it}`, () => calls.setRight(false, name, "call", ...it.split("/")))),
+  /** @param {Role["keys"][0]} range */
+  const ofRange = (range) => {
+    const [{ access, key, range_end: end }, text] = [range, keysOf(range)];
+    if (text !== null) return granted(`${access} ${shownName(text)}`, calls.setKeys(false, name, access, text));
+    return h("span", { class: "chip", title: "etcdctl can revoke this range" }, `${access} ${key} .. ${end}`);
+  };
+  return [
+    ...keys.map(ofRange),
+    ...rights.map((right) => granted(right, calls.setRight(false, name, right))),
+    ...machines.map((machine) => granted(`call ${machine}`, calls.setRight(false, name, "call", machine))),
+    ...single.map((path) => granted(`call ${path}`, calls.setRight(false, name, "call", ...path.split("/")))),
+    ...outboxes.map((machine) => granted(`outbox ${machine}`, calls.setRight(false, name, "outbox", machine))),
     ...Object.entries(acts).map(([machine, prefix]) =>
-      granted(name, `act ${machine} as ${prefix}`, () => calls.setActing(false, name, machine)),
+      granted(`act ${machine} as ${prefix}`, calls.setActing(false, name, machine)),
     ),
   ];
-  const kind = "quiet";
-  const rows = roles.map((role) => [
-    h("strong", "", role.name),
-    role.name === "root" ? "everything" : rightsOf(role).length ? rightsOf(role) : h("span", "hint", "nothing"),
-    [
-      button("Grant keys", () => grantKeys(role), { kind, name: `Grant keys: ${role.name}` }),
-      button("Grant right", () => grantRight(role.name), { kind, name: `Grant right: ${role.name}` }),
-      button("Delete", () => remove(role.name), { kind: "quiet destructive", name: `Delete ${role.name}` }),
-    ],
-  ]);
+}
+
+/** @param {Seen} seen */
+function draw(seen) {
+  const rows = seen.data.map((role) => {
+    const [name, rights, kind] = [shownName(role.name), rightsOf(seen, role), "quiet"];
+    return [
+      h("strong", "", name),
+      role.name === "root" ? "everything" : rights.length ? rights : h("span", "hint", "nothing"),
+      [
+        button("Grant keys", () => grantKeys(seen, role.name), { kind, name: `Grant keys: ${name}` }),
+        button("Grant right", () => grantRight(seen, role.name), { kind, name: `Grant right: ${name}` }),
+        button("Delete", () => remove(seen, role.name), { kind: "quiet destructive", name: `Delete ${name}` }),
+      ],
+    ];
+  });
   return [
     h(
       "div",
       "bar spread",
       h("p", "hint", "The role root always exists, and may do everything."),
-      button("Add a role", add),
+      button("Add a role", () => add(seen)),
     ),
     rows.length
       ? [table("Roles", ["Role", "May", ""], rows), asCommand(calls.roles())]
       : empty("No roles yet", commands([calls.addRole("shop"), calls.setKeys(true, "shop", "readwrite", "shop/*")])),
   ];
 }
+
+export const rolesTab = () => followingVersioned((signal) => send(calls.roles(), { signal }), draw);

@@ -6,19 +6,15 @@ import { fill, h, view } from "../../lib/dom.js";
 import { forRoot } from "../../lib/rights.js";
 import { follow, link } from "../../lib/route.js";
 import { refresh, session } from "../../lib/session.js";
-import { ask, tell } from "../../ui/dialog.js";
-import { badge, button, forbidden, loadInto, problem, tabs } from "../../ui/parts.js";
+import { tell } from "../../ui/dialog.js";
+import { badge, button, forbidden, problem, tabs } from "../../ui/parts.js";
+import { askVersioned, readVersioned } from "../../ui/versioned.js";
 import { issuersTab } from "./issuers.js";
 import { rolesTab } from "./roles.js";
 import { tokensTab } from "./tokens.js";
 import { usersTab } from "./users.js";
 
-/**
- * `done` loads the tab again, and returns its text.
- * @typedef {(done: (text: string) => Promise<string>) => Promise<Child>} Tab
- */
-
-/** @type {[id: string, title: string, build: Tab][]} */
+/** @type {[id: string, title: string, build: () => Child][]} */
 const TABS = [
   ["users", "Users", usersTab],
   ["roles", "Roles", rolesTab],
@@ -26,36 +22,48 @@ const TABS = [
   ["issuers", "Issuers", issuersTab],
 ];
 
+/** @param {AbortSignal} [signal] @returns {Promise<User | undefined>} */
+const readRoot = async (signal) =>
+  (await send(calls.users(), { signal })).find((/** @type {User} */ user) => user.name === "root");
+
 /** It needs the user root with the role root, so this makes what is missing of that. */
 async function turnOn() {
-  /** @type {User[]} */
-  const users = await send(calls.users());
-  const root = users.find((it) => it.name === "root");
-  ask({
+  const seen = await readVersioned(readRoot);
+  const needsPassword = !seen.data?.has_password;
+  askVersioned(seen, {
     title: "Turn authentication on",
     content: h(
       "p",
       "",
       "From then on every request needs a user: programs without one are refused, and you sign in. ",
-      !root?.has_password && "First, root needs a password.",
+      needsPassword && "First, root needs a password.",
     ),
-    fields: root?.has_password
-      ? undefined
-      : [{ name: "password", label: "Password of root", type: "password", required: true }],
-    calls: ({ password = "" }) => [
-      ...(root?.has_password ? [] : [(root ? calls.setPassword : calls.addUser)("root", password || " ")]),
-      ...(root?.roles.includes("root") ? [] : [calls.setRole(true, "root", "root")]),
-      calls.setAuth(true),
-    ],
+    fields: needsPassword
+      ? () => [{ name: "password", label: "Password of root", type: "password", required: true }]
+      : undefined,
+    basis: (root) => root,
+    calls({ password }, root) {
+      if (!needsPassword && !root?.has_password)
+        throw new Error("root has lost its password. Close this, and begin again.");
+      return [
+        ...(needsPassword ? [(root ? calls.setPassword : calls.addUser)("root", password || " ")] : []),
+        ...(root?.roles.includes("root") ? [] : [calls.setRole(true, "root", "root")]),
+        calls.setAuth(true),
+      ];
+    },
     submit: "Turn on",
     done: refresh,
   });
 }
 
-function turnOff() {
-  ask({
+async function turnOff() {
+  askVersioned(await readVersioned(readRoot), {
     title: "Turn authentication off",
-    content: h("p", "", "Anybody who reaches a node can then read and change everything. Users and roles stay."),
+    content: h(
+      "p",
+      "",
+      "Anybody who reaches a node can then read and change everything. Users and roles stay, and all tokens end.",
+    ),
     calls: () => [calls.setAuth(false)],
     submit: "Turn off",
     isDangerous: true,
@@ -71,10 +79,11 @@ function state() {
       button("Turn on", act, { kind: "primary" }),
     ];
   }
+  const act = () => turnOff().catch((error) => tell("Turn authentication off", problem(error)));
   const lacks = session.isPermanent ? "a cluster that was not founded with --secure" : forRoot();
   return [
     h("p", "", badge("good", "Authentication is on"), " Every request needs a user."),
-    button("Turn off", turnOff, { kind: "destructive", lacks }),
+    button("Turn off", act, { kind: "destructive", lacks }),
   ];
 }
 
@@ -83,7 +92,7 @@ export const accessScreen = () =>
     const [nav, place] = [h("div"), h("div")];
     follow(signal, ["tab"], ({ tab = forRoot() ? "tokens" : "users" }) => {
       const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS[0];
-      const [content, lacks] = [h("div", "stack"), chosen !== "tokens" && forRoot()];
+      const lacks = chosen !== "tokens" && forRoot();
       fill(
         nav,
         tabs(
@@ -91,10 +100,7 @@ export const accessScreen = () =>
           TABS.map(([id, title]) => [title, link("access", { tab: id }), id === chosen]),
         ),
       );
-      fill(place, lacks ? forbidden(lacks, `see the ${chosen}`) : content);
-      if (lacks) return;
-      /** @type {() => Promise<void>} */
-      const reload = loadInto(content, signal, () => build((text) => reload().then(() => text)));
+      fill(place, lacks ? forbidden(lacks, `see the ${chosen}`) : build());
     });
     return [h("div", "bar spread", state()), h("div", "stack", nav, place)];
   });

@@ -8,7 +8,7 @@ import { size } from "../../lib/formats.js";
 import { forKey } from "../../lib/rights.js";
 import { asCommand, button, empty, loading } from "../../ui/parts.js";
 import { diffView, valueView } from "../../ui/value.js";
-import { reviewSave } from "./edit.js";
+import { reviewSave } from "./save.js";
 import { isStale, readProblem } from "./state.js";
 
 const PAGE = 20;
@@ -18,10 +18,10 @@ const OPEN = 3;
 
 /** @param {Changes["changes"][0]} change @param {Changes["changes"][0] | undefined} before @param {Entry | null} present @param {boolean} isOpen */
 function version(change, before, present, isOpen) {
-  const { key, value, revision, version: number } = entryOf(change);
+  const { key, value, revision, lease, version: number } = entryOf(change);
   const isPut = change.type === "put";
   const what = !isPut ? "deleted" : number === 1 ? "created" : `version ${number}`;
-  const revert = () => reviewSave(key, value, present, { title: `Revert to revision ${revision}` });
+  const revert = () => reviewSave(key, value, present, { title: `Revert to revision ${revision}`, lease });
   const content = h("div", "stack");
   // Made when it is opened: values can be large.
   const toggle = () =>
@@ -36,7 +36,7 @@ function version(change, before, present, isOpen) {
           "div",
           "",
           button("Revert to this", revert, {
-            lacks: forKey(key, "write"),
+            lacks: forKey(key, "read", "write"),
             name: `Revert to this: revision ${revision}`,
           }),
         ),

@@ -4,10 +4,13 @@ import { ApiError, lacksMajority, send } from "../../lib/api.js";
 import { entryOf, fromBlob, fromText, shown, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { chooseFile, download, h } from "../../lib/dom.js";
+import { parseName } from "../../lib/exact.js";
 import { counted, digits, size } from "../../lib/formats.js";
 import { missingMajority } from "../../lib/health.js";
 import { forKey, forPrefix } from "../../lib/rights.js";
-import { ask, tell } from "../../ui/dialog.js";
+import { ask } from "../../ui/ask.js";
+import { tell } from "../../ui/dialog.js";
+import { following } from "../../ui/live.js";
 import { commands, notice, problem } from "../../ui/parts.js";
 import { MAX_DOWNLOAD } from "../backup.js";
 import { lineOf, parseLines } from "./lines.js";
@@ -77,7 +80,7 @@ const secondsOf = (id, signal) =>
 
 /** @param {Bytes} prefix */
 export function exportKeys(prefix) {
-  /** @type {import("../../ui/dialog.js").Action["run"]} */
+  /** @type {import("../../ui/ask.js").Action["run"]} */
   const run = async (_, signal, progress) => {
     /** @type {Map<string, number | undefined>} */
     const leases = new Map();
@@ -99,7 +102,7 @@ export function exportKeys(prefix) {
     download("keys.ndjson", parts);
     return `${counted(keys, "key")} exported, ${size(bytes)}.`;
   };
-  withCount(
+  return withCount(
     prefix,
     (count) => `Downloads ${counted(count, "key")} with their values, as one revision has them.`,
     (content) =>
@@ -124,29 +127,46 @@ function* batches(lines) {
   }
 }
 
+/**
+ * @param {import("./lines.js").Line[]} lines @param {boolean} replaces @param {AbortSignal} signal
+ * @param {(text: string) => void} progress
+ */
+function writeLines(lines, replaces, signal, progress) {
+  let [written, skipped] = [0, 0];
+  const extent = () =>
+    `${digits(written)} of ${counted(lines.length, "key")} imported${skipped ? `, ${digits(skipped)} skipped because they exist` : ""}`;
+  return inBatches(extent, signal, async () => {
+    for (const batch of batches(lines)) {
+      signal.throwIfAborted();
+      /** @type {TxnDone} */
+      const { results } = await send((replaces ? calls.putAll : calls.createMissing)(batch));
+      const existing = results.filter((result) => result.succeeded === false).length;
+      [written, skipped] = [written + batch.length - existing, skipped + existing];
+      progress(extent());
+    }
+  });
+}
+
 /** @param {File} file */
 async function importFile(file) {
   if (file.size > MAX_DOWNLOAD) {
     tell(
       "Import keys",
       notice("warn", `The file has ${size(file.size)}, which is too much for a browser. Use the command.`),
-      commands([calls.importFile(file.name)]),
+      commands([calls.importFile(file.name, false)]),
     );
     return;
   }
   const all = parseLines(await fromBlob(file));
   const lines = all.filter((it) => it.ttl !== null);
   const lacks = lines.map(({ key }) => forKey(key, "write")).find(Boolean);
+  const unreadable = lines.map(({ key }) => forKey(key, "read")).find(Boolean);
   if (lacks) throw new Error(`Nothing was imported: the file needs ${lacks}.`);
   const examples = lines.slice(0, 5).map(({ key }) => h("li", "data", shown(key)));
   ask({
     title: "Import keys",
     content: [
-      h(
-        "p",
-        "",
-        `${file.name} has ${counted(lines.length, "key")}. They keep their names, and replace keys that exist.`,
-      ),
+      h("p", "", `${file.name} has ${counted(lines.length, "key")}. They keep their names, whichever folder is open.`),
       h("ul", "keys", examples, lines.length > 5 && h("li", "hint", "…")),
       all.length > lines.length &&
         notice(
@@ -154,21 +174,14 @@ async function importFile(file) {
           `${counted(all.length - lines.length, "further key")} will be skipped: the end of their lease is unknown.`,
         ),
     ],
-    calls: () => [calls.importFile(file.name)],
+    fields: [{ name: "replace", label: "Replace the keys that exist, instead of skipping them", type: "checkbox" }],
+    calls({ replace }) {
+      if (unreadable && !replace) throw new Error(`To skip the keys that exist, this needs ${unreadable}.`);
+      return [calls.importFile(file.name, Boolean(replace))];
+    },
     submit: "Import",
     isDangerous: true,
-    run(_, signal, progress) {
-      let written = 0;
-      const extent = () => `${digits(written)} of ${counted(lines.length, "key")} imported`;
-      return inBatches(extent, signal, async () => {
-        for (const batch of batches(lines)) {
-          signal.throwIfAborted();
-          await send(calls.putAll(batch));
-          written += batch.length;
-          progress(extent());
-        }
-      });
-    },
+    run: ({ replace }, signal, progress) => writeLines(lines, Boolean(replace), signal, progress),
     done: (text) => text,
   });
 }
@@ -179,8 +192,17 @@ export const importKeys = () =>
 /** @param {Bytes} prefix */
 export function copyKeys(prefix) {
   const from = toText(prefix);
+  /**
+   * A folder stays a folder.
+   * @param {Values} values
+   */
+  const targetOf = ({ to }) => (prefix.endsWith("/") && to && !to.endsWith("/") ? `${to}/` : to);
   /** @param {Values} values */
-  const checked = ({ to }) => {
+  const preview = (values) => h("p", "data", `${shown(prefix)}NAME becomes ${shown(fromText(targetOf(values)))}NAME`);
+  /** @param {Values} values */
+  const checked = (values) => {
+    parseName(values.to, "The new folder");
+    const to = targetOf(values);
     if (from === null) throw new Error("Only a prefix that is text can be copied.");
     if (from.startsWith(to) || to.startsWith(from))
       throw new Error("Choose a prefix that neither begins with this one nor is its beginning.");
@@ -188,8 +210,9 @@ export function copyKeys(prefix) {
     if (lacks) throw new Error(`This needs ${lacks}.`);
     return [calls.copyPrefix(from, to)];
   };
-  /** @type {import("../../ui/dialog.js").Action["run"]} */
-  const run = ({ to }, signal, progress) => {
+  /** @type {import("../../ui/ask.js").Action["run"]} */
+  const run = (values, signal, progress) => {
+    const to = targetOf(values);
     let [copied, skipped] = [0, 0];
     const extent = () => `${counted(copied, "key")} copied, ${digits(skipped)} skipped because they exist`;
     return inBatches(extent, signal, async () => {
@@ -204,13 +227,22 @@ export function copyKeys(prefix) {
       }
     });
   };
-  const fields = [{ name: "to", label: "New prefix", value: `${from?.replace(/\/$/, "")}-copy/`, required: true }];
-  withCount(
+  const fields = [{ name: "to", label: "New folder", value: `${from?.replace(/\/$/, "")}-copy/`, required: true }];
+  return withCount(
     prefix,
     (count) =>
       `Copies ${counted(count, "key")} in batches, with their leases. Keys that exist at the new place are skipped.`,
     (content) =>
-      ask({ title: "Copy keys", content, fields, calls: checked, submit: "Copy keys", run, done: (text) => text }),
+      ask({
+        title: "Copy keys",
+        content,
+        fields,
+        preview,
+        calls: checked,
+        submit: "Copy keys",
+        run,
+        done: (text) => text,
+      }),
   );
 }
 
@@ -221,22 +253,24 @@ export function deleteKeys(prefix) {
     noteWrite();
     return `${counted(results[0].deleted ?? 0, "key")} deleted.`;
   };
-  withCount(
-    prefix,
-    (count) => [
+  /** @param {AbortSignal} signal @returns {Promise<number>} */
+  const read = async (signal) => (await send(calls.count(prefix, isStale()), { signal })).count;
+  const extent = following(read, (count) =>
+    h(
+      "p",
+      "",
       "Deletes ",
       h("strong", "", counted(count, "key")),
       ": all that begin with this prefix, in all its folders.",
-    ],
-    (content) =>
-      ask({
-        title: "Delete keys",
-        content,
-        calls: () => [calls.removePrefix(prefix)],
-        submit: "Delete keys",
-        isDangerous: true,
-        typed: shown(prefix),
-        done,
-      }),
+    ),
   );
+  ask({
+    title: "Delete keys",
+    content: [extent, h("p", "data", `${shown(prefix)}*`)],
+    calls: () => [calls.removePrefix(prefix)],
+    submit: "Delete keys",
+    isDangerous: true,
+    typed: shown(prefix),
+    done,
+  });
 }

@@ -46,8 +46,8 @@ function actions(prefix) {
   ];
 }
 
-/** @param {AbortSignal} signal */
-function searchForm(signal) {
+/** @param {AbortSignal} signal @param {() => void} searchAgain */
+function searchForm(signal, searchAgain) {
   const box = h("input", { type: "search", "aria-label": "Search", spellcheck: "false", autocomplete: "off" });
   const places = Object.entries({ keys: "Names", values: "Values", both: "Both" }).map(([value, text]) =>
     h("option", { value }, text),
@@ -56,7 +56,9 @@ function searchForm(signal) {
   const submit = (event) => {
     event.preventDefault();
     const search = fromText(box.value) || undefined;
-    go("keys", here({ search, in: search && within.value, key: undefined, tab: undefined }));
+    const { query } = route();
+    if (search && search === query.search && within.value === (query.in ?? "keys")) searchAgain();
+    else go("keys", here({ search, in: search && within.value, key: undefined, tab: undefined }));
   };
   const within = h("select", { "aria-label": "Search in", change: (event) => box.value && submit(event) }, places);
   box.addEventListener("input", (event) => box.value === "" && route().query.search && submit(event));
@@ -72,9 +74,13 @@ function searchForm(signal) {
 export const keysScreen = () =>
   view("keys-screen", (signal) => {
     const [head, stale, rows, right] = [h("div", "bar spread head"), h("div"), h("div", "grow"), h("div", "detail")];
-    const split = h("div", "split", h("div", "list", searchForm(signal), rows), right);
-    follow(signal, ["prefix", "search", "in", "stale"], ({ prefix = "", search, in: within, stale: isStale }) => {
+    const showRows = () => {
+      const { prefix = "", search, in: within = "keys" } = route().query;
       const hadFocus = document.activeElement?.localName === "rkv-rows";
+      fill(rows, search ? searchList(prefix, search, within) : folderList(prefix, hadFocus));
+    };
+    const split = h("div", "split", h("div", "list", searchForm(signal, showRows), rows), right);
+    follow(signal, ["prefix", "search", "in", "stale"], ({ prefix = "", stale: isStale }) => {
       const back = button("Read current data", () => go("keys", here({ stale: undefined })));
       fill(head, breadcrumbs(prefix), h("div", "bar", actions(prefix)));
       fill(
@@ -95,7 +101,7 @@ export const keysScreen = () =>
             ),
           ),
       );
-      fill(rows, search ? searchList(prefix, search, within ?? "keys") : folderList(prefix, hadFocus));
+      showRows();
     });
     follow(signal, ["key", "stale"], ({ key }) => {
       split.classList.toggle("chosen", Boolean(key));

@@ -4,7 +4,7 @@ import { lacksMajority } from "../../lib/api.js";
 import { readable, shown, toText } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
 import { go, route } from "../../lib/route.js";
-import { button, problem } from "../../ui/parts.js";
+import { button, distinct, problem } from "../../ui/parts.js";
 
 /** Bytes of a value that a list shows. */
 export const PREVIEW = 48;
@@ -41,12 +41,20 @@ export function readProblem(error, again) {
   return problem(error, offer, button("Try again", again));
 }
 
+/** @typedef {({ key: Bytes } | undefined)[]} Neighbours */
+
+/** @param {Bytes} key @param {Bytes} prefix @param {Neighbours} neighbours */
+export function nameIn(key, prefix, neighbours, kind = "name") {
+  const others = neighbours.map((row) => row && shown(row.key.slice(prefix.length)));
+  return distinct(shown(key.slice(prefix.length)), others, kind);
+}
+
 /**
  * A key in a list, without the prefix that all of them have.
- * @param {Entry} entry @param {Bytes} prefix
+ * @param {Entry} entry @param {Bytes} prefix @param {Neighbours} neighbours
  */
-export const keyRow = ({ key, value, size }, prefix) => [
-  h("span", "name", key === prefix ? h("em", "", "(the folder's own key)") : shown(key.slice(prefix.length))),
+export const keyRow = ({ key, value, size }, prefix, neighbours) => [
+  key === prefix ? h("span", "name", h("em", "", "(the folder's own key)")) : nameIn(key, prefix, neighbours),
   h(
     "span",
     "preview",

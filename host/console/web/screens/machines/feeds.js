@@ -6,14 +6,15 @@ import * as calls from "../../lib/calls.js";
 import { fill, h, patch, view } from "../../lib/dom.js";
 import { clock } from "../../lib/formats.js";
 import { monitor, onLook } from "../../lib/monitor.js";
-import { forRight } from "../../lib/rights.js";
+import { forCalls, forRight } from "../../lib/rights.js";
 import { follow, link } from "../../lib/route.js";
 import { session } from "../../lib/session.js";
 import { listen, PAUSE_MS } from "../../lib/streams.js";
 import { every, visible, wait } from "../../lib/time.js";
+import { lastingProblem } from "../../ui/live.js";
 import { asCommand, badge, empty, forbidden, loading, notice, problem, table, tabs } from "../../ui/parts.js";
 import { coloured } from "../../ui/value.js";
-import { forCallers } from "./call.js";
+import { activationName } from "./switch.js";
 
 /** Rows that are kept, and the characters of each. */
 const [KEPT, MAX_TEXT] = [200, 1000];
@@ -102,38 +103,56 @@ const events = (machine, isCollected) =>
     return [trouble, content, asCommand(calls.events(machine))];
   });
 
-/** @param {string} machine */
-export const eventsTab = (machine) => forCallers(machine, (hasKeys) => events(machine, !hasKeys));
+/** @param {string} machine @param {Kind} kind */
+export function eventsTab(machine, { isStore }) {
+  const lacks = forCalls(machine, isStore);
+  return lacks ? forbidden(lacks, `call ${machine}`) : events(machine, !isStore);
+}
 
 /** @type {Record<string, Tone>} */
 const LEVELS = { error: "bad", warn: "warn" };
+
+/**
+ * A module that logs while it is not active is being tried on a copy of the state.
+ * @param {Message} message @param {Activation[]} activations Oldest first.
+ */
+function logRow({ time_ms: time, level, module, text }, activations) {
+  const active = activations.filter((activation) => (activation.time_ms ?? 0) <= time).at(-1);
+  const name = activationName(activations, module);
+  if (active?.module === module) return [clock(time), badge(LEVELS[level] ?? "plain", level), name, brief(text)];
+  return [clock(time), badge("plain", level), [badge("plain", "Trial"), ` of ${name}`], brief(text)];
+}
 
 /** @param {string} machine @param {number} node */
 const logOf = (machine, node) =>
   view("stack", (signal) => {
     const [trouble, content] = [h("div"), h("div", "", loading())];
-    /** @type {{ id: number, time_ms: number, level: string, text: string }[]} */
+    /** @type {Message[]} */
     let messages = [];
+    /** @type {Activation[]} */
+    let activations = [];
     every(signal, PAUSE_MS, async () => {
       try {
-        messages = [...messages, ...(await send(calls.log(machine, node, messages.at(-1)?.id), { signal }))].slice(
-          -KEPT,
-        );
-        const rows = messages
-          .map((it) => [clock(it.time_ms), badge(LEVELS[it.level] ?? "plain", it.level), brief(it.text)])
-          .reverse();
+        const fresh = await send(calls.log(machine, node, messages.at(-1)?.id), { signal });
+        if (fresh.length) {
+          /** @type {Overview} */
+          const { history, active } = await send(calls.overview(machine), { signal });
+          activations = active ? [...history, active] : history;
+        }
+        messages = [...messages, ...fresh].slice(-KEPT);
+        const rows = messages.map((message) => logRow(message, activations)).reverse();
         patch(trouble);
         patch(
           content,
           rows.length
-            ? table("Log", ["Time", "Level", "Message"], rows)
+            ? table("Log", ["Time", "Level", "Module", "Message"], rows)
             : empty(
                 "Nothing logged",
                 h("p", "", `What the module logs on node ${node} appears here, also the text of a panic.`),
               ),
         );
       } catch (error) {
-        patch(trouble, problem(error));
+        patch(trouble, lastingProblem(error));
         if (!messages.length) patch(content);
       }
     });

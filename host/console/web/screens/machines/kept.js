@@ -2,15 +2,17 @@
 
 import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
-import { download, h, view } from "../../lib/dom.js";
+import { download, h } from "../../lib/dom.js";
 import { dateTime, size } from "../../lib/formats.js";
 import { look } from "../../lib/monitor.js";
 import { forRight, forRoot } from "../../lib/rights.js";
 import { link } from "../../lib/route.js";
 import { hasTables } from "../../lib/schema.js";
 import { commandLines } from "../../lib/shell.js";
-import { ask, tell } from "../../ui/dialog.js";
-import { asCommand, button, copyable, empty, forbidden, loadInto, table } from "../../ui/parts.js";
+import { ask } from "../../ui/ask.js";
+import { tell } from "../../ui/dialog.js";
+import { following } from "../../ui/live.js";
+import { asCommand, button, copyable, empty, forbidden, table } from "../../ui/parts.js";
 import { whole } from "./rows/export.js";
 import { afterSwitch, isStore } from "./switch.js";
 
@@ -33,8 +35,8 @@ function endOf(state) {
   return `${dateTime(state.ends_ms)}${state.protected ? "" : " at the latest"}`;
 }
 
-/** @param {KeptState} state @param {() => unknown} onDone */
-function restore(state, onDone) {
+/** @param {KeptState} state */
+function restore(state) {
   const module = `${state.name} ${state.version}`;
   ask({
     title: `Restore ${titleOf(state)}`,
@@ -50,12 +52,12 @@ function restore(state, onDone) {
     submit: "Restore",
     isDangerous: true,
     typed: state.machine,
-    done: (switched) => afterSwitch(module, switched).finally(onDone),
+    done: (switched) => afterSwitch(module, switched),
   });
 }
 
-/** @param {KeptState} state @param {() => unknown} onDone */
-function remove(state, onDone) {
+/** @param {KeptState} state */
+function remove(state) {
   ask({
     title: `Delete ${titleOf(state)}`,
     content: h("p", "", "Every node deletes it for good. Only a backup from before can bring it back."),
@@ -65,7 +67,6 @@ function remove(state, onDone) {
     typed: state.machine,
     async done() {
       await look();
-      onDone();
       return "The kept state is deleted.";
     },
   });
@@ -93,8 +94,8 @@ function exportState(state) {
   });
 }
 
-/** @param {KeptState[]} states Oldest first. @param {() => unknown} onChange */
-export function keptTable(states, onChange) {
+/** @param {KeptState[]} states Oldest first. */
+export function keptTable(states) {
   const lacks = forRight("modules");
   /** @param {KeptState} state */
   const row = (state) => [
@@ -111,8 +112,8 @@ export function keptTable(states, onChange) {
           lacks: forRoot(),
           name: `Export ${titleOf(state)}`,
         }),
-      button("Restore", () => restore(state, onChange), { kind: "quiet", lacks, name: `Restore ${titleOf(state)}` }),
-      button("Delete", () => remove(state, onChange), {
+      button("Restore", () => restore(state), { kind: "quiet", lacks, name: `Restore ${titleOf(state)}` }),
+      button("Delete", () => remove(state), {
         kind: "quiet destructive",
         lacks,
         name: `Delete ${titleOf(state)}`,
@@ -123,24 +124,19 @@ export function keptTable(states, onChange) {
   return table("Kept states", heads, states.map(row).reverse());
 }
 
-export const keptView = () =>
-  view("stack", (signal) => {
-    const [content, lacks] = [h("div", "stack"), forRight("modules")];
-    const head = [
-      h("a", { class: "back", href: link("machines") }, "‹ All state machines"),
-      h("h2", "", "Kept states"),
-    ];
-    if (lacks) return [head, forbidden(lacks, "list the kept states")];
-    /** @type {() => Promise<void>} */
-    const reload = loadInto(content, signal, async () => {
-      /** @type {KeptState[]} */
-      const states = await send(calls.keptStates(), { signal });
-      return states.length > 0 ? keptTable(states, reload) : empty("No state is kept");
-    });
-    return [
-      head,
-      h("p", "", "A reset, a rollback or a removal keeps the state that it replaces, on every node and in backups."),
-      content,
-      asCommand(calls.keptStates()),
-    ];
-  });
+export function keptView() {
+  const lacks = forRight("modules");
+  const head = [h("a", { class: "back", href: link("machines") }, "‹ All state machines"), h("h2", "", "Kept states")];
+  if (lacks) return h("div", "stack", head, forbidden(lacks, "list the kept states"));
+  return h(
+    "div",
+    "stack",
+    head,
+    h("p", "", "A reset, a rollback or a removal keeps the state that it replaces, on every node and in backups."),
+    following(
+      (signal) => send(calls.keptStates(), { signal }),
+      (states) => (states.length > 0 ? keptTable(states) : empty("No state is kept")),
+    ),
+    asCommand(calls.keptStates()),
+  );
+}

@@ -4,7 +4,7 @@ import * as calls from "../../lib/calls.js";
 import { h } from "../../lib/dom.js";
 import { counted, dateTime, digits } from "../../lib/formats.js";
 import { forFunction, forRoot } from "../../lib/rights.js";
-import { ask } from "../../ui/dialog.js";
+import { ask } from "../../ui/ask.js";
 import { badge, button, table } from "../../ui/parts.js";
 
 /** @param {string} machine @param {string} outbox */
@@ -24,7 +24,7 @@ export function outboxesTable(machine, schema, linkOf) {
   /** @param {string} name */
   const row = (name) => {
     const { messages = 0, dead = 0, oldest_ms = null } = schema.backlogs[schema.tables[name]?.stored ?? name] ?? {};
-    const lacks = forFunction(machine, `${name}_retry`);
+    const lacks = forFunction(machine, `${name}_retry`, true);
     return [
       h("code", "", name),
       digits(messages),

@@ -9,7 +9,9 @@ import { look, machines, monitor, onLook } from "../../lib/monitor.js";
 import { forCalls, forFunction, forRight } from "../../lib/rights.js";
 import { follow, go, link } from "../../lib/route.js";
 import { hasTables } from "../../lib/schema.js";
-import { ask } from "../../ui/dialog.js";
+import { ask } from "../../ui/ask.js";
+import { controlIn } from "../../ui/form.js";
+import { following } from "../../ui/live.js";
 import { badge, button, empty, loading, notice, tabs } from "../../ui/parts.js";
 import { callTab } from "./call.js";
 import { collectEvents, eventsTab, forgetEvents, logTab } from "./feeds.js";
@@ -22,7 +24,7 @@ import { isStore, moduleName, whereKept } from "./switch.js";
 import { isTrouble, tablesTab } from "./tables.js";
 import { versionsTab } from "./versions.js";
 
-/** @type {[id: string, title: string, build: (machine: string) => HTMLElement][]} */
+/** @type {[id: string, title: string, build: (machine: string, kind: Kind) => Child][]} */
 const TABS = [
   ["tables", "Tables", tablesTab],
   ["call", "Commands and queries", callTab],
@@ -44,21 +46,24 @@ function stateOf(nodes) {
 /** @param {Fsm[]} nodes */
 const moduleOf = ([{ name, version }]) => (name ? `${name} ${version}` : "no module");
 
-/** @param {string} [chosen] A module that was just uploaded. */
-async function add(chosen) {
+/** @param {Module} module @returns {[string, string]} */
+const optionOf = (module) => [module.module, `${moduleName(module)} (${module.module.slice(0, 12)})`];
+
+async function add() {
   /** @type {Module[]} */
   const modules = await send(calls.modules()).catch(() => []);
-  /** @param {File} file */
-  const upload = (file) => {
-    dialog.close();
-    ask({
-      title: `Upload ${file.name}`,
-      calls: () => [calls.upload(file)],
-      submit: "Upload",
-      done: ({ module }) => add(module),
-    });
+  /** @param {Module} uploaded */
+  const choose = (uploaded) => {
+    const [choice, [value, text]] = [controlIn(form, "module"), optionOf(uploaded)];
+    if (!(choice instanceof HTMLSelectElement)) return;
+    if (![...choice.options].some((option) => option.value === value)) choice.append(h("option", { value }, text));
+    choice.value = value;
+    form.dispatchEvent(new Event("input"));
   };
-  const dialog = ask({
+  /** @param {File} file */
+  const upload = (file) =>
+    ask({ title: `Upload ${file.name}`, calls: () => [calls.upload(file)], submit: "Upload", done: choose });
+  const form = ask({
     title: "Add a state machine",
     content: h(
       "div",
@@ -72,8 +77,7 @@ async function add(chosen) {
         name: "module",
         label: "Module",
         required: true,
-        value: chosen,
-        options: modules.map((it) => [it.module, `${moduleName(it)} (${it.module.slice(0, 12)})`]),
+        options: [["", "Choose one"], ...modules.map(optionOf)],
       },
       {
         name: "memory",
@@ -114,10 +118,61 @@ function remove(name) {
   });
 }
 
+const gone = () =>
+  empty(
+    "There is no such state machine",
+    h(
+      "p",
+      "",
+      "If it was removed, ",
+      h("a", { href: link("machines", { kept: "all" }) }, "restore its kept state"),
+      ".",
+    ),
+  );
+
+/** @param {string} name @param {Kind} kind @param {(tab: string) => void} onTab */
+const views = (name, kind, onTab) =>
+  view("stack", (signal) => {
+    const [nav, content] = [h("div"), h("div")];
+    const first = kind.hasTables && !forFunction(name) ? "tables" : "versions";
+    const offered = TABS.filter(([id]) => (id === "origins" ? kind.hasTables : id !== "tables" || !kind.isStore));
+    let shown = "";
+    follow(signal, ["tab"], ({ tab }) => {
+      const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];
+      if (chosen === shown) return;
+      shown = chosen;
+      onTab(chosen);
+      fill(
+        nav,
+        tabs(
+          "Views of the state machine",
+          offered.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
+        ),
+      );
+      fill(content, build(name, kind));
+    });
+    // A command that is sent from one tab emits events for another. The store has one for every write, which are too many.
+    if (!kind.isStore && !forCalls(name, false)) collectEvents(name, signal);
+    return [nav, content];
+  });
+
+/** @param {string} name @param {(tab: string) => void} onTab */
+function currentViews(name, onTab) {
+  /** @type {Activation | null} */
+  let active = null;
+  /** @param {AbortSignal} signal @returns {Promise<Kind>} */
+  const read = async (signal) => {
+    // The log can tell why the overview fails, so the tabs are there without it.
+    ({ active } = await send(calls.overview(name), { signal }).catch(() => ({ active })));
+    return { isStore: isStore(active), hasTables: hasTables(active), isStored: Boolean(active?.stored) };
+  };
+  return following(read, (kind) => views(name, kind, onTab));
+}
+
 /** @param {string} name */
 const detail = (name) =>
   view("stack", (signal) => {
-    const [status, summary, nav, content] = [h("div", "bar status"), h("div", "stack"), h("div"), h("div")];
+    const [status, summary, content] = [h("div", "bar status"), h("div", "stack"), h("div")];
     const removal = h(
       "div",
       "",
@@ -131,8 +186,8 @@ const detail = (name) =>
     let shown = "";
     const draw = () => {
       const nodes = machines().find(([known]) => known === name)?.[1];
-      for (const part of [status, nav, content, removal]) part.hidden = !nodes && monitor.time > 0;
-      if (!nodes) return patch(summary, monitor.time ? empty("There is no such state machine") : loading());
+      for (const part of [status, content, removal]) part.hidden = !nodes && monitor.time > 0;
+      if (!nodes) return patch(summary, monitor.time ? gone() : loading());
       const memory = `${size(Math.max(...nodes.map((it) => it.memory_bytes)))} of ${size(nodes[0].memory_limit_bytes)}`;
       const { map } = nodes[0];
       const warnings = new Set(nodes.flatMap((it) => [...it.warnings, it.quarantine ?? []].flat()));
@@ -145,37 +200,16 @@ const detail = (name) =>
       );
     };
     onLook(signal, draw);
-    /** @param {Activation | null} active */
-    const begin = (active) => {
-      const first = hasTables(active) && !forFunction(name) ? "tables" : "versions";
-      const offered = TABS.filter(([id]) =>
-        id === "origins" ? hasTables(active) : id !== "tables" || !isStore(active),
-      );
-      follow(signal, ["tab"], ({ tab }) => {
-        const [chosen, , build] = TABS.find(([id]) => id === tab) ?? TABS.find(([id]) => id === first) ?? TABS[0];
-        if (chosen === shown) return;
-        shown = chosen;
-        draw();
-        fill(
-          nav,
-          tabs(
-            "Views of the state machine",
-            offered.map(([id, title]) => [title, link("machines", { name, tab: id }), id === chosen]),
-          ),
-        );
-        fill(content, build(name));
-      });
-      // A command that is sent from one tab emits events for another. The store has one for every write, which are too many.
-      if (!isStore(active) && !forCalls(name, false)) collectEvents(name, signal);
+    /** @param {string} tab */
+    const onTab = (tab) => {
+      shown = tab;
+      draw();
     };
-    send(calls.overview(name), { signal })
-      .catch(() => ({ active: null }))
-      .then(({ active }) => signal.aborted || begin(active));
+    fill(content, currentViews(name, onTab));
     return [
       h("a", { class: "back", href: link("machines") }, "‹ All state machines"),
       h("div", "machine-title", h("h2", "data", name), status, removal),
       summary,
-      nav,
       content,
     ];
   });

@@ -4,11 +4,15 @@ import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
 import { chooseFile, fill, h, patch, view } from "../../lib/dom.js";
 import { counted, digits, size } from "../../lib/formats.js";
+import { once } from "../../lib/once.js";
 import { adviceFor } from "../../lib/remedies.js";
 import { forRight } from "../../lib/rights.js";
 import { follow, go } from "../../lib/route.js";
 import { visible, wait } from "../../lib/time.js";
-import { ask } from "../../ui/dialog.js";
+import { running } from "../../lib/work.js";
+import { ask } from "../../ui/ask.js";
+import { tell } from "../../ui/dialog.js";
+import { following } from "../../ui/live.js";
 import {
   asCommand,
   badge,
@@ -16,11 +20,11 @@ import {
   commands,
   copyable,
   forbidden,
-  loadInto,
   loading,
   notice,
   problem,
   table,
+  toast,
 } from "../../ui/parts.js";
 import { ACCEPT, clientWarnings, planOf, planView } from "./plan.js";
 import { afterSwitch, isStore, moduleName, shortId } from "./switch.js";
@@ -32,17 +36,19 @@ const step = (title, ...content) => h("li", "", h("h3", "", title), h("div", "st
 /** @param {string} machine */
 function dropZone(machine) {
   const outcome = h("div", { class: "stack", "aria-live": "polite" });
-  /** @param {File} file */
-  const upload = async (file) => {
+  const upload = once(async (/** @type {File} */ file) => {
     fill(outcome, loading(`Uploading and checking ${file.name}, ${size(file.size)}`));
     try {
-      const { module } = await send(calls.upload(file));
+      const { module } = await running(`${file.name} is still being uploaded.`, () => send(calls.upload(file)));
+      const place = { name: machine, tab: "ship", module };
       fill(outcome, commands([calls.upload(file)]));
-      if (zone.isConnected) go("machines", { name: machine, tab: "ship", module });
+      if (zone.isConnected) go("machines", place);
+      else toast(`${file.name} is uploaded. Versions lists it, under the modules.`);
     } catch (error) {
-      fill(outcome, problem(error), commands([calls.upload(file)]));
+      if (zone.isConnected) fill(outcome, problem(error), commands([calls.upload(file)]));
+      else tell(`Upload ${file.name}`, problem(error));
     }
-  };
+  });
   /** @param {DragEvent} event */
   const drag = (event) => {
     event.preventDefault();
@@ -231,6 +237,48 @@ async function activate(machine, module, seen, tried) {
   });
 }
 
+/**
+ * The last step. A dry run says nothing about a module that was activated after it.
+ * @param {string} machine @param {Module} module @param {Overview} seen @param {DryRun | null} tried
+ */
+function activation(machine, module, seen, tried) {
+  /** @param {AbortSignal} signal @returns {Promise<Activation | null>} */
+  const read = async (signal) => (await send(calls.overview(machine), { signal })).active;
+  return following(read, (active) => {
+    if (active?.module === module.module) return h("p", "", "This module is active already.");
+    if (active?.module !== seen.active?.module)
+      return notice("warn", "Another module has been activated since the dry run. Run it again.");
+    return h(
+      "div",
+      "",
+      button("Activate…", () => activate(machine, module, seen, tried), { kind: "primary" }),
+    );
+  });
+}
+
+/** @param {string} machine @param {Module} module @param {HTMLElement} last Gets the last step. */
+const dryRun = (machine, module, last) =>
+  view("stack", (signal, element) => {
+    const again = () => h("div", "", button("Run it again", run));
+    const run = async () => {
+      fill(element, loading());
+      fill(last);
+      try {
+        /** @type {Overview} */
+        const seen = await send(calls.overview(machine), { signal });
+        const answer = send(calls.dryRun(machine, module.module), { signal });
+        const [found, tried] = await Promise.all([answer.then(findings, problem), answer.catch(() => null)]);
+        if (signal.aborted) return;
+        fill(last, activation(machine, module, seen, tried));
+        fill(element, found, tried?.check && checkView(tried.check), again());
+      } catch (error) {
+        fill(element, problem(error), again());
+      }
+    };
+    run();
+    return loading();
+  });
+
 /** @param {string} machine @param {string} id */
 const steps = (machine, id) =>
   view("", (signal) => {
@@ -242,28 +290,6 @@ const steps = (machine, id) =>
     ];
     /** @type {Module} */
     let module = { module: id, size: 0, description: null };
-    const dryRun = async () => {
-      /** @type {Overview} */
-      const seen = await send(calls.overview(machine), { signal });
-      const running = send(calls.dryRun(machine, id), { signal });
-      const [found, verdict] = await Promise.all([running.then(findings, problem), running.catch(() => null)]);
-      const isActive = seen.active?.module === id;
-      fill(
-        last,
-        isActive
-          ? h("p", "", "This module is active already.")
-          : button("Activate…", () => activate(machine, module, seen, verdict), { kind: "primary" }),
-      );
-      return [
-        found,
-        verdict?.check && checkView(verdict.check),
-        h(
-          "div",
-          "",
-          button("Run it again", () => loadInto(tried, signal, dryRun)),
-        ),
-      ];
-    };
     const watchNodes = async () => {
       for (
         let hasTried = false, isDone = false;
@@ -288,7 +314,7 @@ const steps = (machine, id) =>
             overview.nodes.map((it) => compileState(it, id)),
           );
           isDone = module.description !== null && overview.nodes.every((it) => it.ready.includes(id));
-          if (module.description && !hasTried) loadInto(tried, signal, dryRun);
+          if (module.description && !hasTried && !signal.aborted) fill(tried, dryRun(machine, module, last));
           hasTried ||= module.description !== null;
         } catch (error) {
           patch(nodes, problem(error));

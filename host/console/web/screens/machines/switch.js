@@ -10,6 +10,19 @@ import { notice } from "../../ui/parts.js";
 export const moduleName = ({ description }) =>
   description ? `${description.name} ${description.version}` : "not compiled yet";
 
+/**
+ * The name of a module that is or was active. Two builds can have the same name and version, and then get their ids.
+ * @param {Activation[]} activations @param {string} module
+ */
+export function activationName(activations, module) {
+  const [own, id] = [activations.find((known) => known.module === module), module.slice(0, 12)];
+  if (!own) return `the module ${id}`;
+  const isAlike = activations.some(
+    (other) => other.module !== module && other.name === own.name && other.version === own.version,
+  );
+  return `${own.name} ${own.version}${isAlike ? ` (${id})` : ""}`;
+}
+
 /** @param {{ protocols: string[] } | null} description */
 export const isStore = (description) => description?.protocols.includes("rkv:kv@2") ?? false;
 

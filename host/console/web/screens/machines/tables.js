@@ -1,16 +1,17 @@
 // The tables of a service, its jobs, and the timers that need attention.
 
-import { send } from "../../lib/api.js";
 import { fromText, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
+import { keepCurrent } from "../../lib/current.js";
 import { fill, h, patch, view } from "../../lib/dom.js";
 import { counted, digits } from "../../lib/formats.js";
 import { forFunction, forRoot } from "../../lib/rights.js";
 import { follow, link, route } from "../../lib/route.js";
-import { fetchSchema, hasTables } from "../../lib/schema.js";
-import { every, refresh } from "../../lib/time.js";
-import { ask } from "../../ui/dialog.js";
-import { badge, button, empty, forbidden, loadInto, notice, table, tabs } from "../../ui/parts.js";
+import { fetchSchema } from "../../lib/schema.js";
+import { refresh } from "../../lib/time.js";
+import { ask } from "../../ui/ask.js";
+import { lastingProblem } from "../../ui/live.js";
+import { badge, button, empty, forbidden, loading, notice, table, tabs } from "../../ui/parts.js";
 import { outboxesTable } from "./outboxes.js";
 import { rowBrowser } from "./rows/browser.js";
 import { followRows, noteRowWrite, rowChanges } from "./rows/source.js";
@@ -135,46 +136,38 @@ const chooser = (machine, schema) =>
     return [nav, content];
   });
 
-/** @param {string} machine @param {Schema} schema */
-const service = (machine, schema) =>
+/** @param {string} machine */
+const service = (machine) =>
   view("stack", (signal) => {
-    const [status, content] = [h("div", "stack"), h("div")];
-    const draw = () => {
-      const lacks = forRoot();
-      fill(content, lacks ? forbidden(lacks, `read the rows of ${machine}`) : chooser(machine, schema));
-    };
+    const [status, content, lacks] = [h("div", "stack"), h("div", "", loading()), forRoot()];
+    const schema = /** @type {Schema} */ ({});
     const shape = () => JSON.stringify([schema.tables, schema.columns]);
     const read = async () => {
-      const [before, now] = [shape(), await fetchSchema(machine, { signal, retries: 0 }).catch(() => null)];
-      if (!now) {
-        patch(status, notice("warn", "The state of the jobs is unknown: the node does not tell it."));
+      const before = shape();
+      try {
+        Object.assign(schema, await fetchSchema(machine, { signal, retries: 0 }));
+      } catch (error) {
+        const unknown = notice("warn", "The state of the jobs is unknown: the node does not tell it.");
+        patch(status, schema.tables ? unknown : lastingProblem(error));
+        if (!schema.tables) fill(content);
         return false;
       }
-      Object.assign(schema, now);
       const outboxes = outboxesTable(machine, schema, (query) => tablesLink(machine, query));
       patch(status, troubles(machine, schema), jobsTable(schema.jobs), schedulesTable(schema), outboxes);
-      // Another module has been activated.
-      if (shape() !== before) draw();
+      // At first, and when another module has been activated.
+      if (shape() !== before && !signal.aborted)
+        fill(content, lacks ? forbidden(lacks, `read the rows of ${machine}`) : chooser(machine, schema));
       return true;
     };
     // Only root may follow all changes of a service.
-    if (forRoot()) every(signal, 1000, read);
+    if (lacks) keepCurrent(signal, read);
     else Promise.all([followRows(machine, signal), refresh(signal, rowChanges, read)]);
-    draw();
     return [status, content];
   });
 
-/** @param {string} machine */
-export const tablesTab = (machine) =>
-  view("", (signal) => {
-    const content = h("div", "stack");
-    loadInto(content, signal, async () => {
-      /** @type {Overview} */
-      const { active } = await send(calls.overview(machine), { signal });
-      if (!hasTables(active))
-        return empty("This module has no tables", h("p", "", "State has the pairs of a stored machine."));
-      const lacks = forFunction(machine);
-      return lacks ? forbidden(lacks, `call ${machine}`) : service(machine, await fetchSchema(machine, { signal }));
-    });
-    return content;
-  });
+/** @param {string} machine @param {Kind} kind */
+export function tablesTab(machine, { hasTables }) {
+  if (!hasTables) return empty("This module has no tables", h("p", "", "State has the pairs of a stored machine."));
+  const lacks = forFunction(machine);
+  return lacks ? forbidden(lacks, `call ${machine}`) : service(machine);
+}

@@ -2,60 +2,80 @@
 
 import { send } from "../../lib/api.js";
 import * as calls from "../../lib/calls.js";
-import { h, view } from "../../lib/dom.js";
+import { readAgain } from "../../lib/current.js";
+import { h } from "../../lib/dom.js";
 import { counted, dateTime, digits, size } from "../../lib/formats.js";
 import { forRight } from "../../lib/rights.js";
 import { link } from "../../lib/route.js";
-import { ask, tell } from "../../ui/dialog.js";
-import { badge, button, loadInto, problem, table } from "../../ui/parts.js";
+import { ask } from "../../ui/ask.js";
+import { tell } from "../../ui/dialog.js";
+import { following } from "../../ui/live.js";
+import { badge, button, notice, problem, table } from "../../ui/parts.js";
 import { keptTable } from "./kept.js";
 import { ACCEPT, planOf } from "./plan.js";
 import { planOfPrevious } from "./previous.js";
-import { afterSwitch, moduleName, shortId } from "./switch.js";
+import { activationName, afterSwitch, moduleName, shortId } from "./switch.js";
+
+/**
+ * The module that takes over the present state in a rollback. `isNewer` if it first came after the active one.
+ * @param {Activation} active @param {Activation[]} history A change of limits is in it too.
+ */
+function earlierOf(active, history) {
+  const modules = [...history, active].map(({ module }) => module);
+  const earlier = [...history].reverse().find(({ module }) => module !== active.module);
+  return { earlier, isNewer: earlier && modules.indexOf(earlier.module) > modules.indexOf(active.module) };
+}
 
 /**
  * Asks for the present numbers first: commands have come since the page was drawn.
- * @param {string} machine @param {() => unknown} onDone
+ * @param {string} machine @param {Activation} active The one that the user has seen.
  */
-async function rollBack(machine, onDone) {
+async function rollBack(machine, active) {
   /** @type {Overview} */
-  const { active, history, previous } = await send(calls.overview(machine));
-  // A change of limits is in the history too. After a reset, the rollback state can be of the active module.
-  const before = [...history].reverse().find((it) => it.module !== active?.module) ?? (previous && history.at(-1));
-  if (!active || !before) throw new Error("No module was active before this one.");
-  // Two builds can have the same name and version.
-  const isAlike = before.name === active.name && before.version === active.version;
-  /** @param {Activation} it */
-  const nameOf = (it) => `${it.name} ${it.version}${isAlike ? ` (${it.module.slice(0, 12)})` : ""}`;
-  const name = nameOf(before);
-  const plan = await planOf(machine, active, before.module);
+  const { active: present, history, previous } = await send(calls.overview(machine));
+  if (present?.since !== active.since) {
+    readAgain();
+    throw new Error(`Nothing was changed: somebody has switched ${machine} meanwhile. Look at its versions again.`);
+  }
+  const { earlier, isNewer } = earlierOf(active, history);
+  const nameOf = (/** @type {string} */ module) => activationName([...history, active], module);
+  const plan = earlier && (await planOf(machine, active, earlier.module));
   const setback = previous && (await planOfPrevious(machine));
   /** @type {[string, string][]} */
-  const options = [["present", "The present state"]];
-  if (previous) options.push(["previous", "The state from before the last switch"]);
+  const options = [];
+  if (earlier) options.push(["present", `${nameOf(earlier.module)}, with the present state`]);
+  if (previous) options.push(["previous", `${nameOf(previous.module)}, with the state from before the last switch`]);
+  if (!options.length) throw new Error("No module was active before this one.");
+  // After a rollback, neither is the obvious way.
+  if (isNewer) options.unshift(["", "Choose one"]);
   const hint = previous
     ? `The earlier state drops ${counted(previous.commands_since, "command")} since the switch, and all further ones until you confirm. The present state is kept.`
     : "The state from before the last switch is no longer kept.";
+  const value = previous?.last_copy && !isNewer ? "previous" : undefined;
+  const returned = `${machine} has gone back from ${nameOf(earlier?.module ?? "")} already. To go forward again, use Try beside that module.`;
   ask({
-    title: `Roll back to ${name}`,
-    content: h("p", "", `It replaces ${nameOf(active)} on every node, unless another module is activated first.`),
+    title: `Roll back ${machine}`,
+    content: [
+      h("p", "", `This replaces ${nameOf(active.module)} on every node, unless another module is activated first.`),
+      isNewer && notice("warn", returned),
+    ],
     fields: [
-      { name: "state", label: "It continues with", options, hint, value: previous?.last_copy ? "previous" : "present" },
+      { name: "state", label: "It continues as", options, hint, value, required: true },
       ...(plan ? [ACCEPT] : []),
     ],
-    preview: ({ state }) => (state === "present" ? plan : setback),
-    calls: (values) => [calls.rollBack(machine, active.module, values)],
+    preview: ({ state }) => ({ present: plan, previous: setback })[state],
+    calls: (values) => (values.state ? [calls.rollBack(machine, active.module, values)] : []),
     submit: "Roll back",
     isDangerous: true,
     typed: ({ state, confirm }) => (state === "previous" || confirm ? machine : ""),
-    done: (switched) => afterSwitch(name, switched).finally(onDone),
+    done: (switched) => afterSwitch(nameOf(switched.module), switched),
   });
 }
 
-/** @param {Module} module @param {() => unknown} onDone */
-function removeModule(module, onDone) {
+/** @param {Module} module */
+function removeModule(module) {
   ask({
-    title: `Delete the module ${moduleName(module)}`,
+    title: `Delete the module ${moduleName(module)} (${module.module.slice(0, 12)})`,
     content: h(
       "p",
       "",
@@ -64,68 +84,61 @@ function removeModule(module, onDone) {
     calls: () => [calls.removeModule(module.module)],
     submit: "Delete module",
     isDangerous: true,
-    done() {
-      onDone();
-      return "The module is deleted.";
-    },
+    done: () => "The module is deleted.",
   });
 }
 
+/** @param {string} machine @param {Module} module */
+function moduleRow(machine, module) {
+  const [name, href] = [moduleName(module), link("machines", { name: machine, tab: "ship", module: module.module })];
+  const actions = [
+    h("a", { class: "quiet", href, "aria-label": `Try ${name}` }, "Try"),
+    button("Delete", () => removeModule(module), { kind: "quiet destructive", name: `Delete ${name}` }),
+  ];
+  return [name, shortId(module.module), size(module.size), actions];
+}
+
+/** @param {Activation} activation @param {boolean} isActive */
+const versionRow = ({ name, version, module, schema, since, time_ms: time, user, user_hidden: isHidden }, isActive) => [
+  [`${name} ${version} `, isActive && badge("good", "Active")],
+  shortId(module),
+  schema,
+  digits(since),
+  [time ? dateTime(time) : "–", (user || isHidden) && h("span", "hint", ` by ${user ?? "a user whom only root sees"}`)],
+];
+
 /** @param {string} machine */
-export const versionsTab = (machine) =>
-  view("", (signal) => {
-    const [content, lacks] = [h("div", "stack"), forRight("modules")];
-    /** @param {Module} it */
-    const moduleRow = (it) => [
-      moduleName(it),
-      shortId(it.module),
-      size(it.size),
-      [
-        h(
-          "a",
-          {
-            class: "quiet",
-            href: link("machines", { name: machine, tab: "ship", module: it.module }),
-            "aria-label": `Try ${moduleName(it)}`,
-          },
-          "Try",
+export function versionsTab(machine) {
+  const lacks = forRight("modules");
+  /** @param {AbortSignal} signal */
+  const read = async (signal) => {
+    /** @type {[Overview, Module[] | null]} */
+    const [{ active, history, kept }, modules] = await Promise.all([
+      send(calls.overview(machine), { signal }),
+      lacks ? null : send(calls.modules(), { signal }).catch(() => null),
+    ]);
+    return { active, history, kept, modules };
+  };
+  return following(read, ({ active, history, kept, modules }) => {
+    const rows = [...history, ...(active ? [active] : [])].reverse().map((one) => versionRow(one, one === active));
+    const back = () => active && rollBack(machine, active).catch((error) => tell("Roll back", problem(error)));
+    return [
+      table("Versions", ["Version", "Module", "#Schema", "#Since log entry", "Activated"], rows),
+      h(
+        "div",
+        "bar spread",
+        h("a", { href: link("machines", { name: machine, tab: "ship" }) }, "Ship a new version"),
+        active && history.length > 0 && button("Roll back", back, { lacks }),
+      ),
+      kept.length > 0 && [h("h3", "", "Kept states"), keptTable(kept)],
+      modules && [
+        h("h3", "", "Modules in the cluster"),
+        table(
+          "Modules",
+          ["Name", "Module", "#Size", ""],
+          modules.map((module) => moduleRow(machine, module)),
         ),
-        button("Delete", () => removeModule(it, reload), {
-          kind: "quiet destructive",
-          name: `Delete ${moduleName(it)}`,
-        }),
       ],
     ];
-    /** @type {() => Promise<void>} */
-    const reload = loadInto(content, signal, async () => {
-      /** @type {[Overview, Module[] | null]} */
-      const [{ active, history, kept }, modules] = await Promise.all([
-        send(calls.overview(machine), { signal }),
-        lacks ? null : send(calls.modules(), { signal }).catch(() => null),
-      ]);
-      const back = () => rollBack(machine, reload).catch((error) => tell("Roll back", problem(error)));
-      const rows = [...history, ...(active ? [active] : [])]
-        .reverse()
-        .map((it, at) => [
-          [`${it.name} ${it.version} `, it === active && badge("good", "Active")],
-          shortId(it.module),
-          it.schema,
-          digits(it.since),
-          [
-            it.time_ms ? dateTime(it.time_ms) : "–",
-            (it.user || it.user_hidden) && h("span", "hint", ` by ${it.user ?? "a user whom only root sees"}`),
-          ],
-          active && at === 1 && button("Roll back", back, { lacks }),
-        ]);
-      return [
-        table("Versions", ["Version", "Module", "#Schema", "#Since log entry", "Activated", ""], rows),
-        h("p", "", h("a", { href: link("machines", { name: machine, tab: "ship" }) }, "Ship a new version")),
-        kept.length > 0 && [h("h3", "", "Kept states"), keptTable(kept, reload)],
-        modules && [
-          h("h3", "", "Modules in the cluster"),
-          table("Modules", ["Name", "Module", "#Size", ""], modules.map(moduleRow)),
-        ],
-      ];
-    });
-    return content;
   });
+}

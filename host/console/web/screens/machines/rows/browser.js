@@ -1,15 +1,15 @@
 // The rows of one table. The filters, the order, the page and the open row are in the URL.
 
-import { ApiError } from "../../../lib/api.js";
 import { fromText, toText } from "../../../lib/bytes.js";
 import * as calls from "../../../lib/calls.js";
 import { fill, h, patch, view } from "../../../lib/dom.js";
-import { counted, duration } from "../../../lib/formats.js";
+import { counted } from "../../../lib/formats.js";
 import { follow, go, link, route } from "../../../lib/route.js";
 import { resolved } from "../../../lib/schema.js";
 import { every, refresh } from "../../../lib/time.js";
-import { asCommand, badge, button, empty, loading, problem } from "../../../ui/parts.js";
-import { cell, isNumeric } from "./cells.js";
+import { freshness, lastingProblem } from "../../../ui/live.js";
+import { asCommand, button, distinct, empty, loading } from "../../../ui/parts.js";
+import { cell, isNumeric, textOfCell } from "./cells.js";
 import { editRow } from "./edit.js";
 import { exportRows } from "./export.js";
 import { filterChips, filterForm } from "./filters.js";
@@ -51,12 +51,19 @@ function grid(table, rows) {
     const note = [isTimer ? "timer" : columns[at]?.type, table.key.includes(name) && "key"].filter(Boolean).join(", ");
     return h("th", { scope: "col", class: kind(at) }, h("strong", "", name), h("span", "", note));
   };
-  /** @param {Row} row */
-  const line = (row) => {
+  /** @param {number} position @param {string} name @param {Column | undefined} column */
+  const valueAt = (position, name, column) => {
+    const [before, own, after] = [position - 1, position, position + 1].map((at) => rows[at]?.get(name));
+    if (column?.type !== "string" || !table.key.includes(name) || !own?.startsWith('"'))
+      return cell(table, column, own);
+    return distinct(textOfCell(own), [before && textOfCell(before), after && textOfCell(after)]);
+  };
+  /** @param {Row} row @param {number} position */
+  const line = (row, position) => {
     const key = keyOfRow(table, row);
     const href = link("machines", place(table, { row: key }));
     const cells = names.map((name, at) => {
-      const value = cell(table, columns[at], row.get(name));
+      const value = valueAt(position, name, columns[at]);
       const content = at ? value : h("a", { href, "aria-label": `Open the row ${key}` }, value);
       return h("td", { class: kind(at) }, h("div", "", content));
     });
@@ -79,6 +86,14 @@ function openRow({ target }) {
     target.closest("tr")?.querySelector("a")?.click();
 }
 
+/** @param {ReturnType<typeof selected>} selection @param {string | null} next */
+function nothing({ after, where, index }, next) {
+  if (next) return empty("No match so far", h("p", "", "Next page searches further."));
+  if (after) return empty("There are no further rows");
+  if (where.length) return empty("No row matches the filters");
+  return empty(index ? "This index has no rows" : "This table has no rows");
+}
+
 /**
  * One page of rows, which is read again after each change.
  * @param {Table} table @param {Map<string, string>} earlier The `after` of the page before each page that was visited.
@@ -87,7 +102,7 @@ function openRow({ target }) {
 const page = (table, earlier, total) =>
   view("stack", (signal) => {
     const selection = selected();
-    const [trouble, age, turns] = [h("div"), h("span"), h("div", "bar")];
+    const [trouble, age, turns] = [h("div"), freshness(signal), h("div", "bar")];
     const body = h(
       "div",
       { class: "grid", tabindex: 0, role: "region", "aria-label": table.name, click: openRow },
@@ -95,11 +110,7 @@ const page = (table, earlier, total) =>
     );
     /** @type {Awaited<ReturnType<typeof readPage>> | undefined} */
     let known;
-    let [readAt, hasFailed, outdatedAt] = [0, false, Number.POSITIVE_INFINITY];
-    const noteOutdated = () => {
-      outdatedAt = Math.min(outdatedAt, Date.now());
-    };
-    rowChanges.addEventListener("change", noteOutdated, { signal });
+    rowChanges.addEventListener("change", () => age.doubt(LIVE_MS), { signal });
     /** @param {string} after */
     const turn = (after) => go("machines", place(table, { after }));
     const next = () => {
@@ -107,15 +118,9 @@ const page = (table, earlier, total) =>
       earlier.set(known.next, selection.after);
       turn(known.next);
     };
-    const nothing = () => {
-      if (known?.next) return empty("No match so far", h("p", "", "Next page searches further."));
-      if (selection.after) return empty("There are no further rows");
-      if (selection.where.length) return empty("No row matches the filters");
-      return empty(selection.index ? "This index has no rows" : "This table has no rows");
-    };
     const draw = () => {
       const before = earlier.get(selection.after);
-      if (known) patch(body, grid(table, known.rows), known.rows.length === 0 && nothing());
+      if (known) patch(body, grid(table, known.rows), known.rows.length === 0 && nothing(selection, known.next));
       patch(
         turns,
         h("span", "", selection.after && button("First page", () => turn(""))),
@@ -123,35 +128,28 @@ const page = (table, earlier, total) =>
         h("span", "", known?.next && button("Next page", next)),
       );
     };
-    const showAge = () => {
-      const ms = Date.now() - readAt;
-      const isLive = !hasFailed && Date.now() - outdatedAt < LIVE_MS;
-      patch(age, readAt > 0 && (isLive ? badge("good", "Live") : badge("warn", `${duration(ms / 1000)} old`)));
-    };
     refresh(signal, rowChanges, async () => {
-      outdatedAt = Number.POSITIVE_INFINITY;
       try {
         known = await readPage(table, selection, signal);
-        [readAt, hasFailed] = [Date.now(), false];
+        age.confirm();
         fill(trouble);
+        return true;
       } catch (error) {
-        hasFailed = true;
-        // Each attempt has another request id, which would make a screen reader repeat the alert.
-        if (error instanceof ApiError) error.requestId = undefined;
-        patch(trouble, problem(error));
+        age.doubt();
+        patch(trouble, lastingProblem(error));
+        return false;
+      } finally {
+        body.hidden = !known;
+        draw();
       }
-      body.hidden = !known;
-      draw();
-      showAge();
-      return !hasFailed;
     });
     // The cells show times relative to the present.
-    every(signal, 1000, () => [draw(), showAge()]);
+    every(signal, 1000, draw);
     follow(signal, ["row"], draw);
     return [
       trouble,
       body,
-      h("div", "bar spread", h("div", "bar", age, total), turns),
+      h("div", "bar spread", h("div", "bar", age.element, total), turns),
       asCommand(calls.rows(table, selection)),
     ];
   });

@@ -1,6 +1,7 @@
 // How the value of a field looks, and how typed text becomes one.
 
 import { h } from "../../../lib/dom.js";
+import { fitsTextArea, parseNumber, parseTime } from "../../../lib/exact.js";
 import { dateTime, duration, indented, packed } from "../../../lib/formats.js";
 import { membersOf } from "../../../lib/schema.js";
 import { coloured } from "../../../ui/value.js";
@@ -33,6 +34,12 @@ export function relative(ms) {
 }
 
 /**
+ * Quotes show what would be invisible, and tell the text "null" from null.
+ * @param {string} json
+ */
+export const textOfCell = (json) => (/^$|^null$|^["\s]|\s$|[\n\t]/.test(plain(json)) ? json : plain(json));
+
+/**
  * A value in one line.
  * @param {Table} table @param {Column | undefined} column @param {string | undefined} json @returns {Child}
  */
@@ -45,8 +52,7 @@ export function cell(table, column, json) {
   const value = plain(json);
   const [, day, hour] = (column?.type === "date-time" && /^([\d-]{10})T([\d:.]+)Z$/.exec(value)) || [];
   if (day) return [`${day} ${hour.replace(/\.0+$/, "")}`, h("span", "hint", " UTC")];
-  // Quotes show what would be invisible, and tell the text "null" from null.
-  const text = /^$|^null$|^["\s]|\s$|[\n\t]/.test(value) ? json : value;
+  const text = textOfCell(json);
   return [text.slice(0, MAX_CELL), text.length > MAX_CELL && "…"];
 }
 
@@ -61,22 +67,47 @@ export function namedKey(table, key) {
 }
 
 /**
+ * A string that a text area would change is edited as JSON.
+ * @param {Column} column @param {string} json @returns {Column}
+ */
+export const columnToEdit = (column, json) =>
+  column.type === "string" && !fitsTextArea(plain(json)) ? { ...column, type: "json" } : column;
+
+/**
  * The text with which a field is edited.
  * @param {Column} column @param {string} json
  */
 export function editable(column, json) {
   if (json === "null") return "";
+  if (column.type === "steady") return `${json} ms`;
   return column.type === "json" ? (indented(json) ?? json) : plain(json);
 }
 
 /**
- * A steady time, from its own number or from a date and time.
+ * A steady time, from a date and time or from its own number with `ms`. A bare number could be meant as a year.
  * @param {Table} table @param {string} text
  */
 export function steadyOf({ schema }, text) {
-  if (/^\d+$/.test(text)) return text;
-  const ms = /^\d{4}-\d\d-\d\d[ T]\d\d:\d\d/.test(text) ? Date.parse(text.replace(" ", "T")) : Number.NaN;
-  return Number.isNaN(ms) ? null : String(Math.max(0, ms - schema.time_ms + schema.steady_ms));
+  const [own, ms] = [/^(\d+) ?ms$/.exec(text)?.[1], parseTime(text)];
+  if (own) return String(BigInt(own));
+  if (ms !== null && !schema.time_ms)
+    throw new Error("The steady clock starts with the first command. Until then, give milliseconds such as 5000 ms.");
+  return ms === null ? null : String(ms - schema.time_ms + schema.steady_ms);
+}
+
+/**
+ * The fields whose timers a write would make due.
+ * @param {Table} table @param {Row} row @param {Row | null} base
+ */
+export function dueTimers(table, row, base) {
+  const fields = Object.values(table.indexes).flatMap(({ timer, fields }) => (timer ? fields.slice(0, 1) : []));
+  const { steady_ms: steady, time_ms: time } = table.schema;
+  return fields.filter((name) => {
+    const json = row.get(name) ?? "null";
+    if (json === "null" || json === base?.get(name)) return false;
+    if (json.startsWith('"')) return (parseTime(plain(json)) ?? Infinity) <= Date.now();
+    return Number(json) <= steady + (time ? Date.now() - time : 0);
+  });
 }
 
 /**
@@ -96,11 +127,21 @@ export function jsonOfText(table, { name, type }, typed) {
     case "integer":
       return checked(/^[+-]?\d+$/.test(text) && String(BigInt(text)), "a whole number");
     case "number":
-      return checked(text !== "" && Number.isFinite(Number(text)) && String(Number(text)), "a number");
+      return checked(parseNumber(text), "a decimal number");
     case "boolean":
       return checked(["true", "false"].includes(text) && text, "true or false");
-    case "steady":
-      return checked(steadyOf(table, text), "a time such as 2030-01-31 12:00, or a number of steady milliseconds");
+    case "steady": {
+      const steady = checked(
+        steadyOf(table, text),
+        `a date and time that exist, such as ${EXAMPLES.steady}, or steady milliseconds such as 5000 ms`,
+      );
+      return checked(!steady.startsWith("-") && steady, "a time after the start of the steady clock");
+    }
+    case "date-time":
+      return checked(
+        parseTime(text) !== null && JSON.stringify(text),
+        `a date and time that exist, such as ${EXAMPLES[type]}`,
+      );
     case "json":
       return checked(packed(text), "valid JSON");
     default:

@@ -4,12 +4,14 @@ import { ApiError, send } from "../../../lib/api.js";
 import { fromText } from "../../../lib/bytes.js";
 import * as calls from "../../../lib/calls.js";
 import { h } from "../../../lib/dom.js";
+import { jsonText } from "../../../lib/exact.js";
 import { dateTime, indented, packed } from "../../../lib/formats.js";
 import { choicesOf, objectOf, resolved, sampleOf } from "../../../lib/schema.js";
-import { ask } from "../../../ui/dialog.js";
-import { input, prose } from "../../../ui/parts.js";
+import { ask } from "../../../ui/ask.js";
+import { input, setText, textOf } from "../../../ui/form.js";
+import { notice, prose } from "../../../ui/parts.js";
 import { diffView } from "../../../ui/value.js";
-import { EXAMPLES, editable, jsonOfText, namedKey, timeOfSteady } from "./cells.js";
+import { columnToEdit, dueTimers, EXAMPLES, editable, jsonOfText, namedKey, timeOfSteady } from "./cells.js";
 import { jsonOfRow, keyOfRow, noteRowWrite, readRow } from "./source.js";
 
 const NO_FUNCTION = "No function of the service runs. Indexes and timers are updated.";
@@ -26,8 +28,9 @@ const isConflict = (error) => error instanceof ApiError && error.moduleCode === 
  * @typedef {{ element: HTMLElement, show: (row: Row) => void, apply: (row: Row) => void }} Editor
  */
 
-/** @param {Table} table @param {Column} column @param {Row | null} base @returns {Editor} */
-function fieldEditor(table, column, base) {
+/** @param {Table} table @param {Column} listed @param {Row | null} base @returns {Editor} */
+function fieldEditor(table, listed, base) {
+  const column = columnToEdit(listed, base?.get(listed.name) ?? "null");
   const { name, type, nullable, required } = column;
   const declared = resolved(table.schema, table.row).properties?.[name] ?? {};
   const choices = type === "json" ? null : choicesOf(resolved(table.schema, declared))?.filter((it) => it !== null);
@@ -35,7 +38,9 @@ function fieldEditor(table, column, base) {
   const element = input({
     name: `field-${name}`,
     label: name,
-    type: type === "json" || first.length > 60 || /[\r\n]/.test(first) ? "textarea" : "text",
+    type:
+      type === "json" || first.length > 60 || /[\r\n]/.test(first) ? "textarea" : type === "string" ? "line" : "text",
+    isData: type === "string",
     options: choices ? ["", ...choices.map(String)].map((it) => [it, it]) : undefined,
     hint: [isKey ? `${type}, key` : type, declared.description && [" · ", prose(declared.description)]],
   });
@@ -45,8 +50,7 @@ function fieldEditor(table, column, base) {
   element.classList.add("column");
   const example = type === "json" ? sampleOf(table.schema, declared) : EXAMPLES[type];
   const fallback = required || nullable || base ? undefined : declared.default;
-  control.placeholder =
-    fallback === undefined ? (example ? `e.g. ${example}` : "") : `Default: ${JSON.stringify(fallback)}`;
+  control.placeholder = fallback === undefined ? (example ? `e.g. ${example}` : "") : `Default: ${jsonText(fallback)}`;
   if (isKey && base) control[choices ? "disabled" : "readOnly"] = true;
   isNull.disabled = isKey && Boolean(base);
   control.addEventListener("input", () => {
@@ -56,7 +60,7 @@ function fieldEditor(table, column, base) {
     if (isNull.checked) control.value = "";
   });
 
-  const state = () => JSON.stringify([control.value, nullable && isNull.checked]);
+  const state = () => JSON.stringify([textOf(control), nullable && isNull.checked]);
   let untouched = state();
   return {
     element,
@@ -64,13 +68,13 @@ function fieldEditor(table, column, base) {
       if (state() !== untouched) return;
       const json = row.get(name) ?? "null";
       const time = type === "steady" && !isKey ? timeOfSteady(table, json) : null;
-      control.value = time === null ? editable(column, json) : dateTime(time);
+      setText(control, time === null ? editable(column, json) : dateTime(time));
       isNull.checked = json === "null";
       untouched = state();
     },
     apply(row) {
       if (state() === untouched && (base || !(required || isKey))) return;
-      row.set(name, nullable && isNull.checked ? "null" : jsonOfText(table, column, control.value));
+      row.set(name, nullable && isNull.checked ? "null" : jsonOfText(table, column, textOf(control)));
     },
   };
 }
@@ -116,38 +120,47 @@ export function editRow(table, seen, onSaved, asJson = Boolean(seen?.row.has("$v
   };
   /**
    * Puts the edits on top of the present row, and says what has happened to it.
-   * @param {string} key @param {AbortSignal} signal
+   * @param {string} key
    */
-  const rebase = async (key, signal) => {
+  const rebase = async (key) => {
     const before = base;
     if (!before) return "a row with this key exists already.";
-    const present = await readRow(table, key, signal);
+    const present = await readRow(table, key);
     if (!present) return "the row was deleted meanwhile.";
     const names = new Set([...present.row.keys(), ...before.keys()]);
     const moved = [...names].filter((it) => present.row.get(it) !== before.get(it));
     [base, tag] = [present.row, present.tag];
     for (const it of editors) it.show(base);
-    dialog.querySelector("form")?.dispatchEvent(new Event("input"));
+    form.dispatchEvent(new Event("input"));
     return (
       `${moved.join(", ") || "the row"} changed meanwhile. The form now has your edits on top of the present row. ` +
       "Check the difference, and save again."
     );
   };
-  const dialog = ask({
+  const form = ask({
     title: base ? `Edit a row of ${table.name}` : `Add a row to ${table.name}`,
     kind: "drawer",
     content: [editors.map((it) => it.element), h("p", "hint", NO_FUNCTION)],
     preview() {
       const [before, after] = [base && jsonOfRow(base), jsonOfRow(edited())];
-      return before && before !== after && diffView(fromText(before), fromText(after));
+      const due = dueTimers(table, edited(), base);
+      return [
+        before && before !== after && diffView(fromText(before), fromText(after)),
+        due.length > 0 &&
+          notice(
+            "warn",
+            `The time in ${due.join(" and ")} has passed, so its timer runs at once. It may change or delete the row.`,
+          ),
+      ];
     },
+    typed: () => (dueTimers(table, edited(), base).length ? "now" : ""),
     calls: () => [calls.putRow(table, jsonOfRow(edited().set("$tag", JSON.stringify(tag))))],
     submit: base ? "Save row" : "Add row",
-    keepsText: true,
-    async run(_values, signal, _progress, [put]) {
+    isEditor: true,
+    async send(put) {
       const key = keyOfRow(table, edited());
       await send(put).catch(async (error) => {
-        throw isConflict(error) ? new Error(`Nothing was written: ${await rebase(key, signal)}`) : error;
+        throw isConflict(error) ? new Error(`Nothing was written: ${await rebase(key)}`) : error;
       });
       return key;
     },
@@ -157,8 +170,6 @@ export function editRow(table, seen, onSaved, asJson = Boolean(seen?.row.has("$v
       return seen ? "The row is saved." : "The row is added.";
     },
   });
-  const first = dialog.querySelector(".field :is(input, select, textarea):not([readonly], :disabled)");
-  if (first instanceof HTMLElement) first.focus();
 }
 
 /** @param {Table} table @param {TaggedRow} seen @param {() => void} onDeleted */
@@ -173,7 +184,7 @@ export function deleteRow(table, { row, tag }, onDeleted) {
     calls: () => [calls.deleteRow(table, key, tag)],
     submit: "Delete row",
     isDangerous: true,
-    run: (_values, _signal, _progress, [removal]) =>
+    send: (removal) =>
       send(removal).catch((error) => {
         if (!isConflict(error)) throw error;
         throw new Error("Nothing was deleted: the row has changed meanwhile. Close this to see it.");

@@ -5,7 +5,7 @@ import * as calls from "../../../lib/calls.js";
 import { download, h } from "../../../lib/dom.js";
 import { counted, size } from "../../../lib/formats.js";
 import { commandLines } from "../../../lib/shell.js";
-import { ask } from "../../../ui/dialog.js";
+import { ask } from "../../../ui/ask.js";
 import { copyable } from "../../../ui/parts.js";
 import { MAX_DOWNLOAD } from "../../backup.js";
 import { fetchRows, jsonOfRow } from "./source.js";

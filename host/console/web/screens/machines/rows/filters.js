@@ -1,6 +1,7 @@
 // The conditions on rows. Each is kept as the node and `rkv machine rows --where` take it, such as `show=1`.
 
 import { fill, h } from "../../../lib/dom.js";
+import { parseTime } from "../../../lib/exact.js";
 import { button, chip, problem } from "../../../ui/parts.js";
 import { EXAMPLES, steadyOf } from "./cells.js";
 
@@ -20,8 +21,15 @@ function condition(table, { name, type }, symbol, text) {
   if (type === "steady") {
     const steady = steadyOf(table, text.trim());
     if (steady === null) throw new Error(`The field ${name} is compared with a time such as ${EXAMPLES.steady}.`);
-    return name + symbol + steady;
+    // Every steady time is later than one before the start of the clock.
+    return name + (steady.startsWith("-") ? (/^[>!]/.test(symbol) ? ">=0" : "<0") : symbol + steady);
   }
+  if (
+    type === "date-time" &&
+    /^\d{4}-\d\d-\d\d/.test(text.trim()) &&
+    parseTime(`${text.trim().slice(0, 10)} 12:00`) === null
+  )
+    throw new Error(`There is no day ${text.trim().slice(0, 10)}.`);
   // The node trims a value without quotes, and gives some of them another meaning.
   const needsQuotes = type === "string" && /^$|^null$|^["=>\s]|\s$/.test(text);
   return name + symbol + (needsQuotes ? JSON.stringify(text) : text.trim());

@@ -2,9 +2,11 @@
 
 import * as calls from "../../../lib/calls.js";
 import { fill, h, patch, view } from "../../../lib/dom.js";
+import { parseTime } from "../../../lib/exact.js";
 import { dateTime, indented } from "../../../lib/formats.js";
 import { refresh } from "../../../lib/time.js";
-import { asCommand, button, copyButton, empty, loading, notice, problem } from "../../../ui/parts.js";
+import { lastingProblem } from "../../../ui/live.js";
+import { asCommand, button, copyButton, empty, loading, notice } from "../../../ui/parts.js";
 import { block } from "../../../ui/value.js";
 import { cell, namedKey, plain, relative, timeOfSteady } from "./cells.js";
 import { deleteRow, editRow } from "./edit.js";
@@ -17,11 +19,11 @@ function valueOfField(table, name, json) {
   if (nested) return block(nested, name, "json");
   if (text.length > 100 || text.includes("\n")) return block(text, name);
   const steady = column?.type === "steady" ? timeOfSteady(table, json) : null;
-  const time = column?.type === "date-time" ? Date.parse(text) : Number.NaN;
+  const time = column?.type === "date-time" ? parseTime(text) : null;
   return [
     h("p", "whole", cell(table, column, json)),
     steady !== null && h("p", "hint", `${json} ms of the steady clock`),
-    !Number.isNaN(time) && h("p", "hint", `${dateTime(time)} local time, ${relative(time)}`),
+    time !== null && h("p", "hint", `${dateTime(time)} local time, ${relative(time)}`),
   ];
 }
 
@@ -78,7 +80,7 @@ export const rowPanel = (table, key, close) =>
         draw();
         return true;
       } catch (error) {
-        patch(trouble, problem(error));
+        patch(trouble, lastingProblem(error));
         if (!seen) fill(content);
         return false;
       }
