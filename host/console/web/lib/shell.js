@@ -53,8 +53,11 @@ function credentials() {
 /** @param {Call} call @returns {{ rkv: string | null, curl: string | null }} */
 export function commandLines(call) {
   const { pipe, curl, rkv } = bodyOf(call.body);
-  /** @param {string} line */
-  const saved = (line) => (call.saveAs ? `(umask 077; ${line} > ${quoted(call.saveAs)})` : line);
+  /**
+   * With `set -C`, a request that fails cannot empty an earlier file.
+   * @param {string} line
+   */
+  const saved = (line) => (call.saveAs ? `(set -C; umask 077; ${line} > ${quoted(call.saveAs)})` : line);
   const words = call.rkv?.words ?? [];
   const args = call.rkv?.args ?? [];
   const all = [...words, ...(args.some((it) => it?.startsWith("-")) ? ["--"] : []), ...args];

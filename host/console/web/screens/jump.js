@@ -26,6 +26,13 @@ async function completions(prefix, signal) {
   return [...(page?.folders ?? []).map(keyOf).map(folder), ...(page?.items ?? []).map(keyOf).map(key)];
 }
 
+/** @param {import("../lib/dom.js").Attributes} listeners */
+function combobox(listeners) {
+  const label = "A screen, a state machine or a key";
+  const roles = { role: "combobox", "aria-expanded": true, "aria-controls": "places", "aria-label": label };
+  return h("input", { ...roles, placeholder: label, autocomplete: "off", spellcheck: "false", ...listeners });
+}
+
 /** @param {[title: string, href: string][]} screens */
 export function jump(screens) {
   /** @type {Place[]} */
@@ -85,20 +92,7 @@ export function jump(screens) {
     const input = () => {
       found = find();
     };
-    const roles = {
-      role: "combobox",
-      "aria-expanded": true,
-      "aria-controls": "places",
-      "aria-label": "A screen, a state machine or a key",
-    };
-    const box = h("input", {
-      ...roles,
-      placeholder: "A screen, a state machine or a key",
-      autocomplete: "off",
-      spellcheck: "false",
-      input,
-      keydown,
-    });
+    const box = combobox({ input, keydown });
     draw();
     return [box, list];
   };

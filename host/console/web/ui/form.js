@@ -37,10 +37,10 @@ export function setText(control, text) {
 }
 
 /**
- * A text area knows only LF. This box appears for text that has come with CRLF, and keeps that.
+ * A text area knows only LF. This box goes beside it, appears for text that has come with CRLF, and keeps that.
  * @param {HTMLTextAreaElement} area
  */
-function lineEnds(area) {
+export function lineEnds(area) {
   area.addEventListener("paste", (event) => {
     const pasted = event.clipboardData?.getData("text/plain") ?? "";
     const rest = area.value.slice(0, area.selectionStart) + area.value.slice(area.selectionEnd);

@@ -3,7 +3,7 @@
 import { folderOf, fromText, shown, toText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { fill, h } from "../../lib/dom.js";
-import { fitsTextArea, isCrlf } from "../../lib/exact.js";
+import { fitsTextArea } from "../../lib/exact.js";
 import { hexText, indented, packed, parseHex } from "../../lib/formats.js";
 import { once } from "../../lib/once.js";
 import { forKey } from "../../lib/rights.js";
@@ -11,6 +11,7 @@ import { go } from "../../lib/route.js";
 import { shelf } from "../../lib/work.js";
 import { ask } from "../../ui/ask.js";
 import { confirmLoss } from "../../ui/dialog.js";
+import { lineEnds, setText, textOf } from "../../ui/form.js";
 import { button, problem } from "../../ui/parts.js";
 import { reviewSave } from "./save.js";
 import { noteWrite } from "./state.js";
@@ -19,7 +20,7 @@ import { noteWrite } from "./state.js";
  * `text` is what the editor has. After a conflict, `origin` is the value that the edit began with.
  * JSON in one line is edited with indentation, and `line` tells how it is put back into one line.
  * @typedef {{ gap: string, end: string }} OneLine
- * @typedef {{ base: Entry | null, text: string, form: "text" | "crlf" | "hex", line?: OneLine, origin?: Bytes, lease?: string }} Draft
+ * @typedef {{ base: Entry | null, text: string, form: "text" | "hex", line?: OneLine, origin?: Bytes, lease?: string }} Draft
  */
 
 /** @param {Draft} draft @param {Bytes} key */
@@ -33,7 +34,7 @@ export const drafts = shelf(lossOf);
 function bytesOf({ text, form, line }) {
   if (form === "hex") return parseHex(text);
   const json = line && packed(text, line.gap);
-  return fromText(json ? json + line.end : form === "crlf" ? text.replaceAll("\n", "\r\n") : text);
+  return fromText(json ? json + line.end : text);
 }
 
 /** @param {Bytes} value @returns {Omit<Draft, "base">} */
@@ -44,7 +45,7 @@ function editable(value) {
   const gap = ["", " "].find((it) => lines && packed(lines, it) + end === text);
   if (lines && gap !== undefined) return { text: lines, form: "text", line: { gap, end } };
   if (text === null || !fitsTextArea(text)) return { text: hexText(value), form: "hex" };
-  return { text: text.replaceAll("\r", ""), form: isCrlf(text) ? "crlf" : "text" };
+  return { text, form: "text" };
 }
 
 /** @param {Bytes} key @param {Entry | null} base */
@@ -73,11 +74,11 @@ export function editor(key, draft, onEnd) {
   });
   /** @param {string} text */
   const set = (text) => {
-    area.value = text;
-    draft.text = area.value;
+    setText(area, text);
+    input();
   };
   const input = () => {
-    draft.text = area.value;
+    draft.text = textOf(area);
   };
   /** @param {KeyboardEvent} event */
   const keydown = (event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && review();
@@ -86,9 +87,9 @@ export function editor(key, draft, onEnd) {
     "aria-label": "New value",
     spellcheck: "false",
     autocapitalize: "off",
-    input,
     keydown,
   });
+  const field = h("div", { class: "field", input }, area, draft.form === "text" && lineEnds(area));
   set(draft.text);
   const discard = () =>
     confirmLoss([lossOf(draft, key) || []].flat(), "Discard", () => {
@@ -97,7 +98,6 @@ export function editor(key, draft, onEnd) {
     });
   const note = {
     text: draft.line ? "It is saved in one line, as it was. " : "",
-    crlf: "Lines keep their CRLF. ",
     hex: "The value is not plain text, so it is edited as hex. ",
   }[draft.form];
   const indent =
@@ -106,7 +106,7 @@ export function editor(key, draft, onEnd) {
     indented(draft.text) &&
     button("Indent JSON", () => set(indented(area.value) ?? area.value), { kind: "quiet" });
   return [
-    area,
+    field,
     trouble,
     h(
       "div",

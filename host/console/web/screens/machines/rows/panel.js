@@ -27,6 +27,21 @@ function valueOfField(table, name, json) {
   ];
 }
 
+/** @param {Table} table @param {string} name @param {() => string} read Returns the present JSON. */
+const field = (table, name, read) =>
+  h(
+    "div",
+    "",
+    h(
+      "dt",
+      "",
+      h("strong", "", name),
+      h("span", "", table.columns.find((column) => column.name === name)?.type ?? "not in this version"),
+      copyButton(() => plain(read()), name),
+    ),
+    h("dd", "", valueOfField(table, name, read())),
+  );
+
 /** @param {Table} table @param {string} key @param {() => void} close */
 export const rowPanel = (table, key, close) =>
   view("row-panel stack", (signal, element) => {
@@ -36,20 +51,6 @@ export const rowPanel = (table, key, close) =>
      * @type {TaggedRow | null}
      */
     let seen = null;
-    /** @param {string} name */
-    const field = (name) =>
-      h(
-        "div",
-        "",
-        h(
-          "dt",
-          "",
-          h("strong", "", name),
-          h("span", "", table.columns.find((it) => it.name === name)?.type ?? "not in this version"),
-          copyButton(() => plain(seen?.row.get(name) ?? ""), name),
-        ),
-        h("dd", "", valueOfField(table, name, seen?.row.get(name) ?? "null")),
-      );
     const draw = () => {
       const row = seen?.row;
       patch(
@@ -64,13 +65,14 @@ export const rowPanel = (table, key, close) =>
         ],
       );
       const names = [...new Set([...table.columns.map((it) => it.name), ...(row?.keys() ?? [])])];
+      const fields = names
+        .filter((name) => row?.has(name))
+        .map((name) => field(table, name, () => seen?.row.get(name) ?? "null"));
       patch(
         content,
         row?.has("$v") && notice("plain", "This row still has an older version of the table, and is shown as stored."),
         row?.has("$damaged") && notice("warn", "This row is not a JSON object. Replace it or delete it."),
-        row
-          ? h("dl", "", names.filter((it) => row?.has(it)).map(field))
-          : empty("There is no such row", h("p", "", "It may have been deleted.")),
+        row ? h("dl", "", fields) : empty("There is no such row", h("p", "", "It may have been deleted.")),
       );
     };
     refresh(signal, rowChanges, async () => {
