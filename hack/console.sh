@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks the web console. Needs `hack/setup.sh --console`.
-# Usage: hack/console.sh lint | format | test [OPTION OF PYTEST...] | measure FOLDER
+# Usage: hack/console.sh lint | format | test [--through=tls|proxy] [OPTION OF PYTEST...] | measure FOLDER
 # `test` uses what `hack/test.sh --build` has built. `-m smoke` chooses the tests of the gate, and `-s` shows the times.
+# `--through=tls` gives each test three nodes with TLS and users. `--through=proxy` puts each node below a path of nginx.
 # `measure` prints the times of the console, and what it costs writers. It needs wrk, and a release build of rkvd in FOLDER.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -21,7 +22,7 @@ measure)
         tests/console/{test_faults.py,measure_load.py} -k 'million or loss_of_the_leader or five_tabs'
     ;;
 *)
-    echo "usage: hack/console.sh lint | format | test [OPTION OF PYTEST...] | measure FOLDER" >&2
+    echo "usage: hack/console.sh lint | format | test [--through=tls|proxy] [OPTION OF PYTEST...] | measure FOLDER" >&2
     exit 2
     ;;
 esac

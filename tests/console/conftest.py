@@ -1,5 +1,6 @@
 """A browser and clusters. A script error, a violation of the CSP or a dialog of the browser fails any test."""
 
+import re
 import shutil
 from urllib.parse import quote
 
@@ -8,6 +9,18 @@ from nodes import PATIENCE, Cluster
 from playwright.sync_api import expect, sync_playwright
 
 expect.set_options(timeout=PATIENCE * 500)
+
+
+def pytest_addoption(parser):
+    ways = "tls: three nodes with TLS and users. proxy: each node below a path of nginx"
+    parser.addoption("--through", choices=["tls", "proxy"], help=ways)
+
+
+def pytest_runtest_setup(item):
+    way = item.config.getoption("through")
+    for mark in item.iter_markers("not_through"):
+        if way in mark.args:
+            pytest.skip(mark.kwargs["reason"])
 
 
 class Console:
@@ -45,6 +58,10 @@ class Console:
         fragment = "&".join(f"{name}={quote(value, safe='/')}" for name, value in query.items())
         self.page.goto("about:blank")
         self.page.goto(f"{base or cluster.url(cluster.follower())}/console/#/{screen}?{fragment}")
+        if cluster.needs_sign_in:
+            expect(self.page.get_by_role("button", name=re.compile("^Sign (in|out)$"))).to_be_visible()
+            if self.page.get_by_role("button", name="Sign in").count():
+                self.sign_in("root")
         return self.page
 
     @property
@@ -75,6 +92,11 @@ class Console:
         with self.page.expect_download() as download:
             act()
         return download.value.path().read_bytes()
+
+    def refused(self, text):
+        """Submits the dialog, which stays open with this error."""
+        self.dialog.locator("[type=submit]").click()
+        expect(self.dialog.get_by_role("alert")).to_contain_text(text)
 
     def row(self, text):
         return self.page.get_by_role("option").filter(has=self.page.get_by_text(text, exact=True)).first
@@ -119,11 +141,11 @@ def console(consoles):
 
 
 @pytest.fixture
-def clusters(tmp_path_factory):
+def clusters(tmp_path_factory, pytestconfig):
     made = []
 
     def make(**options):
-        made.append(Cluster(tmp_path_factory.mktemp("cluster"), **options))
+        made.append(Cluster(tmp_path_factory.mktemp("cluster"), through=pytestconfig.getoption("through"), **options))
         return made[-1]
 
     yield make
@@ -135,3 +157,9 @@ def clusters(tmp_path_factory):
 @pytest.fixture
 def cluster(clusters):
     return clusters()
+
+
+@pytest.fixture
+def node(clusters):
+    """A cluster of one node, unless `--through` asks for more."""
+    return clusters(size=1)

@@ -176,6 +176,7 @@ def test_state_machines(cluster, console, ways):
     assert second not in [it["module"] for it in cluster.api("GET", "/fsm/modules")]
 
 
+@pytest.mark.not_through("tls", reason="turns authentication on and off")
 def test_access(cluster, console, ways):
     def do(tab, button, **fields):
         page.evaluate("tab => { location.hash = '/access?tab=' + tab }", tab)
@@ -217,7 +218,7 @@ def test_access(cluster, console, ways):
     do("users", f"Take the role {ODD} from {ODD}")
     assert user() == [["-ops"]]
 
-    printed = do("tokens", "Create a token", name="a b", user=ODD)
+    printed = do("tokens", "Create a token", name="a b", user=ODD, password="new secret")
     secret = printed.decode() if printed else console.dialog.locator("pre").text_content()
     secret = json.loads(secret)["token"] if ways.way == "curl" else secret.strip()
     assert cluster.shell("rkv whoami", RKV_TOKEN=secret).decode().startswith(ODD)

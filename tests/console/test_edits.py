@@ -103,6 +103,9 @@ def test_a_new_key_outlasts_escape_a_change_of_rights_and_the_refusal_of_a_proxy
     console.fill(key="a ", value="typed")
     for _ in range(3):
         page.keyboard.press("Escape")
+        expect(page.locator("dialog")).to_have_count(2)
+        page.keyboard.press("Escape")
+        expect(page.locator("dialog")).to_have_count(1)
     frame = page.locator(".frame").element_handle()
     cluster.rkv("role", "grant", "app", "read", "b*")
     frame.wait_for_element_state("hidden")

@@ -41,7 +41,7 @@ def test_an_issuer_is_added_edited_and_removed(node, console):
     added = node.api("GET", "/issuers")
     console.click("Edit app")
     expect(console.dialog.locator("[name=machines]")).to_have_value("notes, chat")
-    console.fill(audience="web, phone", jwks=json.dumps(KEYS))
+    console.fill(audience="web, phone")
     console.submit()
     assert node.api("GET", "/issuers") == [added[0] | {"audience": "web", "audiences": ["web", "phone"]}]
     console.click("Remove app")

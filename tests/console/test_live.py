@@ -1,19 +1,7 @@
 """Live queries and outboxes in the console."""
 
-import json
-
-import pytest
 from nodes import module, until
 from playwright.sync_api import expect
-
-
-@pytest.fixture
-def node(clusters):
-    return clusters(size=1)
-
-
-def call(node, machine, command, **arguments):
-    return node.api("POST", f"/machines/{machine}/commands/{command}", json.dumps(arguments))
 
 
 def test_rows_and_answers_change_without_polling(node, console):
@@ -24,12 +12,12 @@ def test_rows_and_answers_change_without_polling(node, console):
     console.click("Send")
     expect(page.get_by_text("Live", exact=True)).to_be_visible()
     expect(page.get_by_role("alert")).to_contain_text("code")
-    call(node, "ledger", "open", account="a")
-    call(node, "ledger", "deposit", account="a", amount=123)
+    node.call("ledger", "open", account="a")
+    node.call("ledger", "deposit", account="a", amount=123)
     expect(page.get_by_role("group", name="Answer", exact=True)).to_have_text("123")
 
     console.open(node, "machines", name="ledger", table="accounts")
-    call(node, "ledger", "open", account="later")
+    node.call("ledger", "open", account="later")
     expect(page.get_by_text("2 rows")).to_be_visible()
 
     def is_quiet():
@@ -44,9 +32,9 @@ def test_rows_and_answers_change_without_polling(node, console):
 def test_dead_letters_are_shown_and_retried(node, console):
     node.rkv("machine", "add", "post", module("rkv-post"))
     page = console.open(node, "machines", name="post")
-    call(node, "post", "ask", numbers=[1, 2])
-    receipt = call(node, "post", "asked_take", limit=1)["messages"][0]["receipt"]
-    call(node, "post", "asked_fail", messages=[{"receipt": receipt, "error": "<b>no such box", "dead": True}])
+    node.call("post", "ask", numbers=[1, 2])
+    receipt = node.call("post", "asked_take", limit=1)["messages"][0]["receipt"]
+    node.call("post", "asked_fail", messages=[{"receipt": receipt, "error": "<b>no such box", "dead": True}])
     cells = page.get_by_role("table", name="Outboxes").get_by_role("row").filter(has_text="asked").locator("> *")
     expect(cells.nth(1)).to_have_text("2")
     page.get_by_role("link", name="Show").click()
@@ -54,4 +42,4 @@ def test_dead_letters_are_shown_and_retried(node, console):
     console.click("Retry the dead letters of asked")
     console.submit()
     expect(cells.nth(3)).to_have_text("0")
-    assert len(call(node, "post", "asked_take")["messages"]) == 2
+    assert len(node.call("post", "asked_take")["messages"]) == 2

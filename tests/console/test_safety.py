@@ -2,13 +2,13 @@
 
 import json
 import random
-import shutil
-import subprocess
 from urllib.parse import urlsplit
 
-from nodes import free_port, module, until
+import pytest
+from nodes import module, until
 from playwright.sync_api import expect
 
+OWN_WAY = pytest.mark.not_through("tls", "proxy", reason="has its own way to the node")
 MARKUP = "<script>alert(1)</script><img src=x onerror=alert(2)>\"'"
 
 
@@ -32,9 +32,9 @@ def test_keys_and_values_stay_text_and_reach_no_other_route(cluster, console):
         console.click("Delete")
         console.submit()
         assert cluster.item(key) is None
-    paths = {urlsplit(it.url).path for it in console.requests if it.resource_type == "fetch"}
-    assert paths == {"/auth", "/whoami", "/stats", "/servers", "/keys", "/txn"}
-    assert [it["name"] for it in cluster.api("GET", "/users")] == ["x"]
+    paths = {urlsplit(it.url).path.removeprefix("/rkv") for it in console.requests if it.resource_type == "fetch"}
+    assert paths - {"/login", "/tokens"} == {"/auth", "/whoami", "/stats", "/servers", "/keys", "/txn"}
+    assert "x" in [user["name"] for user in cluster.api("GET", "/users")]
 
 
 def test_names_of_users_reach_no_other_route(cluster, console):
@@ -44,7 +44,7 @@ def test_names_of_users_reach_no_other_route(cluster, console):
     console.click("Take the role shop from ..")
     console.click("Take role")
     expect(console.dialog.get_by_role("alert")).to_contain_text("Use rkv")
-    assert [it["name"] for it in cluster.api("GET", "/roles")] == ["shop"]
+    assert "shop" in [role["name"] for role in cluster.api("GET", "/roles")]
 
 
 def test_events_and_logs_stay_text(cluster, console):
@@ -61,7 +61,7 @@ def test_events_and_logs_stay_text(cluster, console):
     # No example logs what it is sent.
     page.route(
         "**/log?*",
-        lambda route: route.fulfill(json=[{"id": 1, "time_ms": 0, "level": "error", "text": MARKUP}]),
+        lambda route: route.fulfill(json=[{"id": 1, "time_ms": 0, "level": "error", "module": "0", "text": MARKUP}]),
         times=1,
     )
     page.get_by_role("link", name="Log", exact=True).click()
@@ -141,6 +141,7 @@ def test_ten_tabs_share_six_connections(cluster, console):
         expect(tab.locator("rkv-rows .name")).to_have_text(["first", "second"])
 
 
+@OWN_WAY
 def test_a_secure_cluster(clusters, consoles):
     cluster = clusters(secure=True)
     files, base = cluster.folder / "node-1/client", cluster.url(2)
@@ -179,6 +180,7 @@ def write_through(console, cluster, base):
     expect(console.names()).to_have_text(["b", "live"])
 
 
+@OWN_WAY
 def test_plain_http_by_name(clusters, console):
     cluster = clusters(host="127.0.0.1")
     cluster.require_users()
@@ -188,36 +190,19 @@ def test_plain_http_by_name(clusters, console):
     )
 
 
+@OWN_WAY
 def test_below_a_path_behind_nginx(cluster, consoles):
-    assert shutil.which("nginx"), "nginx is missing: hack/setup.sh --nginx"
     cluster.require_users()
-    place, address = cluster.folder, f"{cluster.host}:{free_port(cluster.host)}"
-    node = cluster.url(cluster.follower())
-    folders = "".join(
-        f"{kind}_temp_path {place}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-    )
-    (place / "nginx.conf").write_text(
-        f"""daemon off; master_process off; pid {place}/pid; error_log stderr; events {{}}
-        http {{ access_log off; {folders} server {{ listen {address};
-            location /rkv/ {{ proxy_pass {node}/; proxy_set_header Host $http_host; }}
-            location /wrong/ {{ proxy_pass {node}/; }}
-        }} }}"""
-    )
-    nginx = subprocess.Popen(["nginx", "-p", place, "-c", place / "nginx.conf"])
-    try:
-        until("nginx listens", (place / "pid").exists)
-        console = consoles(permissions=["clipboard-write"])
-        write_through(console, cluster, f"http://{address}/rkv")
-        console.click("New key")
-        console.fill(key="a/c", value="d")
-        line = console.dialog.locator("[data-what='the rkv command'] pre").text_content()
-        cluster.shell(line, RKV_ENDPOINTS="")
-        assert cluster.value("a/c") == b"d"
-        console.page.goto(f"http://{address}/wrong/")
-        expect(console.page.get_by_text("proxy_set_header Host $http_host;")).to_be_visible()
-    finally:
-        nginx.kill()
-        nginx.wait()
+    proxy = cluster.add_proxy(cluster.follower())
+    console = consoles(permissions=["clipboard-write"])
+    write_through(console, cluster, proxy.url)
+    console.click("New key")
+    console.fill(key="a/c", value="d")
+    line = console.dialog.locator("[data-what='the rkv command'] pre").text_content()
+    cluster.shell(line, RKV_ENDPOINTS="")
+    assert cluster.value("a/c") == b"d"
+    console.page.goto(f"{proxy.origin}/wrong/")
+    expect(console.page.get_by_text("proxy_set_header Host $http_host;")).to_be_visible()
 
 
 def test_the_parsers_of_the_page_keep_every_byte(clusters, console):

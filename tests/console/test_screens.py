@@ -72,7 +72,7 @@ def test_each_screen_passes_axe_and_fits_its_width(cluster, consoles, width):
     cluster.put({"config/checkout": cluster.value("config/checkout").replace(b"20", b"32", 1)})
     console.submit()
     check("conflict")
-    console.click("Keep theirs")
+    console.click("Keep theirs, discard mine")
     # Shortcuts are ignored until the closed dialog has left the page.
     expect(page.locator("dialog")).to_have_count(0)
     page.keyboard.press("Control+k")

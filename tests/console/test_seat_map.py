@@ -19,6 +19,8 @@ from playwright.sync_api import expect
 EXAMPLE = Path(__file__).parents[2] / "fsm-guest/examples/seat-map"
 PORTS = 8
 
+pytestmark = pytest.mark.not_through("tls", "proxy", reason="the example starts its own cluster")
+
 
 def are_free(first):
     try:

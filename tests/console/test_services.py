@@ -9,17 +9,8 @@ from nodes import module, until
 from playwright.sync_api import expect
 
 
-@pytest.fixture
-def node(clusters):
-    return clusters(size=1)
-
-
 def show(console, node, name, **query):
     return console.open(node, "machines", name=name, **query)
-
-
-def call(node, machine, command, **arguments):
-    return node.api("POST", f"/machines/{machine}/commands/{command}", json.dumps(arguments))
 
 
 def rows(node, machine, table):
@@ -53,7 +44,7 @@ def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, 
     expect(console.dialog.get_by_role("region", name="Plan")).to_be_visible()
     console.submit()
     assert active() == seats and not any("confirm" in it.url for it in console.requests)
-    call(node, "seats", "hold", show=1, seats=["A1", "A2"])
+    node.call("seats", "hold", show=1, seats=["A1", "A2"])
 
     for query, button in [({"tab": "ship", "module": dropping}, "Activate…"), ({"tab": "versions"}, "Roll back")]:
         show(console, node, "seats", **query)
@@ -76,7 +67,7 @@ def test_a_switch_that_deletes_rows_shows_its_plan_and_needs_confirmation(node, 
 
 def test_the_rows_of_a_removed_service_are_exported(node, console):
     node.rkv("machine", "add", "seats", module("rkv-example-seats"), "--unchecked")
-    call(node, "seats", "hold", show=1, seats=["A1"])
+    node.call("seats", "hold", show=1, seats=["A1"])
     page = show(console, node, "seats")
     console.click("Remove seats")
     console.fill(typed="seats")
@@ -89,11 +80,11 @@ def test_the_rows_of_a_removed_service_are_exported(node, console):
 @pytest.mark.smoke
 def test_rows_are_filtered_edited_and_stay_current(node, console):
     node.rkv("machine", "add", "seats", module("rkv-example-seats"))
-    call(node, "seats", "hold", show=1, seats=["ann", "bob"])
+    node.call("seats", "hold", show=1, seats=["ann", "bob"])
     page = show(console, node, "seats")
     add_filter(page, "seat", "begins with", "an")
     expect(column(page, 2)).to_have_text(["ann"])
-    call(node, "seats", "hold", show=1, seats=["anna"])
+    node.call("seats", "hold", show=1, seats=["anna"])
     expect(column(page, 2)).to_have_text(["ann", "anna"])
     expect(column(page, 5).last).to_contain_text("in 10 min")
 
@@ -132,7 +123,7 @@ def test_an_edit_keeps_every_digit_and_the_changes_of_others(node, console):
     fill_row(console, **{name: str(value) for name, value in row.items()})
     console.click("Add row")
     expect(console.dialog.get_by_role("alert")).to_contain_text("exists already")
-    console.click("Close")
+    console.click("Discard")
 
     console.click("Edit")
     fill_row(console, total="2.50")
@@ -142,7 +133,7 @@ def test_an_edit_keeps_every_digit_and_the_changes_of_others(node, console):
     expect(console.dialog.get_by_label("units")).to_have_value("7")
     node.shell(console.dialog.locator("[data-what='the rkv command'] pre").text_content())
     assert rows(node, "billing", "invoices") == [stored | {"units": 7, "total": "2.50"}]
-    console.click("Close")
+    console.click("Discard")
 
     expect(page.get_by_role("region", name="Row", exact=True)).to_contain_text("2.50")
     console.click("Edit as JSON")
@@ -179,7 +170,7 @@ def test_a_change_right_before_a_write_is_not_overwritten(node, console):
     fill_row(console, show="1", seat="A1", customer="mine")
     race("Add row", put, "exists already")
     assert rows(node, "seats", "bookings") == [row]
-    console.click("Close")
+    console.click("Discard")
 
     console.click("Edit")
     fill_row(console, ticket="T")
@@ -222,7 +213,7 @@ def test_a_write_of_a_row_is_repeated_after_a_refusal_and_after_a_lost_answer(no
 def test_rows_are_paged_ordered_opened_and_exported(node, console):
     node.rkv("machine", "add", "seats", module("rkv-example-seats"))
     seats, long = [f'<b>"{{{at:02}' for at in range(60)], "long " * 100 + "end"
-    call(node, "seats", "hold", show=1, seats=seats)
+    node.call("seats", "hold", show=1, seats=seats)
     row = {"show": 2, "seat": " null", "customer": "zoe", "ticket": long, "until": None}
     node.api("PUT", "/machines/seats/tables/bookings", json.dumps(row))
     page = show(console, node, "seats")
@@ -257,7 +248,7 @@ def test_rows_are_paged_ordered_opened_and_exported(node, console):
     assert [it["seat"] for it in table[:60]] == seats and table[60]["ticket"] == long
     console.click("Cancel")
 
-    node.kill(1)
+    node.kill(node.serving(page))
     expect(page.get_by_text(" s old")).to_be_visible()
     expect(column(page, 3)).to_have_text(["zoe"])
 
@@ -265,8 +256,8 @@ def test_rows_are_paged_ordered_opened_and_exported(node, console):
 def test_a_filter_searches_past_an_empty_page_and_jobs_and_imports_are_shown(node, console):
     node.rkv("machine", "add", "seats", module("rkv-example-seats"))
     for number in range(6):
-        call(node, "seats", "hold", show=number, seats=[str(at) for at in range(9000)])
-    call(node, "seats", "hold", show=9, seats=["last"])
+        node.call("seats", "hold", show=number, seats=[str(at) for at in range(9000)])
+    node.call("seats", "hold", show=9, seats=["last"])
     page = show(console, node, "seats", where="seat^=la")
     expect(column(page, 2)).to_have_text(["last"])
     expect(page.get_by_text("1 matching row")).to_be_visible()
@@ -301,9 +292,9 @@ def test_an_answer_belongs_to_its_arguments_and_events_outlast_other_tabs(node, 
     expect(page.get_by_role("table", name="Calls")).to_contain_text("hold")
 
     until("it listens", lambda: page.title() and any("/events" in it.url and it.response() for it in console.requests))
-    call(node, "seats", "buy", show=1, seat="A1", ticket="first")
+    node.call("seats", "buy", show=1, seat="A1", ticket="first")
     page.get_by_role("link", name="Backup").click()
-    call(node, "seats", "buy", show=1, seat="A2", ticket="second")
+    node.call("seats", "buy", show=1, seat="A2", ticket="second")
     page.go_back()
     page.get_by_role("link", name="Events").click()
     expect(page.get_by_role("table", name="Events").locator("tbody tr")).to_contain_text(["second", "first"])
