@@ -615,6 +615,21 @@ tests:
               summary: A certificate or CA expires within 14 days, or has expired.
               description: 'Cluster rkv: `rkv status` names the certificate of a. Time left: 1d 0h 0m 0s.'
 
+  - interval: 1m
+    input_series:
+      - series: 'rkv_archive_faults{job="rkv",instance="a"}'
+        values: '0 0 1 1'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RkvArchiveHasFaults
+      - eval_time: 3m
+        alertname: RkvArchiveHasFaults
+        exp_alerts:
+          - exp_labels: { severity: warning, job: rkv }
+            exp_annotations:
+              summary: The archive has a damaged object or a new gap.
+              description: 'Cluster rkv: `rkv archive status` tells which moments cannot be restored.'
+
   # The archiver moves from a to b, and stops after ten minutes. Then b restarts.
   - interval: 1m
     input_series:

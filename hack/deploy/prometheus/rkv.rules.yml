@@ -277,3 +277,11 @@ groups:
         annotations:
           summary: The archive lacks the last five minutes.
           description: 'Cluster {{ $labels.job }}: read the output of `rkv archive run`. It is behind by {{ $value | humanizeDuration }}.'
+
+      - alert: RkvArchiveHasFaults
+        expr: max by (job) (rkv_archive_faults) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The archive has a damaged object or a new gap.
+          description: 'Cluster {{ $labels.job }}: `rkv archive status` tells which moments cannot be restored.'

@@ -1,11 +1,13 @@
 //! All that a place has, and the way to a moment.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
+use crate::timeline::CLOCK_ERROR_MS;
 use crate::{Base, End, History, Name, Origin, Segment, Span};
 
-/// The time of a segment is from the clock of a node, and the times of its entries are from the leader's clock.
-const CLOCK_ERROR_MS: u64 = 60_000;
+/// How long a gap counts as a fault, in ms. A daily job then notices it.
+const NEW_GAP_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// A point in the history of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,23 +65,25 @@ impl Way<'_> {
         let bases = &self.span.bases;
         *bases
             .iter()
-            .rfind(|it| moment.includes(it.at))
+            .rfind(|base| moment.includes(self.history.dated(base.at)))
             .unwrap_or(&bases[0])
     }
 
-    /// The segments with the entries after `base`, at least up to `moment`.
-    pub fn segments(&self, base: Base, moment: Moment) -> Vec<Segment> {
+    /// The segments with the entries after `base`, at least up to `moment`. Each comes with the times that its entries can have.
+    pub fn segments(&self, base: Base, moment: Moment) -> Vec<(Segment, RangeInclusive<u64>)> {
         let enough = match moment {
             Moment::Time(ms) => Moment::Time(ms.saturating_add(CLOCK_ERROR_MS)),
             exact => exact,
         };
-        let (mut segments, mut reached) = (Vec::new(), base.at);
+        let (mut segments, mut reached) = (Vec::new(), self.history.dated(base.at));
         for segment in self.history.chain(base.at) {
             if enough != Moment::Latest && !enough.is_after(reached) {
                 break;
             }
-            segments.extend((segment.end.index > reached.index).then_some(segment));
-            reached = segment.end;
+            let end = self.history.dated(segment.end);
+            let times = reached.time_ms.saturating_sub(CLOCK_ERROR_MS)..=end.time_ms;
+            segments.extend((end.index > reached.index).then_some((segment, times)));
+            reached = end;
         }
         segments
     }
@@ -95,7 +99,7 @@ impl Way<'_> {
                 "there is a gap after entry {index}, because the cluster had purged its log before an archiver read it"
             ),
             End::Missing => format!(
-                "the object with the entries after {index} of the cluster {origin} is missing (put a copy back, or restart the archiver to go on)"
+                "the object with the entries after {index} of the cluster {origin} is missing or damaged (put a copy back; a running archiver fetches the newest entries again)"
             ),
         }
     }
@@ -118,13 +122,51 @@ impl Catalog {
                 history,
             }));
         }
-        ways.sort_by_key(|it| it.span.first().time_ms);
+        ways.sort_by_key(|it| it.span.first.time_ms);
         match ways.is_empty() {
             true => Err(NoMoment(
                 "the place has no complete base, so nothing can be restored: check its name, or start `rkv archive run`".to_owned(),
             )),
             false => Ok(ways),
         }
+    }
+
+    /// Fails if two clusters have run at the same time. One of them is then a copy, and no successor.
+    ///
+    /// # Errors
+    /// The two clusters.
+    pub fn expect_one_line(&self) -> Result<(), NoMoment> {
+        let ways = self.ways().unwrap_or_default();
+        for (at, earlier) in ways.iter().enumerate() {
+            let overlaps = |later: &&Way<'_>| {
+                later.origin != earlier.origin
+                    && later.span.first.time_ms < earlier.span.last.time_ms
+            };
+            if let Some(later) = ways[at..].iter().find(overlaps) {
+                return Err(NoMoment(format!(
+                    "the clusters {} and {} have run at the same time, so it is not known which is the latest, and nothing is \
+                     deleted: move the folder of the copy to a place of its own",
+                    earlier.origin, later.origin
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Why spans end: at a missing object, or at a gap that is less than a day old at `now_ms`.
+    pub fn holes(&self, now_ms: u64) -> Vec<String> {
+        let ways = self.ways().unwrap_or_default();
+        let is_fault = |at: usize| match ways[at].span.end {
+            End::Open => false,
+            End::Missing => true,
+            End::Gap => ways
+                .get(at + 1)
+                .is_none_or(|next| now_ms.saturating_sub(next.span.first.time_ms) < NEW_GAP_MS),
+        };
+        (0..ways.len())
+            .filter(|at| is_fault(*at))
+            .map(|at| ways[at].ending())
+            .collect()
     }
 
     /// Fails unless all clusters in the place are predecessors or successors of `own`.
@@ -148,20 +190,19 @@ impl Catalog {
     pub fn find(&self, moment: Moment) -> Result<Way<'_>, NoMoment> {
         let mut ways = self.ways()?;
         if moment == Moment::Latest {
-            let newest = ways.into_iter().max_by_key(|it| it.span.last.time_ms);
-            let newest = newest.expect("there is a span");
+            self.expect_one_line()?;
+            let newest = ways.pop().expect("there is a span");
             return match newest.span.end {
                 End::Open => Ok(newest),
                 End::Gap | End::Missing => Err(refusal(Some(&newest), None)),
             };
         }
-        let has_it = |way: &mut Way<'_>| {
-            moment.includes(way.span.first()) && !moment.is_after(way.span.last)
-        };
+        let has_it =
+            |way: &mut Way<'_>| moment.includes(way.span.first) && !moment.is_after(way.span.last);
         let mut found: Vec<Way<'_>> = ways.extract_if(.., has_it).collect();
         let Some(newest) = found.pop() else {
             let before = ways.iter().rfind(|it| moment.is_after(it.span.last));
-            let after = ways.iter().find(|it| !moment.includes(it.span.first()));
+            let after = ways.iter().find(|it| !moment.includes(it.span.first));
             return Err(refusal(before, after));
         };
         match found.iter().find(|it| it.origin != newest.origin) {
@@ -177,8 +218,13 @@ impl Catalog {
     /// The objects that no moment from `kept_ms` on needs, in the order for their deletion. `own` is the running cluster, which
     /// keeps at least one base.
     pub fn outdated(&self, own: Origin, kept_ms: u64) -> Vec<(Origin, Name)> {
-        let spans = self.0.get(&own).map(History::spans).unwrap_or_default();
-        let has_old_base = spans.iter().any(|it| it.first().time_ms <= kept_ms);
+        if self.expect_one_line().is_err() {
+            return Vec::new();
+        }
+        let has_old_base = self
+            .0
+            .get(&own)
+            .is_some_and(|history| history.last_old_base(kept_ms).is_some());
         let related = self.0.iter().filter(|it| it.0.family == own.family);
         let of_cluster = |(&origin, history): (&Origin, &History)| {
             let names = history.outdated(kept_ms, has_old_base && origin != own);
@@ -190,10 +236,7 @@ impl Catalog {
 
 fn refusal(before: Option<&Way<'_>>, after: Option<&Way<'_>>) -> NoMoment {
     let cause = before.map_or("the archive begins later".to_owned(), Way::ending);
-    let nearest = [
-        before.map(|it| it.span.last),
-        after.map(|it| it.span.first()),
-    ];
+    let nearest = [before.map(|it| it.span.last), after.map(|it| it.span.first)];
     let nearest: Vec<String> = nearest.iter().flatten().map(ToString::to_string).collect();
     NoMoment(format!(
         "that moment cannot be restored: {cause}. The nearest that can: {}",
@@ -215,7 +258,7 @@ mod tests {
         for (cluster, names) in (0..).zip(clusters) {
             let history = catalog.0.entry(origin(cluster)).or_default();
             names.iter().for_each(|it| history.add(*it, 0));
-            history.sort();
+            history.settle(1_000_000);
         }
         catalog
     }
@@ -242,7 +285,7 @@ mod tests {
             let found: Vec<u64> = way
                 .segments(base, moment)
                 .iter()
-                .map(|it| it.end.index)
+                .map(|(segment, _)| segment.end.index)
                 .collect();
             assert_eq!((base.at.index, &found[..]), (first, ends), "{moment:?}");
         }
@@ -291,5 +334,7 @@ mod tests {
                 .to_string()
                 .contains("both")
         );
+        assert!(both.find(Moment::Latest).is_err());
+        assert_eq!(both.outdated(origin(1), 99_000), []);
     }
 }

@@ -1,15 +1,23 @@
 //! The objects of one cluster.
 
-use crate::{Base, Name, Point, Segment};
+use std::collections::BTreeMap;
+
+use crate::timeline::{CLOCK_ERROR_MS, Timeline};
+use crate::{Base, Damage, Name, Point, Segment};
 
 /// What an archive has of one cluster. Segments overlap if two archivers have written them.
 #[derive(Debug, Default)]
 pub struct History {
-    /// Sorted, as are the next two.
+    /// The bases that have their mark and all parts. Sorted, as are the next two.
     bases: Vec<Base>,
     parts: Vec<(Base, u64)>,
     segments: Vec<Segment>,
     gaps: Vec<(u64, u64)>,
+    /// The objects that cannot be used, with the parts that a marked base lacks.
+    damaged: BTreeMap<Name, Damage>,
+    timeline: Timeline,
+    /// The time of the listing, in ms since 1970.
+    now_ms: u64,
     /// The size of all objects, as they are stored.
     pub bytes: u64,
 }
@@ -19,6 +27,8 @@ pub struct History {
 pub struct Span {
     /// At least one, oldest first. The span begins at the first.
     pub bases: Vec<Base>,
+    /// The first moment.
+    pub first: Point,
     /// The last moment.
     pub last: Point,
     /// Why it ends there.
@@ -36,13 +46,6 @@ pub enum End {
     Missing,
 }
 
-impl Span {
-    /// The first moment.
-    pub fn first(&self) -> Point {
-        self.bases[0].at
-    }
-}
-
 impl History {
     pub(crate) fn add(&mut self, name: Name, bytes: u64) {
         self.bytes += bytes;
@@ -54,10 +57,59 @@ impl History {
         }
     }
 
-    pub(crate) fn sort(&mut self) {
+    /// Must follow the last [`Self::add`].
+    pub(crate) fn settle(&mut self, now_ms: u64) {
         self.bases.sort_unstable();
         self.parts.sort_unstable();
         self.segments.sort_unstable();
+        self.now_ms = now_ms;
+        self.timeline = Timeline::of(&self.points(), now_ms);
+        let parts = self.bases.iter().flat_map(|base| base.parts());
+        let is_missing = |name: &Name| matches!(name, Name::Part(base, number) if self.parts.binary_search(&(*base, *number)).is_err());
+        for name in parts.filter(is_missing).collect::<Vec<_>>() {
+            self.exclude(name, Damage::Missing);
+        }
+    }
+
+    /// Leaves a damaged object out of all spans.
+    pub fn exclude(&mut self, name: Name, damage: Damage) {
+        match name {
+            Name::Base(base) | Name::Part(base, _) if !self.bases.contains(&base) => return,
+            Name::Base(base) | Name::Part(base, _) => self.bases.retain(|other| *other != base),
+            Name::Segment(segment) => self.segments.retain(|other| *other != segment),
+            Name::Gap(..) => return,
+        }
+        self.damaged.insert(name, damage);
+    }
+
+    /// The points of all bases and segments, sorted.
+    fn points(&self) -> Vec<Point> {
+        let bases = self.bases.iter().map(|base| base.at);
+        let mut points: Vec<Point> = bases
+            .chain(self.segments.iter().map(|segment| segment.end))
+            .collect();
+        points.sort_unstable();
+        points
+    }
+
+    /// `point` with a time that agrees with the order of the log.
+    pub fn dated(&self, point: Point) -> Point {
+        self.timeline.dated(point)
+    }
+
+    /// The damaged objects, except for segments whose entries a span has nevertheless.
+    pub fn damage(&self) -> Vec<(Name, Damage)> {
+        let spans = self.spans();
+        let is_missed = |name: &Name| match name {
+            Name::Segment(segment) => spans
+                .iter()
+                .any(|span| (segment.after..segment.end.index).contains(&span.last.index)),
+            _ => true,
+        };
+        let missed = self.damaged.iter().filter(|(name, _)| is_missed(name));
+        missed
+            .map(|(name, damage)| (*name, damage.clone()))
+            .collect()
     }
 
     /// The segments that continue the log from `start` without a hole. Each gets further than the one before it, in its index or
@@ -80,7 +132,7 @@ impl History {
         segments.rfind(|it| it.end.index == index && it.after < index)
     }
 
-    /// Oldest first.
+    /// The moments that can be restored, oldest first. Only the order of the log decides that, and no clock.
     pub fn spans(&self) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
         for &base in &self.bases {
@@ -93,12 +145,20 @@ impl History {
     }
 
     fn span_from(&self, base: Base) -> Span {
-        let last = self.chain(base.at).fold(base.at, |last, segment| Point {
+        let first = self.dated(base.at);
+        let last = self.chain(base.at).fold(first, |last, segment| Point {
             index: segment.end.index,
-            time_ms: last.time_ms.max(segment.end.time_ms),
+            time_ms: last.time_ms.max(self.dated(segment.end).time_ms),
         });
-        let has_later = self.segments.iter().any(|it| it.end.index > last.index)
-            || self.bases.iter().any(|it| it.at.index > last.index);
+        let has_later = self
+            .segments
+            .iter()
+            .any(|segment| segment.end.index > last.index)
+            || self.bases.iter().any(|base| base.at.index > last.index)
+            || self
+                .damaged
+                .keys()
+                .any(|name| last_point(*name).index > last.index);
         let is_explained = self
             .gaps
             .iter()
@@ -109,39 +169,76 @@ impl History {
             (false, false) => End::Open,
         };
         let bases = vec![base];
-        Span { bases, last, end }
+        Span {
+            bases,
+            first,
+            last,
+            end,
+        }
     }
 
-    /// The parts that complete bases lack.
-    pub fn missing_parts(&self) -> impl Iterator<Item = Name> {
-        let parts = self.bases.iter().flat_map(|it| it.parts());
-        parts.filter(|it| matches!(it, Name::Part(base, number) if self.parts.binary_search(&(*base, *number)).is_err()))
+    /// The newest whole base that is from `kept_ms` or earlier. All times before it have to agree, because a clock that was behind
+    /// makes a new base look old.
+    pub(crate) fn last_old_base(&self, kept_ms: u64) -> Option<Base> {
+        let first_kept = self.first_kept(kept_ms);
+        let is_old = |base: &&Base| {
+            first_kept.is_none_or(|kept| base.at < kept) && self.dated(base.at).time_ms <= kept_ms
+        };
+        self.bases.iter().rfind(is_old).copied()
+    }
+
+    /// The first point with a time after `kept_ms`. A time in the future is wrong, and would keep everything.
+    fn first_kept(&self, kept_ms: u64) -> Option<Point> {
+        let kept = kept_ms.saturating_add(1)..=self.now_ms.saturating_add(CLOCK_ERROR_MS);
+        let is_kept =
+            |point: &Point| kept.contains(&point.time_ms) || self.dated(*point).time_ms > kept_ms;
+        self.points().into_iter().find(is_kept)
     }
 
     /// The objects that no moment from `kept_ms` on needs. The marks of bases come first, so that an interrupted deletion leaves
     /// no damaged base. With `is_over`, a later cluster has a base from before that time.
     pub(crate) fn outdated(&self, kept_ms: u64, is_over: bool) -> Vec<Name> {
-        let is_old = |point: Point| point.time_ms <= kept_ms;
-        let has_ended = is_over
-            && self.segments.iter().all(|it| is_old(it.end))
-            && self.bases.iter().all(|it| is_old(it.at));
-        let oldest = match self.bases.iter().rfind(|it| is_old(it.at)) {
-            _ if has_ended => Point {
+        let oldest = match self.last_old_base(kept_ms) {
+            _ if is_over && self.first_kept(kept_ms).is_none() => Point {
                 index: u64::MAX,
                 time_ms: 0,
             },
             Some(base) => base.at,
             None => return Vec::new(),
         };
-        let bases = self.bases.iter().filter(|it| it.at < oldest);
-        let parts = self.parts.iter().filter(|it| it.0.at < oldest);
-        let segments = self.segments.iter().filter(|it| it.end < oldest);
-        let gaps = self.gaps.iter().filter(|it| it.1 < oldest.index);
-        (bases.map(|it| Name::Base(*it)))
-            .chain(parts.map(|it| Name::Part(it.0, it.1)))
-            .chain(segments.map(|it| Name::Segment(*it)))
-            .chain(gaps.map(|it| Name::Gap(it.0, it.1)))
-            .collect()
+        let damaged = self.damaged.keys().map(|name| match name {
+            Name::Part(base, _) => Name::Base(*base),
+            name => *name,
+        });
+        let mut names: Vec<Name> = (self.bases.iter().map(|base| Name::Base(*base)))
+            .chain(damaged)
+            .chain(
+                self.parts
+                    .iter()
+                    .map(|(base, number)| Name::Part(*base, *number)),
+            )
+            .chain(self.segments.iter().map(|segment| Name::Segment(*segment)))
+            .chain(
+                self.gaps
+                    .iter()
+                    .map(|(after, until)| Name::Gap(*after, *until)),
+            )
+            .filter(|name| last_point(*name) < oldest)
+            .collect();
+        names.sort_unstable();
+        names
+    }
+}
+
+/// The end of what an object is about.
+fn last_point(name: Name) -> Point {
+    match name {
+        Name::Base(base) | Name::Part(base, _) => base.at,
+        Name::Segment(segment) => segment.end,
+        Name::Gap(_, until) => Point {
+            index: until,
+            time_ms: u64::MAX,
+        },
     }
 }
 
@@ -168,7 +265,7 @@ pub(crate) mod tests {
     fn history(names: &[Name]) -> History {
         let mut history = History::default();
         names.iter().for_each(|it| history.add(*it, 0));
-        history.sort();
+        history.settle(1_000_000);
         history
     }
 
@@ -191,13 +288,38 @@ pub(crate) mod tests {
         let spans = history(&[overlapping, later].concat()).spans();
         let found = spans
             .iter()
-            .map(|it| (it.first().index, it.last.index, it.bases.len(), it.end));
+            .map(|it| (it.first.index, it.last.index, it.bases.len(), it.end));
         let expected = [
             (5, 12, 2, End::Gap),
             (20, 25, 1, End::Missing),
             (29, 30, 1, End::Open),
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_base_that_lacks_a_part_or_has_a_wrong_time_makes_nothing_outdated() {
+        let at = point(30);
+        let without_part = Base {
+            at,
+            bytes: 1,
+            id: 0,
+        };
+        let behind = Base {
+            at: Point { time_ms: 1, ..at },
+            bytes: 0,
+            id: 0,
+        };
+        for (newer, kept_ms) in [(without_part, 35_000), (behind, 15_000)] {
+            let names = [
+                base(10),
+                segment(10, 20),
+                segment(20, 30),
+                Name::Base(newer),
+                segment(30, 40),
+            ];
+            assert_eq!(history(&names).outdated(kept_ms, false), []);
+        }
     }
 
     #[test]
@@ -221,7 +343,7 @@ pub(crate) mod tests {
             let kept = rng.u64(..120);
             let moments = |names: &[Name]| {
                 let spans = history(names).spans();
-                let all = spans.iter().flat_map(|it| it.first().index..=it.last.index);
+                let all = spans.iter().flat_map(|it| it.first.index..=it.last.index);
                 all.filter(|it| *it >= kept).collect::<Vec<_>>()
             };
             let before = moments(&names);

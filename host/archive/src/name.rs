@@ -46,7 +46,7 @@ pub struct Segment {
 }
 
 /// An object in the folder of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Name {
     /// An empty object that marks a base as complete.
     Base(Base),

@@ -17,7 +17,7 @@ use crate::Name;
 
 const MAGIC: &[u8; 8] = b"RKVARCH\0";
 const FORMAT: u32 = 1;
-const HEAD_BYTES: usize = 48;
+pub(crate) const HEAD_BYTES: usize = 48;
 
 /// Twice the largest log entry.
 pub(crate) const MAX_BYTES: u64 = 64 << 20;
@@ -26,7 +26,7 @@ pub(crate) const MAX_BYTES: u64 = 64 << 20;
 const LEVEL: i32 = 1;
 
 /// Why an object cannot be used.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// The place does not have it.
     #[error("is missing")]
@@ -58,6 +58,19 @@ pub(crate) fn encode(path: &str, content: &[u8]) -> io::Result<Vec<u8>> {
     let length = u32::try_from(rest.len()).map_err(io::Error::other)?;
     let numbers = [FORMAT, length].map(u32::to_le_bytes).concat();
     Ok([MAGIC, &numbers[..], &Sha256::digest(&rest), &rest].concat())
+}
+
+/// What the first bytes of an object of `size` bytes tell about it. Only [`decode`] finds all damage.
+pub(crate) fn damage_in_head(head: &[u8], size: u64) -> Option<Damage> {
+    let length = head
+        .get(12..16)
+        .and_then(|bytes| bytes.try_into().ok())
+        .map(u32::from_le_bytes);
+    match length.map(|length| u64::from(length) + HEAD_BYTES as u64) {
+        Some(whole) if !head.starts_with(MAGIC) || whole < size => Some(Damage::Altered),
+        Some(whole) if whole == size => None,
+        _ => Some(Damage::Cut(size as usize)),
+    }
 }
 
 pub(crate) fn decode(path: &str, object: &[u8]) -> Result<Vec<u8>, Damage> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpService,
@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use rkv_proxy::{Choice, Connector, Proxy, Route};
 use rustls::{ClientConfig, RootCertStore};
 
+use crate::Name;
 use crate::object::MAX_BYTES;
 
 /// A request may take this long, and a further second for each [`SLOWEST_BYTES_PER_SECOND`] of its body or of its response.
@@ -63,12 +64,16 @@ pub(crate) fn open(path: &str) -> Result<Arc<dyn ObjectStore>, String> {
     // The archiver repeats its own steps, and a person should not wait minutes for an error.
     let retry = RetryConfig {
         max_retries: 3,
-        retry_timeout: TIMEOUT,
+        // Also after an attempt that has used up its whole time.
+        retry_timeout: Duration::from_hours(1),
         ..RetryConfig::default()
     };
     let builder = AmazonS3Builder::from_env()
         .with_bucket_name(bucket)
-        .with_retry(retry);
+        .with_retry(retry)
+        // A bucket with Object Lock demands a checksum, and some servers lack `DeleteObjects`.
+        .with_checksum_algorithm(Checksum::SHA256)
+        .with_disable_bulk_delete(true);
     let store = builder
         .with_http_connector(Hyper)
         .build()
@@ -159,15 +164,35 @@ impl HttpService for Transport {
         let client =
             client.map_err(|it| HttpError::new_boxed(HttpErrorKind::InvalidRequest, it))?;
         let size = request.body().content_length() as u64;
+        let is_listing = request
+            .uri()
+            .query()
+            .is_some_and(|query| query.contains("list-type=2"));
         let (head, body) = within(size, client.request(request)).await?.into_parts();
         let size = head
             .headers
             .get("content-length")
             .and_then(|it| it.to_str().ok()?.parse().ok());
         let body = Limited::new(body, 2 * MAX_BYTES as usize).collect();
-        let body = within(size.unwrap_or(1 << 20), body).await?.to_bytes();
+        let mut body = within(size.unwrap_or(1 << 20), body).await?.to_bytes();
+        if is_listing && head.status.is_success() {
+            body = without_foreign_keys(&String::from_utf8_lossy(&body)).into();
+        }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
+}
+
+/// Renames the objects of other programs in a listing. `object_store` refuses the whole listing for a key such as `a//b`.
+fn without_foreign_keys(xml: &str) -> String {
+    let is_own = |key: &str| {
+        let start = key.rmatch_indices('/').nth(2).map_or(0, |(at, _)| at + 1);
+        Name::parse(&key[start..]).is_some() && object_store::path::Path::parse(key).is_ok()
+    };
+    let rename = |piece: &str| match piece.split_once("</Key>") {
+        Some((key, rest)) if !is_own(key) => format!("foreign</Key>{rest}"),
+        _ => piece.to_owned(),
+    };
+    xml.split_inclusive("<Key>").map(rename).collect()
 }
 
 /// Gives `work` the time for so many bytes. All requests of an archive can be repeated.

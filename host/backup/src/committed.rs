@@ -1,4 +1,4 @@
-//! Reads committed entries for an archiver. The node keeps no entry for that reader, and never waits for it.
+//! Reads committed entries for an archiver. The node keeps the log for that reader while it has room, and never waits for it.
 
 use rkv_types::{ClusterId, LogIndex, clock};
 use rkv_wire::{Entry, time_of, write_page};
@@ -65,11 +65,17 @@ impl Backups {
         })
     }
 
-    /// The first committed entries after `after`. Without it, an empty page at the end of the log.
+    /// The first committed entries after `after`. Without it, an empty page at the end of the log. With `holds`,
+    /// the node keeps the entries after `after` for the next request.
     ///
     /// # Errors
     /// Why no entries were read.
-    pub async fn log_after(&self, after: Option<LogIndex>) -> Result<LogPage, PageError> {
+    pub async fn log_after(
+        &self,
+        after: Option<LogIndex>,
+        holds: bool,
+    ) -> Result<LogPage, PageError> {
+        let holds = holds && after.is_some();
         let asked_ms = clock::now_ms();
         self.consensus.catch_up().await?;
         let committed = self.node.machines.dispatched().unwrap_or_default();
@@ -90,6 +96,12 @@ impl Backups {
             };
             let before = node.log.read_blocking(after, after + 1).unwrap_or_default();
             let is_kept = before.first().is_some_and(|it| it.log_id.index == after);
+            if holds {
+                let archived = before.first().filter(|_| is_kept).map(|entry| entry.log_id);
+                node.log
+                    .hold_after(archived)
+                    .map_err(|error| ReadError::Stopped(error.to_string()))?;
+            }
             Ok(LogPage {
                 before: is_kept.then(|| start_of(&Sha256::digest(write_page(&before)))),
                 end: Position {

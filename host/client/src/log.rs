@@ -54,6 +54,15 @@ pub struct LogPage {
 }
 
 impl Client {
+    /// Tells a node, for its metrics, how many faults the caller has found in its archive. Needs the role root.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn report_archive_faults(&self, faults: u64) -> Result<(), Error> {
+        let call = Call::get(format!("/log?faults={faults}"));
+        self.call(call, Repeat::Read).await.map(drop)
+    }
+
     /// The first committed entries after `after`, or without it an empty page at the end of the log. `archived_ms` is the
     /// newest time that the caller can restore, for the node's metrics. Needs the role root.
     ///

@@ -5,12 +5,24 @@ use std::os::unix::fs::MetadataExt;
 use super::*;
 
 #[tokio::test]
-async fn a_stalled_archiver_keeps_no_log_and_records_its_gap() {
+async fn a_node_keeps_the_log_for_an_archiver_and_a_gap_is_a_fault() {
     let flags = ["--snapshot-entries", "10", "--keep-entries", "0"];
     let (mut cluster, mut archive) = (Cluster::start_with(1, &flags).await, Archive::in_folder());
     let (client, archiver) = (cluster.client(1), archive.begin(&cluster).await);
+    client.put("a", "1").await;
+    archive.catch_up(&mut cluster).await;
     archiver.pause();
     let inside = committed(&client).await + 5;
+    for _ in 0..100 {
+        client.put("a", "1").await;
+    }
+    client
+        .get(&format!("/log?after={inside}"))
+        .await
+        .expect(200);
+    // A node forgets its archiver with a restart.
+    cluster.node_mut(1).stop().await;
+    cluster.restart(1).await;
     until("the log is purged", TIMEOUT, async || {
         client.put("a", "1").await;
         let status = client.get(&format!("/log?after={inside}")).await.status;
@@ -21,10 +33,12 @@ async fn a_stalled_archiver_keeps_no_log_and_records_its_gap() {
     archiver.resume();
     client.put("b", "2").await;
     archive.catch_up(&mut cluster).await;
-    assert_contains!(
-        archive.said("rkv archive status $PLACE").await,
-        "there is a gap after entry"
-    );
+    for verb in ["status", "verify"] {
+        let output = archive
+            .output(&[], &format!("rkv archive {verb} $PLACE"))
+            .await;
+        assert_contains!(texts(output, 1).1, "there is a gap after entry");
+    }
     let refused = archive
         .refused(&format!("rkv export --from $PLACE --at index:{inside}"))
         .await;
@@ -38,14 +52,21 @@ async fn a_stalled_archiver_keeps_no_log_and_records_its_gap() {
         pairs(&archive.said("rkv export --from $PLACE --at latest").await),
         "a=1 b=2"
     );
-    archive.said("rkv archive verify $PLACE").await;
-    until("the metric has the archive's time", TIMEOUT, async || {
-        let metrics = client.get("/metrics").await;
-        check(
-            metrics.text().contains("\nrkv_archive_timestamp_seconds 1"),
-            String::new,
-        )
-    })
+    until(
+        "the metrics have the archive's time and its fault",
+        TIMEOUT,
+        async || {
+            let metrics = client.get("/metrics").await;
+            let lines = [
+                "\nrkv_archive_timestamp_seconds 1",
+                "\nrkv_archive_faults 1",
+            ];
+            check(
+                lines.iter().all(|line| metrics.text().contains(line)),
+                String::new,
+            )
+        },
+    )
     .await;
 }
 

@@ -5,6 +5,7 @@ mod damage;
 mod guide;
 mod history;
 mod life;
+mod mending;
 mod s3;
 mod sample;
 

@@ -78,6 +78,14 @@ impl Server {
         self.process = spawn(&self.command, self.folder.path());
     }
 
+    /// A command for curl with the credentials. The name of an object in the bucket follows it directly.
+    pub(super) fn curl(&self) -> String {
+        format!(
+            "curl -sf --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u test:test-secret http://{}/backups/",
+            self.address
+        )
+    }
+
     pub(super) fn archive(&self) -> Archive {
         let variables = vec![
             ("AWS_ENDPOINT", format!("http://{}", self.address)),

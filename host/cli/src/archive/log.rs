@@ -3,7 +3,7 @@
 use rkv_archive::{End, Moment, Place, time_text};
 use serde::{Deserialize, Serialize};
 
-use super::replay::{self, Job};
+use super::replay::{self, Job, Product};
 use crate::common::daemon::Workspace;
 use crate::common::output::{Output, shown};
 use crate::common::progress::during;
@@ -73,22 +73,21 @@ pub(super) async fn print(
         .map(|it| it.span.last)
         .max_by_key(|it| it.time_ms)
         .unwrap_or_default();
-    ways.retain(|it| !since.is_after(it.span.last) && until.includes(it.span.first()));
+    ways.retain(|it| !since.is_after(it.span.last) && until.includes(it.span.first));
     if ways.is_empty() {
         eprintln!(
             "warning: the archive has nothing of that time, and ends at {newest}: see `rkv archive status`"
         );
     }
     for way in &ways {
-        if !since.includes(way.span.first()) {
+        if !since.includes(way.span.first) {
             eprintln!(
                 "the log of the cluster {} from {} on:",
-                way.origin,
-                way.span.first()
+                way.origin, way.span.first
             );
         }
         let job = Job {
-            since: Some(since),
+            product: Product::Changes(since),
             moment: until,
             instead: None,
         };

@@ -1,26 +1,28 @@
-//! `rkv archive`, and the backups of the past that exports read.
+//! `rkv archive`, and the exports that read the past.
 
 mod archiver;
+mod download;
 mod log;
 mod replay;
 mod status;
 
-use std::io::{self, IsTerminal, Read};
-use std::path::{Path, PathBuf};
+use std::io::Read;
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, bail};
-use rkv_archive::{End, Moment, Place, Point};
+use anyhow::bail;
+use rkv_archive::{Moment, Place, Point};
 use rkv_client::Client;
 use serde_json::json;
 
 use crate::args::{Archive, Past};
-use crate::common::daemon::Workspace;
+use crate::cluster::backup::Destination;
+use crate::common::daemon::{Workspace, daemon, lines_of};
 use crate::common::output::{Output, shown};
 use crate::common::progress::during;
-use crate::common::secret::{SecretFile, is_stdout};
+use crate::common::secret::is_stdout;
 use crate::{Misuse, Outcome};
-use replay::{Job, Reached};
+use replay::{Job, Product, Reached};
 
 pub(crate) async fn run(
     client: &Client,
@@ -41,24 +43,45 @@ pub(crate) async fn run(
             })
             .await?;
         }
-        Archive::Backup { place, file, at } => {
-            Workspace::with(async |folder| backup((&place, at), folder, &file, output).await)
+        Archive::Backup {
+            place,
+            file,
+            at,
+            force,
+        } => {
+            let destination = Destination::open(&file, force)?;
+            Workspace::with(async |folder| backup((&place, at), folder, destination, output).await)
                 .await?;
         }
     }
     Ok(Outcome::Done)
 }
 
-/// The backup that an export of `machine` reads: the file that the user has named, or one in `folder`.
-pub(crate) async fn backup_for(
-    (past, machine): (&Past, &str),
-    from: &Path,
+/// What an export reads.
+#[derive(Clone, Copy)]
+pub(crate) enum Reading<'a> {
+    /// The keys of the store with this prefix.
+    Keys(&'a str),
+    /// The rows of a service.
+    Rows {
+        machine: &'a str,
+        table: Option<&'a str>,
+    },
+}
+
+/// Calls `take` with each line that `rkvd` prints of a backup, or of a moment of an archive.
+pub(crate) async fn read(
+    (past, from): (&Past, &Path),
+    reading: Reading<'_>,
     folder: &Path,
-) -> anyhow::Result<PathBuf> {
-    let place = from.to_str().filter(|it| Place::is_named_by(it));
-    let (place, moment) = match (place, past.at) {
-        (Some(place), Some(moment)) => (place, moment),
-        (None, None) => return Ok(from.to_owned()),
+    take: impl FnMut(&str) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (place, moment) = match (
+        from.to_str().filter(|text| Place::is_named_by(text)),
+        past.at,
+    ) {
+        (Some(place), Some(moment)) => (Place::open(place, false)?, moment),
+        (None, None) => return lines_of(reader_of_backup(from, reading, folder), take).await,
         (Some(_), None) => bail!(Misuse(
             "an archive needs a moment, such as --at 3h or --at latest. For a backup, name its file"
         )),
@@ -67,16 +90,20 @@ pub(crate) async fn backup_for(
         )),
     };
     let job = Job {
+        moment,
+        product: Product::Export(reading),
         instead: past.instead.as_ref(),
-        ..Job::backup(moment)
     };
-    let reached = replay::to_moment(&Place::open(place, false)?, folder, &job).await?;
-    if let Some(others) = reached
+    let reached = replay::to_moment(&place, folder, &job, take).await?;
+    let machine = match reading {
+        Reading::Keys(_) => "main",
+        Reading::Rows { machine, .. } => machine,
+    };
+    let corrected = reached
         .correction
         .as_ref()
-        .map(|it| &it.activations)
-        .filter(|it| !it.contains_key(machine))
-    {
+        .map(|correction| &correction.activations);
+    if let Some(others) = corrected.filter(|machines| !machines.contains_key(machine)) {
         let others: Vec<&str> = others.keys().map(String::as_str).collect();
         bail!(
             "the module of --instead has never run in the machine {machine}: export {} instead",
@@ -84,7 +111,25 @@ pub(crate) async fn backup_for(
         );
     }
     tell(&reached);
-    Ok(folder.join(replay::BACKUP))
+    Ok(())
+}
+
+fn reader_of_backup(backup: &Path, reading: Reading<'_>, folder: &Path) -> std::process::Command {
+    let mut command = daemon();
+    match reading {
+        Reading::Keys(prefix) => command
+            .args(["keys", "--"])
+            .arg(backup)
+            .arg(folder.join("keys"))
+            .arg(prefix),
+        Reading::Rows { machine, table } => {
+            command
+                .arg("export")
+                .args(table.map(|table| format!("--table={table}")));
+            command.arg("--").arg(backup).arg(machine)
+        }
+    };
+    command
 }
 
 fn tell(reached: &Reached) {
@@ -133,24 +178,19 @@ fn tell(reached: &Reached) {
 async fn backup(
     (place, at): (&str, Moment),
     folder: &Path,
-    path: &Path,
+    mut destination: Destination<'_>,
     output: Output,
 ) -> anyhow::Result<()> {
-    if is_stdout(path) && io::stdout().is_terminal() {
-        bail!(Misuse(
-            "a backup is not for a terminal: name a file, or use a pipe"
-        ));
-    }
-    let mut file = SecretFile::create(path)?;
-    let reached = replay::to_moment(&Place::open(place, false)?, folder, &Job::backup(at)).await?;
+    let (path, place) = (destination.path, Place::open(place, false)?);
+    let reached = replay::to_moment(&place, folder, &Job::backup(at), |_| Ok(())).await?;
     tell(&reached);
     let mut source = std::fs::File::open(folder.join(replay::BACKUP))?;
     let (mut buffer, mut bytes) = (vec![0; 1 << 20], 0);
     while let filled @ 1.. = source.read(&mut buffer)? {
-        file.write(&buffer[..filled])?;
+        destination.file.write(&buffer[..filled])?;
         bytes += filled;
     }
-    file.publish()?;
+    destination.publish()?;
     if !is_stdout(path) {
         let mut result = point_json(reached.point());
         result["bytes"] = bytes.into();
@@ -165,8 +205,11 @@ async fn verify(
     folder: &Path,
     output: Output,
 ) -> anyhow::Result<()> {
-    let catalog = during("listing the archive", place.catalog()).await?;
-    let way = catalog.find(Moment::Latest)?;
+    let catalog = during("listing the archive", place.checked_catalog()).await?;
+    let faults = place.faults(&catalog);
+    let way = catalog
+        .find(Moment::Latest)
+        .map_err(|error| status::with_cause(error, &faults))?;
     let lag = UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()
@@ -197,19 +240,7 @@ async fn verify(
     output.print(&result, |_| {
         format!("restored {point}; digests that equal the cluster's: {digests}")
     })?;
-    let damage = || {
-        if let Some(broken) = catalog
-            .ways()?
-            .iter()
-            .find(|it| it.span.end == End::Missing)
-        {
-            bail!(broken.ending());
-        }
-        status::missing_parts(place, &catalog)
-            .next()
-            .map_or(Ok(()), |it| Err(it.into()))
-    };
-    damage().context("earlier moments cannot all be restored")
+    status::expect_none(&faults)
 }
 
 fn point_json(point: Point) -> serde_json::Value {

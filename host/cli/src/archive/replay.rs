@@ -1,32 +1,39 @@
-//! Downloads a base and the log after it, and has `rkvd` replay them.
+//! Has `rkvd` replay a base and the log after it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
-use futures::{StreamExt, TryStreamExt, stream};
-use rkv_archive::{Base, Moment, Name, PART_BYTES, Place, Point, Segment, Way};
+use rkv_archive::{Error, Moment, Place, Point, Way};
 use serde::Deserialize;
 
+use super::Reading;
+use super::download::{Objects, no_room};
+use super::status::with_cause;
 use crate::args::Instead;
-use crate::common::daemon::{daemon, lines_of};
-use crate::common::progress::Step;
+use crate::common::daemon::{daemon, lines_of_fed};
+use crate::common::progress::during;
 use crate::module::component::Component;
 
 /// The file in which `rkvd` leaves the backup.
 pub(super) const BACKUP: &str = "backup";
 
-/// The most objects that are read at once, and their most bytes.
-const READS: usize = 32;
-const READ_BYTES: u64 = 4 * PART_BYTES;
+/// What a replay yields.
+#[derive(Clone, Copy)]
+pub(super) enum Product<'a> {
+    /// The file [`BACKUP`].
+    Backup,
+    /// A line for each entry from this moment on.
+    Changes(Moment),
+    /// The lines of an export. Only the commands of that machine are replayed.
+    Export(Reading<'a>),
+}
 
 pub(super) struct Job<'a> {
     pub(super) moment: Moment,
-    /// Lists the entries from this moment on, instead of writing a backup.
-    pub(super) since: Option<Moment>,
+    pub(super) product: Product<'a>,
     pub(super) instead: Option<&'a Instead>,
 }
 
@@ -34,7 +41,7 @@ impl Job<'_> {
     pub(super) fn backup(moment: Moment) -> Self {
         Self {
             moment,
-            since: None,
+            product: Product::Backup,
             instead: None,
         }
     }
@@ -90,10 +97,12 @@ impl Reached {
     }
 }
 
+/// Like [`along`], on the first way to the moment whose objects are whole.
 pub(super) async fn to_moment(
     place: &Place,
     folder: &Path,
     job: &Job<'_>,
+    mut listed: impl FnMut(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Reached> {
     if let Some(instead) = job.instead {
         fs::copy(
@@ -102,11 +111,29 @@ pub(super) async fn to_moment(
         )
         .with_context(|| no_room(folder))?;
     }
-    let catalog = crate::common::progress::during("listing the archive", place.catalog()).await?;
-    along(place, &catalog.find(job.moment)?, folder, job, |_| Ok(())).await
+    let mut catalog = during("listing the archive", place.catalog()).await?;
+    // An earlier base, or the segments of a second archiver, may lead around a damaged object.
+    loop {
+        let way = catalog.find(job.moment);
+        let way = way.map_err(|error| with_cause(error, &place.faults(&catalog)))?;
+        let origin = way.origin;
+        let error = match along(place, &way, folder, job, &mut listed).await {
+            Ok(reached) => return Ok(reached),
+            Err(error) => error,
+        };
+        let Some(Error::Object { name, damage, .. }) = error.downcast_ref() else {
+            return Err(error);
+        };
+        eprintln!("warning: {error}");
+        catalog
+            .0
+            .entry(origin)
+            .or_default()
+            .exclude(**name, damage.clone());
+    }
 }
 
-/// Calls `listed` with the JSON of each listed entry.
+/// Calls `listed` with the JSON of each line of the product.
 pub(super) async fn along(
     place: &Place,
     way: &Way<'_>,
@@ -114,16 +141,23 @@ pub(super) async fn along(
     job: &Job<'_>,
     mut listed: impl FnMut(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Reached> {
-    let mut base = way.base_for(match job.since {
+    let objects = Objects {
+        place,
+        origin: way.origin,
+    };
+    let mut base = way.base_for(match job.product {
         // A base has the entry at its index already.
-        Some(Moment::Index(first)) => Moment::Index(first.saturating_sub(1)),
-        since => since.unwrap_or(job.moment),
+        Product::Changes(Moment::Index(first)) => Moment::Index(first.saturating_sub(1)),
+        Product::Changes(since) => since,
+        Product::Backup | Product::Export(_) => job.moment,
     });
     loop {
-        download(place, way, (base, &way.segments(base, job.moment)), folder).await?;
+        during("reading the base", objects.save_base(base, folder)).await?;
+        let segments = way.segments(base, job.moment);
+        let feed = async |input| objects.send_log(&segments, input).await;
         let mut last: Option<String> = None;
         let command = command(folder, job, base == way.span.bases[0]);
-        lines_of(command, |line| {
+        lines_of_fed(command, feed, |line| {
             last.replace(line.to_owned())
                 .map_or(Ok(()), |it| listed(&it))
         })
@@ -151,71 +185,18 @@ fn command(folder: &Path, job: &Job<'_>, is_oldest: bool) -> Command {
     };
     let mut command = daemon();
     command.arg("replay").arg(flag("until", job.moment));
-    command.arg(
-        job.since
-            .map_or("--backup".to_owned(), |it| flag("list-since", it)),
-    );
+    match job.product {
+        Product::Backup => command.arg("--backup"),
+        Product::Changes(since) => command.arg(flag("list-since", since)),
+        Product::Export(Reading::Keys(prefix)) => command.arg(format!("--keys={prefix}")),
+        Product::Export(Reading::Rows { machine, table }) => command
+            .arg(format!("--rows={machine}"))
+            .args(table.map(|table| format!("--table={table}"))),
+    };
     command.args(job.instead.map(|it| format!("--instead={}", it.bad)));
     command
         .args(is_oldest.then_some("--is-oldest"))
         .arg("--")
         .arg(folder);
     command
-}
-
-async fn download(
-    place: &Place,
-    way: &Way<'_>,
-    (base, segments): (Base, &[Segment]),
-    folder: &Path,
-) -> anyhow::Result<()> {
-    let _step = Step::begin("reading the archive");
-    let create = |name| File::create(folder.join(name)).map(BufWriter::new);
-    let (mut backup, mut log) = (create("base")?, create("log")?);
-    let names = [Name::Base(base)].into_iter().chain(base.parts());
-    let names: Vec<Name> = names
-        .chain(segments.iter().map(|it| Name::Segment(*it)))
-        .collect();
-    let (mut count, mut bytes) = (0, 0);
-    let groups = names.chunk_by(|name, _| {
-        let size = if let Name::Segment(it) = name {
-            it.bytes
-        } else {
-            PART_BYTES
-        };
-        (count, bytes) = (count + 1, bytes + size);
-        let has_room = count < READS && bytes < READ_BYTES;
-        if !has_room {
-            (count, bytes) = (0, 0);
-        }
-        has_room
-    });
-    for group in groups {
-        let contents = stream::iter(group)
-            .map(|name| place.get(way.origin, *name))
-            .buffered(READS);
-        for (name, content) in group.iter().zip(contents.try_collect::<Vec<_>>().await?) {
-            let written = match name {
-                Name::Segment(it) => {
-                    let head = [it.end.time_ms, content.len() as u64]
-                        .map(u64::to_le_bytes)
-                        .concat();
-                    log.write_all(&head).and_then(|()| log.write_all(&content))
-                }
-                _ => backup.write_all(&content),
-            };
-            written.with_context(|| no_room(folder))?;
-        }
-    }
-    backup
-        .flush()
-        .and(log.flush())
-        .with_context(|| no_room(folder))
-}
-
-fn no_room(folder: &Path) -> String {
-    format!(
-        "cannot write to {} (TMPDIR chooses another folder)",
-        folder.display()
-    )
 }

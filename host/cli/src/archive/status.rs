@@ -2,7 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use rkv_archive::{Catalog, Damage, End, Error, Place, Way};
+use anyhow::anyhow;
+use rkv_archive::{End, NoMoment, Place, Way};
 use serde_json::{Value, json};
 
 use super::point_json;
@@ -12,9 +13,12 @@ use crate::common::progress::during;
 /// The most bases of a span that the text lists. The JSON has all.
 const SHOWN_BASES: usize = 5;
 
+const SHOWN_FAULTS: usize = 10;
+
 pub(super) async fn print(place: &Place, output: Output) -> anyhow::Result<()> {
-    let catalog = during("listing the archive", place.catalog()).await?;
-    let ways = catalog.ways()?;
+    let catalog = during("listing the archive", place.checked_catalog()).await?;
+    let faults = place.faults(&catalog);
+    let ways = catalog.ways().map_err(|error| with_cause(error, &faults))?;
     let newest_ms = ways
         .iter()
         .map(|it| it.span.last.time_ms)
@@ -23,15 +27,12 @@ pub(super) async fn print(place: &Place, output: Output) -> anyhow::Result<()> {
     let lag =
         (UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()).saturating_sub(newest_ms / 1_000);
     let bytes: u64 = catalog.0.values().map(|it| it.bytes).sum();
-    let faults: Vec<String> = missing_parts(place, &catalog)
-        .take(10)
-        .map(|it| it.to_string())
-        .collect();
+    let faults = &faults[..faults.len().min(SHOWN_FAULTS)];
     let spans: Vec<Value> = ways.iter().map(json_of).collect();
     let status = json!({ "spans": spans, "bytes": bytes, "lag_seconds": lag, "faults": faults });
     output.print(&status, |_| {
         let mut lines: Vec<String> = ways.iter().flat_map(lines_of).collect();
-        lines.extend(faults.iter().map(|it| format!("DAMAGED     {it}")));
+        lines.extend(faults.iter().map(|fault| format!("FAULT       {fault}")));
         lines.push(format!(
             "size        {:.1} MiB",
             bytes as f64 / f64::from(1 << 20)
@@ -39,31 +40,31 @@ pub(super) async fn print(place: &Place, output: Output) -> anyhow::Result<()> {
         lines.push(format!("lag         {lag} s"));
         lines.join("\n")
     })?;
-    let mut bases = ways.iter().flat_map(|way| {
-        way.span
-            .bases
-            .iter()
-            .map(|base| (&catalog.0[&way.origin], *base))
-    });
-    anyhow::ensure!(
-        bases.any(|(history, base)| !history
-            .missing_parts()
-            .any(|it| base.parts().any(|part| part == it))),
-        "no base is whole, so nothing can be restored"
-    );
-    Ok(())
+    expect_none(faults)
 }
 
-pub(super) fn missing_parts(place: &Place, catalog: &Catalog) -> impl Iterator<Item = Error> {
-    catalog.0.iter().flat_map(move |(origin, history)| {
-        (history.missing_parts()).map(move |name| place.damaged(*origin, name, Damage::Missing))
-    })
+pub(super) fn expect_none(faults: &[String]) -> anyhow::Result<()> {
+    match faults.first() {
+        Some(fault) => Err(anyhow!("not all moments can be restored: {fault}")),
+        None => Ok(()),
+    }
+}
+
+/// The error for a moment that cannot be restored, with the first of the faults that may be its cause.
+pub(super) fn with_cause(error: NoMoment, faults: &[String]) -> anyhow::Error {
+    match faults
+        .first()
+        .filter(|fault| !error.to_string().contains(*fault))
+    {
+        Some(fault) => anyhow!("{error}. The archive has a fault: {fault}"),
+        None => error.into(),
+    }
 }
 
 fn lines_of(way: &Way<'_>) -> Vec<String> {
     let (span, bases) = (&way.span, &way.span.bases);
     let mut lines = vec![
-        format!("restorable  {} to {}", span.first(), span.last),
+        format!("restorable  {} to {}", span.first, span.last),
         format!("  cluster   {}", way.origin),
     ];
     let (earlier, shown) = bases.split_at(bases.len().saturating_sub(SHOWN_BASES));
@@ -90,7 +91,7 @@ fn json_of(way: &Way<'_>) -> Value {
     };
     let bases: Vec<Value> = way.span.bases.iter().map(|it| point_json(it.at)).collect();
     json!({
-        "cluster": way.origin.to_string(), "from": point_json(way.span.first()), "to": point_json(way.span.last), "end": end,
+        "cluster": way.origin.to_string(), "from": point_json(way.span.first), "to": point_json(way.span.last), "end": end,
         "bases": bases,
     })
 }

@@ -21,12 +21,12 @@ pub(crate) enum Archive {
         /// A folder, or s3://BUCKET/PREFIX
         place: String,
         /// Delete the objects that only older moments need [default: delete nothing]
-        #[arg(long, value_name = "TIME", value_parser = with_unit)]
+        #[arg(long, value_name = "TIME", value_parser = retention)]
         keep_for: Option<Duration>,
     },
     /// Show the times that can be restored, the gaps, the size and the lag
     ///
-    /// Exits with 1 if nothing can be restored.
+    /// Exits with 1 if nothing can be restored, if an object is missing or cut off, or if there is a gap of the last day.
     Status {
         /// A folder, or s3://BUCKET/PREFIX
         place: String,
@@ -44,7 +44,7 @@ pub(crate) enum Archive {
     },
     /// Replay the newest base and its log, and compare the results with the cluster's. Needs rkvd on this machine
     ///
-    /// Exits with 1 if the replay fails or differs, or if any object is missing.
+    /// Exits with 1 if the replay fails or differs, or if `status` would.
     Verify {
         /// A folder, or s3://BUCKET/PREFIX
         place: String,
@@ -61,6 +61,9 @@ pub(crate) enum Archive {
         /// The moment: a time such as 2027-01-05T09:30:00Z, an age such as 3h, index:N, or latest
         #[arg(long, value_name = "TIME", value_parser = moment, default_value = "latest")]
         at: Moment,
+        /// Replace FILE even if it is not a backup of the same cluster and of an earlier moment
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -104,6 +107,17 @@ fn with_unit(text: &str) -> Result<Duration, String> {
         true => Err("add a unit, as in 30m, 3h or 14d".to_owned()),
         false => duration(text),
     }
+}
+
+/// Taking minutes for months would delete the archive at once.
+fn retention(text: &str) -> Result<Duration, String> {
+    if text
+        .strip_suffix('m')
+        .is_some_and(|number| number.trim().parse::<f64>().is_ok())
+    {
+        return Err("`m` could be minutes or months: write 30d for a month, or 90min".to_owned());
+    }
+    with_unit(text)
 }
 
 fn moment(text: &str) -> Result<Moment, String> {

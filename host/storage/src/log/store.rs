@@ -1,6 +1,6 @@
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
@@ -18,6 +18,9 @@ use rkv_types::LogIndex;
 use rkv_types::failpoint;
 use rkv_wal::{FileId, WalReader};
 use rkv_wire::{Entry, LogId, TypeConfig, Vote};
+
+/// How long the log is kept for an archiver that no longer asks.
+const MAX_HOLD: Duration = Duration::from_mins(10);
 
 /// Bounds the memory that the log uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +66,8 @@ pub(super) struct Inner {
     pub(super) wal: WalReader,
     pub(super) tail: Arc<Mutex<Tail>>,
     saved: Mutex<Saved>,
+    /// When an archiver has last asked to keep the log.
+    held_at: Mutex<Option<Instant>>,
     pub(super) limits: LogLimits,
 }
 
@@ -96,6 +101,7 @@ impl LogStore {
             wal: reader,
             tail,
             saved: Mutex::new(saved),
+            held_at: Mutex::default(),
             limits,
         };
         Ok(Self {
@@ -107,6 +113,32 @@ impl LogStore {
     /// no longer protects.
     pub fn set_purge_floor(&self, floor: PurgeFloor) -> Result<(), StorageError> {
         let upto = self.inner.tail.lock().set_floor(floor);
+        upto.map_or(Ok(()), |upto| self.push(Op::Purge { upto }))
+    }
+
+    /// Keeps the entries after `archived` for an archiver, or all that the log still has.
+    pub fn hold_after(&self, archived: Option<LogId>) -> Result<(), StorageError> {
+        self.set_hold(
+            archived.map_or(PurgeFloor::Nothing, PurgeFloor::Upto),
+            Some(Instant::now()),
+        )
+    }
+
+    /// Ends the hold of an archiver that no longer asks, or if the log `is_short` of room. Writers would otherwise wait.
+    pub fn review_hold(&self, is_short: bool) -> Result<(), StorageError> {
+        let held_at = *self.inner.held_at.lock();
+        match held_at {
+            Some(held_at) if is_short || held_at.elapsed() > MAX_HOLD => {
+                self.set_hold(PurgeFloor::Unlimited, None)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn set_hold(&self, hold: PurgeFloor, since: Option<Instant>) -> Result<(), StorageError> {
+        let mut held_at = self.inner.held_at.lock();
+        *held_at = since;
+        let upto = self.inner.tail.lock().set_hold(hold);
         upto.map_or(Ok(()), |upto| self.push(Op::Purge { upto }))
     }
 

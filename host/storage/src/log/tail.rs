@@ -57,6 +57,8 @@ pub(super) struct Tail {
     /// The last entry that is removed from the disk. At most `purged`, limited by `floor`.
     discarded: Option<LogId>,
     floor: PurgeFloor,
+    /// A second floor, for an archiver.
+    hold: PurgeFloor,
     /// The number of the last append. Unlike an index, it is never reused after a truncation.
     ticket: u64,
     /// Changes when entries are removed. An older [`Slice`] is then invalid.
@@ -227,12 +229,21 @@ impl Tail {
         self.discard_to_floor()
     }
 
+    /// Like [`Self::set_floor`], for the floor of an archiver.
+    pub(super) fn set_hold(&mut self, hold: PurgeFloor) -> Option<LogId> {
+        self.hold = hold;
+        self.discard_to_floor()
+    }
+
     fn discard_to_floor(&mut self) -> Option<LogId> {
-        let upto = match self.floor {
-            PurgeFloor::Unlimited => self.purged?,
-            PurgeFloor::Nothing => return None,
-            PurgeFloor::Upto(floor) => self.purged?.min(floor),
-        };
+        let mut upto = self.purged?;
+        for floor in [self.floor, self.hold] {
+            match floor {
+                PurgeFloor::Unlimited => {}
+                PurgeFloor::Nothing => return None,
+                PurgeFloor::Upto(floor) => upto = upto.min(floor),
+            }
+        }
         (self.discarded < Some(upto)).then(|| self.discard(upto))
     }
 

@@ -129,6 +129,14 @@ impl Scratch {
         Ok(std::mem::take(&mut replies.lock()))
     }
 
+    /// Frees the disk space of the entries so far. Afterwards, no backup can be written, and `from=snapshot` fails.
+    pub async fn purge_log(&self) -> Result<(), PastError> {
+        if let Some(last) = self.log.last() {
+            self.log.clone().purge(last).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
     /// The digest of each machine's results, as `/stats` shows it.
     pub fn digests(&self) -> BTreeMap<String, String> {
         let all = self.machines.all().into_iter();

@@ -31,11 +31,14 @@ spec:
           resources: {{ include "rkv.jobResources" . }}
           volumeMounts:
             - { name: tls, mountPath: /etc/rkv/tls, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
             {{- if $archive.existingClaim }}
             - { name: archive, mountPath: /archive }
             {{- end }}
       volumes:
         {{- include "rkv.caVolume" . | nindent 8 }}
+        # Holds a base while it is uploaded.
+        - { name: tmp, emptyDir: {} }
         {{- with $archive.existingClaim }}
         - name: archive
           persistentVolumeClaim: { claimName: {{ . | quote }} }

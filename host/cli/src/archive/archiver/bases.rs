@@ -1,11 +1,12 @@
-//! Takes new bases, and deletes what they have made needless.
+//! Takes new bases.
 
 use std::hash::{BuildHasher, RandomState};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::io::{Read, Seek, Write};
+use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use bytes::{Bytes, BytesMut};
-use rkv_archive::{Base, Damage, Name, Origin, PART_BYTES, Place};
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use rkv_archive::{Base, Name, Origin, PART_BYTES, Place};
 use rkv_client::Client;
 use rkv_client::cluster::Backup;
 
@@ -21,31 +22,7 @@ const MAX_BASE_AGE: Duration = Duration::from_secs(86_400);
 pub(super) const FIRST_BASE_PAUSE: Duration = Duration::from_secs(2);
 const MAX_BASE_PAUSE: Duration = Duration::from_secs(600);
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
-
 impl Followed {
-    /// Looks from time to time whether the base is still there. A rule of the bucket or a person may have deleted it.
-    pub(super) async fn has_lost_base(&mut self, place: &Place) -> anyhow::Result<bool> {
-        let Some(base) = self
-            .base
-            .filter(|_| self.looked_at.elapsed() >= LOOK_INTERVAL)
-        else {
-            return Ok(false);
-        };
-        self.looked_at = Instant::now();
-        match place.get(self.origin, Name::Base(base)).await {
-            Err(rkv_archive::Error::Object {
-                damage: Damage::Missing,
-                ..
-            }) => {
-                eprintln!("warning: the base at {} was deleted", base.at);
-                Ok(true)
-            }
-            found => Ok(found.map(|_| false)?),
-        }
-    }
-
     /// Completes the base that is under way, or begins one if it is due.
     pub(super) async fn tend_base(
         &mut self,
@@ -71,15 +48,16 @@ impl Followed {
             eprintln!("stored a base of {} bytes at {}", base.bytes, base.at);
             (self.base, self.uploaded, self.grown, self.base_pause) =
                 (Some(base), None, 0, FIRST_BASE_PAUSE);
+            self.wants_base = false;
         }
         let max_age_ms = keep_for
             .unwrap_or(MAX_BASE_AGE)
             .min(MAX_BASE_AGE)
             .as_millis() as u64;
         let is_due = self.base.zip(self.reached).is_none_or(|(base, reached)| {
-            let is_old =
-                reached.index > base.at.index && reached.time_ms > base.at.time_ms + max_age_ms;
-            is_old || self.grown > base.bytes.max(MIN_LOG_BYTES)
+            let is_old = reached.index > base.at.index
+                && reached.time_ms.abs_diff(base.at.time_ms) > max_age_ms;
+            is_old || self.wants_base || self.grown > base.bytes.max(MIN_LOG_BYTES)
         });
         if !is_due
             || !self.upload.is_empty()
@@ -110,37 +88,6 @@ impl Followed {
             .spawn(async move { upload(&place, origin, begun).await });
         Ok(())
     }
-
-    /// Deletes outdated objects from time to time.
-    pub(super) fn tend_sweep(&mut self, place: &Place, keep_for: Duration) {
-        if let Some(Err(error)) = self.sweep.try_join_next().map(|it| it?) {
-            eprintln!(
-                "warning: old objects were not deleted: {}",
-                shown(format!("{error:#}").as_bytes())
-            );
-        }
-        let Some(reached) = self
-            .reached
-            .filter(|_| self.sweep.is_empty() && Instant::now() >= self.sweep_at)
-        else {
-            return;
-        };
-        self.sweep_at = Instant::now() + (keep_for / 4).min(MAX_SWEEP_INTERVAL);
-        // Both clocks have to agree that a moment is old.
-        let now = UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .min(Duration::from_millis(reached.time_ms));
-        let (place, origin, kept_ms) = (
-            place.clone(),
-            self.origin,
-            now.saturating_sub(keep_for).as_millis() as u64,
-        );
-        self.sweep.spawn(async move {
-            let outdated = place.catalog().await?.outdated(origin, kept_ms);
-            Ok(place.delete(outdated).await?)
-        });
-    }
 }
 
 async fn begin_base(client: &Client, origin: Origin) -> anyhow::Result<(Backup, Base)> {
@@ -162,19 +109,22 @@ async fn upload(
     origin: Origin,
     (mut backup, base): (Backup, Base),
 ) -> anyhow::Result<Base> {
-    let (mut received, mut left) = (BytesMut::new(), base.bytes);
+    // A node ends a download that pauses, and a slow place may take minutes for a part.
+    const NO_ROOM: &str =
+        "cannot keep the backup in a temporary file: TMPDIR chooses another folder";
+    let mut file = tempfile::tempfile().context(NO_ROOM)?;
+    while let Some(piece) = backup.next().await? {
+        file.write_all(&piece).context(NO_ROOM)?;
+    }
+    ensure!(
+        file.stream_position()? == base.bytes,
+        "the backup has ended early"
+    );
+    file.rewind()?;
     for name in base.parts() {
-        let size = left.min(PART_BYTES) as usize;
-        while received.len() < size {
-            let piece = backup.next().await?;
-            received.extend_from_slice(
-                &piece.ok_or_else(|| anyhow::anyhow!("the backup has ended early"))?,
-            );
-        }
-        place
-            .put(origin, name, received.split_to(size).freeze())
-            .await?;
-        left -= size as u64;
+        let mut part = Vec::new();
+        (&file).take(PART_BYTES).read_to_end(&mut part)?;
+        place.put(origin, name, part.into()).await?;
     }
     Ok(base)
 }

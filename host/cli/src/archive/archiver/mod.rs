@@ -4,6 +4,7 @@
 //! log goes on, and gets its mark only when the log has reached it. So a kill at any point leaves no hole that is not a recorded gap.
 
 mod bases;
+mod upkeep;
 
 use std::time::{Duration, Instant};
 
@@ -18,9 +19,13 @@ use tokio::time::{sleep, timeout};
 use crate::common::daemon::stop_signal;
 use crate::common::output::shown;
 use bases::FIRST_BASE_PAUSE;
+use upkeep::Upkeep;
 
 /// The time between two segments. Each is an object, which costs a request.
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time between two segments without entries.
+const IDLE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// After a segment of this size, the next round begins at once, before the nodes purge the rest of a burst.
 const BURST_BYTES: u64 = 2 << 20;
@@ -44,6 +49,7 @@ pub(super) async fn run(
         client: client.clone(),
         place: Place::open(place, true)?,
         keep_for,
+        upkeep: Upkeep::new(keep_for),
         cluster: None,
     };
     tokio::select! {
@@ -73,7 +79,8 @@ struct Archiver {
     client: Client,
     place: Place,
     keep_for: Option<Duration>,
-    /// `None` before the first answer, and after the cluster has been restored.
+    upkeep: Upkeep,
+    /// `None` before the first answer, after the cluster has been restored, and after damage was found.
     cluster: Option<Followed>,
 }
 
@@ -90,17 +97,18 @@ struct Followed {
     base: Option<Base>,
     /// The size of the log since the newest base was begun.
     grown: u64,
-    /// The last segment without entries, which the next segment makes needless.
-    idle: Option<Segment>,
-    /// At most one each. Dropping them ends the work.
+    /// Whether the newest base is damaged, although an earlier one is whole.
+    wants_base: bool,
+    /// The time up to which the archived log has all entries, in ms since 1970.
+    complete_ms: u64,
+    /// The last segment if it has no entries, and when it was written. The next segment makes it needless.
+    idle: Option<(Segment, Instant)>,
+    /// At most one. Dropping it ends the work.
     upload: JoinSet<anyhow::Result<Base>>,
-    sweep: JoinSet<anyhow::Result<()>>,
     /// A base that has all its parts, but no mark yet.
     uploaded: Option<Base>,
     base_pause: Duration,
     base_at: Instant,
-    sweep_at: Instant,
-    looked_at: Instant,
 }
 
 /// The log of the cluster lacks this entry of the archive, or has another one. Going on would join two histories.
@@ -154,15 +162,18 @@ impl Archiver {
             Some(cluster) => cluster,
             none => none.insert(Followed::open(client, place).await?),
         };
+        // First, because a full place takes no segment before its sweep.
+        let is_whole = self.upkeep.tend(client, place, cluster).await;
+        if !is_whole {
+            self.cluster = None;
+            return Ok(Round::Behind);
+        }
         let round = cluster.follow(client, place).await?;
-        if round == Round::OtherCluster || cluster.has_lost_base(place).await? {
+        if round == Round::OtherCluster {
             self.cluster = None;
             return Ok(Round::Behind);
         }
         cluster.tend_base(client, place, self.keep_for).await?;
-        if let Some(keep_for) = self.keep_for {
-            cluster.tend_sweep(place, keep_for);
-        }
         Ok(round)
     }
 }
@@ -189,7 +200,7 @@ fn point_of(position: &Position) -> Point {
 impl Followed {
     async fn open(client: &Client, place: &Place) -> anyhow::Result<Self> {
         let end = client.log_after(None, 0).await?.end;
-        let (origin, catalog) = (origin_of(&end), place.catalog().await?);
+        let (origin, catalog) = (origin_of(&end), place.checked_catalog().await?);
         catalog.expect_family(origin)?;
         let history = catalog.0.get(&origin);
         let span = history.and_then(|it| it.spans().pop());
@@ -206,9 +217,19 @@ impl Followed {
             .zip(span.as_ref())
             .and_then(|(history, span)| history.ending_at(span.last.index));
         let last_entry = match last {
-            Some(segment) => last_entry_hash(&place.get(origin, Name::Segment(segment)).await?),
+            Some(segment) => match place.get(origin, Name::Segment(segment)).await {
+                Ok(page) => last_entry_hash(&page),
+                Err(error) => {
+                    eprintln!(
+                        "warning: it is not known whether the cluster still continues the archive: {error}"
+                    );
+                    None
+                }
+            },
             None => None,
         };
+        let is_later_base = |(name, _): &(Name, _)| matches!(name, Name::Base(damaged) | Name::Part(damaged, _) if Some(*damaged) > base);
+        let wants_base = history.is_some_and(|history| history.damage().iter().any(is_later_base));
         match &span {
             Some(span) if span.end == End::Missing => {
                 eprintln!("an object is missing: archiving again after {}", span.last)
@@ -218,26 +239,25 @@ impl Followed {
         }
         Ok(Self {
             origin,
-            reached: span.map(|it| it.last),
+            complete_ms: span.as_ref().map_or(0, |span| span.last.time_ms),
+            reached: span.map(|span| span.last),
+            wants_base,
             last_entry,
             lost_after: 0,
             base,
             grown,
             idle: None,
             upload: JoinSet::new(),
-            sweep: JoinSet::new(),
             uploaded: None,
             base_pause: FIRST_BASE_PAUSE,
             base_at: Instant::now(),
-            sweep_at: Instant::now(),
-            looked_at: Instant::now(),
         })
     }
 
     /// Stores the next entries.
     async fn follow(&mut self, client: &Client, place: &Place) -> anyhow::Result<Round> {
         let client = client.with_timeout(CLUSTER_TIMEOUT);
-        let archived_ms = self.base.and(self.reached).map_or(0, |it| it.time_ms);
+        let archived_ms = self.base.map_or(0, |_| self.complete_ms);
         let page = match client
             .log_after(self.reached.map(|it| it.index), archived_ms)
             .await
@@ -266,18 +286,29 @@ impl Followed {
             end.time_ms = reached.time_ms;
         }
         let (after, bytes) = (reached.index, page.bytes.len() as u64);
+        if bytes == 0
+            && self
+                .idle
+                .is_some_and(|(_, written)| written.elapsed() < IDLE_INTERVAL)
+        {
+            self.complete_ms = end.time_ms;
+            return Ok(Round::Done);
+        }
         let segment = Segment { after, end, bytes };
         place
             .put(self.origin, Name::Segment(segment), page.bytes)
             .await?;
-        (self.reached, self.last_entry) = (Some(end), last_entry);
+        (self.reached, self.last_entry, self.complete_ms) = (Some(end), last_entry, end.time_ms);
         self.grown += if bytes > 0 {
             bytes.max(MIN_SEGMENT_BYTES)
         } else {
             0
         };
-        let needless = std::mem::replace(&mut self.idle, Some(segment).filter(|_| bytes == 0));
-        if let Some(needless) = needless.filter(|it| it.end.time_ms < end.time_ms) {
+        let needless = std::mem::replace(
+            &mut self.idle,
+            (bytes == 0).then(|| (segment, Instant::now())),
+        );
+        if let Some((needless, _)) = needless.filter(|(idle, _)| *idle != segment) {
             // It does no harm in a place that forbids deletions.
             let _ = place
                 .delete(vec![(self.origin, Name::Segment(needless))])

@@ -59,7 +59,7 @@ pub fn keys(options: &KeysOptions) -> Result<Outcome, RecoveryError> {
     })
 }
 
-async fn print(
+pub(super) async fn print(
     store: &MachineHandle,
     prefix: &[u8],
     out: &mut impl Write,

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! keys        prints the keys of a backup
-//! replay      applies a log to a backup, and writes another backup
-//! log_file    reads the log that `rkv` has downloaded
+//! replay      applies a log to a backup, and prints keys or rows, or writes another backup
+//! log_input   reads the log that `rkv` sends
 //! ```
 
 mod keys;
-mod log_file;
+mod log_input;
 mod replay;
 
 use rkv_trial::past::{Host, PastError, failed};

@@ -5,14 +5,16 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-use rkv_machine::{Backup, Provenance, Purpose};
+use openraft::EntryPayload;
+use rkv_machine::{Backup, MachineHandle, Provenance, Purpose};
+use rkv_schema::Service;
 use rkv_storage::SnapshotFile;
 use rkv_trial::past::{self, Correction, Scratch};
-use rkv_types::LogIndex;
+use rkv_types::{LogIndex, MAIN_MACHINE};
 use rkv_wire::{Entry, Proposal, StateSource, proposal_of};
 use serde_json::{Value, json};
 
-use super::log_file::{LogFile, Timed};
+use super::log_input::{LogInput, Timed};
 use super::{failed, host};
 use crate::progress::Progress;
 use crate::recovery::{Outcome, RecoveryError};
@@ -20,10 +22,13 @@ use crate::recovery::{Outcome, RecoveryError};
 /// The most entries that are applied at once.
 const BATCH_ENTRIES: usize = 1_024;
 
+/// An export purges its own log after this many bytes.
+const PURGE_BYTES: u64 = 4 << 20;
+
 /// Options of `rkvd replay`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ReplayOptions {
-    /// A folder with the files `base` and `log`
+    /// A folder with the file `base`. The log comes twice on standard input
     folder: PathBuf,
     /// Stop after this entry
     #[arg(long, default_value_t = u64::MAX)]
@@ -46,6 +51,24 @@ pub struct ReplayOptions {
     /// Write the file `backup` into the folder
     #[arg(long)]
     backup: bool,
+    /// Print the keys with this prefix
+    #[arg(long)]
+    keys: Option<String>,
+    /// Print the rows of this service
+    #[arg(long)]
+    rows: Option<String>,
+    /// Print only the rows of this table
+    #[arg(long)]
+    table: Option<String>,
+}
+
+impl ReplayOptions {
+    /// The machine that is printed. The commands of all others are left out.
+    fn exported(&self) -> Option<&str> {
+        self.rows
+            .as_deref()
+            .or(self.keys.as_ref().map(|_| MAIN_MACHINE))
+    }
 }
 
 /// What a first pass over the log has found.
@@ -117,45 +140,36 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
         )?),
         None => None,
     };
-    let since = (options.list_since_ms, options.list_since_index);
-    let progress = Progress::entries("replaying", survey.last.0 - first, since == (None, None));
-    let mut log = LogFile::open(&folder.join("log"), first)?;
-    while let Some(mut entries) = log.next()? {
-        entries.retain(|it| it.0.log_id.index <= survey.last.0);
-        for batch in survey.batches(&entries) {
-            let plain: Vec<Entry> = batch.iter().map(|it| it.0.clone()).collect();
-            let wanted = correction.is_some() || since != (None, None);
-            let replies = real.apply(plain.clone(), wanted).await?;
-            expect_agreement(&real)?;
-            let is_listed = |it: &(&Timed, _)| {
-                since.0.is_some_and(|ms| it.0.1 >= ms)
-                    || since.1.is_some_and(|index| it.0.0.log_id.index >= index)
-            };
-            for (timed, reply) in batch.iter().zip(&replies).filter(is_listed) {
-                past::line(&real.machines, &timed.0, timed.1, reply)
-                    .map_or(Ok(()), |line| writeln!(out, "{line}"))?;
-            }
-            if let Some(correction) = &mut correction {
-                correction.apply(plain, &replies).await?;
-            }
-            for scratch in [&real]
-                .into_iter()
-                .chain(correction.iter().map(|it| &it.scratch))
-            {
-                survey
-                    .take_snapshot(scratch, &batch[batch.len() - 1].0)
-                    .await?;
-            }
-            progress.advance(batch.len() as u64);
-        }
-    }
-    drop(progress);
+    survey
+        .apply(options, first, (&real, correction.as_mut()), out)
+        .await?;
     let (index, time_ms) = survey.last;
     let mut result = json!({ "index": index, "time_ms": time_ms, "digests": survey.digests });
     result["correction"] = json!(correction.as_ref().map(Correction::report).transpose()?);
-    let scratch = correction.as_ref().map_or(&real, |it| &it.scratch);
-    result["halted"] = json!(scratch.halted());
+    let scratch = correction
+        .as_ref()
+        .map_or(&real, |correction| &correction.scratch);
+    let mut halted = scratch.halted();
+    halted.retain(|(machine, _)| {
+        options
+            .exported()
+            .is_none_or(|exported| exported == machine)
+    });
+    result["halted"] = json!(halted);
     result["machines"] = json!(scratch.digests());
+    // `rkv` refuses a correction that has not touched the machine.
+    let is_wanted = |machine: &&str| {
+        correction.is_none() || !result["correction"]["activations"][*machine].is_null()
+    };
+    match (&options.keys, options.exported().filter(is_wanted)) {
+        (Some(prefix), Some(_)) => {
+            super::keys::print(scratch.machines.main(), prefix.as_bytes(), out).await?
+        }
+        (None, Some(machine)) => {
+            print_rows(scratch, (machine, options.table.as_deref()), out).await?
+        }
+        (_, None) => {}
+    }
     if options.backup {
         // A restore starts its indexes above those that the cluster can have used since this time.
         let purpose = Purpose::Copy(Some(Provenance { time_ms, ..origin }));
@@ -169,7 +183,93 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
     Ok(result)
 }
 
+async fn print_rows(
+    scratch: &Scratch,
+    (name, table): (&str, Option<&str>),
+    out: &mut impl Write,
+) -> Result<(), RecoveryError> {
+    let mut services = scratch.machines.all();
+    services.retain(|machine| machine.view().has_tables());
+    let Some(machine) = services
+        .iter()
+        .find(|machine| machine.name().as_str() == name)
+    else {
+        let names: Vec<&str> = services
+            .iter()
+            .map(|machine| machine.name().as_str())
+            .collect();
+        let reason = format!(
+            "at that time there was no service `{name}`. The services: [{}]",
+            names.join(", ")
+        );
+        return Err(RecoveryError::NotExported(reason));
+    };
+    let view = machine.map_view().await.map_err(failed)?;
+    let view = view.ok_or_else(|| failed("the service has no map"))?;
+    match Service::open(view).and_then(|service| service.export(table, out)) {
+        Err(rkv_schema::Error::Io(error)) => Err(error.into()),
+        exported => exported.map_err(|error| RecoveryError::NotExported(error.to_string())),
+    }
+}
+
+/// Makes a command for another machine a blank entry. No result of `machine` depends on such a command.
+fn keep_only(machine: &str, entry: &mut Entry) {
+    let addressed = proposal_of(entry).map(Proposal::addressed);
+    if addressed.is_some_and(|(name, proposal)| name != machine && proposal.command().is_some()) {
+        entry.payload = EntryPayload::Blank;
+    }
+}
+
 impl Survey {
+    /// The second pass: applies the entries after `first`, and prints those that are to be listed.
+    async fn apply(
+        &self,
+        options: &ReplayOptions,
+        first: LogIndex,
+        (real, mut correction): (&Scratch, Option<&mut Correction>),
+        out: &mut impl Write,
+    ) -> Result<(), RecoveryError> {
+        let since = (options.list_since_ms, options.list_since_index);
+        let only = options.exported().filter(|_| correction.is_none());
+        let wanted = correction.is_some() || since != (None, None);
+        let progress = Progress::entries("replaying", self.last.0 - first, since == (None, None));
+        let (mut log, mut purged_at) = (LogInput::after(first), 0);
+        while let Some(mut entries) = log.next()? {
+            entries.retain(|(entry, _)| entry.log_id.index <= self.last.0);
+            if let Some(machine) = only {
+                entries
+                    .iter_mut()
+                    .for_each(|(entry, _)| keep_only(machine, entry));
+            }
+            for batch in self.batches(&entries) {
+                let plain = || batch.iter().map(|(entry, _)| entry.clone()).collect();
+                let replies = real.apply(plain(), wanted).await?;
+                expect_agreement(real, only)?;
+                for ((entry, time_ms), reply) in batch.iter().zip(&replies) {
+                    let is_listed = since.0.is_some_and(|ms| *time_ms >= ms)
+                        || since.1.is_some_and(|index| entry.log_id.index >= index);
+                    if is_listed
+                        && let Some(line) = past::line(&real.machines, entry, *time_ms, reply)
+                    {
+                        writeln!(out, "{line}")?;
+                    }
+                }
+                let last = &batch[batch.len() - 1].0;
+                self.take_snapshot(real, last).await?;
+                if let Some(correction) = &mut correction {
+                    correction.apply(plain(), &replies).await?;
+                    self.take_snapshot(&correction.scratch, last).await?;
+                }
+                progress.advance(batch.len() as u64);
+            }
+            if only.is_some() && self.snapshots.is_empty() && log.bytes - purged_at > PURGE_BYTES {
+                real.purge_log().await?;
+                purged_at = log.bytes;
+            }
+        }
+        Ok(())
+    }
+
     fn of(options: &ReplayOptions, base: &Backup) -> Result<Self, RecoveryError> {
         let (first, mut has_ended) = (base.covered().index, false);
         let base_ms = base
@@ -180,7 +280,7 @@ impl Survey {
             last: (first, base.written_ms().max(base_ms)),
             ..Self::default()
         };
-        let mut log = LogFile::open(&options.folder.join("log"), first)?;
+        let mut log = LogInput::after(first);
         while let Some(entries) = log.next()? {
             for (entry, time_ms) in entries {
                 let index = entry.log_id.index;
@@ -208,8 +308,10 @@ impl Survey {
 
     /// Commands share a batch. Any other entry is alone, so that each batch has the same machines and modules throughout.
     fn batches<'a>(&self, entries: &'a [Timed]) -> impl Iterator<Item = &'a [Timed]> {
-        let is_command =
-            |it: &Timed| proposal_of(&it.0).is_some_and(|it| it.addressed().1.command().is_some());
+        let is_command = |it: &Timed| {
+            matches!(it.0.payload, EntryPayload::Blank)
+                || proposal_of(&it.0).is_some_and(|it| it.addressed().1.command().is_some())
+        };
         let runs = entries.chunk_by(move |left, right| {
             is_command(left) && is_command(right) && !self.snapshots.contains(&left.0.log_id.index)
         });
@@ -234,8 +336,10 @@ impl Survey {
 }
 
 /// Fails if a checkpoint has shown that the cluster has computed other results.
-fn expect_agreement(scratch: &Scratch) -> Result<(), RecoveryError> {
-    for machine in scratch.machines.all() {
+fn expect_agreement(scratch: &Scratch, only: Option<&str>) -> Result<(), RecoveryError> {
+    let is_replayed =
+        |machine: &MachineHandle| only.is_none_or(|only| machine.name().as_str() == only);
+    for machine in scratch.machines.all().into_iter().filter(is_replayed) {
         if let Some(divergence) = *machine.divergences().borrow() {
             let (name, index) = (machine.name(), divergence.index);
             return Err(RecoveryError::Past(format!(

@@ -1,9 +1,8 @@
-//! Reads the segments that `rkv` has downloaded into one file: for each, its time and its length as 8 bytes, little-endian,
-//! and then its page.
+//! Reads the segments that `rkv` sends. Each is the byte 1; the earliest and the latest time of its entries and its length, as 8
+//! bytes each, little-endian; and its page. The byte 0 ends a pass over the log, so a download that fails gives no result.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
-use std::path::Path;
+use std::io::{self, Read};
+use std::ops::RangeInclusive;
 
 use rkv_types::LogIndex;
 use rkv_wire::{Entry, read_page, time_of};
@@ -14,27 +13,29 @@ use crate::recovery::RecoveryError;
 pub(super) type Timed = (Entry, u64);
 
 /// Yields each entry after a given one once, in pages.
-pub(super) struct LogFile {
-    file: BufReader<File>,
+pub(super) struct LogInput {
     last: LogIndex,
+    /// The size of the segments so far.
+    pub(super) bytes: u64,
 }
 
-impl LogFile {
-    pub(super) fn open(path: &Path, after: LogIndex) -> io::Result<Self> {
-        let file = BufReader::new(File::open(path)?);
-        Ok(Self { file, last: after })
+impl LogInput {
+    /// Begins a pass over standard input.
+    pub(super) fn after(last: LogIndex) -> Self {
+        Self { last, bytes: 0 }
     }
 
     /// The new entries of the next segment.
     pub(super) fn next(&mut self) -> Result<Option<Vec<Timed>>, RecoveryError> {
-        if self.file.fill_buf()?.is_empty() {
+        if read()? == [0] {
             return Ok(None);
         }
-        let (time_ms, length) = (self.number()?, self.number()?);
+        let number = || read().map(u64::from_le_bytes);
+        let (times, length) = (number()?..=number()?, number()?);
         let mut page = Vec::new();
-        (&mut self.file).take(length).read_to_end(&mut page)?;
+        self.bytes += io::stdin().take(length).read_to_end(&mut page)? as u64;
         let entries = read_page(page.into()).map_err(|error| self.broken(&error.to_string()))?;
-        let mut entries = with_times(entries, time_ms);
+        let mut entries = with_times(entries, &times);
         entries.retain(|it| it.0.log_id.index > self.last);
         for (entry, _) in &entries {
             if entry.log_id.index != self.last + 1 {
@@ -45,12 +46,6 @@ impl LogFile {
         Ok(Some(entries))
     }
 
-    fn number(&mut self) -> io::Result<u64> {
-        let mut bytes = [0; 8];
-        self.file.read_exact(&mut bytes)?;
-        Ok(u64::from_le_bytes(bytes))
-    }
-
     fn broken(&self, reason: &str) -> RecoveryError {
         let last = self.last;
         RecoveryError::Past(format!(
@@ -59,12 +54,19 @@ impl LogFile {
     }
 }
 
+fn read<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
+    let mut bytes = [0; BYTES];
+    io::stdin().read_exact(&mut bytes).map(|()| bytes)
+}
+
 /// An entry without a time, such as the removal of a machine, gets the earliest time at which it is known to have existed. An
-/// earlier time would put a mistake into the moments before it.
-fn with_times(entries: Vec<Entry>, segment_ms: u64) -> Vec<Timed> {
-    let mut later_ms = segment_ms;
+/// earlier time would put a mistake into the moments before it. So does an entry whose time is outside of `times`, and so is wrong.
+fn with_times(entries: Vec<Entry>, times: &RangeInclusive<u64>) -> Vec<Timed> {
+    let mut later_ms = *times.end();
     let timed = entries.into_iter().rev().map(|entry| {
-        later_ms = time_of(&entry).unwrap_or(later_ms);
+        later_ms = time_of(&entry)
+            .filter(|ms| times.contains(ms))
+            .unwrap_or(later_ms);
         (entry, later_ms)
     });
     let mut timed: Vec<Timed> = timed.collect();
@@ -80,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_without_a_time_gets_the_next_known_one() {
+    fn an_entry_without_a_right_time_gets_the_next_known_one() {
         let entry = |wall_ms: Option<u64>| {
             let command = wall_ms.map(|wall_ms| {
                 Proposal::Command(Command {
@@ -93,7 +95,10 @@ mod tests {
                 command.unwrap_or(Proposal::DropPrevious).into(),
             )
         };
-        let timed = with_times([Some(10), None, Some(30), None].map(entry).into(), 50);
+        let timed = with_times(
+            [Some(10), Some(7_200), Some(30), None].map(entry).into(),
+            &(0..=50),
+        );
         assert_eq!(
             timed.iter().map(|it| it.1).collect::<Vec<_>>(),
             [10, 30, 30, 50]

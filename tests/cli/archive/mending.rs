@@ -1,0 +1,98 @@
+//! A running archiver notices a lost or cut object, and makes the newest moments restorable again.
+
+use futures::future::join_all;
+
+use super::s3::Server;
+use super::*;
+
+/// Scripts that print the names of the objects, delete `$OBJECT`, and cut it.
+struct Tools {
+    list: String,
+    delete: String,
+    cut: String,
+}
+
+/// Harms the object at `position` of an archive with a base, its part and two segments.
+async fn is_mended(mut archive: Archive, list: &str, harm: &str, position: usize) {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put("a", "1").await;
+    let mut archiver = archive.start(&cluster, "--keep-for 14d");
+    archiver.wait_for_log("stored a base", TIMEOUT).await;
+    for key in ["b", "c"] {
+        client.put(key, "1").await;
+        archive.catch_up(&mut cluster).await;
+    }
+    let listed = archive.said(list).await;
+    let objects: Vec<&str> = listed
+        .lines()
+        .filter(|name| !name.contains("/log/") || !name.ends_with("-0"))
+        .collect();
+    assert!(objects.len() >= 4, "{listed}");
+    archive
+        .said(&format!("OBJECT={}; {harm}", objects[position]))
+        .await;
+
+    archiver.wait_for_log("mending the archive", TIMEOUT).await;
+    client.put("d", "1").await;
+    until("the newest write can be restored", TIMEOUT, async || {
+        let export = archive
+            .output(&[], "rkv export --from $PLACE --at latest")
+            .await;
+        let exported = pairs(&String::from_utf8_lossy(&export.stdout));
+        check(exported == "a=1 b=1 c=1 d=1", || {
+            format!("{export:?} {}", archiver.log())
+        })
+    })
+    .await;
+    assert!(archiver.stop().await.status.success());
+    let remaining = archive.said(list).await;
+    for (_, object) in objects.iter().enumerate().filter(|(at, _)| *at != position) {
+        assert_contains!(remaining, *object);
+    }
+}
+
+async fn each_object_is_mended(tools: Tools, archive: impl Fn(usize) -> Archive) {
+    let harm = |case: usize| [&tools.delete, &tools.cut][case / 4];
+    join_all((0..8).map(|case| is_mended(archive(case), &tools.list, harm(case), case % 4))).await;
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn each_lost_or_cut_object_of_a_folder_is_mended() {
+    let tools = Tools {
+        list: "find $PLACE -type f ! -name '*#*' | sort".to_owned(),
+        delete: "rm $OBJECT".to_owned(),
+        cut: "truncate -s -1 $OBJECT".to_owned(),
+    };
+    each_object_is_mended(tools, |_| Archive::in_folder()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs SeaweedFS"]
+async fn each_lost_or_cut_object_of_a_bucket_is_mended() {
+    let server = Server::start().await;
+    let curl = server.curl();
+    let tools = Tools {
+        list: format!(
+            r#"{curl}"?list-type=2&prefix=${{PLACE##*/}}" | grep -oP '(?<=<Key>)[^<]+' | sort"#
+        ),
+        delete: format!("{curl}$OBJECT -X DELETE"),
+        cut: format!(
+            "{curl}$OBJECT | head -c -1 > cut; {curl}$OBJECT -X PUT -H 'Content-Type: text/plain' --data-binary @cut"
+        ),
+    };
+    let archive = |case| Archive {
+        place: format!("s3://backups/case{case}"),
+        ..server.archive()
+    };
+    each_object_is_mended(tools, archive).await;
+}
+
+#[tokio::test]
+async fn a_month_is_not_taken_for_a_minute() {
+    let refused = Archive::in_folder()
+        .output(&[], "rkv archive run $PLACE --keep-for 1m")
+        .await;
+    assert_contains!(texts(refused, 2).1, "30d");
+}
