@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use rkv_tests::{Cluster, guest};
+use reqwest::Method;
+use rkv_tests::{Cluster, MemoryLimit, guest};
 use serde_json::json;
 
 const ECHO: &str = "/machines/hazards/commands/echo";
@@ -52,4 +53,68 @@ async fn a_result_with_nested_documents_does_not_abort_the_node() {
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
     assert_eq!(echo("2").await.expect(200).text(), "2");
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn deep_json_does_not_end_a_node_with_little_memory() {
+    let (group, mut cluster) = (MemoryLimit::new(512), Cluster::empty(&[]));
+    let id = cluster.prepare();
+    cluster.node_mut(id).spec_mut().cgroup = Some(group.members());
+    cluster.node_mut(id).start();
+    cluster.ready().await;
+    let client = cluster.client(1);
+    client.add_machine("hazards", guest("hazards-ts"), "").await;
+    for (open, close, levels) in [("[", "]", 1_000_000), (r#"{"a":"#, "}", 200_000)] {
+        let deep = format!("{}1{}", open.repeat(levels), close.repeat(levels));
+        let row = format!(r#"{{"id":1,"note":{deep}}}"#);
+        // As deep as fits into a URL.
+        let filter = format!(
+            "/machines/hazards/tables/rows?where=note={}",
+            "%5B".repeat(5_000)
+        );
+        for (method, path, body) in [
+            (Method::POST, "/machines/hazards/commands/put", row.clone()),
+            (Method::POST, ECHO, json!({ "json": deep }).to_string()),
+            (Method::PUT, "/machines/hazards/tables/rows", row),
+            (Method::GET, &filter, String::new()),
+            (Method::POST, "/txn", format!(r#"{{"then":{deep}}}"#)),
+            (
+                Method::POST,
+                "/v3/kv/txn",
+                format!(r#"{{"success":{deep}}}"#),
+            ),
+        ] {
+            let answer = client.send(method, path, body).await;
+            assert!(
+                (400..=500).contains(&answer.status),
+                "{path:.60}: {}",
+                answer.status
+            );
+        }
+    }
+    let nested_result = json!({ "id": 2, "name": "nestedList" }).to_string();
+    let answer = client
+        .post("/machines/hazards/commands/run", nested_result)
+        .await;
+    assert_ne!(answer.status, 200);
+    cluster.node_mut(1).kill9();
+    cluster.restart(1).await;
+    assert_eq!(client.post_ok(ECHO, r#"{"json":"2"}"#).await.text(), "2");
+}
+
+#[tokio::test]
+async fn a_module_that_overflows_the_stack_of_the_compiler_is_refused() {
+    let cluster = Cluster::start(1).await;
+    // One type: a component type that declares a component type, and so on.
+    let types = [&[1][..], &b"\x41\x01\x01".repeat(300_000), b"\x41\0"].concat();
+    let length =
+        [0, 7, 14].map(|shift| (types.len() >> shift) as u8 & 0x7f | u8::from(shift < 14) << 7);
+    let module = [&b"\0asm\x0d\0\x01\0\x07"[..], &length, &types].concat();
+    let refused = cluster.client(1).post("/fsm/modules", module).await;
+    assert!(
+        refused.problem(422).detail.contains("out of stack"),
+        "{refused}"
+    );
+    cluster.client(1).put("a", "1").await;
 }

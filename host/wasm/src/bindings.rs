@@ -62,6 +62,8 @@ pub(super) struct StoreData {
     pub(super) inputs: Inputs,
     /// The number of open handles of WASI.
     pub(super) handles: u32,
+    /// How often the present call has asked to sleep.
+    pub(super) sleeps: u64,
 }
 
 impl StoreData {
@@ -72,12 +74,14 @@ impl StoreData {
             output: Output::new(around.module, around.messages.clone()),
             inputs: Inputs::new(around.secret),
             handles: 0,
+            sleeps: 0,
         }
     }
 
     /// Must follow each call into the module. Classifies a failure, and writes it to the module's log.
     pub(super) fn end_call<T>(&mut self, result: wasmtime::Result<T>) -> Result<T, Fault> {
         self.limiter.check_system()?;
+        let sleeps = std::mem::take(&mut self.sleeps);
         let error = match result {
             Ok(value) => {
                 self.output.end_call(None);
@@ -90,7 +94,15 @@ impl StoreData {
             Some(Stop::Map(error)) => Fault::Node(error.to_string()),
             None => Fault::classify(&error, self.limiter.refused()),
         };
-        self.output.end_call(Some((&fault, &error)));
+        // The runtime of Go sleeps again and again until the clock has advanced.
+        let reason = if fault == Fault::Trap(rkv_types::TrapKind::OutOfFuel) && sleeps > 100 {
+            format!(
+                "{fault}, because it sleeps. The clock stands still during a call: set a timer instead"
+            )
+        } else {
+            fault.to_string()
+        };
+        self.output.end_call(Some((&reason, &error)));
         Err(fault)
     }
 }

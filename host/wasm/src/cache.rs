@@ -27,7 +27,7 @@ const ENTRIES: usize = 32;
 /// A directory of compiled modules. Damaged or missing entries are compiled again.
 #[derive(Debug)]
 pub(super) struct CompiledCache {
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     /// The end of the names of entries that this engine can load.
     suffix: String,
 }

@@ -15,10 +15,10 @@ use super::cache::CompiledCache;
 use super::limits::{CHUNK_FUEL, MAX_RESPONSE_BYTES, TABLES};
 use super::messages::Messages;
 use super::module::Module;
-use super::precompiled;
-use super::refusal::ModuleError;
+use super::refusal::{ModuleError, explain};
 use super::stored;
 use super::thread::GUEST_STACK_BYTES;
+use super::{precompiled, probation};
 use rkv_types::ModuleId;
 
 /// The full version of wasmtime. Compiled code must not be reused by another patch release.
@@ -42,6 +42,8 @@ type Interpreter = Arc<Mutex<Option<Component>>>;
 pub struct Engine {
     shared: Arc<Shared>,
     messages: Messages,
+    /// Whether a module is compiled in another process first.
+    is_wary: bool,
 }
 
 struct Shared {
@@ -107,6 +109,7 @@ impl Engine {
         };
         Ok(Self {
             shared: Arc::new(shared),
+            is_wary: false,
             messages: Messages::default(),
         })
     }
@@ -115,8 +118,8 @@ impl Engine {
     #[must_use]
     pub fn with_own_messages(&self) -> Self {
         Self {
-            shared: Arc::clone(&self.shared),
             messages: Messages::default(),
+            ..self.clone()
         }
     }
 
@@ -124,6 +127,15 @@ impl Engine {
     /// than `max_bytes` are refused.
     pub fn load(&self, wasm: &[u8], max_bytes: usize) -> Result<Module, ModuleError> {
         Module::load(self, wasm, max_bytes)
+    }
+
+    /// Like [`Self::load`], for a module that no node has compiled yet. Such a module cannot end this process.
+    pub fn load_upload(&self, wasm: &[u8], max_bytes: usize) -> Result<Module, ModuleError> {
+        let wary = Self {
+            is_wary: true,
+            ..self.clone()
+        };
+        wary.load(wasm, max_bytes)
     }
 
     /// Identifies everything that affects results. Nodes with equal fingerprints compute the same
@@ -155,7 +167,7 @@ impl Engine {
         &self,
         id: ModuleId,
         wasm: &[u8],
-    ) -> wasmtime::Result<Component> {
+    ) -> Result<Component, ModuleError> {
         let interpreter = self.interpreter(id);
         let mut loaded = interpreter.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(component) = &*loaded {
@@ -178,38 +190,43 @@ impl Engine {
     }
 
     /// Compiles `wasm`, whose sha256 is `id`, or reads it from the cache or from the program.
-    pub(super) fn compile(&self, id: ModuleId, wasm: &[u8]) -> wasmtime::Result<Component> {
+    pub(super) fn compile(&self, id: ModuleId, wasm: &[u8]) -> Result<Component, ModuleError> {
         let shared = &*self.shared;
-        let cached = shared
-            .cache
-            .as_ref()
-            .and_then(|cache| cache.load(&shared.wasmtime, id));
-        if let Some(component) = cached {
+        let cache = shared.cache.as_ref();
+        let cached = || cache.and_then(|cache| cache.load(&shared.wasmtime, id));
+        if let Some(component) = cached() {
             return Ok(component);
         }
-        let component = match precompiled::load(&shared.wasmtime, id) {
-            Some(component) => component,
-            None => self.run_compiler(id, wasm)?,
+        let component = if let Some(component) = precompiled::load(&shared.wasmtime, id) {
+            component
+        } else {
+            shared.compilations.fetch_add(1, Ordering::Relaxed);
+            // This can take a minute on a busy host, and a machine that needs the module waits for it.
+            tracing::info!(module = %id, bytes = wasm.len(), "compiling a module");
+            if self.is_wary {
+                probation::pass(wasm, cache.map(|cache| &*cache.dir))?;
+                if let Some(component) = cached() {
+                    return Ok(component);
+                }
+            }
+            self.run_compiler(wasm)?
         };
         // Precompiled code is stored, too: the next release may bring along other modules.
-        if let Some(cache) = &shared.cache {
+        if let Some(cache) = cache {
             cache.store(id, &component);
         }
         Ok(component)
     }
 
-    fn run_compiler(&self, id: ModuleId, wasm: &[u8]) -> wasmtime::Result<Component> {
-        let shared = &*self.shared;
-        shared.compilations.fetch_add(1, Ordering::Relaxed);
-        // This can take a minute on a busy host, and a machine that needs the module waits for it.
-        tracing::info!(module = %id, bytes = wasm.len(), "compiling a module");
+    fn run_compiler(&self, wasm: &[u8]) -> Result<Component, ModuleError> {
         // A panic of the compiler on an uploaded module must not end the node.
-        let compile = || Component::from_binary(&shared.wasmtime, wasm);
-        catch_unwind(AssertUnwindSafe(compile)).unwrap_or_else(|_| {
-            Err(wasmtime::Error::msg(
-                "the compiler failed on it, which is a fault of the compiler",
-            ))
-        })
+        let compile = || Component::from_binary(&self.shared.wasmtime, wasm);
+        match catch_unwind(AssertUnwindSafe(compile)) {
+            Ok(compiled) => compiled.map_err(|error| ModuleError::Invalid(explain(&error))),
+            Err(_) => Err(ModuleError::Invalid(
+                "the compiler failed on it, which is a fault of the compiler".to_owned(),
+            )),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ mod messages;
 mod module;
 mod output;
 mod precompiled;
+mod probation;
 mod refusal;
 mod script;
 mod stored;
@@ -38,6 +39,7 @@ pub use limits::MAX_RESPONSE_BYTES;
 pub use messages::{Message, Messages};
 pub use module::{MAX_MODULE_BYTES, Module};
 pub use precompiled::Precompiled;
+pub use probation::{compile_input, offer_compiler};
 pub use refusal::ModuleError;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
 pub use thread::{

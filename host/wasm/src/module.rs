@@ -66,8 +66,7 @@ impl Module {
             engine.compile(id, code)
         } else {
             engine.compile_interpreter(ModuleId(Sha256::digest(code).into()), code)
-        };
-        let component = component.map_err(|error| ModuleError::Invalid(explain(&error)))?;
+        }?;
         check_resources(&component)?;
         let pre = link(engine, &component, wasi)?;
         let pre = if is_stored {

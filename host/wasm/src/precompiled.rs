@@ -16,7 +16,7 @@ use super::script::split_script;
 use rkv_types::ModuleId;
 
 /// The file of the running program, even if another file has taken its name.
-const PROGRAM: &str = "/proc/self/exe";
+pub(super) const PROGRAM: &str = "/proc/self/exe";
 
 /// Native code for most processors of this architecture.
 #[derive(Debug)]

@@ -10,8 +10,9 @@ use super::limits::{MEMORIES, TABLES};
 use super::stored::STORED_INTERFACE;
 use super::trap::{Fault, shorten};
 use super::wasi::Need;
-use rkv_types::Description;
+use rkv_types::{Description, Limits};
 
+const TABLE_ENTRIES: u64 = Limits::DEFAULT.table_elements as u64;
 /// The maximum length of a name, version or protocol in a description.
 const MAX_NAME_BYTES: usize = 64;
 /// The maximum number of schemas and of protocols in a description.
@@ -59,13 +60,20 @@ pub enum ModuleError {
     NotWasm,
     /// A core module instead of a component.
     #[error(
-        "a core WebAssembly module, not a component: wrap it with `wasm-tools component new \
-         MODULE.wasm -o COMPONENT.wasm`"
+        "a core WebAssembly module, not a component. If it was built against rkv's WIT, wrap it with `wasm-tools \
+         component new MODULE.wasm -o COMPONENT.wasm`. A plug-in for another host, such as Extism, does not run here: \
+         build it against {INTERFACE}"
     )]
     CoreModule,
     /// Not valid, or uses a disabled feature, such as threads, GC or async.
     #[error("not a valid component, or one that needs a WebAssembly feature that is off here: {0}")]
     Invalid(String),
+    /// The compiler did not come to an end.
+    #[error(
+        "the compiler {0} on this module: build it with an ordinary toolchain, without deeply nested components or types, or \
+         give the node more memory"
+    )]
+    Overtaxes(String),
     /// Imports functions that the host does not provide.
     #[error(
         "the module imports what rkv does not offer: {}. It may import {INTERFACE}, WASI 0.2 and, if it exports \
@@ -102,6 +110,12 @@ pub enum ModuleError {
         /// Number of tables in all core modules.
         tables: u32,
     },
+    /// Starts with a table that has too many entries.
+    #[error(
+        "the module has a table of {0} entries, more than the {TABLE_ENTRIES} allowed. Each function that is called through a \
+         pointer has an entry: remove unused code, for example with link-time optimisation"
+    )]
+    TableTooLarge(u64),
     /// Trapped in the start function or in `describe`.
     #[error("the module fails at its start or in `describe`, before any command: {0}")]
     Describe(Fault),
@@ -226,7 +240,10 @@ pub(super) fn check_resources(component: &Component) -> Result<(), ModuleError> 
             tables: required.num_tables,
         });
     }
-    Ok(())
+    match required.max_initial_table_size {
+        Some(entries) if entries > TABLE_ENTRIES => Err(ModuleError::TableTooLarge(entries)),
+        _ => Ok(()),
+    }
 }
 
 impl From<Fault> for ModuleError {

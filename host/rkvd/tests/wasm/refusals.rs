@@ -190,6 +190,14 @@ fn a_module_of_too_many_memories_is_refused() {
 }
 
 #[test]
+fn a_module_with_too_large_a_table_is_refused() {
+    let component = assemble(
+        "(component (core module $m (table 100001 funcref)) (core instance (instantiate $m)))",
+    );
+    assert_eq!(refusal(&component), ModuleError::TableTooLarge(100_001));
+}
+
+#[test]
 fn a_module_that_fails_to_describe_itself_is_refused() {
     let error = refusal(&guest(&[("describe", "unreachable")]));
     assert_eq!(

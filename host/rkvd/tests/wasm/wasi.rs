@@ -245,6 +245,7 @@ fn a_trap_fails_one_command_and_leaves_its_cause_and_backtrace_in_the_log() {
             ),
             ("greed", 1 << 20, TrapKind::Denied, "random bytes at once"),
             ("wait", 1 << 20, TrapKind::OutOfFuel, "out of fuel"),
+            ("sleep", 1 << 24, TrapKind::OutOfFuel, "because it sleeps"),
             ("leak", 1 << 30, TrapKind::OutOfMemory, "handles of WASI"),
         ] {
             let mut machine = Machine::start(package, fuel);

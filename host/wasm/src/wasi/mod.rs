@@ -137,9 +137,9 @@ fn define(linker: &mut LinkerInstance<'_, StoreData>, interface: &str, name: &st
         ("io/streams", "output-stream.check-write") => Plain::Permits(WRITE_BYTES),
         ("io/streams", "output-stream.flush" | "output-stream.blocking-flush") => Plain::Done,
         ("io/streams", "input-stream.subscribe" | "output-stream.subscribe")
-        | ("clocks/monotonic-clock", "subscribe-instant" | "subscribe-duration")
         | ("cli/stdin", "get-stdin")
         | ("sockets/instance-network", "instance-network") => Plain::Opens(OTHER),
+        ("clocks/monotonic-clock", "subscribe-instant" | "subscribe-duration") => Plain::Sleeps,
         ("cli/stdout", "get-stdout") => Plain::Opens(STDOUT),
         ("cli/stderr", "get-stderr") => Plain::Opens(STDERR),
         ("io/poll", "poll" | "pollable.ready" | "pollable.block") => Plain::Ready,

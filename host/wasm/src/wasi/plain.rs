@@ -29,6 +29,8 @@ pub(super) enum Plain {
     Permits(u64),
     /// Returns a handle with this representation.
     Opens(u32),
+    /// Returns a handle for a moment in time, and counts the call.
+    Sleeps,
     /// Reports that nothing has to be waited for.
     Ready,
     Exits,
@@ -75,6 +77,10 @@ impl Plain {
                 let handle = open(store, representation)?;
                 Some(Val::Resource(handle.try_into_resource_any(store)?))
             }
+            (Self::Sleeps, ..) => {
+                store.data_mut().sleeps += 1;
+                Self::Opens(super::OTHER).value(store, ty, arguments)?
+            }
             (Self::Ready, Type::Bool, _) => Some(Val::Bool(true)),
             (Self::Ready, Type::List(it), [Val::List(all)]) if it.ty() == Type::U32 => {
                 Some(Val::List((0..all.len() as u32).map(Val::U32).collect()))
@@ -120,9 +126,14 @@ fn refusal(ty: &ResultType) -> Option<Val> {
 }
 
 fn denied(function: &str) -> Denied {
-    let message = format!(
-        "the module called {function}. A module runs on every node and again after a restart, so it has no network and no \
-         files: to call another system, write a message to an outbox (docs/services/outbox.md)"
-    );
-    Denied(TrapKind::Denied, message)
+    let cause = if function.contains("@0.3.") {
+        "rkv offers WASI 0.2, not 0.3: build the module for wasm32-wasip2"
+    } else {
+        "A module runs on every node and again after a restart, so it has no network and no files: to call another system, \
+         write a message to an outbox (docs/services/outbox.md)"
+    };
+    Denied(
+        TrapKind::Denied,
+        format!("the module called {function}. {cause}"),
+    )
 }

@@ -76,6 +76,9 @@ pub fn run(word: &[u8]) -> Vec<u8> {
         b"leak" => loop {
             std::mem::forget(stdout::get_stdout());
         },
+        b"sleep" => loop {
+            monotonic_clock::subscribe_duration(1).block();
+        },
         b"wait" => {
             let started = monotonic_clock::now();
             while monotonic_clock::now() == started {}

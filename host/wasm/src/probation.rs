@@ -1,0 +1,103 @@
+//! Compiles an uploaded module in a process of its own first.
+//!
+//! A few hundred bytes can overflow the stack of the compiler, or make it take all memory. Neither can be caught within a
+//! process. The child leaves the native code in the cache, so the node does not compile the module again.
+
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use sha2::{Digest, Sha256};
+
+use super::engine::Engine;
+use super::precompiled::PROGRAM;
+use super::refusal::ModuleError;
+use rkv_types::ModuleId;
+
+const MAX_TIME: Duration = Duration::from_mins(10);
+const POLL: Duration = Duration::from_millis(10);
+
+/// The compiler may use this much memory, and [`MEMORY_PER_BYTE`] more for each byte of the module.
+const MEMORY_BYTES: usize = 1 << 30;
+const MEMORY_PER_BYTE: usize = 100;
+
+/// Half of what the threads of a node have, so that a module that passes here passes on every node.
+const STACK_BYTES: usize = 1 << 20;
+
+static ARGUMENTS: OnceLock<&[&str]> = OnceLock::new();
+
+/// Declares that this program calls [`compile_input`] when it is started with `arguments` and, optionally, a folder.
+pub fn offer_compiler(arguments: &'static [&'static str]) {
+    ARGUMENTS.get_or_init(|| arguments);
+}
+
+/// Compiles the module on standard input into `cache_dir`. An invalid module is no error here: the parent finds the cause.
+///
+/// # Errors
+/// If the input cannot be read, or the compiler cannot be started.
+pub fn compile_input(cache_dir: Option<PathBuf>) -> io::Result<()> {
+    let mut wasm = Vec::new();
+    io::stdin().read_to_end(&mut wasm)?;
+    let engine = Engine::new(cache_dir).map_err(io::Error::other)?;
+    let id = ModuleId(Sha256::digest(&wasm).into());
+    let compiler = thread::Builder::new().stack_size(STACK_BYTES);
+    let compiler = compiler.spawn(move || drop(engine.compile(id, &wasm)))?;
+    let ended = compiler.join();
+    ended.map_err(|_| io::Error::other("the compiler panicked"))
+}
+
+/// Fails unless the compiler comes to an end on `wasm`, with or without a result.
+pub(super) fn pass(wasm: &[u8], cache_dir: Option<&Path>) -> Result<(), ModuleError> {
+    let Some(arguments) = ARGUMENTS.get().filter(|_| cfg!(target_os = "linux")) else {
+        return Ok(());
+    };
+    let of_node = |error| ModuleError::Node(format!("cannot run the compiler: {error}"));
+    let mut command = Command::new(PROGRAM);
+    command.args(*arguments).args(cache_dir).env_clear();
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    let mut child = command.spawn().map_err(of_node)?;
+    let excess = supervise(&mut child, wasm);
+    let ended = child.kill().and_then(|()| child.wait());
+    match (excess.map_err(of_node)?, ended.map_err(of_node)?) {
+        (Some(excess), _) => Err(ModuleError::Overtaxes(excess)),
+        (None, status) if status.success() => Ok(()),
+        (None, status) if status.code().is_some() => {
+            Err(of_node(io::Error::other(status.to_string())))
+        }
+        (None, status) => Err(ModuleError::Overtaxes(format!(
+            "ran out of stack or memory ({status})"
+        ))),
+    }
+}
+
+/// Waits until `child` ends, or returns the limit that it has passed.
+fn supervise(child: &mut Child, wasm: &[u8]) -> io::Result<Option<String>> {
+    let max_bytes = MEMORY_BYTES + MEMORY_PER_BYTE * wasm.len();
+    let started = Instant::now();
+    if let Some(mut input) = child.stdin.take() {
+        input.write_all(wasm)?;
+    }
+    while child.try_wait()?.is_none() {
+        if resident_bytes(child).is_some_and(|bytes| bytes > max_bytes) {
+            return Ok(Some(format!("needed more than {} MiB", max_bytes >> 20)));
+        }
+        if started.elapsed() > MAX_TIME {
+            return Ok(Some(format!("took longer than {MAX_TIME:?}")));
+        }
+        thread::sleep(POLL);
+    }
+    Ok(None)
+}
+
+fn resident_bytes(child: &Child) -> Option<usize> {
+    let status = fs::read_to_string(format!("/proc/{}/status", child.id())).ok()?;
+    let (_, rest) = status.split_once("VmRSS:")?;
+    let kibibytes: usize = rest.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
+}
