@@ -30,7 +30,7 @@ async fn issuers_and_origins_are_set_shown_and_removed() {
     let cluster = start().await;
     let root = async |line: &str, code: i32| rkv(&cluster, "root", line, code).await;
     let add = "issuer add app --issuer urn:test --audience notes";
-    root(&format!("{add} --jwks -"), 2).await;
+    root(&format!("{add} --jwks -"), 1).await;
     let (_, told) = root(&format!("{add} --machine a --jwks /dev/null"), 1).await;
     assert!(told.contains("is not a JWK set"), "{told}");
     let lists = "--machine a,b --machine notes --claims email --claims name";
@@ -46,15 +46,18 @@ async fn issuers_and_origins_are_set_shown_and_removed() {
     }
     let acted = root("machine call notes me --as ann", 0).await;
     assert_eq!(acted, ("\"app:ann -\"\n".to_owned(), String::new()));
-    let again = "issuer add app --issuer urn:test --machine notes";
-    root(&format!("{again} --jwks -"), 2).await;
     for (flags, shown) in [
         ("--audience a --audience b", "\ta,b\t"),
         ("--no-audience", "test\t\t"),
     ] {
-        let (line, _) = root(&format!("{again} {flags} --jwks -"), 0).await;
-        assert!(line.contains(shown), "{line}");
+        let (line, _) = root(&format!("issuer add app {flags}"), 0).await;
+        assert_contains!(line, shown, "a,b,notes\temail,name\tfixed keys: 1");
     }
+    root("issuer rm app", 0).await;
+    let other = "issuer add app --issuer urn:other --audience notes --machine notes";
+    let (_, told) = root(&format!("{other} --jwks -"), 1).await;
+    assert_contains!(told, "was that of urn:test", "--force");
+    root(&format!("{other} --force --jwks -"), 0).await;
     root("issuer rm app", 0).await;
     root("issuer rm app", 1).await;
     assert_eq!(root("issuer ls", 0).await.0, "");

@@ -12,6 +12,7 @@ mod machines;
 mod promises;
 mod secrets;
 mod shipping;
+mod slips;
 mod switches;
 mod tools;
 mod transfer;

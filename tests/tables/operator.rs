@@ -242,6 +242,32 @@ async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
 }
 
 #[tokio::test]
+async fn a_partial_or_lossy_csv_erases_nothing() {
+    let (cluster, client) = start(1, &[]).await;
+    let import = async |content: &str, flags: &[&str], code| {
+        let path = file(&cluster, "rows.csv", content);
+        let words = [&["import", &path, "--table", "bookings"], flags].concat();
+        machine(&cluster, &words, code).await
+    };
+    import("show,seat,customer,ticket\n1,A1,ann,T1\n", &[], 0).await;
+    import("show,seat,customer\n1,A1,bob\n1,A2,cat\n", &[], 0).await;
+    let merged = rows(&client).await;
+    assert_eq!(
+        (&merged[0]["customer"], &merged[0]["ticket"]),
+        (&"bob".into(), &"T1".into())
+    );
+    for lossy in [
+        "show,seat,customer\n1.23457E+06,A1,ann\n",
+        "show,seat,customer,ticket\n1,A1,ann,\\N\n",
+    ] {
+        assert_contains!(import(lossy, &[], 1).await, "--lossy");
+        assert_eq!(rows(&client).await, merged);
+    }
+    import("show,seat,customer\n1.23457E+06,A1,ann\n", &["--lossy"], 0).await;
+    assert_eq!(rows(&client).await.len(), 3);
+}
+
+#[tokio::test]
 #[ignore = "needs much time"]
 async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
     const ROWS: usize = 1_500;

@@ -157,10 +157,15 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Bench(bench) => bench::run(&client, output, bench).await,
         Command::Node(node) => cluster::node(&client, output, node).await,
         Command::Leader { id } => cluster::leader(&client, output, id).await,
-        Command::Backup { file, keep: None } => backup::write(&client, output, &file).await,
+        Command::Backup {
+            file,
+            keep: None,
+            force,
+        } => backup::write(&client, output, backup::Destination::open(&file, force)?).await,
         Command::Backup {
             file,
             keep: Some(keep),
+            ..
         } => backup::rotate(&client, output, &file, keep).await,
         Command::Upgrade(Upgrade::Finish { yes }) => {
             cluster::finish_upgrade(&client, output, yes).await

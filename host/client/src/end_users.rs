@@ -47,19 +47,27 @@ pub struct Key {
     pub alg: String,
 }
 
-/// The settings for [`Client::add_issuer`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+/// The settings for [`Client::add_issuer`]. For an issuer that exists, start with the default: what is not set stays as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct NewIssuer {
-    issuer: String,
-    audience: Vec<String>,
-    machines: Vec<String>,
-    claims: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    issuer: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    audience: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    machines: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    claims: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     subject_claim: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     jwks_url: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     jwks: Option<Value>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    discovery: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    force: bool,
 }
 
 impl NewIssuer {
@@ -69,22 +77,43 @@ impl NewIssuer {
         audience: impl Into<String>,
         machines: Vec<String>,
     ) -> Self {
-        Self {
-            issuer: issuer.into(),
-            audience: vec![audience.into()],
-            machines,
-            claims: Vec::new(),
-            subject_claim: None,
-            jwks_url: None,
-            jwks: None,
-        }
+        Self::default()
+            .url(issuer)
+            .audiences(vec![audience.into()])
+            .machines(machines)
+    }
+
+    /// The `iss` of the tokens. It cannot be changed later.
+    #[must_use]
+    pub fn url(mut self, url: impl Into<String>) -> Self {
+        self.issuer = Some(url.into());
+        self
+    }
+
+    /// The machines that the end users may call.
+    #[must_use]
+    pub fn machines(mut self, machines: Vec<String>) -> Self {
+        self.machines = Some(machines);
+        self
+    }
+
+    /// Whether the issuer returns from fixed keys, or from their URL, to OIDC discovery.
+    #[must_use]
+    pub fn discovery(self, discovery: bool) -> Self {
+        Self { discovery, ..self }
+    }
+
+    /// Whether the name may have been that of another provider, whose end users' rows the new ones then get.
+    #[must_use]
+    pub fn force(self, force: bool) -> Self {
+        Self { force, ..self }
     }
 
     /// Replaces the audience by any number of them. With none, the issuer accepts the tokens that have no `aud`.
     #[must_use]
     pub fn audiences(self, audiences: Vec<String>) -> Self {
         Self {
-            audience: audiences,
+            audience: Some(audiences),
             ..self
         }
     }
@@ -109,7 +138,10 @@ impl NewIssuer {
     /// The claims that a service sees.
     #[must_use]
     pub fn claims(self, claims: Vec<String>) -> Self {
-        Self { claims, ..self }
+        Self {
+            claims: Some(claims),
+            ..self
+        }
     }
 
     /// A fixed JWK set, instead of OIDC discovery.
@@ -146,7 +178,7 @@ impl Client {
         self.get_json("/issuers").await
     }
 
-    /// Adds an issuer, or replaces the settings of the one with this name and URL. Needs the role root.
+    /// Adds an issuer, or changes the given settings of the one with this name. Needs the role root.
     ///
     /// # Errors
     /// See [`Error`]. The cluster refuses while authentication is off.

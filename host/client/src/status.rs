@@ -65,10 +65,13 @@ pub struct Me {
     pub root: bool,
     /// Its roles.
     pub roles: Vec<String>,
-    /// Which of the rights `call`, `members` and `modules` the caller has.
+    /// Which of the rights `call`, `members`, `modules` and `outbox` the caller has.
     pub rights: Vec<String>,
     /// The state machines that it may call without the right `call`.
     pub machines: Vec<String>,
+    /// The state machines whose outboxes it may use without the right `outbox`.
+    #[serde(default)]
+    pub outboxes: Vec<String>,
     /// Single commands and queries that it may call, as `machine/name`.
     #[serde(default)]
     pub commands: Vec<String>,

@@ -179,3 +179,26 @@ async fn a_self_signed_receiver_is_reached_through_a_tunnel() {
         "{request}"
     );
 }
+
+#[tokio::test]
+async fn the_right_to_call_a_service_does_not_open_its_outboxes() {
+    let cluster = start_post(1, &[]).await;
+    let nodes = addresses(&cluster);
+    let run = async |line: &str, code| warned(&nodes, &Vec::from_iter(line.split(' ')), code).await;
+    for line in [
+        "user add root:secret --role root",
+        "role add app",
+        "role grant app call --machine post",
+        "user add app:secret --role app",
+        "auth on --user root:secret",
+        r#"machine call post ask {"numbers":[1]} --user app:secret"#,
+    ] {
+        run(line, 0).await;
+    }
+    let backlog = "machine call post asked_backlog --user app:secret";
+    assert_contains!(run(backlog, 1).await, "outbox --machine post");
+    let raw = r#"machine query post --raw "asked_backlog" --user app:secret"#;
+    assert_contains!(run(raw, 1).await, "outbox --machine post");
+    run("role grant app outbox --machine post --user root:secret", 0).await;
+    run(backlog, 0).await;
+}

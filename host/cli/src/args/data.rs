@@ -85,6 +85,9 @@ pub(crate) struct Import {
     /// Leave out this column or field. For an export, write TABLE or TABLE.FIELD. Can be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) ignore: Vec<String>,
+    /// Accept cells of CSV that lose digits or may mean something else, such as 4.11111E+15 or NULL in a column of text
+    #[arg(long)]
+    pub(crate) lossy: bool,
     /// Only check the file
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -11,7 +11,7 @@ pub(crate) enum Issuer {
     /// Accept the tokens of a login provider
     ///
     /// Its end users can call only the functions with `allow`. Needs authentication to be on. Repeat the command with
-    /// the same name and URL to replace the other settings.
+    /// the same name to change settings. Those that you leave out stay as they are.
     Add(Box<NewIssuer>),
     /// Remove an issuer. Its tokens and their live queries end
     Rm {
@@ -26,17 +26,17 @@ pub(crate) struct NewIssuer {
     pub(crate) name: String,
     /// The `iss` of the tokens. The nodes fetch the keys from there by OIDC discovery
     #[arg(long, value_name = "URL")]
-    pub(crate) issuer: String,
+    pub(crate) issuer: Option<String>,
     /// The `aud` or `azp` of the tokens. Can be repeated, such as for the client ids of a page and an app
-    #[arg(long, value_name = "TEXT", required_unless_present = "no_audience")]
+    #[arg(long, value_name = "TEXT")]
     pub(crate) audience: Vec<String>,
     /// Accept the tokens that have no `aud`, for a provider that sets none
     #[arg(long, conflicts_with = "audience")]
     pub(crate) no_audience: bool,
     /// The machines that the end users may call, separated by commas. Can be repeated
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) machine: Vec<String>,
-    /// The claims that a service sees, separated by commas. Can be repeated
+    /// The claims that a service sees, separated by commas. Can be repeated. `--claims ''` removes all
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) claims: Vec<String>,
     /// The claim that identifies an end user, instead of `sub`. It cannot be changed later
@@ -48,6 +48,12 @@ pub(crate) struct NewIssuer {
     /// A file with the public keys as a JWK set, instead of discovery. `-` is standard input
     #[arg(long, value_name = "FILE")]
     pub(crate) jwks: Option<PathBuf>,
+    /// Return from --jwks or --jwks-url to discovery
+    #[arg(long, conflicts_with_all = ["jwks", "jwks_url"])]
+    pub(crate) discovery: bool,
+    /// Take the name of a removed issuer of another provider. End users with equal subjects get the earlier ones' rows
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, clap::Args)]

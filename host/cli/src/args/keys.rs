@@ -87,6 +87,15 @@ pub(crate) struct Hold {
     /// quarter of --ttl when the lock cannot be renewed]
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub(crate) grace: Option<Duration>,
+    /// Exit with 75 if the lock is taken
+    #[arg(long, conflicts_with = "wait")]
+    pub(crate) no_wait: bool,
+    /// Exit with 75 if the lock is still taken after this time [default: wait for ever]
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub(crate) wait: Option<Duration>,
+    /// Hold the lock for this time even if the program ends earlier, so that a host whose cron is late finds the lock taken
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub(crate) at_least: Option<Duration>,
     /// The value of the key, which other clients can read [default: the host name and process id]
     #[arg(long)]
     pub(crate) value: Option<String>,

@@ -27,7 +27,7 @@ use crate::common::output::Output;
 pub(crate) use archive::{Archive, Instead, Past};
 pub(crate) use ca::Ca;
 pub(crate) use cluster::{Node, Upgrade};
-pub(crate) use end_users::{Issuer, Origins};
+pub(crate) use end_users::{Issuer, NewIssuer, Origins};
 pub(crate) use kept::{Kept, KeptExport};
 pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
 pub(crate) use machine::{Call, Discard, Machine, Named, Request};
@@ -260,6 +260,9 @@ pub(crate) enum Command {
         /// Treat FILE as a folder: add a backup named by its time, then keep only so many backups of this cluster
         #[arg(long, value_name = "NUMBER")]
         keep: Option<std::num::NonZeroUsize>,
+        /// Replace FILE even if it is not an earlier backup of this cluster
+        #[arg(long, conflicts_with = "keep")]
+        force: bool,
     },
     /// Keep every moment of the last days in a folder or in S3, and read those moments
     #[command(subcommand)]
@@ -359,24 +362,16 @@ pub(crate) enum Context {
     },
 }
 
-/// A duration such as `30s`. A number without a unit is in seconds.
+/// A duration such as `30s` or `1h30m`. A number without a unit is in seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let factor_ms = match unit {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err("use 500ms, 30s, 5m, 2h or 7d".to_owned()),
-    };
-    let number: u64 = number
-        .parse()
-        .map_err(|_| "a number is missing".to_owned())?;
-    let ms = number.checked_mul(factor_ms).filter(|ms| *ms > 0);
-    ms.map(Duration::from_millis)
-        .ok_or_else(|| "it is out of range".to_owned())
+    let seconds = text.parse().map(Duration::from_secs);
+    let parsed = seconds.or_else(|_| humantime::parse_duration(text));
+    let parsed = parsed.map_err(|_| "use 500ms, 30s, 5m, 1h30m or 7d")?;
+    if (1..=u64::MAX.into()).contains(&parsed.as_millis()) {
+        Ok(parsed)
+    } else {
+        Err("it is out of range".to_owned())
+    }
 }
 
 #[cfg(test)]
@@ -394,7 +389,7 @@ mod tests {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2"), Ok(Duration::from_secs(2)));
         assert_eq!(duration("7d"), Ok(Duration::from_secs(7 * 86_400)));
-        for wrong in ["", "s", "0", "1y", "-1s", "99999999999999999999s"] {
+        for wrong in ["", "s", "0", "1x", "-1s", "99999999999999999999s"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }
     }

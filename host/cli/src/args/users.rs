@@ -101,12 +101,12 @@ pub(crate) enum Role {
 pub(crate) struct Grant {
     /// The name of the role
     pub(crate) role: String,
-    /// `read`, `write` or `readwrite` for keys; `call`, `act`, `members` or `modules`
+    /// `read`, `write` or `readwrite` for keys; `call`, `outbox`, `act`, `members` or `modules`
     pub(crate) right: String,
     /// A key, or a prefix followed by `*`
     #[arg(required_if_eq_any([("right", "read"), ("right", "write"), ("right", "readwrite")]))]
     pub(crate) keys: Option<String>,
-    /// For `call`: only this state machine [default: all]. For `act`: the machine for whose end users the role may act
+    /// For `call` and `outbox`: only this state machine [default: all]. For `act`: the machine for whose end users the role may act
     #[arg(
         long,
         value_name = "NAME",
@@ -127,6 +127,8 @@ pub(crate) enum Token {
     /// List the tokens
     Ls,
     /// Create a token for a program, and print it
+    ///
+    /// If you create it with another token, it ends with that token at the latest.
     Add {
         /// The user whose rights the token has
         user: String,

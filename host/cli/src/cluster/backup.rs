@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use rkv_archive::BackupState;
 use rkv_client::Client;
 use serde_json::json;
 use time::OffsetDateTime;
@@ -14,22 +15,71 @@ use crate::common::output::Output;
 use crate::common::secret::{SecretFile, is_stdout};
 use crate::{Misuse, Outcome};
 
-pub(crate) async fn write(client: &Client, output: Output, path: &Path) -> anyhow::Result<Outcome> {
-    if is_stdout(path) && io::stdout().is_terminal() {
-        bail!(Misuse(
-            "a backup is not for a terminal: name a file, or use a pipe"
-        ));
+/// The file that gets a backup.
+pub(crate) struct Destination<'a> {
+    pub(crate) file: SecretFile,
+    pub(crate) path: &'a Path,
+    force: bool,
+}
+
+impl<'a> Destination<'a> {
+    pub(crate) fn open(path: &'a Path, force: bool) -> anyhow::Result<Self> {
+        if is_stdout(path) && io::stdout().is_terminal() {
+            bail!(Misuse(
+                "a backup is not for a terminal: name a file, or use a pipe"
+            ));
+        }
+        let file = SecretFile::create(path)?;
+        Ok(Self { file, path, force })
     }
-    let mut file = SecretFile::create(path)?;
+
+    /// Gives the backup its name. Without `force`, it replaces only an earlier backup of the same cluster: a node that has lost
+    /// its disk starts an empty cluster, and cron would replace the last copy of the data.
+    pub(crate) fn publish(mut self) -> anyhow::Result<()> {
+        if !self.force
+            && let Some((old, new)) = self.file.replacement()?
+        {
+            let new = BackupState::of(new).context("the node has sent no backup of rkv")?;
+            let obstacle = match BackupState::of(old) {
+                None => "is no backup of rkv".to_owned(),
+                Some(old) if old.cluster != new.cluster => {
+                    format!(
+                        "is a backup of the cluster {:032x}, and this one is of {:032x}",
+                        old.cluster, new.cluster
+                    )
+                }
+                Some(old) if old.index > new.index => {
+                    format!(
+                        "has the log up to entry {}, and this backup only up to {}",
+                        old.index, new.index
+                    )
+                }
+                Some(_) => return self.file.publish(),
+            };
+            bail!(
+                "{} {obstacle}, so it was not replaced: name another file, or pass --force",
+                self.path.display()
+            );
+        }
+        self.file.publish()
+    }
+}
+
+pub(crate) async fn write(
+    client: &Client,
+    output: Output,
+    mut destination: Destination<'_>,
+) -> anyhow::Result<Outcome> {
+    let path = destination.path;
     // A backup may take very long, so its request never gives up on a node that hangs. This one finds a node that answers.
     client.members().await?;
     let mut backup = client.backup().await?;
     let mut bytes = 0;
     while let Some(piece) = backup.next().await? {
-        file.write(&piece)?;
+        destination.file.write(&piece)?;
         bytes += piece.len();
     }
-    file.publish()?;
+    destination.publish()?;
     if !is_stdout(path) {
         output.print(&json!({ "bytes": bytes }), |_| format!("{bytes} bytes"))?;
     }
@@ -49,7 +99,12 @@ pub(crate) async fn rotate(
     let cluster = client.cluster_id().await?;
     let cluster = cluster.context("the node has not joined a cluster: name a member")?;
     let newest = name_at(cluster, OffsetDateTime::now_utc());
-    let outcome = write(client, output, &folder.join(&newest)).await?;
+    let outcome = write(
+        client,
+        output,
+        Destination::open(&folder.join(&newest), false)?,
+    )
+    .await?;
     let deleted = delete_oldest(folder, &newest, keep);
     deleted.context("the backup is written, but older ones cannot be deleted")?;
     Ok(outcome)

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::ChildStdin;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::common::progress::Step;
@@ -34,18 +35,49 @@ pub(crate) fn daemon() -> Command {
 /// Runs a tool of `rkvd`, and calls `take` with each line that it prints. The tool reports its own errors.
 pub(crate) async fn lines_of(
     tool: Command,
+    take: impl FnMut(&str) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    lines_of_fed(tool, async |_| Ok(()), take).await
+}
+
+/// Like [`lines_of`], while `feed` writes the tool's standard input.
+pub(crate) async fn lines_of_fed(
+    tool: Command,
+    feed: impl AsyncFnOnce(ChildStdin) -> anyhow::Result<()>,
     mut take: impl FnMut(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut tool = tokio::process::Command::from(tool);
-    let child = tool.stdout(Stdio::piped()).kill_on_drop(true).spawn();
+    let child = tool
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn();
     let mut child =
         child.context("cannot run rkvd, which reads backups: install it beside rkv, or in PATH")?;
-    let mut lines =
-        BufReader::with_capacity(1 << 16, child.stdout.take().context("rkvd has no output")?)
-            .lines();
-    while let Some(line) = lines.next_line().await? {
-        take(&line)?;
-    }
+    let (input, output) = child
+        .stdin
+        .take()
+        .zip(child.stdout.take())
+        .context("rkvd has no pipes")?;
+    let read = async {
+        let mut lines = BufReader::with_capacity(1 << 16, output).lines();
+        while let Some(line) = lines.next_line().await? {
+            take(&line)?;
+        }
+        Ok(())
+    };
+    let write = async {
+        match feed(input).await {
+            // The tool has ended, and its status tells why.
+            Err(error)
+                if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe) =>
+            {
+                Ok(())
+            }
+            written => written,
+        }
+    };
+    tokio::try_join!(write, read)?;
     match child.wait().await? {
         status if status.success() => Ok(()),
         status if status.code().is_some() => {

@@ -1,4 +1,4 @@
-//! Reads a whole file or standard input into memory, up to a limit.
+//! Reads a whole file or standard input into memory, up to a limit, and decodes text.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 
 /// The most that one kind of input may have.
 #[derive(Clone, Copy)]
@@ -37,13 +38,14 @@ pub(crate) fn keys() -> Limit {
     Limit { bytes, ..KEYS }
 }
 
-/// The content of a file, or of standard input for `-`.
+/// The content of a file, or of standard input for `-`. An empty pipe is an error, because its writer has probably failed.
 pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
     let is_stdin = path == Path::new("-");
     let content = || -> anyhow::Result<Vec<u8>> {
-        let file = match is_stdin {
-            true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
-            false => File::open(path)?,
+        let file = if is_stdin {
+            File::from(io::stdin().as_fd().try_clone_to_owned()?)
+        } else {
+            File::open(path)?
         };
         let metadata = file.metadata()?;
         let size = if metadata.is_file() {
@@ -51,16 +53,40 @@ pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
         } else {
             0
         };
-        match is_stdin {
+        let bytes = if is_stdin {
             // After a password was read, the buffer of `Stdin` has the start of the input.
-            true => read_all(io::stdin(), size, limit),
-            false => read_all(file, size, limit),
+            read_all(io::stdin(), size, limit)?
+        } else {
+            read_all(file, size, limit)?
+        };
+        if bytes.is_empty() && (is_stdin || !metadata.is_file()) {
+            bail!(
+                "it is empty, so nothing was done. If you mean an empty value, pass '' as the argument"
+            );
         }
+        Ok(bytes)
     };
-    content().with_context(|| match is_stdin {
-        true => "cannot read standard input".to_owned(),
-        false => format!("cannot read {}", path.display()),
+    content().with_context(|| {
+        if is_stdin {
+            "cannot read standard input".to_owned()
+        } else {
+            format!("cannot read {}", path.display())
+        }
     })
+}
+
+/// Like [`read`], for text.
+pub(crate) fn read_text(path: &Path, limit: Limit) -> anyhow::Result<String> {
+    let text = io::read_to_string(decoded(&read(path, limit)?[..]));
+    text.with_context(|| format!("{} is not text: save it as UTF-8", path.display()))
+}
+
+/// Removes a byte order mark, and converts the UTF-16 that such a mark announces. Other bytes pass unchanged.
+pub(crate) fn decoded(input: impl Read) -> impl Read {
+    DecodeReaderBytesBuilder::new()
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(input)
 }
 
 /// `size` is the expected number of bytes, or 0.

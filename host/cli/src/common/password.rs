@@ -7,6 +7,7 @@ use rustix::process::{Signal, kill_current_process_group};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use crate::common::context::variable;
+use crate::common::input::decoded;
 use crate::common::output::shown;
 
 const NEW: &str = "RKV_NEW_PASSWORD";
@@ -46,17 +47,21 @@ fn read(name: &str, what: &str, user: &str) -> anyhow::Result<String> {
 }
 
 fn piped() -> io::Result<String> {
-    let mut line = String::new();
+    let mut line = Vec::new();
     let length = io::stdin()
         .lock()
         .take(MAX_LINE_BYTES)
-        .read_line(&mut line)?;
+        .read_until(b'\n', &mut line)?;
     if length as u64 == MAX_LINE_BYTES {
         return Err(io::Error::other(
             "the first line of standard input is too long: a password has at most 1 KiB",
         ));
     }
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    // In UTF-16, the line ends with half of a line feed.
+    let ends = ['\r', '\n', char::REPLACEMENT_CHARACTER];
+    Ok(io::read_to_string(decoded(&line[..]))?
+        .trim_end_matches(ends)
+        .to_owned())
 }
 
 /// Reads a line from the terminal with echo turned off.

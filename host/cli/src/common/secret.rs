@@ -26,6 +26,7 @@ pub(crate) struct SecretFile {
 
 impl SecretFile {
     pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
+        let path = &followed(path).with_context(|| cannot_write(path))?;
         let is_stream = is_stdout(path) || fs::metadata(path).is_ok_and(|it| !it.is_file());
         let file = match is_stream {
             true if is_stdout(path) => io::stdout().as_fd().try_clone_to_owned().map(File::from),
@@ -67,6 +68,15 @@ impl SecretFile {
         written.with_context(|| cannot_write(&self.path))
     }
 
+    /// The file that [`Self::publish`] would replace, and the new content. `None` if there is no such file, or if it is empty.
+    pub(crate) fn replacement(&mut self) -> io::Result<Option<(File, &File)>> {
+        if self.is_stream || fs::metadata(&self.path).map_or(0, |old| old.len()) == 0 {
+            return Ok(None);
+        }
+        self.file.rewind()?;
+        Ok(Some((File::open(&self.path)?, &self.file)))
+    }
+
     /// Gives the file its name, replacing any existing file.
     pub(crate) fn publish(mut self) -> anyhow::Result<()> {
         match self.is_stream {
@@ -100,6 +110,20 @@ impl SecretFile {
         // Ignore errors: a write-only folder cannot be opened.
         let _ = File::open(folder).and_then(|folder| folder.sync_all());
         Ok(())
+    }
+}
+
+/// The file at the end of symbolic links, which need not exist. Replacing a link would leave its target outdated.
+fn followed(path: &Path) -> io::Result<PathBuf> {
+    // The kernel refuses a loop, and a link that another user has placed in /tmp.
+    let is_replaced = match fs::metadata(path) {
+        _ if is_stdout(path) => false,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+        found => found?.is_file(),
+    };
+    match fs::read_link(path) {
+        Ok(target) if is_replaced => followed(&folder(path).join(target)),
+        _ => Ok(path.to_owned()),
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod browse;
 pub(crate) mod lease;
 pub(crate) mod transfer;
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
@@ -191,19 +192,37 @@ pub(crate) async fn watch(
             format!("put\t{}", line(&kv, values))
         })
     };
+    let delete = |key: &[u8]| {
+        let key = shown(key);
+        output.print(&json!({ "type": "delete", "key": key }), |_| {
+            format!("delete\t{key}")
+        })
+    };
+    // The keys that the reader has, and those of them that a new listing has not confirmed yet.
+    let (mut known, mut unconfirmed) = (BTreeSet::new(), BTreeSet::new());
     loop {
         match watch.next().await? {
-            News::Begin | News::Complete => {}
-            News::Present(kv) => put(kv)?,
+            News::Begin => unconfirmed.append(&mut known),
+            News::Complete => {
+                for key in std::mem::take(&mut unconfirmed) {
+                    delete(Vec::as_slice(&key))?;
+                }
+            }
+            News::Present(kv) => {
+                unconfirmed.remove(&kv.key);
+                known.insert(kv.key.clone());
+                put(kv)?;
+            }
             News::Changed(changes) => {
                 for change in changes {
                     match change {
-                        Change::Put(kv) => put(kv)?,
+                        Change::Put(kv) => {
+                            known.insert(kv.key.clone());
+                            put(kv)?;
+                        }
                         Change::Delete(key) => {
-                            let key = shown(&key);
-                            output.print(&json!({ "type": "delete", "key": key }), |_| {
-                                format!("delete\t{key}")
-                            })?;
+                            known.remove(&key);
+                            delete(&key)?;
                         }
                     }
                 }
@@ -214,7 +233,7 @@ pub(crate) async fn watch(
 
 pub(crate) async fn txn(client: &Client, output: Output, file: &Path) -> anyhow::Result<Outcome> {
     let answer = client
-        .api("POST", "/txn", input::read(file, REQUEST)?)
+        .api("POST", "/txn", input::read_text(file, REQUEST)?)
         .await?;
     let answer: serde_json::Value = serde_json::from_slice(&answer.body)?;
     output.print(&answer, ToString::to_string)?;

@@ -27,11 +27,17 @@ use tree::Tree;
 /// The default of `--grace`.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// How long `rkv` waits for a lock before it says so.
+const SILENT_WAIT: Duration = Duration::from_secs(1);
+
 /// How long `rkv` still waits for the cluster or for a process after the lock is lost.
 const PARTING: Duration = Duration::from_secs(1);
 
 /// The exit code if the program had to be terminated. `timeout` uses the same code.
 const ENDED: u8 = 124;
+
+/// The exit code if another client has the lock: `EX_TEMPFAIL` of sysexits.h.
+const TAKEN: u8 = 75;
 
 /// Shells report death by a signal as this number plus the signal's number.
 const SIGNALLED: i32 = 128;
@@ -42,12 +48,28 @@ pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> 
         return Ok(Outcome::Misused);
     }
     let tree = Tree::adopt()?;
-    let value = hold.value.clone().unwrap_or_else(own_name);
-    // Waits indefinitely. `--timeout` applies to each request.
-    let mut lock = client.lock(&hold.name, &value, hold.ttl).await?;
-    let code = supervise(&mut lock, &hold, &tree).await;
+    let Some(mut lock) = acquire(client, &hold).await? else {
+        say(&format!(
+            "the lock {} is taken, so nothing was run",
+            hold.name
+        ));
+        return Ok(Outcome::Ended(TAKEN));
+    };
+    let began = Instant::now();
+    let mut signals = Signals::listen()?;
+    let code = supervise(&mut lock, &hold, (&tree, &mut signals)).await;
     if !clear(&tree, &lock).await {
         return Ok(Outcome::Ended(ENDED));
+    }
+    let has_ended_by_itself = code
+        .as_ref()
+        .is_ok_and(|code| *code != ENDED && i32::from(*code) < SIGNALLED);
+    if let Some(at_least) = hold.at_least.filter(|_| has_ended_by_itself) {
+        tokio::select! {
+            () = sleep(at_least.saturating_sub(began.elapsed())) => {}
+            () = lock.lost() => {}
+            _ = signals.next() => {}
+        }
     }
     let left = lock
         .tenure()
@@ -61,10 +83,31 @@ pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> 
     Ok(Outcome::Ended(code?))
 }
 
+/// `None` if another client holds the lock for longer than the user waits. `--timeout` applies to each request.
+async fn acquire(client: &Client, hold: &Hold) -> anyhow::Result<Option<Lock>> {
+    let value = hold.value.clone().unwrap_or_else(own_name);
+    if hold.no_wait {
+        return Ok(client.try_lock(&hold.name, &value, hold.ttl).await?.ok());
+    }
+    let mut locking = std::pin::pin!(client.lock(&hold.name, &value, hold.ttl));
+    let wait = hold.wait.unwrap_or(Duration::MAX);
+    if let Ok(locked) = timeout(SILENT_WAIT.min(wait), &mut locking).await {
+        return Ok(Some(locked?));
+    }
+    say(&format!("waiting for the lock {}", hold.name));
+    Ok(timeout(wait.saturating_sub(SILENT_WAIT), locking)
+        .await
+        .ok()
+        .transpose()?)
+}
+
 /// Runs the program until it exits or must be terminated, and returns the exit code.
-async fn supervise(lock: &mut Lock, hold: &Hold, tree: &Tree) -> anyhow::Result<u8> {
+async fn supervise(
+    lock: &mut Lock,
+    hold: &Hold,
+    (tree, signals): (&Tree, &mut Signals),
+) -> anyhow::Result<u8> {
     let name = hold.program.first().context("there is no program")?;
-    let mut signals = Signals::listen()?;
     let mut until = lock.tenure().until;
     let grace = hold.grace.unwrap_or(GRACE);
     let start = Start {

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::tables::print_json;
 use crate::args::{Call, Request};
-use crate::common::input::{REQUEST, read};
+use crate::common::input::{REQUEST, read, read_text};
 use crate::common::output::{Output, shown, while_read};
 
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
@@ -102,10 +102,14 @@ async fn watch(
 
 /// `--raw -` sends a dash instead of reading standard input, because a dash may be a valid message.
 fn body(request: &Request) -> anyhow::Result<Vec<u8>> {
+    let read = |path: &Path| match request.function {
+        Some(_) => read_text(path, REQUEST).map(String::into_bytes),
+        None => read(path, REQUEST),
+    };
     match (&request.raw, &request.file, request.arguments.as_str()) {
         (Some(raw), _, _) => Ok(raw.as_bytes().to_vec()),
-        (None, Some(file), _) => read(file, REQUEST),
-        (None, None, "-") => read(Path::new("-"), REQUEST),
+        (None, Some(file), _) => read(file),
+        (None, None, "-") => read(Path::new("-")),
         (None, None, arguments) => Ok(arguments.as_bytes().to_vec()),
     }
 }

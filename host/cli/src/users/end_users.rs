@@ -5,8 +5,8 @@ use rkv_client::Client;
 use rkv_client::end_users::{self, NewIssuer};
 
 use crate::Outcome;
-use crate::args::{Issuer, Origins};
-use crate::common::input::{REQUEST, read};
+use crate::args::{self, Issuer, Origins};
+use crate::common::input::{REQUEST, read_text};
 use crate::common::output::{Output, shown};
 
 pub(crate) async fn issuer(
@@ -21,27 +21,45 @@ pub(crate) async fn issuer(
             }
         }
         Issuer::Add(new) => {
-            let settings = NewIssuer::new(new.issuer, "", new.machine);
-            let mut settings = settings.audiences(new.audience).claims(new.claims);
-            if let Some(name) = new.subject_claim {
-                settings = settings.subject_claim(name);
-            }
-            if let Some(url) = new.jwks_url {
-                settings = settings.jwks_url(url);
-            }
-            if let Some(file) = &new.jwks {
-                let set = serde_json::from_slice(&read(file, REQUEST)?).with_context(|| {
-                    format!("{} is not a JWK set, {{\"keys\": [...]}}", file.display())
-                })?;
-                settings = settings.jwks(set);
-            }
-            let added = client.add_issuer(&new.name, &settings).await?;
+            let name = new.name.clone();
+            let added = client.add_issuer(&name, &settings_of(*new)?).await?;
             output.print(&added, line)?;
             warn_of_mistakes(client, &added).await;
         }
         Issuer::Rm { name } => client.remove_issuer(&name).await?,
     }
     Ok(Outcome::Done)
+}
+
+fn settings_of(mut new: args::NewIssuer) -> anyhow::Result<NewIssuer> {
+    let mut settings = NewIssuer::default()
+        .discovery(new.discovery)
+        .force(new.force);
+    if let Some(url) = new.issuer {
+        settings = settings.url(url);
+    }
+    if new.no_audience || !new.audience.is_empty() {
+        settings = settings.audiences(new.audience);
+    }
+    if !new.machine.is_empty() {
+        settings = settings.machines(new.machine);
+    }
+    if !new.claims.is_empty() {
+        new.claims.retain(|claim| !claim.is_empty());
+        settings = settings.claims(new.claims);
+    }
+    if let Some(name) = new.subject_claim {
+        settings = settings.subject_claim(name);
+    }
+    if let Some(url) = new.jwks_url {
+        settings = settings.jwks_url(url);
+    }
+    if let Some(file) = &new.jwks {
+        let set = serde_json::from_str(&read_text(file, REQUEST)?)
+            .with_context(|| format!("{} is not a JWK set, {{\"keys\": [...]}}", file.display()))?;
+        settings = settings.jwks(set);
+    }
+    Ok(settings)
 }
 
 async fn warn_of_mistakes(client: &Client, issuer: &end_users::Issuer) {

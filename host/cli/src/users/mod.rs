@@ -113,6 +113,11 @@ pub(crate) async fn whoami(client: &Client, output: Output) -> anyhow::Result<Ou
                 .chain(&me.commands)
                 .map(|it| format!("call\t{}", shown(it.as_bytes()))),
         );
+        lines.extend(
+            me.outboxes
+                .iter()
+                .map(|machine| format!("outbox\t{}", shown(machine.as_bytes()))),
+        );
         lines.extend(me.acts.iter().map(|(machine, prefix)| {
             let (machine, prefix) = (shown(machine.as_bytes()), shown(prefix.as_bytes()));
             format!("act\t{machine}\t{prefix}")

@@ -25,6 +25,9 @@ struct RoleView {
     rights: Vec<String>,
     /// The machines that the role may call.
     machines: Vec<String>,
+    /// The machines whose outboxes the role may use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    outboxes: Vec<String>,
     /// Single commands and queries, as `machine/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     commands: Vec<String>,
@@ -159,8 +162,8 @@ impl Grant {
 
     fn path(&self, right: &str) -> anyhow::Result<String> {
         let role = encoded(&self.role);
-        if self.machine.is_some() && !["call", "act"].contains(&right) {
-            bail!("only `call` and `act` are for one state machine");
+        if self.machine.is_some() && !["call", "outbox", "act"].contains(&right) {
+            bail!("only `call`, `outbox` and `act` are for one state machine");
         }
         if self.prefix.is_some() && right != "act" {
             bail!("only `act` has a --prefix");
@@ -217,6 +220,11 @@ pub(crate) async fn run(client: &Client, output: Output, role: Role) -> anyhow::
                     let calls = calls.map(|name| format!("call --machine {name}"));
                     let single = role.commands.iter().map(|it| it.replace('/', " --only "));
                     let calls = calls.chain(single.map(|it| format!("call --machine {it}")));
+                    let calls = calls.chain(
+                        role.outboxes
+                            .iter()
+                            .map(|name| format!("outbox --machine {name}")),
+                    );
                     let acts = role.acts.iter();
                     let acts = acts.map(|(name, it)| format!("act --machine {name} --prefix {it}"));
                     let rights = role.rights.iter().cloned();

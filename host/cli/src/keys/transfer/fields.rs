@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::Read;
 
 use anyhow::{Context, anyhow, bail};
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
+
+use crate::common::input::decoded;
 
 /// Concatenated files can also have one in the middle.
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -45,23 +48,18 @@ pub(super) struct Text {
 impl Text {
     /// Reads UTF-8, or UTF-16 with a byte-order mark, which is what `>` of Windows PowerShell writes.
     pub(super) fn decode(bytes: &[u8]) -> anyhow::Result<Self> {
-        let mut text = String::with_capacity(bytes.len());
-        let is_whole = match bytes {
-            [0xff, 0xfe, rest @ ..] => push_utf16(&mut text, rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] => push_utf16(&mut text, rest, u16::from_be_bytes),
-            _ => {
-                text.extend(bytes.utf8_chunks().next().map(|chunk| chunk.valid()));
-                text.len() == bytes.len()
-            }
-        };
+        let mut utf8 = Vec::with_capacity(bytes.len());
+        decoded(bytes).read_to_end(&mut utf8)?;
+        let text = String::from_utf8(utf8).map_err(|error| {
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            anyhow!("line {}: this is not UTF-8", line_feeds(valid) + 1)
+        })?;
         let (mut breaks, mut total) = (vec![0], 0);
         for block in text.as_bytes().chunks(BLOCK_BYTES) {
             total += line_feeds(block);
             breaks.push(total);
         }
-        if !is_whole {
-            bail!("line {}: this is not UTF-8", total + 1);
-        }
+
         Ok(Self { text, breaks })
     }
 
@@ -101,18 +99,6 @@ impl Text {
 
 fn line_feeds(bytes: &[u8]) -> usize {
     bytes.iter().filter(|it| **it == b'\n').count()
-}
-
-/// Decodes UTF-16 and appends it, up to the first invalid unit. Returns whether all of it was valid.
-fn push_utf16(text: &mut String, bytes: &[u8], unit: fn([u8; 2]) -> u16) -> bool {
-    let (pairs, odd) = bytes.as_chunks();
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        match character {
-            Ok(character) => text.push(character),
-            Err(_) => return false,
-        }
-    }
-    odd.is_empty()
 }
 
 /// The error's message without its position, which is relative to the value and not to the file.

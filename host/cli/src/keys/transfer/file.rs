@@ -17,6 +17,9 @@ const MAX_TTL: Duration = Duration::from_secs(9_000_000_000);
 pub(super) fn parse(bytes: &[u8]) -> anyhow::Result<Vec<Record>> {
     let text = Text::decode(bytes)?;
     let mut reader = Reader::default();
+    if text.values().next().is_none() {
+        bail!("line 1: the file is empty, so its export has probably failed");
+    }
     for value in text.values() {
         let value = value?;
         let line = text.line(value.get());
@@ -44,6 +47,11 @@ struct Reader {
     etcd_has_values: bool,
     /// The first record of the first etcd list that has no values at all.
     keys_only: Option<Place>,
+    /// The first line of an `rkv export` whose last line has not come yet.
+    open_export: Option<Place>,
+    /// The first record that looks like one of etcd without its revisions, and whether another record is clearly text.
+    like_base64: Option<Place>,
+    has_text: bool,
 }
 
 impl Reader {
@@ -106,8 +114,23 @@ impl Reader {
             fields.finish(&[])?;
             (key, value, Life::Permanent)
         } else {
+            let is_of_rkv = ["revision", "key_base64", "value_base64"]
+                .iter()
+                .any(|name| fields.has(name));
             let key = text_or_base64(fields, "key")?;
             let value = text_or_base64(fields, "value")?;
+            if !is_of_rkv && looks_like_base64(key.as_deref(), value.as_deref()) {
+                self.like_base64.get_or_insert(place);
+            } else {
+                self.has_text = true;
+            }
+            if fields.take("first")? == Some(true) {
+                self.expect_whole_export()?;
+                self.open_export = Some(place);
+            }
+            if fields.take("last")? == Some(true) {
+                self.open_export = None;
+            }
             let life = lease(fields)?;
             let life = ttl(fields)?.map_or(life, Life::For);
             fields.finish(&["revision", "create_revision", "version"])?;
@@ -124,6 +147,16 @@ impl Reader {
         Ok(())
     }
 
+    fn expect_whole_export(&self) -> anyhow::Result<()> {
+        if let Some(place) = self.open_export {
+            bail!(
+                "{place}: the export that begins here is cut off, because no line has `last`. Export again. If you have filtered \
+                 the lines, remove the field `first`"
+            );
+        }
+        Ok(())
+    }
+
     fn end_list(&mut self) {
         let has_values = std::mem::take(&mut self.etcd_has_values);
         let first = self.etcd_without_value.take().filter(|_| !has_values);
@@ -132,6 +165,13 @@ impl Reader {
 
     fn finish(mut self) -> anyhow::Result<Vec<Record>> {
         self.end_list();
+        self.expect_whole_export()?;
+        if let Some(place) = self.like_base64.filter(|_| !self.has_text) {
+            bail!(
+                "{place}: all keys and values look like etcd's base64. If they are, name the fields `key_base64` and \
+                 `value_base64`. If they are text, add \"revision\":0 to one record"
+            );
+        }
         if let Some(place) = self.unfinished {
             bail!(
                 "{place}: the list says that more keys follow. Export all of them, or remove the field `more`"
@@ -150,6 +190,13 @@ fn base64(fields: &mut Fields<'_>, name: &str) -> anyhow::Result<Option<Vec<u8>>
     let text = fields.take::<String>(name)?;
     let bytes = text.map(|text| BASE64_STANDARD.decode(text)).transpose();
     bytes.with_context(|| format!("`{name}` is not base64"))
+}
+
+/// Whether the key is the base64 of readable text, and the value is base64 too.
+fn looks_like_base64(key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
+    let decode = |text: Option<&[u8]>| BASE64_STANDARD.decode(text?).ok();
+    let key = decode(key).and_then(|bytes| String::from_utf8(bytes).ok());
+    key.is_some_and(|key| !key.contains(char::is_control)) && decode(value).is_some()
 }
 
 fn text_or_base64(fields: &mut Fields<'_>, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
@@ -252,7 +299,7 @@ mod tests {
                 assert!(records.iter().all(|it| it.life == Life::Permanent));
             }
         }
-        for nothing in ["", "\u{feff}\r\n", "[]", r#"{"header":{"revision":1}}"#] {
+        for nothing in [r#"{"complete":true}"#, "[]", r#"{"header":{"revision":1}}"#] {
             assert_eq!(parse(nothing.as_bytes()).expect(nothing), []);
         }
     }
@@ -271,7 +318,7 @@ mod tests {
             ),
             (r#""mod_revision":2,"lease":7.5e+18"#, Life::Unknown),
         ] {
-            let line = format!(r#"{{"key":"YQ==","value":"",{fields}}}"#);
+            let line = format!(r#"{{"key":"/w==","value":"",{fields}}}"#);
             assert_eq!(parse(line.as_bytes()).expect(&line)[0].life, life, "{line}");
         }
     }
@@ -316,6 +363,23 @@ mod tests {
         assert_eq!(refusal(b"\n\"\xfc\""), "line 2: this is not UTF-8");
         let told = refusal(format!("[\n{},\n{{}}\n]", CONSUL[0]));
         assert!(told.starts_with("line 3 (item 2): "), "{told}");
+    }
+
+    #[test]
+    fn a_file_that_has_lost_lines_or_fields_is_refused() {
+        let (first, last) = (
+            r#"{"key":"a","value":"","first":true}"#,
+            r#"{"key":"b","value":"","last":true}"#,
+        );
+        assert_eq!(parse([first, last].concat().as_bytes()).unwrap().len(), 2);
+        for (file, reason) in [
+            (first, "is cut off"),
+            (&[first, first, last].concat(), "is cut off"),
+            ("\u{feff}\r\n", "is empty"),
+            (r#"{"key":"YS9i","value":"MQ=="}"#, "key_base64"),
+        ] {
+            assert!(refusal(file).contains(reason), "{file}");
+        }
     }
 
     #[test]

@@ -15,9 +15,10 @@ use rkv_client::keys::Listing;
 use rkv_client::{Client, KeyValue};
 use serde::Serialize;
 
+use crate::archive::Reading;
 use crate::args::{Export, Import};
 use crate::common::connection::Connection;
-use crate::common::daemon::{Workspace, daemon, lines_of};
+use crate::common::daemon::Workspace;
 use crate::common::input;
 use crate::common::output::Output;
 use crate::{Outcome, archive};
@@ -71,9 +72,25 @@ impl fmt::Display for Record {
     }
 }
 
+/// A line of an export. The first and the last are marked, so that an import notices an export that is cut off.
+#[derive(Serialize)]
+struct Line {
+    #[serde(flatten)]
+    kv: KeyValue,
+    /// Seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    first: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    last: bool,
+}
+
 /// Prints the lines of an export.
 struct Printer {
     out: io::BufWriter<io::Stdout>,
+    /// Held back until it is known whether another line follows.
+    newest: Option<Line>,
     /// The number of keys whose lease has no known time.
     unknown: usize,
 }
@@ -82,6 +99,7 @@ impl Printer {
     fn new() -> Self {
         Self {
             out: io::BufWriter::new(io::stdout()),
+            newest: None,
             unknown: 0,
         }
     }
@@ -94,6 +112,10 @@ impl Printer {
     }
 
     fn finish(mut self) -> anyhow::Result<()> {
+        match self.newest.take() {
+            Some(line) => self.print(&Line { last: true, ..line })?,
+            None => writeln!(self.out, r#"{{"complete":true}}"#)?,
+        }
         self.out.flush()?;
         if self.unknown > 0 {
             eprintln!(
@@ -105,24 +127,24 @@ impl Printer {
     }
 
     fn take(&mut self, kv: KeyValue, life: Life) -> anyhow::Result<()> {
-        #[derive(Serialize)]
-        struct Line {
-            #[serde(flatten)]
-            kv: KeyValue,
-            /// Seconds.
-            #[serde(skip_serializing_if = "Option::is_none")]
-            ttl: Option<u64>,
-        }
         self.unknown += usize::from(life == Life::Unknown);
         let ttl = match life {
             Life::For(ttl) => Some(ttl.as_secs()),
             Life::Permanent | Life::Unknown => None,
         };
-        Ok(writeln!(
-            self.out,
-            "{}",
-            serde_json::to_string(&Line { kv, ttl })?
-        )?)
+        let line = Line {
+            kv,
+            ttl,
+            first: self.newest.is_none(),
+            last: false,
+        };
+        self.newest
+            .replace(line)
+            .map_or(Ok(()), |earlier| self.print(&earlier))
+    }
+
+    fn print(&mut self, line: &Line) -> anyhow::Result<()> {
+        Ok(writeln!(self.out, "{}", serde_json::to_string(line)?)?)
     }
 }
 
@@ -164,19 +186,18 @@ async fn from_backup(
     folder: &Path,
     printer: &mut Printer,
 ) -> anyhow::Result<()> {
-    let backup = archive::backup_for((&args.past, "main"), from, folder).await?;
-    let mut command = daemon();
-    command
-        .args(["keys", "--"])
-        .arg(backup)
-        .arg(folder.join("keys"))
-        .arg(&args.prefix);
     let take = |line: &str| {
         let (kv, ttl): (KeyValue, _) = serde_json::from_str(line)?;
         let life = Life::of(&kv, ttl);
         printer.take(kv, life)
     };
-    lines_of(command, take).await
+    archive::read(
+        (&args.past, from),
+        Reading::Keys(&args.prefix),
+        folder,
+        take,
+    )
+    .await
 }
 
 pub(crate) async fn import(

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::ptr;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use rkv_client::keys::{Condition, Step, Txn};
 use rkv_client::{Client, Error};
 use serde_json::json;
@@ -52,11 +52,6 @@ pub(super) async fn all(
         "keys that were skipped, since the time of their lease is unknown",
         &skipped,
     );
-    if !skipped.is_empty() {
-        eprintln!(
-            "rkv: to import such a key, give its line a `ttl`, or remove its `lease` to make it permanent"
-        );
-    }
     let flagged: Vec<&Record> = kept.iter().copied().filter(|it| it.has_flags).collect();
     tell("keys that were written without Consul's flags", &flagged);
     let mut result = json!({ "keys": written });
@@ -67,6 +62,11 @@ pub(super) async fn all(
         result["existing"] = spared.len().into();
     }
     output.print(&result, |_| format!("{written} keys"))?;
+    ensure!(
+        skipped.is_empty(),
+        "{} keys were skipped. To import such a key, give its line a `ttl`, or remove its `lease` to make it permanent",
+        skipped.len()
+    );
     Ok(Outcome::Done)
 }
 

@@ -49,6 +49,7 @@ pub(super) fn record(cells: impl Iterator<Item = String>) -> String {
     let quoted = |cell: String| match cell.contains(SEPARATORS)
         || cell.contains(['"', '\r', '\n'])
         || cell.trim() != cell
+        || values::NULLS.contains(&&*cell)
     {
         true => format!("\"{}\"", cell.replace('"', "\"\"")),
         false => cell,
@@ -170,11 +171,7 @@ impl Reader {
             }
             fields.push(field);
         }
-        let is_missing =
-            |it: &&Column| it.required && !fields.iter().flatten().any(|field| field == *it);
-        if let Some(column) = columns.iter().find(is_missing) {
-            bail!("line {number}: the header lacks the column {}", column.name);
-        }
+
         if let Some(name) = ignored
             .iter()
             .find(|it| header.iter().all(|name| normalized(it) != normalized(name)))
@@ -235,6 +232,11 @@ impl Reader {
             .into_iter()
             .chain(self.signs.warnings(&self.header))
             .collect()
+    }
+
+    /// Whether a cell that was read so far would lose digits or change its meaning.
+    pub(super) fn has_loss(&self) -> bool {
+        self.signs.has_loss()
     }
 
     /// The next row as JSON, with the number of its first line.

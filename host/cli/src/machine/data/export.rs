@@ -10,9 +10,9 @@ use rkv_client::{Client, operator};
 use super::csv;
 use super::header::Header;
 use super::source::{Fields, Line};
-use crate::archive::backup_for;
+use crate::archive::{self, Reading};
 use crate::args::data::{Export, Format};
-use crate::common::daemon::{Workspace, daemon, lines_of};
+use crate::common::daemon::Workspace;
 use crate::common::output::shown;
 
 /// Prints the lines of an export in the format that the user has chosen.
@@ -100,8 +100,11 @@ pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow
         Some(from) => {
             let mut printer = Printer::new(args.format);
             let export = async |folder: &Path| {
-                let backup = backup_for((&args.past, machine), from, folder).await?;
-                from_backup(&backup, machine, table, &mut printer).await
+                let reading = Reading::Rows { machine, table };
+                archive::read((&args.past, from), reading, folder, |line| {
+                    printer.take(line.as_bytes())
+                })
+                .await
             };
             Workspace::with(export).await?;
             printer.finish()
@@ -119,18 +122,4 @@ pub(crate) async fn print(mut export: operator::Export, format: Format) -> anyho
         printer.take(&line)?;
     }
     printer.finish()
-}
-
-async fn from_backup(
-    backup: &Path,
-    machine: &str,
-    table: Option<&str>,
-    printer: &mut Printer,
-) -> anyhow::Result<()> {
-    let mut command = daemon();
-    command
-        .arg("export")
-        .args(table.map(|it| format!("--table={it}")));
-    command.arg("--").arg(backup).arg(machine);
-    lines_of(command, |line| printer.take(line.as_bytes())).await
 }

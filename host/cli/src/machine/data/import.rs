@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::claims::Claims;
+use super::merge::Merge;
 use super::source::{Row, Source};
-use super::wait_for_jobs;
+use super::{CHANGED, wait_for_jobs};
 use crate::args::data::Import;
 use crate::common::output::{Output, confirm, shown};
 
@@ -22,6 +23,20 @@ const BATCH_BYTES: usize = 256 << 10;
 /// The rows are checked as a whole after this many bytes, and whenever the bytes have doubled. Endless input thus ends with
 /// a duplicate or at the quota.
 const FIRST_REVIEW_BYTES: usize = 64 << 10;
+
+/// How often a batch is written, if the service keeps changing the rows that the batch completes.
+const ATTEMPTS: usize = 20;
+
+/// The service that gets the rows.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    client: &'a Client,
+    schema: &'a Schema,
+    /// Whether the tables are emptied first.
+    replace: bool,
+    /// Whether a row that exists keeps the fields that the file lacks.
+    keeps_fields: bool,
+}
 
 /// Consecutive rows of one table.
 #[derive(Default, Serialize, Deserialize)]
@@ -40,17 +55,50 @@ impl Rows {
             && self.json.len() + row.json.len() <= BATCH_BYTES
     }
 
-    fn batch(&self, import: Option<u64>) -> Batch {
-        Batch {
+    async fn batch(&self, target: Target<'_>, import: Option<u64>) -> anyhow::Result<Batch> {
+        let mut json = format!("[{}]", self.json.trim_end_matches(','));
+        if target.keeps_fields {
+            let merge = Merge {
+                client: target.client,
+                schema: target.schema,
+                table: &self.table,
+                is_tagged: import.is_some(),
+            };
+            json = merge.all(&json).await?;
+        }
+        Ok(Batch {
             table: self.table.clone(),
             version: self.version,
             import,
-            json: format!("[{}]", self.json.trim_end_matches(',')).into(),
+            json: json.into(),
+        })
+    }
+
+    async fn write(&self, target: Target<'_>, import: u64) -> anyhow::Result<()> {
+        let mut attempts = 1;
+        loop {
+            match target
+                .client
+                .put_rows(&self.batch(target, Some(import)).await?)
+                .await
+            {
+                Err(rkv_client::Error::Refused { problem, .. })
+                    if attempts < ATTEMPTS
+                        && problem
+                            .failure
+                            .as_ref()
+                            .is_some_and(|failure| failure.code == CHANGED) =>
+                {
+                    attempts += 1;
+                }
+                written => return written.map(drop).map_err(|error| self.locate(error)),
+            }
         }
     }
 
-    async fn check(&self, client: &Client, replace: bool) -> anyhow::Result<operator::Checked> {
-        let checked = client.check_rows(&self.batch(None), replace).await;
+    async fn check(&self, target: Target<'_>) -> anyhow::Result<operator::Checked> {
+        let batch = self.batch(target, None).await?;
+        let checked = target.client.check_rows(&batch, target.replace).await;
         let checked = checked.map_err(|error| self.locate(error))?;
         if let (Some(reason), Some(line)) = (&checked.error, self.lines.get(checked.claims.len())) {
             bail!("line {line}: {reason}");
@@ -82,11 +130,11 @@ struct Checked {
 }
 
 impl Checked {
-    async fn add(&mut self, client: &Client, rows: Rows, replace: bool) -> anyhow::Result<()> {
+    async fn add(&mut self, target: Target<'_>, rows: Rows) -> anyhow::Result<()> {
         if rows.lines.is_empty() {
             return Ok(());
         }
-        let checked = rows.check(client, replace).await?;
+        let checked = rows.check(target).await?;
         for (line, claims) in rows.lines.iter().zip(&checked.claims) {
             claims
                 .iter()
@@ -146,10 +194,11 @@ async fn bytes_of(client: &Client, tables: &[String]) -> anyhow::Result<u64> {
 
 /// Returns the file with the checked rows, their number, and a checksum that does not depend on the size of the batches.
 async fn check(
-    client: &Client,
+    target: Target<'_>,
     source: &mut Source<'_>,
     args: &Import,
 ) -> anyhow::Result<(File, u64, String)> {
+    let client = target.client;
     let mut checked = Checked {
         file: BufWriter::new(
             tempfile::tempfile().context("cannot create a temporary file: set TMPDIR")?,
@@ -179,15 +228,13 @@ async fn check(
         }
         checksum = rkv_tuple::tag([&*checksum, &row.table, &row.json].concat().as_bytes());
         if !rows.takes(&row, args.batch) {
-            checked
-                .add(client, std::mem::take(&mut rows), args.replace)
-                .await?;
+            checked.add(target, std::mem::take(&mut rows)).await?;
             (rows.table, rows.version) = (row.table, row.version);
         }
         rows.lines.push(row.line);
         rows.json.extend([&row.json, ","]);
     }
-    checked.add(client, rows, args.replace).await?;
+    checked.add(target, rows).await?;
     checked.expect_no_duplicate()?;
     checked.expect_room(client, &replaced).await?;
     Ok((checked.file.into_inner()?, checked.rows, checksum))
@@ -202,24 +249,24 @@ fn batches(mut file: &File) -> anyhow::Result<impl Iterator<Item = anyhow::Resul
 
 /// Checks the messages of a merge again, now that their consumers are held back. The rows of the file would overwrite the effect
 /// of a reply that has run since the first check.
-async fn check_messages(client: &Client, file: &File, schema: &Schema) -> anyhow::Result<()> {
+async fn check_messages(target: Target<'_>, file: &File) -> anyhow::Result<()> {
     for rows in batches(file)? {
         let rows = rows?;
-        if schema.outboxes.contains_key(&rows.table) {
-            rows.check(client, false).await?;
+        if target.schema.outboxes.contains_key(&rows.table) {
+            rows.check(target).await?;
         }
     }
     Ok(())
 }
 
 async fn write(
-    client: &Client,
+    target: Target<'_>,
     file: File,
     source: &Source<'_>,
     import: u64,
-    is_emptied: bool,
 ) -> anyhow::Result<()> {
-    if is_emptied {
+    let client = target.client;
+    if target.replace {
         // The old rows count towards the quota until they are deleted.
         wait_for_jobs(client, |job| job.kind == "delete").await?;
     }
@@ -230,11 +277,7 @@ async fn write(
             .await?;
     }
     for rows in batches(&file)? {
-        let rows = rows?;
-        client
-            .put_rows(&rows.batch(Some(import)))
-            .await
-            .map_err(|error| rows.locate(error))?;
+        rows?.write(target, import).await?;
     }
     Ok(client.end_import(import).await?)
 }
@@ -246,13 +289,24 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     let schema: Schema = client.schema().await?;
     let mut source = Source::open(args, &schema).context(UNCHANGED)?;
     let tables = source.tables().context(UNCHANGED)?;
-    let (file, rows, checksum) = check(client, &mut source, args).await.context(UNCHANGED)?;
+    let target = Target {
+        client,
+        schema: &schema,
+        replace: args.replace,
+        keeps_fields: source.keeps_fields(),
+    };
+    let (file, rows, checksum) = check(target, &mut source, args).await.context(UNCHANGED)?;
     let reply_warnings = source.reply_warnings(&tables);
     let may_change_replies = !reply_warnings.is_empty();
     source
         .warnings()
         .chain(reply_warnings)
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
+    if source.has_loss() && !args.lossy {
+        bail!(
+            "{UNCHANGED}: cells would lose digits or change their meaning. Correct them as the warnings say, or pass --lossy"
+        );
+    }
     if args.dry_run {
         if args.replace {
             client.check_replacement(&tables).await.context(UNCHANGED)?;
@@ -286,12 +340,12 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         begun => begun.context(INCOMPLETE)?,
     };
     let has_messages = !args.replace && tables.iter().any(|it| schema.outboxes.contains_key(it));
-    if has_messages && let Err(error) = check_messages(client, &file, &schema).await {
+    if has_messages && let Err(error) = check_messages(target, &file).await {
         // An earlier attempt may have written some rows, and must then stay unfinished.
         let is_ended = schema.import.is_none() && client.end_import(import).await.is_ok();
         return Err(error.context(if is_ended { UNCHANGED } else { INCOMPLETE }));
     }
-    let written = write(client, file, &source, import, args.replace).await;
+    let written = write(target, file, &source, import).await;
     written.context(INCOMPLETE)?;
     Ok(output.print(&json!({ "imported": rows }), |_| {
         format!("{rows} rows imported")

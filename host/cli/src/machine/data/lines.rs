@@ -4,6 +4,8 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use anyhow::{Context, bail};
 
+use crate::common::input::decoded;
+
 /// The longest line, and the longest record of CSV. A node accepts far less.
 pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
 
@@ -26,12 +28,8 @@ impl Lines {
     pub(super) fn new(mut input: impl Read + 'static) -> anyhow::Result<Self> {
         let mut start = Vec::new();
         input.by_ref().take(4).read_to_end(&mut start)?;
-        let rest =
-            |from: usize| BufReader::new(io::Cursor::new(start[from..].to_vec()).chain(input));
-        let input: Box<dyn BufRead> = match start[..] {
-            [0xef, 0xbb, 0xbf, ..] => Box::new(rest(3)),
-            [0xff, 0xfe, ..] => Box::new(from_utf16(rest(2), u16::from_le_bytes)),
-            [0xfe, 0xff, ..] => Box::new(from_utf16(rest(2), u16::from_be_bytes)),
+        match start[..] {
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {}
             [b'P', b'K', 3, 4] | [0xd0, 0xcf, 0x11, 0xe0] => {
                 bail!("the file is a workbook or an archive: save it as CSV UTF-8")
             }
@@ -41,10 +39,10 @@ impl Lines {
             _ if start.contains(&0) => {
                 bail!("the file is not UTF-8 text, and has no byte order mark: save it as UTF-8")
             }
-            _ => Box::new(rest(0)),
-        };
+            _ => {}
+        }
         Ok(Self {
-            input,
+            input: Box::new(BufReader::new(decoded(io::Cursor::new(start).chain(input)))),
             number: 0,
             ahead: None,
         })
@@ -104,45 +102,6 @@ impl Lines {
             }
         }
         Ok(None)
-    }
-}
-
-/// Converts the input to UTF-8 while it is read.
-fn from_utf16(input: impl BufRead, unit: fn([u8; 2]) -> u16) -> impl BufRead {
-    BufReader::new(Utf16 { input, unit })
-}
-
-struct Utf16<R> {
-    input: R,
-    unit: fn([u8; 2]) -> u16,
-}
-
-impl<R: BufRead> Utf16<R> {
-    fn next_unit(&mut self) -> io::Result<u16> {
-        let mut pair = [0; 2];
-        self.input.read_exact(&mut pair).map_err(|error| {
-            io::Error::other(format!("cannot read the file as UTF-16: {error}"))
-        })?;
-        Ok((self.unit)(pair))
-    }
-}
-
-impl<R: BufRead> Read for Utf16<R> {
-    /// `out` must have room for a character, as the buffer of a [`BufReader`] has.
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let mut length = 0;
-        while length + 4 <= out.len() && !self.input.fill_buf()?.is_empty() {
-            let first = self.next_unit()?;
-            let is_half = (0xd800..0xdc00).contains(&first);
-            let second = if is_half { self.next_unit()? } else { 0 };
-            let character = char::decode_utf16([first, second])
-                .next()
-                .and_then(Result::ok);
-            let character =
-                character.ok_or_else(|| io::Error::other("the file is not valid UTF-16"))?;
-            length += character.encode_utf8(&mut out[length..]).len();
-        }
-        Ok(length)
     }
 }
 

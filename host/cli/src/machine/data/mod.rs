@@ -8,6 +8,7 @@ mod header;
 mod ignored;
 mod import;
 mod lines;
+mod merge;
 mod remarks;
 mod repair;
 mod source;
@@ -23,7 +24,7 @@ use super::tables::print_json;
 use super::verify::wait_for_jobs;
 use crate::Outcome;
 use crate::args::data::{Delete, Put, Rows};
-use crate::common::input::{REQUEST, read};
+use crate::common::input::{REQUEST, read_text};
 use crate::common::output::shown;
 pub(crate) use export::print as print_export;
 pub(super) use export::run as export;
@@ -68,7 +69,7 @@ pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<(
 
 pub(super) async fn put(client: &Client, Put { table, row }: Put) -> anyhow::Result<Outcome> {
     let json = match &*row {
-        "-" => read(Path::new("-"), REQUEST)?.into(),
+        "-" => read_text(Path::new("-"), REQUEST)?.into(),
         _ => row.into(),
     };
     outcome(

@@ -63,11 +63,13 @@ impl Remarks {
         matches!(Kind::Timestamp.parse_json(json), Some(Element::Text(time)) if time <= self.now)
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+    /// `keeps_fields` is whether a row that exists keeps the fields that the file lacks.
+    pub(super) fn warnings(&self, keeps_fields: bool) -> impl Iterator<Item = String> {
+        let rows = if keeps_fields { "new rows" } else { "rows" };
         let missing = self
             .missing
             .iter()
-            .map(|it| format!("rows that lack {it} get the default there, also a row that exists"));
+            .map(move |field| format!("{rows} that lack {field} get the default there"));
         let steady = self.steady.iter().map(|it| {
             format!(
                 "{it} has readings of a machine's steady clock. If they are from another machine, shift them by the \
@@ -177,6 +179,6 @@ mod tests {
             remarks.take(&schema, &row).unwrap();
         }
         let expected = "the timer t.due is overdue in 1 of the rows, and runs when the import ends";
-        assert_eq!(remarks.warnings().collect::<Vec<_>>(), [expected]);
+        assert_eq!(remarks.warnings(false).collect::<Vec<_>>(), [expected]);
     }
 }

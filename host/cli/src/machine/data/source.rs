@@ -195,7 +195,19 @@ impl<'a> Source<'a> {
             Layout::Csv(_, reader) => reader.warnings(),
             Layout::Plain(_) => Vec::new(),
         };
-        of_file.into_iter().chain(self.remarks.warnings())
+        of_file
+            .into_iter()
+            .chain(self.remarks.warnings(self.keeps_fields()))
+    }
+
+    /// Whether a row that exists keeps the fields that the file lacks. An export has whole rows, and may omit a null.
+    pub(super) fn keeps_fields(&self) -> bool {
+        !self.args.replace && !matches!(self.layout, Layout::Export(_))
+    }
+
+    /// Whether a cell that was read so far would lose digits or change its meaning.
+    pub(super) fn has_loss(&self) -> bool {
+        matches!(&self.layout, Layout::Csv(_, reader) if reader.has_loss())
     }
 
     /// The ways in which an import of these tables may repeat or undo the effect of a reply.

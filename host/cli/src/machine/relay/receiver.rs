@@ -1,6 +1,5 @@
 //! Sends one message to the receiver.
 
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -24,6 +23,7 @@ use super::outbox::say;
 use super::{headers, retry_after, trust};
 use crate::Misuse;
 use crate::args::Relay;
+use crate::common::input::{REQUEST, read_text};
 
 /// The largest response that is passed on as a reply, in bytes.
 const MAX_REPLY_BYTES: usize = 64 << 10;
@@ -283,8 +283,7 @@ fn proxy_for(url: &Uri) -> anyhow::Result<Option<Proxy>> {
 }
 
 fn read_secret(path: &Path) -> anyhow::Result<hmac::Key> {
-    let text =
-        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = read_text(path, REQUEST)?;
     parse_secret(&text).with_context(|| {
         format!(
             "{} does not have a secret of at least {MIN_SECRET_BYTES} bytes in base64: write one with \

@@ -1,4 +1,4 @@
-//! Warns of cells that have more than one meaning.
+//! Finds the cells that have more than one meaning, or that would lose something.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,26 @@ pub(super) enum Sign {
     BelowMillisecond,
     RoundedInteger,
     LongDecimal,
+    /// Bytes that look hexadecimal, as the base64 of an export may.
     Hexadecimal,
+    /// Bytes that begin with `0x`.
+    MarkedHexadecimal,
+}
+
+impl Sign {
+    /// Whether the cell would lose digits or its probable meaning. `rkv machine export` writes no such cell.
+    fn is_loss(self) -> bool {
+        matches!(
+            self,
+            Self::Backslash
+                | Self::NullAsText
+                | Self::Spaces
+                | Self::BelowMillisecond
+                | Self::RoundedInteger
+                | Self::LongDecimal
+                | Self::MarkedHexadecimal
+        )
+    }
 }
 
 /// The first line of each sign in each column.
@@ -47,6 +66,13 @@ impl Signs {
     /// Whether the writer of the file tells empty text from null.
     fn quotes_empty_text(&self) -> bool {
         self.has(Sign::QuotedEmpty) || self.has(Sign::QuotedText)
+    }
+
+    /// Whether one of the warnings is about a loss.
+    pub(super) fn has_loss(&self) -> bool {
+        self.0
+            .keys()
+            .any(|(sign, _)| sign.is_loss() && self.doubt(*sign).is_some())
     }
 
     pub(super) fn warnings(&self, header: &[String]) -> Vec<String> {
@@ -97,7 +123,7 @@ impl Signs {
                 "a whole number is written as a float, and may have lost digits. Export the column as integers or text"
             }
             Sign::LongDecimal => "a decimal keeps 28 digits, and this number has more",
-            Sign::Hexadecimal => {
+            Sign::Hexadecimal | Sign::MarkedHexadecimal => {
                 "bytes are read as base64, but look hexadecimal. For hexadecimal, begin the cell with \\x"
             }
             _ => return None,

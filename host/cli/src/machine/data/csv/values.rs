@@ -11,7 +11,7 @@ use super::{is_quoted_in_json, needs_apostrophe};
 use crate::common::input::REQUEST;
 
 /// Null as MySQL, SQL shells and R write it, always without quotes.
-const NULLS: [&str; 3] = ["\\N", "NULL", "NA"];
+pub(super) const NULLS: [&str; 3] = ["\\N", "NULL", "NA"];
 
 /// No integer or decimal has this many digits.
 const MAX_EXPONENT: u32 = 100;
@@ -47,9 +47,10 @@ pub(super) fn json_of(
     }
     if !cell.is_quoted && plain == "\\N" {
         signs.push(Sign::MayEscape);
+        signs.extend((!column.nullable).then_some(Sign::NullAsText));
     }
     if !cell.is_quoted && column.nullable && NULLS.contains(&plain) {
-        // PostgreSQL and rkv write the same words as text.
+        // PostgreSQL writes the same words as text.
         if kind != "string" && (kind, plain) != ("base64", "NULL") {
             return Ok(Some("null".to_owned()));
         }
@@ -205,8 +206,11 @@ fn is_hexadecimal(digits: &str) -> bool {
 /// PostgreSQL writes `\x00ff`. Its `encode` and MySQL's `TO_BASE64` break base64 into lines.
 fn bytes(plain: &str, signs: &mut Vec<Sign>) -> Option<String> {
     let Some(digits) = plain.strip_prefix("\\x") else {
-        let digits = plain.strip_prefix("0x").unwrap_or(plain);
-        signs.extend((!digits.is_empty() && is_hexadecimal(digits)).then_some(Sign::Hexadecimal));
+        let (digits, sign) = match plain.strip_prefix("0x") {
+            Some(digits) => (digits, Sign::MarkedHexadecimal),
+            None => (plain, Sign::Hexadecimal),
+        };
+        signs.extend((!digits.is_empty() && is_hexadecimal(digits)).then_some(sign));
         return Some(plain.replace(['\r', '\n'], ""));
     };
     if !is_hexadecimal(digits) {

@@ -1,0 +1,161 @@
+//! A script without a terminal whose input is empty or cut off, or that runs twice, loses nothing in silence.
+
+use super::*;
+
+/// Runs a script in the folder of the cluster, and returns its standard output and its errors.
+async fn script(cluster: &Cluster, text: &str, code: i32) -> (String, String) {
+    let mut shell = shell(&addresses(cluster), text, cluster.folder());
+    let ran = tokio::task::spawn_blocking(move || shell.output()).await;
+    texts(ran.expect("no panic").expect("bash runs"), code)
+}
+
+#[tokio::test]
+async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client
+        .add_machine("seats", guest("rkv-example-seats"), "")
+        .await;
+    let prepare = r#"
+        for key in a b c; do rkv put $key old; done
+        echo '{"then":[{"put":{"key":"a","value":"old"}}]}' > txn.json
+        echo '{"show":1,"seat":"A1","customer":"ann"}' | tee row.json | rkv machine put seats bookings -
+        echo '{"show":1,"seat":"A2","customer":"bob"}' | rkv machine put seats bookings -
+        rkv export > keys.ndjson
+        rkv machine export seats > rows.ndjson"#;
+    script(&cluster, prepare, 0).await;
+    let state = async || {
+        script(
+            &cluster,
+            "rkv ls --values; rkv machine rows seats bookings",
+            0,
+        )
+        .await
+        .0
+    };
+    let before = state().await;
+    for command in [
+        "put a",
+        "user passwd nobody",
+        "machine call seats hold -",
+        "machine ship seats -",
+    ] {
+        script(&cluster, &format!("true | rkv {command}"), 1).await;
+    }
+    for (command, file) in [
+        ("txn -", "txn.json"),
+        ("import", "keys.ndjson"),
+        ("machine put seats bookings -", "row.json"),
+        ("machine import seats -", "rows.ndjson"),
+        ("machine import seats - --replace --yes", "rows.ndjson"),
+    ] {
+        // Empty, without its last line, and cut within that line.
+        for cut in ["head -c 0", "head -n -1", "head -c -3"] {
+            script(&cluster, &format!("{cut} {file} | rkv {command}"), 1).await;
+            assert_eq!(state().await, before, "{cut} {command}");
+        }
+        let twice = format!(
+            "rkv {command} < {file}; (printf '\\xef\\xbb\\xbf'; cat {file}) | rkv {command}"
+        );
+        script(&cluster, &twice, 0).await;
+        assert_eq!(state().await, before, "{command}");
+    }
+    script(
+        &cluster,
+        "rkv put a ''; rkv export nothing/ | rkv import",
+        0,
+    )
+    .await;
+    assert_eq!(client.value("a").await.expect("a key"), "");
+}
+
+#[tokio::test]
+async fn a_backup_replaces_only_an_earlier_one_of_its_cluster() {
+    let (cluster, empty) = tokio::join!(Cluster::start(1), Cluster::start(1));
+    let twice = "ln -s real.rkv link.rkv; rkv backup link.rkv; rkv put a 1; rkv backup link.rkv; test -L link.rkv";
+    script(&cluster, twice, 0).await;
+    let other = format!("rkv -e {} backup link.rkv", addresses(&empty)[0]);
+    assert_contains!(
+        script(&cluster, &other, 1).await.1,
+        "is a backup of the cluster",
+        "--force"
+    );
+    assert_contains!(
+        script(&cluster, "rkv export --from real.rkv", 0).await.0,
+        r#""key":"a""#
+    );
+    let (_, told) = script(&cluster, "echo text > notes; rkv backup notes", 1).await;
+    assert_contains!(told, "is no backup of rkv");
+    script(&cluster, &format!("{other} --force"), 0).await;
+}
+
+#[tokio::test]
+async fn a_token_ends_with_the_token_that_has_created_it() {
+    let cluster = Cluster::start(1).await;
+    let prepare = r"
+        printf '\xef\xbb\xbfsecret\r\n' | rkv user add root --role root
+        rkv auth on --user root:secret
+        rkv token add root parent --ttl 1h30m --user root:secret > parent
+        RKV_TOKEN=$(cat parent) rkv token add root child > child
+        RKV_TOKEN=$(cat child) rkv token add root grandchild > grandchild
+        RKV_TOKEN=$(cat grandchild) rkv token ls -o json";
+    let (listed, _) = script(&cluster, prepare, 0).await;
+    assert_contains!(listed, "grandchild");
+    assert!(!listed.contains(r#""expires_in":null"#), "{listed}");
+    script(&cluster, "rkv token rm root parent --user root:secret", 0).await;
+    script(&cluster, "RKV_TOKEN=$(cat grandchild) rkv ls", 1).await;
+}
+
+#[tokio::test]
+async fn a_job_from_cron_runs_on_one_host() {
+    let cluster = Cluster::start(1).await;
+    let nodes = addresses(&cluster);
+    let first = command(
+        &nodes,
+        &[
+            "lock",
+            "nightly",
+            "--no-wait",
+            "--at-least",
+            "10m",
+            "--",
+            "echo",
+            "done",
+        ],
+    );
+    let mut first = Process::spawn(first, &cluster.folder().join("first")).expect("it starts");
+    first.wait_for_log("done", TIMEOUT).await;
+    for (flag, message) in [
+        ("--no-wait", "is taken"),
+        ("--wait 1500ms", "waiting for the lock"),
+    ] {
+        let (printed, told) = script(
+            &cluster,
+            &format!("rkv lock nightly {flag} -- echo again"),
+            75,
+        )
+        .await;
+        assert_eq!(printed, "");
+        assert_contains!(told, message);
+    }
+    first.stop().await;
+    script(&cluster, "rkv lock nightly --no-wait -- true", 0).await;
+}
+
+#[tokio::test]
+async fn a_watch_reports_the_deletes_that_a_compaction_has_hidden() {
+    let cluster = Cluster::start(1).await;
+    let (nodes, client) = (addresses(&cluster), cluster.client(1));
+    client.put("a1", "x").await;
+    let cable = rkv_tests::Cable::to(&nodes).await;
+    let watch = command(cable.addresses(), &["watch", "a"]);
+    let watch = Process::spawn(watch, &cluster.folder().join("watch")).expect("it starts");
+    watch.wait_for_log("put\ta1\tx", TIMEOUT).await;
+    cable.mute();
+    client.remove("a1").await;
+    client.put("a2", "y").await;
+    client.put("a2", "z").await;
+    client.post_ok("/history/compact?revision=5", "").await;
+    cable.mend();
+    watch.wait_for_log("put\ta2\tz\ndelete\ta1", TIMEOUT).await;
+}
