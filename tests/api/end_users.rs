@@ -135,6 +135,7 @@ async fn every_node_serves_a_good_token_and_refuses_bad_ones() {
             issuer.bearer(1, json!({ "iss": "other" })),
             issuer.bearer(1, json!({ "large": "x".repeat(16 << 10) })),
             issuer.bearer(1, json!({ "events": {} })),
+            issuer.bearer(1, json!({ "cnf": { "jkt": "a thumbprint" } })),
             issuer.bearer(9, json!({})),
             "Bearer a.b.c".to_owned(),
         ] {

@@ -3,11 +3,15 @@
 
 use reqwest::Method;
 use rkv_tests::SteadyCluster;
+use serde_json::Value;
 
 use crate::routes;
 
 rkv_tests::on_one_cluster!(
     every_route_refuses_unknown_parameters,
+    every_route_refuses_a_body_or_a_precondition_that_it_does_not_read,
+    a_repeated_parameter_is_refused,
+    a_change_of_access_can_depend_on_the_revision,
     an_unsupported_condition_is_refused,
     a_watch_refuses_parameters_of_a_single_read,
     the_error_for_a_misspelt_parameter_lists_the_valid_ones,
@@ -23,6 +27,75 @@ async fn every_route_refuses_unknown_parameters(steady: &SteadyCluster) {
             let problem = answer.problem(400);
             assert!(problem.detail.contains("`nonsense`"), "{answer}");
         }
+    }
+}
+
+/// The OpenAPI document comes from the table of routes, and so tells what each route reads.
+async fn every_route_refuses_a_body_or_a_precondition_that_it_does_not_read(
+    steady: &SteadyCluster,
+) {
+    let document: Value = steady.leader().get("/openapi.json").await.json();
+    let mut refusals = 0;
+    for node in steady.roles() {
+        for ((method, path), template) in routes::all().zip(routes::templates()) {
+            let operation = &document["paths"][template][method.as_str().to_lowercase()];
+            assert!(operation.is_object(), "{method} {template}");
+            if operation["requestBody"].is_null() {
+                let answer = node.send(method.clone(), &path, "machine=jobs").await;
+                assert!(
+                    answer.problem(400).detail.contains("reads no body"),
+                    "{answer}"
+                );
+                refusals += 1;
+            }
+            for name in ["If-Match", "If-None-Match", "If-Unmodified-Since"] {
+                let is_read = operation["parameters"].to_string().contains(name);
+                // For a read, this header only saves sending a value again.
+                let is_harmless = method == Method::GET && name == "If-None-Match";
+                if !is_read && !is_harmless {
+                    let answer = node
+                        .send_with(method.clone(), &path, &[(name, "*")], "")
+                        .await;
+                    assert!(
+                        answer.problem(400).detail.contains("precondition"),
+                        "{answer}"
+                    );
+                }
+            }
+        }
+    }
+    assert!(refusals > 100, "{refusals}");
+    assert_eq!(steady.leader().value("routes").await, None);
+}
+
+async fn a_repeated_parameter_is_refused(steady: &SteadyCluster) {
+    let answer = steady.leader().post("/keys/repeated?val=1&val=2", "").await;
+    assert!(
+        answer.problem(400).detail.contains("only one `val`"),
+        "{answer}"
+    );
+}
+
+async fn a_change_of_access_can_depend_on_the_revision(steady: &SteadyCluster) {
+    let [leader, follower] = steady.roles();
+    let auth: Value = leader.get("/auth").await.json();
+    let revision = format!("\"{}\"", auth["revision"]);
+    let condition = [("if-match", &revision[..])];
+    for (role, status) in [("/roles/first", 200), ("/roles/second", 412)] {
+        follower
+            .send_with(Method::POST, role, &condition, "")
+            .await
+            .expect(status);
+    }
+    assert!(!leader.get("/roles").await.text().contains("second"));
+
+    leader.post("/users/program", "").await.expect(200);
+    let (path, absent) = ("/tokens?user=program&name=ci", [("if-none-match", "*")]);
+    for status in [200, 412] {
+        leader
+            .send_with(Method::POST, path, &absent, "")
+            .await
+            .expect(status);
     }
 }
 

@@ -9,16 +9,22 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Process, SteadyCluster};
+use rkv_tests::{Client, Cluster, Process, SteadyCluster};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Far longer than any of them takes.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 fn script(recipe: &str) -> String {
+    code(recipe, "bash")
+}
+
+fn code(recipe: &str, language: &str) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/start/recipes");
     let page = std::fs::read_to_string(folder.join(recipe)).expect("a page");
-    let (_, script) = page.split_once("```bash\n").expect("a script");
+    let (_, script) = page
+        .split_once(&format!("```{language}\n"))
+        .expect("a script");
     let (script, _) = script.split_once("```\n").expect("its end");
     script.to_owned()
 }
@@ -172,4 +178,94 @@ async fn each_job_is_done_once() {
     let jobs = lines.iter().filter_map(|line| line.split_once(": "));
     let jobs: BTreeSet<&str> = jobs.map(|(_, job)| job).collect();
     assert_eq!((lines.len(), jobs.len()), (9, 9), "{lines:#?}");
+}
+
+/// The outage is longer than the retries of curl.
+#[tokio::test]
+async fn no_recipe_announces_a_result_during_an_outage() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.node_mut(1).kill9();
+    let node = cluster.client(1);
+    let recipes = [
+        "configuration",
+        "counter",
+        "leader-election",
+        "lock",
+        "service-discovery",
+        "work-queue",
+    ];
+    let runs = recipes.map(|recipe| {
+        let script = script(&format!("{recipe}.md"))
+            .replace("--retry 9", "--retry 1")
+            .replace("sleep 7", "sleep 1");
+        let mut command = tokio::process::Command::new("timeout");
+        command
+            .args(["6", "bash", "-c", &script])
+            .env("RKV", node.base());
+        command.output()
+    });
+    for (recipe, output) in recipes.iter().zip(futures::future::join_all(runs).await) {
+        let output = output.expect("bash runs");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "", "{recipe}");
+    }
+}
+
+#[tokio::test]
+async fn watches_keep_their_values_through_an_outage_and_follow_a_new_cluster() {
+    let mut cluster = Cluster::start(1).await;
+    let node = cluster.client(1);
+    node.put("config/a", "1").await;
+    let bash = script("configuration.md")
+        .replace("SECONDS < 3", "SECONDS < 300")
+        .replace("--retry 9", "--retry 0");
+    let watchers = [
+        ("bash", &["-c"][..], bash, "new configuration: log=debug\n"),
+        (
+            "python3",
+            &["-c"],
+            code("watch.md", "python"),
+            "{\"config/a\":\"1\"}\n",
+        ),
+        (
+            "node",
+            &["--input-type=module", "-e"],
+            code("watch.md", "js"),
+            "{\"config/a\":\"1\"}\n",
+        ),
+    ];
+    let mut running = Vec::new();
+    for (program, flags, source, first) in watchers {
+        let mut command = Command::new(rkv_tests::require_program(program, "hack/setup.sh"));
+        command
+            .args(flags)
+            .arg(source)
+            .env("RKV", node.base())
+            .env("no_proxy", "*");
+        let process = Process::spawn(command, &cluster.folder().join(program)).expect(program);
+        process.wait_for_log(first, TIMEOUT).await;
+        running.push(process);
+    }
+    cluster.node_mut(1).kill9();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    cluster.restart(1).await;
+    node.put("config", "last").await;
+    node.put("config/b", "2").await;
+    running[0]
+        .wait_for_log("log=debug\nnew configuration: last\n", TIMEOUT)
+        .await;
+    for mirror in &running[1..] {
+        mirror
+            .wait_for_log("\"1\"}\n{\"config/a\":\"1\",\"config/b\":\"2\"}\n", TIMEOUT)
+            .await;
+    }
+
+    cluster.node_mut(1).kill9();
+    std::fs::remove_dir_all(cluster.data_dir(1)).expect("the data is deleted");
+    cluster.restart(1).await;
+    node.put("config/c", "3").await;
+    for mirror in &running[1..] {
+        mirror
+            .wait_for_log("\n{\"config/c\":\"3\"}\n", TIMEOUT)
+            .await;
+    }
 }

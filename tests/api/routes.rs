@@ -16,3 +16,10 @@ pub(crate) fn all() -> impl Iterator<Item = (Method, String)> {
         (method.parse().expect("a method"), path)
     })
 }
+
+/// The paths of [`all`], as the router has them.
+pub(crate) fn templates() -> impl Iterator<Item = &'static str> {
+    ROUTES
+        .lines()
+        .filter_map(|line| Some(line.split_once(' ')?.1))
+}

@@ -53,6 +53,12 @@ async fn a_cursor_hides_its_row_and_works_on_every_node_and_after_a_restart() {
     let ann_in_hex = "616e6e";
     assert!(plain.to_string().contains(ann_in_hex), "{plain}");
     assert!(!sealed.to_string().contains(ann_in_hex), "{sealed}");
+    let refusal = call(&node, &[], "notes/queries/more").await.expect(422);
+    assert!(
+        refusal.text().contains(sealed.as_str().expect("a cursor")),
+        "{refusal}"
+    );
+    assert!(!refusal.text().contains(ann_in_hex), "{refusal}");
     // With plain cursors, a visitor could search for hidden keys.
     assert_eq!(texts(&node, &[], &plain).await.status, 422);
 

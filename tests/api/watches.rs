@@ -97,16 +97,23 @@ async fn a_watch_from_a_compacted_revision_is_refused() {
         .await
         .expect_err("no revision")
         .problem(400);
-    assert_eq!(
-        client
-            .listen(path, Some("3"))
-            .await
-            .expect("served")
-            .next()
-            .await
-            .id,
-        "4"
-    );
+    let mut resumed = client.listen(path, Some("3")).await.expect("served");
+    assert!(resumed.next().await.id.starts_with("4-"));
+}
+
+#[tokio::test]
+async fn a_watch_does_not_resume_in_another_cluster() {
+    let (old, new) = tokio::join!(Cluster::start(1), Cluster::start(1));
+    let path = "/keys/a?watch=true";
+    let mut stream = old.client(1).listen(path, None).await.expect("served");
+    let id = stream.next().await.id;
+    for value in ["1", "2", "3"] {
+        new.client(1).put("a", value).await;
+    }
+    for position in [&id[..], "32"] {
+        let refused = new.client(1).listen(path, Some(position)).await;
+        assert_eq!(refused.expect_err(position).problem(410).code, "compacted");
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod config;
 mod package;
+mod settings;
 mod systemd;
 
 use std::ffi::OsStr;

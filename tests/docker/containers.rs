@@ -129,6 +129,7 @@ impl Containers {
             format!("--name={host}"),
             format!("--network={}", self.name),
             format!("--env=RKV_ID={id}"),
+            "--env=RKV_INSECURE=true".to_owned(),
             format!("--env=RKV_RAFT_ADVERTISE_ADDR={host}:10001"),
             format!("--env=RKV_SERVER_ADVERTISE_ADDR={host}:10002"),
         ]

@@ -73,6 +73,10 @@ impl NodeSpec {
     /// The command that starts the node. Variables beginning with `RKV_` are not passed on.
     pub fn command(&self) -> Command {
         let mut command = Self::bare_command_of(&self.daemon.clone().unwrap_or_else(rkvd));
+        if !self.raft_addr.ip().is_loopback() {
+            // As a variable, which 0.4.0 ignores.
+            command.env("RKV_INSECURE", "true");
+        }
         if let Some(failpoints) = &self.failpoints {
             command.env("FAILPOINTS", failpoints);
         }

@@ -62,7 +62,7 @@ def check_node(image, folder):
     launcher = image.launcher(image.config["User"], [(volume, "/data", "rw")])
     health = [*launcher, *image.config["Healthcheck"]["Test"][1:]]
     assert subprocess.run(health, capture_output=True, check=False).returncode == 1, "healthy without a node"
-    with subprocess.Popen([*launcher, *image.config["Entrypoint"], "--id=1", *ADVERTISED]) as node:
+    with subprocess.Popen([*launcher, *image.config["Entrypoint"], "--id=1", "--insecure", *ADVERTISED]) as node:
         try:
             until("the node is healthy", lambda: node.poll() is not None or run(*health) is not None)
             assert node.poll() is None, "the node has ended"

@@ -1,10 +1,12 @@
 //! Applies a [`Kind`] of change to the replicated users, roles and tokens.
 
+use std::collections::BTreeMap;
+
 use crate::change::{
     Claim, Founding, Kind, NewToken, NewUser, RoleOfUser, RolePermission, TokenOf,
 };
 use crate::error::AuthError;
-use crate::state::{Auth, Permission, ROOT, Role, User};
+use crate::state::{Auth, Permission, ROOT, Right, Role, User};
 
 /// Inserts `item` into a sorted list, unless the list already contains it.
 fn insert<T: Ord>(list: &mut Vec<T>, item: T) {
@@ -44,6 +46,7 @@ impl Auth {
     pub fn apply(&mut self, kind: Kind) -> Result<(), AuthError> {
         let is_counted = self.apply_kind(kind)?;
         self.changes += u64::from(is_counted);
+        self.end_orphans();
         Ok(())
     }
 
@@ -118,9 +121,10 @@ impl Auth {
                 permissions.remove(place.ok_or(AuthError::PermissionNotGranted)?);
             }
             Kind::Allow(allowed) => {
-                let role = self.role(&allowed.role)?;
+                let (right, role) = (allowed.right(), self.role(&allowed.role)?);
                 match allowed.machine {
                     None => insert(&mut role.rights, allowed.right),
+                    Some(machine) if right == Right::Outbox => insert(&mut role.outboxes, machine),
                     Some(machine) if allowed.only.is_empty() => insert(&mut role.machines, machine),
                     Some(machine) => {
                         for name in allowed.only {
@@ -130,9 +134,12 @@ impl Auth {
                 }
             }
             Kind::Forbid(forbidden) => {
-                let role = self.role(&forbidden.role)?;
+                let (right, role) = (forbidden.right(), self.role(&forbidden.role)?);
                 match forbidden.machine {
                     None => remove(&mut role.rights, &forbidden.right)?,
+                    Some(machine) if right == Right::Outbox => {
+                        remove(&mut role.outboxes, &machine)?
+                    }
                     Some(machine) => role.forbid_calls(&machine, &forbidden.only)?,
                 }
             }
@@ -199,6 +206,11 @@ impl Auth {
             Kind::AddIssuer(new) => self.add_issuer(new)?,
             Kind::RemoveIssuer(name) => {
                 self.issuers.remove(&name).ok_or(AuthError::UnknownIssuer)?;
+            }
+            Kind::RetireIssuer(name) => {
+                let mut issuer = self.issuers.remove(&name).ok_or(AuthError::UnknownIssuer)?;
+                issuer.keys.clear();
+                self.retired_issuers.insert(name, issuer);
             }
             Kind::SetKeys(new) => {
                 self.set_keys(new)?;
@@ -311,6 +323,25 @@ impl Auth {
         self.enabled = true;
         self.is_permanent = true;
         true
+    }
+
+    /// Ends the tokens whose parents have ended, and their descendants.
+    fn end_orphans(&mut self) {
+        let mut children: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (digest, token) in &self.tokens {
+            if let Some(parent) = &token.parent {
+                children
+                    .entry(parent.clone())
+                    .or_default()
+                    .push(digest.clone());
+            }
+        }
+        let has_ended = |parent: &&String| !self.tokens.contains_key(*parent);
+        let mut ended: Vec<String> = children.keys().filter(has_ended).cloned().collect();
+        while let Some(digest) = ended.pop() {
+            self.tokens.remove(&digest);
+            ended.extend(children.remove(&digest).unwrap_or_default());
+        }
     }
 
     fn end_tokens(&mut self, user: &str) {

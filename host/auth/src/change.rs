@@ -15,9 +15,12 @@ pub struct Change {
     /// `None` if only a newer build knows this kind of change.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub kind: Option<Kind>,
+    /// From log version 13: the change is refused unless this is the [revision](crate::Auth::revision).
+    #[prost(uint64, optional, tag = "100")]
+    pub if_revision: Option<u64>,
 }
 
 /// The kinds of changes. Adding a variant requires a new log version.
@@ -111,6 +114,9 @@ pub enum Kind {
     /// Revokes a role's right to act for the end users of a machine.
     #[prost(message, tag = "29")]
     ForbidActing(Acting),
+    /// Like `RemoveIssuer`, but remembers whose end users have had the name.
+    #[prost(string, tag = "30")]
+    RetireIssuer(String),
 }
 
 /// A user with the hash of its password.
@@ -203,7 +209,7 @@ pub struct RoleRight {
     /// The right.
     #[prost(enumeration = "Right", tag = "2")]
     pub right: i32,
-    /// Limits [`Right::Call`] to this machine, which is never `main`.
+    /// Limits [`Right::Call`] or [`Right::Outbox`] to this machine, which is never `main`.
     #[prost(string, optional, tag = "3")]
     pub machine: Option<String>,
     /// Limits the right to these commands and queries of `machine`. Empty for the whole machine.
@@ -261,9 +267,25 @@ pub struct Invitation {
     pub now_ms: u64,
 }
 
+impl Change {
+    /// Whether a node of 0.4.0 would apply this change differently.
+    pub fn needs_log_version_13(&self) -> bool {
+        self.if_revision.is_some()
+            || match &self.kind {
+                Some(Kind::RetireIssuer(_)) => true,
+                Some(Kind::Allow(right) | Kind::Forbid(right)) => right.right() == Right::Outbox,
+                Some(Kind::AddToken(new)) => new.token.iter().any(|token| token.parent.is_some()),
+                _ => false,
+            }
+    }
+}
+
 impl From<Kind> for Change {
     fn from(kind: Kind) -> Self {
-        Self { kind: Some(kind) }
+        Self {
+            kind: Some(kind),
+            if_revision: None,
+        }
     }
 }
 

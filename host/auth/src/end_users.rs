@@ -223,6 +223,7 @@ impl Auth {
             return Err(AuthError::TooManyIssuers);
         }
         issuer.since = self.revision();
+        self.retired_issuers.remove(&name);
         self.issuers.insert(name, issuer);
         Ok(())
     }

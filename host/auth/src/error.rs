@@ -56,10 +56,12 @@ pub enum AuthError {
     NameOfEndUser = 22,
     #[error("the role acts with another prefix in this machine: revoke that right first")]
     OtherPrefix = 23,
+    #[error("users, roles or issuers have changed since that revision: read them again")]
+    OtherRevision = 24,
 }
 
 impl AuthError {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::NoRootUser,
         Self::NoRootRole,
         Self::EmptyUser,
@@ -83,6 +85,7 @@ impl AuthError {
         Self::PrefixOfUser,
         Self::NameOfEndUser,
         Self::OtherPrefix,
+        Self::OtherRevision,
     ];
 
     /// The numeric code of this error.

@@ -50,6 +50,9 @@ pub struct Auth {
     /// The allowed origins, by machine.
     #[prost(btree_map = "string, message", tag = "10")]
     pub origins: BTreeMap<String, Origins>,
+    /// The removed issuers by name, without their keys. Services may still have the rows of their end users.
+    #[prost(btree_map = "string, message", tag = "11")]
+    pub retired_issuers: BTreeMap<String, Issuer>,
 }
 
 /// A user.
@@ -101,6 +104,9 @@ pub struct Role {
     /// The machines in which the role may act for end users, each with the prefix of their names.
     #[prost(btree_map = "string, string", tag = "5")]
     pub acts: BTreeMap<String, String>,
+    /// The machines whose outboxes the role may use, sorted. [`Right::Outbox`] allows all of them.
+    #[prost(string, repeated, tag = "6")]
+    pub outboxes: Vec<String>,
 }
 
 /// What a role may do with a range of keys. The same message as in etcd's API.
@@ -121,12 +127,14 @@ pub struct Permission {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Right {
-    /// Call any machine except the store. The module receives the caller's name and can apply its own rules.
+    /// Call any machine except the store, but not its outboxes. The module receives the caller's name and can apply its own rules.
     Call = 0,
     /// Add and remove nodes, and choose the leader.
     Members = 1,
     /// Upload and activate modules. A module can read all keys, so this right is as powerful as the role root.
     Modules = 2,
+    /// Take, acknowledge and discard the messages of any outbox.
+    Outbox = 3,
 }
 
 /// A bearer token that authenticates as its user.
@@ -141,6 +149,9 @@ pub struct Token {
     /// When the token expires, in ms since 1970. 0 for never.
     #[prost(uint64, tag = "3")]
     pub expires_ms: u64,
+    /// The digest of the token that has created this one. This token ends with its parent.
+    #[prost(string, optional, tag = "4")]
+    pub parent: Option<String>,
 }
 
 impl Permission {
@@ -211,6 +222,12 @@ impl Auth {
         let mut roles = self.roles_of(user);
         self.has_right(user, Right::Call)
             || roles.any(|role| role.machines.iter().any(|name| name == machine))
+    }
+
+    /// Whether a user may call the functions of all outboxes of a machine.
+    pub fn may_use_outboxes(&self, user: &str, machine: &str) -> bool {
+        let mut granted = self.roles_of(user).flat_map(|role| &role.outboxes);
+        self.has_right(user, Right::Outbox) || granted.any(|name| name == machine)
     }
 
     /// The commands and queries of a machine that were granted individually to the user's roles.

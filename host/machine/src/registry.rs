@@ -101,8 +101,11 @@ impl Registry {
     /// # Errors
     /// What is wrong with the module.
     pub fn check(&self, bytes: &[u8]) -> Result<Module, ModuleError> {
-        let max_bytes = usize::try_from(self.shared.max_bytes).unwrap_or(usize::MAX);
-        self.engine.load(bytes, max_bytes)
+        self.engine.load_upload(bytes, self.size_limit())
+    }
+
+    fn size_limit(&self) -> usize {
+        usize::try_from(self.shared.max_bytes).unwrap_or(usize::MAX)
     }
 
     /// Writes a module to disk, durably. `index` is the index of the entry or snapshot that delivered the module.
@@ -137,7 +140,7 @@ impl Registry {
         let bytes = self
             .bytes(module)?
             .ok_or(MachineError::NoModule { module })?;
-        let loaded = self.check(&bytes);
+        let loaded = self.engine.load(&bytes, self.size_limit());
         let loaded = loaded.map_err(|source| MachineError::Module { module, source })?;
         self.shared.compiled.lock().insert(module, loaded.clone());
         self.shared.unready.lock().remove(&module);

@@ -42,7 +42,14 @@ fn main() -> ExitCode {
     if matches!(invocation, Invocation::Tool(_)) {
         hide_panics_of_redb();
     }
-    let (result, failure) = match invocation {
+    rkv_wasm::offer_compiler(&["fsm", "compile", "--"]);
+    let (result, failure) = carry_out(invocation);
+    result.unwrap_or_else(|error| failed(&*error, failure))
+}
+
+/// Returns the result, and the exit code for an error.
+fn carry_out(invocation: Invocation) -> (anyhow::Result<ExitCode>, u8) {
+    match invocation {
         Invocation::Node(settings) => match settings.config() {
             Ok(config) => (run(config, &settings), 1),
             Err(error) => (Err(error.into()), NOT_DONE),
@@ -65,6 +72,10 @@ fn main() -> ExitCode {
         }
         Invocation::Tool(Tool::Fsm(FsmTool::Precompile { folder, module })) => {
             (precompile(&folder, &module), NOT_DONE)
+        }
+        Invocation::Tool(Tool::Fsm(FsmTool::Compile { cache })) => {
+            let compiled = rkv_wasm::compile_input(cache).map(|()| ExitCode::SUCCESS);
+            (compiled.map_err(Into::into), NOT_DONE)
         }
         Invocation::Tool(Tool::Restore(options)) => {
             recovered(for_owner(&options.data_dir, |out| {
@@ -100,8 +111,7 @@ fn main() -> ExitCode {
         Invocation::Tool(Tool::Verify(options)) => {
             recovered(recovery::verify(&options, &mut io::stdout()))
         }
-    };
-    result.unwrap_or_else(|error| failed(&*error, failure))
+    }
 }
 
 /// redb panics on some damaged files. A map catches that, and reports the damage as an error.
@@ -217,6 +227,8 @@ async fn serve(config: Config) -> anyhow::Result<ExitCode> {
         () = supervisor::feed_watchdog(is_alive) => Ok(ExitCode::SUCCESS),
     };
     supervisor::stopping();
-    node.shutdown().await;
-    Ok(ended?)
+    let closed = node.shutdown().await;
+    let code = ended?;
+    closed.map_err(|error| anyhow!("the log was not closed cleanly: {error}"))?;
+    Ok(code)
 }

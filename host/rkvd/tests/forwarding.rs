@@ -129,6 +129,6 @@ async fn a_follower_forwards_a_write_once_and_its_outcome_is_exact() {
         }
     }
     assert!(done.iter().all(|done| *done > 0), "{done:?}");
-    second.shutdown().await;
-    first.shutdown().await;
+    second.shutdown().await.expect("the log is closed");
+    first.shutdown().await.expect("the log is closed");
 }

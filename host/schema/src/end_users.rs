@@ -21,13 +21,17 @@ pub enum Allow {
 }
 
 impl Schema {
+    /// Whether a function is one of those that an outbox adds to its service.
+    pub fn is_of_outbox(&self, name: &str) -> bool {
+        name.rsplit_once('_').is_some_and(|(table, verb)| {
+            OUTBOX_VERBS.contains(&verb) && self.outboxes.contains_key(table)
+        })
+    }
+
     /// Whom a function allows. `None` if it is closed or unknown, or has a value that this build does not know.
     pub fn allow(&self, kind: Kind, name: &str) -> Option<Allow> {
-        let is_of_outbox = name.rsplit_once('_').is_some_and(|(table, verb)| {
-            self.outboxes.contains_key(table) && OUTBOX_VERBS.contains(&verb)
-        });
         match self.functions(kind).get(name)?.allow.as_deref()? {
-            _ if is_of_outbox => None,
+            _ if self.is_of_outbox(name) => None,
             "users" => Some(Allow::Users),
             "anyone" => Some(Allow::Anyone),
             _ => None,

@@ -48,7 +48,7 @@ pub struct Schema {
     events: Map<String, Value>,
     /// The options of the tables that are outboxes.
     #[serde(skip_serializing_if = "Map::is_empty")]
-    pub(crate) outboxes: Map<String, Value>,
+    pub outboxes: Map<String, Value>,
     /// Clients get these together with their runs, from [`Schema::schedules`].
     #[serde(skip_serializing)]
     pub(crate) schedules: BTreeMap<String, Cron>,

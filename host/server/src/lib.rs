@@ -34,7 +34,7 @@ mod settings;
 mod sockets;
 mod streams;
 
-pub use access::{hash_password, invite, new_password, open_warning};
+pub use access::{hash_password, invite, is_password, new_password, open_warning};
 pub use audit::Audit;
 pub use etcd::etcd_version;
 pub use server::Server;

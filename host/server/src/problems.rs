@@ -168,6 +168,9 @@ impl From<AccessError> for Problem {
                 let title = "No node can join by an invitation";
                 return Self::new(StatusCode::CONFLICT, "invitation", title, detail).not_applied();
             }
+            AccessError::Auth(AuthError::OtherRevision) => {
+                return Self::precondition_failed(detail);
+            }
             AccessError::Auth(_) => StatusCode::CONFLICT,
         };
         Self::new(status, "users", "Users and roles were not changed", detail).not_applied()

@@ -19,6 +19,8 @@ pub struct Settings {
     pub has_etcd_health: bool,
     /// Whether etcd's `MemberList` needs no user.
     pub is_member_list_public: bool,
+    /// Whether other hosts are refused while authentication is off.
+    pub refuses_other_hosts: bool,
     /// Limits for requests.
     pub limits: RequestLimits,
     /// Additional host names that browsers may use for this node.

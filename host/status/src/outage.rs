@@ -82,7 +82,7 @@ impl Outage {
             text: format!(
                 "Only if they are lost for good: stop all nodes, and make node {0} a new cluster, which lacks the \
                  writes that node {0} never received. Then start node {0}, and let the others join with empty data \
-                 directories. On the host of node {0}",
+                 directories and, if they have --id, with new ids. On the host of node {0}",
                 newest.id
             ),
             command: Some(format!("rkvd recover --data-dir {dir} --yes")),

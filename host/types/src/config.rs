@@ -182,6 +182,8 @@ pub struct Config {
     /// Whether the cluster should have its own certificate authorities. A new cluster then also
     /// gets the user root.
     pub secure: bool,
+    /// Whether the node may serve other hosts without authentication, and run `secure` without it.
+    pub insecure: bool,
     /// The file to which changes are logged, with their users.
     pub audit_log: Option<PathBuf>,
     /// The module of a new cluster. `None` for the bundled key-value store.
@@ -238,6 +240,18 @@ impl Config {
         let addresses = addresses.chain(&self.plain_server_addrs);
         let known = addresses.filter_map(|addr| Some(addr.rsplit_once(':')?.0.to_owned()));
         known.chain(self.allowed_hosts.iter().cloned()).collect()
+    }
+
+    /// The first address for clients that other hosts can reach.
+    pub fn exposed_server_addr(&self) -> Option<&String> {
+        let others = self
+            .extra_server_addrs
+            .iter()
+            .chain(&self.plain_server_addrs);
+        [&self.server_addr]
+            .into_iter()
+            .chain(others)
+            .find(|addr| !is_loopback(addr))
     }
 
     /// Whether a new node joins a cluster instead of founding one.

@@ -95,7 +95,7 @@ impl TryFrom<schema::Proposal> for Proposal {
             Kind::Secret(bytes) => Self::Secret(Secret(array(&bytes, "a secret")?)),
             Kind::LeaveOut(index) => Self::LeaveOut { index },
             Kind::PauseClock(steady_ms) => Self::PauseClock { steady_ms },
-            Kind::Auth(Change { kind: None }) => {
+            Kind::Auth(Change { kind: None, .. }) => {
                 return Err(WireError::UnknownKind("a change of users"));
             }
             Kind::Auth(change) => Self::Auth(change),

@@ -66,6 +66,7 @@ pub fn raising(from: u32, to: u32, secret: Secret) -> impl Iterator<Item = Propo
 pub fn log_version_of(proposal: &Proposal) -> u32 {
     match proposal {
         Proposal::Unknown => newest_log(),
+        Proposal::Auth(change) if change.needs_log_version_13() => 13,
         _ => OLDEST_LOG,
     }
 }

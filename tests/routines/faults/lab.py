@@ -47,7 +47,8 @@ class Host(Node):
     def start(self):
         shim = [f"LD_PRELOAD={self.lab.shim}", f"SHIM_DATA={self.data}", f"SHIM_DELAY={self.sync_delay}"]
         command = ["unshare", "--mount", "sh", "-c", WITH_RESOLVER, self.lab.folder, "env", *shim, RKVD]
-        command += [f"--raft-addr=0.0.0.0:{PEER_PORT}", f"--raft-advertise-addr={self.name}:{PEER_PORT}", *self.flags]
+        command += ["--insecure", f"--raft-addr=0.0.0.0:{PEER_PORT}"]
+        command += [f"--raft-advertise-addr={self.name}:{PEER_PORT}", *self.flags]
         if self.number > 1:
             command.append(f"--join={SUBNET}.1:{CLIENT_PORT}")
         self.spawn(self.namespace.command(*command), self.log.writer)

@@ -34,6 +34,7 @@ fn token(user: &str, name: &str, expires_ms: u64, now_ms: u64) -> Kind {
         user: user.to_owned(),
         name: name.to_owned(),
         expires_ms,
+        parent: None,
     };
     Kind::AddToken(NewToken {
         digest: format!("{user}-{name}-{expires_ms}"),

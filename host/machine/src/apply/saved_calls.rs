@@ -54,6 +54,7 @@ struct SavedChange {
 }
 
 pub(super) fn save(mut recording: Recording) -> Bytes {
+    recording.expire(rkv_types::clock::now_ms());
     recording.thin_out(CALLS_PER_FUNCTION);
     recording.shorten(MAX_BYTES);
     let change = |(key, change): (&[u8], &Change)| SavedChange {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use rkv_auth::Change;
+use rkv_auth::{AuthError, Change};
 use rkv_types::{Failure, LogIndex, failpoint};
 use rkv_wasm::machine_secret;
 use rkv_wire::{Checkpoint, Entry, LogId, Proposal, Reply, StoredMembership, versions};
@@ -255,7 +255,11 @@ fn change_auth(cluster: &mut ClusterState, change: Change) -> Reply {
     let Some(kind) = change.kind else {
         return Reply::Done;
     };
-    match Arc::make_mut(&mut cluster.auth).apply(kind) {
+    let applied = match change.if_revision {
+        Some(revision) if revision != cluster.auth.revision() => Err(AuthError::OtherRevision),
+        _ => Arc::make_mut(&mut cluster.auth).apply(kind),
+    };
+    match applied {
         Ok(()) => Reply::Done,
         Err(error) => Reply::Refused(Failure {
             code: error.code(),

@@ -68,7 +68,11 @@ impl MachineCopy {
             setup,
             traps: machine.traps.first_traps(),
             queries: queries.collect(),
-            recording: (machine.stored()).and_then(|stored| stored.recording().cloned()),
+            recording: (machine.stored()).and_then(|stored| {
+                let recording = stored.recording()?;
+                recording.expire(rkv_types::clock::now_ms());
+                Some(recording.clone())
+            }),
             context: machine.context.clone(),
             active,
             meta: fresh.meta,

@@ -98,7 +98,10 @@ impl World<'_> {
         self.propose(
             "rights",
             details,
-            Proposal::Auth(Change { kind }),
+            Proposal::Auth(Change {
+                kind,
+                if_revision: None,
+            }),
             Expected::DONE,
         );
     }

@@ -185,7 +185,7 @@ fn load(path: &Path) -> Result<Result<Module, String>, CheckError> {
             }
         };
     }
-    let loaded = cache::engine()?.load(&wasm, MAX_MODULE_BYTES);
+    let loaded = cache::engine()?.load_upload(&wasm, MAX_MODULE_BYTES);
     let refusal = match (loaded, fs::metadata(path)) {
         (Ok(module), _) => return Ok(Ok(module)),
         (Err(error @ ModuleError::Node(_)), _) => return Err(CheckError::Node(error)),

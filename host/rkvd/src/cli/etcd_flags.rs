@@ -65,7 +65,7 @@ impl Translation {
 
     /// A flag overrides its `RKV_*` variable. So drops the flag if it is only a default of etcd, and otherwise warns.
     fn settle_with(&mut self, variables: &[(String, String)]) {
-        const DEFAULTS: &str = "--tls-clients=optional --keep-history=all";
+        const DEFAULTS: &str = "--tls-clients=optional --keep-history=all --insecure=true";
         for (variable, value) in variables.iter().filter(|it| !it.1.is_empty()) {
             let Some(name) = variable.strip_prefix("RKV_") else {
                 continue;
@@ -110,6 +110,7 @@ pub(super) fn translate(
         None => out.add("data-dir", format!("{name}.etcd")),
     }
     out.switch_on("etcd-health");
+    out.add("insecure", true);
     if given.get("public-member-list").is_some() {
         out.switch_on("public-member-list");
     }

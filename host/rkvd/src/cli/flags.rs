@@ -112,12 +112,25 @@ pub struct Flags {
     )]
     secure: bool,
 
-    /// File with the first password of root, for a new secure cluster [default: a random password]
+    /// Serve other hosts although authentication is off, or although nodes do not authenticate each other. Whoever reaches
+    /// such an address can read and change everything
+    #[arg(
+        long,
+        env = "RKV_INSECURE",
+        value_name = "BOOL",
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value = "false",
+        default_missing_value = "true"
+    )]
+    insecure: bool,
+    /// File with the first password of root, for a cluster that becomes secure [default: a random password]
     #[arg(long, env = "RKV_ROOT_PASSWORD_FILE", value_name = "FILE")]
     root_password_file: Option<PathBuf>,
 
     /// Join a cluster, with an invitation from `rkv node invite` or with the HTTP address of a member (prefixed with
-    /// https:// for TLS). Ignored if the node is a member already. Can be repeated
+    /// https:// for TLS). A member of that cluster ignores it. Can be repeated
     #[arg(
         long,
         env = "RKV_JOIN",
@@ -422,11 +435,19 @@ impl Flags {
             has_console: !self.no_console,
             has_etcd_health: self.etcd.etcd_health,
             is_member_list_public: self.etcd.public_member_list,
-            join,
+            join: join
+                .iter()
+                .map(|addr| {
+                    addr.trim_start_matches("http://")
+                        .trim_end_matches('/')
+                        .to_owned()
+                })
+                .collect(),
             invitation,
             join_token_file: self.join_token_file,
             tls,
             secure,
+            insecure: self.insecure,
             audit_log: self.audit_log,
             fsm: self.fsm,
             timing: RaftTiming {

@@ -173,6 +173,12 @@ pub enum FsmTool {
         /// The module
         module: PathBuf,
     },
+    /// Compile the module on standard input, for a node that has received it
+    #[command(hide = true)]
+    Compile {
+        /// The node's folder of compiled modules
+        cache: Option<PathBuf>,
+    },
 }
 
 /// Why the command line could not be used.

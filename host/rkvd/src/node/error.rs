@@ -25,6 +25,9 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// A setting would have no effect, or would leave the node open.
+    #[error("{0}")]
+    Setting(String),
     /// The cluster has a log version that this release does not run.
     #[error(
         "the data directory {dir} has log version {found}, and this rkvd runs only versions from {OLDEST_LOG} on; nothing was \

@@ -60,8 +60,13 @@ impl Credentials {
         Ok(self.invitation.is_some())
     }
 
+    /// Whether the node has an invitation, or may still get one in its token file.
+    pub(super) fn is_invited(&self) -> bool {
+        !matches!(self.invitation(), Ok(None))
+    }
+
     /// A client for the members at these addresses.
-    fn client(&self, local: &Local, members: &[String]) -> Result<Client, JoinError> {
+    pub(super) fn client(&self, local: &Local, members: &[String]) -> Result<Client, JoinError> {
         // No retries inside the client, so that `persist` logs each reason.
         let mut client = Client::new(members, ANSWER_TIMEOUT)?.single_round();
         let mut authorities = match &self.ca {

@@ -4,10 +4,12 @@
 //! inspect       collects facts from the flags and the data directory, and later from the log
 //! decision      refuses the start, or plans it
 //! open          opens the files, and starts the state machines and Raft
+//! agreement     refuses the start if a setting would have no effect, or if other hosts could use the node unasked
 //! serve         answers peers and clients, and starts the background tasks
 //! found, join   make the node a voter
 //! ```
 
+mod agreement;
 mod client_files;
 mod decision;
 mod descriptors;

@@ -16,11 +16,11 @@ use super::inspect::Facts;
 use super::join::{Credentials, join};
 use super::open::open;
 use super::serve::{self, serve};
-use super::{Secrets, found, inspect, old_data, secure};
+use super::{Secrets, agreement, found, inspect, old_data, secure};
 use rkv_raft::Consensus;
 use rkv_server::Settings;
 use rkv_status::Status;
-use rkv_storage::DataDir;
+use rkv_storage::{DataDir, StorageError};
 use rkv_types::config::Config;
 
 /// Timeouts of the steps of a shutdown.
@@ -59,7 +59,11 @@ impl Node {
         let data_dir = DataDir::open(&config.data_dir)?;
         let facts = inspect::directory(&config, &data_dir)?;
         decide(&facts)?;
-
+        if facts.log.is_none() {
+            // Before the node founds a cluster or calls its peers.
+            let is_invited = Credentials::of(&config).is_invited();
+            agreement::expect_protection(&config, is_invited, agreement::Protection::default())?;
+        }
         let mut interruption = pin!(interruption);
         let (consensus, addresses) = tokio::select! {
             opened = open(&config, &secrets, &data_dir) => opened?,
@@ -83,7 +87,7 @@ impl Node {
             () = interruption => Ok(None),
         };
         // Tasks must outlive neither the lock of the data directory nor the runtime's timer.
-        node.shutdown().await;
+        let _ = node.shutdown().await;
         result
     }
 
@@ -106,6 +110,12 @@ impl Node {
         let mut credentials = Credentials::of(config);
         let is_new = matches!(plan.joining, Some(Joining::NewByName | Joining::NewById));
         let expects_tls = (is_new && credentials.settle()?) || secrets.join.is_some();
+        agreement::expect_agreement(
+            config,
+            consensus,
+            (&credentials, secrets.root_password.as_ref()),
+        )
+        .await?;
         let has_authorities = secure::newest_authorities(consensus)?.is_some();
         if settings.certificate.is_none() && (expects_tls || has_authorities) {
             tracing::info!(
@@ -123,7 +133,17 @@ impl Node {
         let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
         let switches = Switches::start(Arc::clone(consensus), Arc::clone(&self.status));
         // Before the node joins, because the leader calls it before it answers.
-        self.http = Some(serve(config, &switches, addresses, settings, markers, &fail).await?);
+        self.http = Some(
+            serve(
+                (config, &secrets),
+                &switches,
+                addresses,
+                settings,
+                markers,
+                &fail,
+            )
+            .await?,
+        );
 
         if plan.founds {
             found::found(config, &switches, secrets.root_password).await?;
@@ -167,7 +187,10 @@ impl Node {
     /// 5. writes the rest of the log to disk;
     /// 6. closes the state machines;
     /// 7. unlocks the data directory.
-    pub async fn shutdown(self) {
+    ///
+    /// # Errors
+    /// If the rest of the log could not be written.
+    pub async fn shutdown(self) -> Result<(), StorageError> {
         tracing::info!("shutting down");
         // A write that waits for disk space would block the following steps.
         self.data_dir.room_wait().set_enabled(false);
@@ -193,7 +216,7 @@ impl Node {
         }
         let (log, machines) = (node.log.clone(), node.machines.clone());
         let closed = tokio::task::spawn_blocking(move || log.close()).await;
-        if let Ok(Err(error)) = closed {
+        if let Ok(Err(error)) = &closed {
             tracing::error!(%error, "the log was not closed cleanly");
         }
         drop((self.consensus, self.status));
@@ -205,6 +228,7 @@ impl Node {
         }
         drop(self.data_dir);
         tracing::info!("stopped");
+        closed.unwrap_or(Err(StorageError::Closed))
     }
 }
 

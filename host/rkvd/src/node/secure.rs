@@ -200,6 +200,8 @@ pub(super) struct Keeper {
     files: ClientFiles,
     /// Whether a cluster without certificates should get them.
     is_wanted: bool,
+    /// From `--root-password-file`.
+    root_password: Option<String>,
     /// The authorities that this node has stored, and uses for connections to other nodes.
     used: Option<Authorities>,
     /// The warnings of the last round, which are not logged again.
@@ -211,6 +213,7 @@ impl Keeper {
         config: &Config,
         consensus: &Arc<Consensus>,
         certificate: Option<Arc<Certificate>>,
+        root_password: Option<String>,
     ) -> Self {
         warnings::log_settings(config);
         Self {
@@ -218,6 +221,7 @@ impl Keeper {
             certificate,
             files: ClientFiles::of(&config.data_dir, &consensus.node.local.http_addr),
             is_wanted: config.secure || config.join_proof.is_some(),
+            root_password,
             used: None,
             logged: Vec::new(),
         }
@@ -271,7 +275,15 @@ impl Keeper {
             }
             let mut missing = Vec::new();
             if self.consensus.node.view().is_leader() {
-                match advance(&self.consensus, auth.authorities.as_ref(), self.is_wanted).await {
+                let root_password = self.root_password.clone().filter(|_| !auth.enabled);
+                match advance(
+                    &self.consensus,
+                    auth.authorities.as_ref(),
+                    self.is_wanted,
+                    root_password,
+                )
+                .await
+                {
                     Ok(members) => missing = members,
                     Err(error) => fail("certificate: the nodes do not use them yet", &error),
                 }
@@ -313,11 +325,13 @@ impl Keeper {
 }
 
 /// Takes the next step in securing a running cluster: first creates the authorities, then requires
-/// certificates between nodes. Returns the members that prevent the step, with the reasons.
+/// certificates between nodes. Returns the members that prevent the step, with the reasons. With
+/// `root_password`, the first step also turns authentication on.
 async fn advance(
     consensus: &Consensus,
     authorities: Option<&Authorities>,
     is_wanted: bool,
+    root_password: Option<String>,
 ) -> Result<Vec<String>, SecureError> {
     let node = &consensus.node;
     let step = match authorities {
@@ -329,9 +343,13 @@ async fn advance(
             if !missing.is_empty() {
                 return Ok(missing);
             }
+            let root_password = match root_password {
+                Some(password) => Some(rkv_server::hash_password(password).await?),
+                None => None,
+            };
             Kind::Found(Founding {
                 authorities: new_authorities(consensus)?,
-                root_password: None,
+                root_password,
             })
         }
         Some(authorities) if !authorities.are_required => {

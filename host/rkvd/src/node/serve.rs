@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::error::{Failed, StartError};
 use super::identity::Addresses;
 use super::secure::{self, Keeper};
-use super::{descriptors, stay_out, store_flags, upkeep};
+use super::{Secrets, descriptors, stay_out, store_flags, upkeep};
 use rkv_net::tls::{Certificate, TlsError};
 use rkv_raft::{watch_for_removal, watch_for_rivals};
 use rkv_server::{Audit, Server, Settings};
@@ -38,6 +38,7 @@ pub(super) fn settings(config: &Config) -> Result<Settings, StartError> {
         console: config.has_console.then_some(rkv_console::FILES),
         has_etcd_health: config.has_etcd_health,
         is_member_list_public: config.is_member_list_public,
+        refuses_other_hosts: !config.insecure && config.exposed_server_addr().is_some(),
         limits: config.limits.clone(),
         hosts: config.browser_hosts(),
         max_connections,
@@ -53,7 +54,7 @@ pub(super) fn certificate(config: &Config) -> Result<Arc<Certificate>, TlsError>
 /// Serves peers, and then clients unless a data directory was set back. Returns the token that stops the server for clients,
 /// and its task. Sending to `fail` fails only during a shutdown.
 pub(super) async fn serve(
-    config: &Config,
+    (config, secrets): (&Config, &Secrets),
     switches: &Switches,
     addresses: Addresses,
     settings: Settings,
@@ -63,7 +64,12 @@ pub(super) async fn serve(
     let consensus = &switches.consensus;
     let (node, tasks) = (&consensus.node, &consensus.node.tasks);
     let shared = || Arc::clone(consensus);
-    let mut keeper = Keeper::new(config, consensus, settings.certificate.clone());
+    let mut keeper = Keeper::new(
+        config,
+        consensus,
+        settings.certificate.clone(),
+        secrets.root_password.clone(),
+    );
     keeper.adopt().await?;
     super::expiries::spawn(config, consensus, settings.certificate.clone());
     let (relay, relayed) = mpsc::channel(MAX_RELAYED);

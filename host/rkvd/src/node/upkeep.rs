@@ -138,6 +138,7 @@ fn observe(
         .machines
         .observe(policy, snapshot, node.smallest_disk())?;
     node.set_log_room(observed.log_room);
+    node.log.review_hold(observed.is_log_short())?;
     Ok(Observed {
         is_leader: node.view().is_leader(),
         is_sending: node.network.copies.tidy_up(observed.is_log_short()),

@@ -23,11 +23,7 @@ pub(super) fn log_settings(config: &Config) {
             "--join-self-signed encrypts, but authenticates no node: let only the other nodes reach the Raft address"
         );
     }
-    if config.tls.clients == TlsClients::Certified && !config.has_certificate() {
-        tracing::warn!(
-            "--tls-clients certified has no effect while this node has no certificate: give --tls-cert or --secure"
-        );
-    }
+
     for addr in &config.plain_server_addrs {
         if config.has_certificate() && !is_loopback(addr) {
             tracing::warn!(%addr, "other hosts can use --plain-server-addr, without TLS and without a certificate");

@@ -4,7 +4,8 @@ use rkv_auth::{Auth, AuthError, Change, Generation, Kind, MEMBER, NewToken, NewU
 use rkv_raft::{ClientCommand, ProposeError};
 use rkv_types::clock;
 
-use super::{Access, Refused, digest, logins, new_secret};
+use super::caller::Proof;
+use super::{Access, Caller, Refused, digest, logins, new_secret};
 use crate::audit::{self, Notes};
 
 /// Why a login or a change of users failed.
@@ -72,6 +73,7 @@ impl Access {
             user,
             name: String::new(),
             expires_ms: logins::expiry(clock::now_ms()),
+            parent: None,
         };
         self.add_token(&auth, token, client).await
     }
@@ -117,6 +119,32 @@ impl Access {
         Ok(secret)
     }
 
+    /// Makes `token` end with the token of `caller`, if the caller has one. Otherwise a token could outlive its own end.
+    /// A login, which has no name, stands for the password: clients log in before each command.
+    pub(crate) fn bind_to_parent(&self, auth: &Auth, caller: &Caller, token: &mut Token) {
+        let Caller::User(_, Proof::Token(digest)) = caller else {
+            return;
+        };
+        let parent = auth.tokens.get(&**digest);
+        let Some(parent) = parent.filter(|parent| !parent.name.is_empty()) else {
+            return;
+        };
+        if parent.expires_ms > 0 && !(1..parent.expires_ms).contains(&token.expires_ms) {
+            token.expires_ms = parent.expires_ms;
+        }
+        if parent.user == token.user && parent.name == token.name {
+            // The token replaces itself.
+            token.parent.clone_from(&parent.parent);
+        } else if self.has_log_version_13() {
+            token.parent = Some(digest.to_string());
+        }
+    }
+
+    /// Whether the cluster takes the changes for which [`Change::needs_log_version_13`] holds.
+    pub(crate) fn has_log_version_13(&self) -> bool {
+        self.consensus.node.log_version() >= 13
+    }
+
     /// Adds a user. Certificates of a deleted user with the same name are not valid for the new one.
     pub(crate) async fn add_user(
         &self,
@@ -151,7 +179,8 @@ impl Access {
         }
     }
 
-    /// Changes users, roles or tokens, and waits until this node has applied the change.
+    /// Changes users, roles or tokens, and waits until this node has applied the change. If `client` has a change, only
+    /// its condition counts.
     pub(crate) async fn change(
         &self,
         kind: Kind,
@@ -159,7 +188,14 @@ impl Access {
     ) -> Result<(), AccessError> {
         audit::note(Notes::log);
         let why = why_invalid(&kind);
-        let change = Some(Box::new(Change::from(kind)));
+        let if_revision = client.change.as_ref().and_then(|change| change.if_revision);
+        if if_revision.is_some() && if_revision != Some(self.current().await.revision()) {
+            return Err(AuthError::OtherRevision.into());
+        }
+        let change = Some(Box::new(Change {
+            kind: Some(kind),
+            if_revision: if_revision.filter(|_| self.has_log_version_13()),
+        }));
         let command = ClientCommand {
             change,
             is_small: true,

@@ -11,10 +11,11 @@ use rkv_types::MachineName;
 use super::{Caller, Refused};
 
 /// The names of the rights in the API.
-pub(crate) const RIGHTS: [(&str, Right); 3] = [
+pub(crate) const RIGHTS: [(&str, Right); 4] = [
     ("call", Right::Call),
     ("members", Right::Members),
     ("modules", Right::Modules),
+    ("outbox", Right::Outbox),
 ];
 
 /// The right that a route or a gRPC method requires.
@@ -57,6 +58,8 @@ pub(crate) enum Part<'a> {
     All,
     /// One command or query of a service. The host builds the message, so the caller cannot reach another function.
     Function(&'a str),
+    /// A function of an outbox, which the right `call` for a whole machine does not include.
+    Outbox(&'a str),
     /// A function that has this `allow` in the schema. Only for end users and visitors.
     Open(Allow),
     /// The schema of a service.
@@ -113,15 +116,25 @@ impl Caller {
             Some(machine) => machine.as_str(),
             // Raw commands and queries to the store would bypass the key permissions.
             None if is_store => return self.expect(auth, Needs::Root),
+            None if matches!(part, Part::Outbox(_)) => {
+                return self.expect(auth, Needs::Right(Right::Outbox));
+            }
             None => return self.expect(auth, Needs::Right(Right::Call)),
         };
         let covers_part = |granted: &str| match part {
             Part::All | Part::Open(_) | Part::Operator => false,
-            Part::Function(function) => granted == function,
+            Part::Function(function) | Part::Outbox(function) => granted == function,
             Part::Schema => true,
         };
         self.check(auth, |user| {
-            auth.may_call(user, machine) || auth.commands_of(user, machine).any(covers_part)
+            let has_machine = match part {
+                Part::Outbox(_) => auth.may_use_outboxes(user, machine),
+                Part::Schema => {
+                    auth.may_call(user, machine) || auth.may_use_outboxes(user, machine)
+                }
+                _ => auth.may_call(user, machine),
+            };
+            has_machine || auth.commands_of(user, machine).any(covers_part)
         })
     }
 

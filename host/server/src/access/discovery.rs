@@ -18,8 +18,8 @@ use super::jwk::keys_of;
 
 const MAX_DOCUMENT_BYTES: usize = 256 << 10;
 
-/// The time for one attempt to fetch a document.
-const TIMEOUT: Duration = Duration::from_secs(4);
+/// The time for one attempt to fetch a document. The resolver waits 5 s for a dead name server before it asks the next.
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The present keys of an issuer, which may be none, or why they cannot be fetched.
 pub(crate) async fn discover(issuer: &Issuer) -> Result<Vec<PublicKey>, String> {

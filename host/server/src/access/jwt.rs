@@ -134,6 +134,13 @@ fn expect_sign_in(header: &Value, claims: &Value) -> Result<(), &'static str> {
         .to_ascii_lowercase();
     if !header["crit"].is_null() {
         Err("it has critical extensions")
+    } else if claims.get("cnf").is_some() {
+        // RFC 7800.
+        Err(
+            "it is bound to a key by `cnf`, and rkv checks no proof of possession: let the provider issue bearer tokens",
+        )
+    } else if claims.get("iss").is_none() {
+        Err("it has no `iss`: let the provider add that claim")
     } else if typ.trim_start_matches("application/") == "logout+jwt"
         || claims.get("events").is_some()
     {

@@ -178,6 +178,11 @@ pub async fn hash_password(password: String) -> Result<String, ProposeError> {
     Passwords::new().hash(password).await
 }
 
+/// Whether `hash` is that of `password`.
+pub async fn is_password(password: String, hash: Option<String>) -> bool {
+    Passwords::new().is_correct(password, hash).await
+}
+
 /// A warning if authentication is off and the node's HTTP address is not a loopback address.
 pub fn open_warning(consensus: &Consensus) -> Option<String> {
     let addr = &consensus.node.local.http_addr;

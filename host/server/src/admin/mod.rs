@@ -55,6 +55,8 @@ pub(crate) struct Service {
     has_etcd_health: bool,
     /// The newest restorable time that an archiver has reported to this node, in ms since 1970, or 0.
     pub(crate) archived_ms: AtomicU64,
+    /// The number of faults that an archiver has reported last, and when.
+    pub(crate) archive_faults: parking_lot::Mutex<Option<(u64, std::time::Instant)>>,
 }
 
 impl Service {
@@ -64,6 +66,7 @@ impl Service {
             backups: Backups::of(&switches.consensus),
             switches,
             archived_ms: AtomicU64::new(0),
+            archive_faults: parking_lot::Mutex::default(),
             running_backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             waiting_backups: Semaphore::new(MAX_WAITING_BACKUPS),
             dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),

@@ -210,5 +210,15 @@ impl Service {
             "The newest restorable time that an archiver has reported to this node, in seconds since 1970.",
             (archived_ms > 0).then(|| (&[][..], archived_ms as f64 / 1e3)),
         );
+        // The archiver may have moved on to another node.
+        let faults = self
+            .archive_faults
+            .lock()
+            .filter(|(_, reported)| reported.elapsed() < Duration::from_hours(1));
+        page.gauges(
+            "rkv_archive_faults",
+            "The damaged objects and the gaps of the last day that an archiver has reported to this node.",
+            faults.map(|(faults, _)| (&[][..], faults as f64)),
+        );
     }
 }

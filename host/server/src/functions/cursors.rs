@@ -62,6 +62,13 @@ impl Service {
         })
     }
 
+    /// Seals the cursors in the text and the data of a refusal. Cancel safe.
+    pub(super) async fn seal_refusal(&self, sealer: &mut Sealer, failure: &mut Failure) {
+        let quoted = serde_json::Value::from(&*failure.message).to_string();
+        let sealed = self.seal(sealer, &quoted.into()).await;
+        failure.message = serde_json::from_slice(&sealed).unwrap_or_default();
+    }
+
     /// Seals the cursors of a result. Cancel safe.
     pub(super) async fn seal(&self, sealer: &mut Sealer, json: &Bytes) -> Bytes {
         let present = self.schema_of(&sealer.machine).await.ok();

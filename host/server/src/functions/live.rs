@@ -31,9 +31,12 @@ impl Subscription {
         if let Some(held) = &mut self.held {
             (self.service.access.limits).grow(held, self.results.bytes())?;
         }
-        if let (Some(sealer), Ok(json)) = (&mut self.sealer, &mut result.answer) {
+        if let Some(sealer) = &mut self.sealer {
             // Boxed to keep an idle stream small.
-            *json = Box::pin(self.service.seal(sealer, json)).await;
+            match &mut result.answer {
+                Ok(json) => *json = Box::pin(self.service.seal(sealer, json)).await,
+                Err(failure) => Box::pin(self.service.seal_refusal(sealer, failure)).await,
+            }
         }
         self.pending = None;
         Ok(result)
@@ -52,6 +55,7 @@ impl Service {
             let query = Watched {
                 name: call.name.clone(),
                 allow: call.allow,
+                is_of_outbox: this.is_of_outbox(&call).await,
                 message: prepared.message,
             };
             (this.subscribe(&call.caller, &call.machine, Some(query), prepared.sealer)).await

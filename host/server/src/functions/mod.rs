@@ -14,7 +14,7 @@ mod turns;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_raft::{ClientCommand, Consensus};
+use rkv_raft::{ClientCommand, Consensus, ProposeError, ReadError};
 
 use crate::access::Access;
 use crate::admin;
@@ -71,11 +71,11 @@ impl Service {
                 .grant
                 .apply(prepared.message.clone(), options)
                 .await;
-            let json = answer.map_err(of_service)?;
+            let json = this.shown(&mut prepared, answer).await?;
             if let Some(entered) = &call.entered {
                 this.access.limits.count_bytes(entered, 0, json.len());
             }
-            Ok(this.shown(&mut prepared, json).await)
+            Ok(json)
         };
         self.in_turn(call, work).await
     }
@@ -90,20 +90,28 @@ impl Service {
         let work = move |this: Arc<Self>, call: Call| async move {
             let mut prepared = this.prepare(&call, &arguments).await?;
             let answer = prepared.grant.query(prepared.message.clone(), consistency);
-            let json = answer.await.map_err(of_service)?;
-            Ok(this.shown(&mut prepared, json).await)
+            let answer = answer.await;
+            this.shown(&mut prepared, answer).await
         };
         self.in_turn(call, work).await
     }
 
-    async fn shown(&self, prepared: &mut Prepared<'_>, json: Bytes) -> Bytes {
-        match &mut prepared.sealer {
-            Some(sealer) => self.seal(sealer, &json).await,
-            None => json,
+    /// The result or the refusal, with sealed cursors for an end user or a visitor.
+    async fn shown(
+        &self,
+        prepared: &mut Prepared<'_>,
+        mut answer: Result<Bytes, machines::Error>,
+    ) -> Result<Bytes, Problem> {
+        if let Some(sealer) = &mut prepared.sealer {
+            match &mut answer {
+                Ok(json) => *json = self.seal(sealer, json).await,
+                Err(
+                    machines::Error::Read(ReadError::Refused(failure))
+                    | machines::Error::Write(ProposeError::Refused(failure)),
+                ) => Box::pin(self.seal_refusal(sealer, failure)).await,
+                Err(_) => {}
+            }
         }
+        answer.map_err(|error| Problem::from(error).of_service())
     }
-}
-
-fn of_service(error: machines::Error) -> Problem {
-    Problem::from(error).of_service()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use rkv_raft::RaftMachine;
-use rkv_schema::{Allow, Kind, listed, with_claims};
+use rkv_schema::{Allow, Kind, OUTBOX_VERBS, listed, with_claims};
 
 use super::Service;
 use super::cursors::Sealer;
@@ -103,8 +103,38 @@ impl Service {
         let (caller, machine) = (&call.caller, &call.machine);
         match call.allow {
             Some(allow) => Ok((self.machines.authorize(caller, machine, Part::Open(allow))).await?),
-            None => self.authorize(caller, machine, Some(&call.name)).await,
+            None if self.is_of_outbox(call).await => {
+                self.authorize(caller, machine, Part::Outbox(&call.name))
+                    .await
+            }
+            None => {
+                self.authorize(caller, machine, Part::Function(&call.name))
+                    .await
+            }
         }
+    }
+
+    /// Whether the function belongs to an outbox, or may do so in a schema that cannot be read now.
+    pub(super) async fn is_of_outbox(&self, call: &Call) -> bool {
+        let verb = call.name.rsplit_once('_').map(|(_, verb)| verb);
+        if !verb.is_some_and(|verb| OUTBOX_VERBS.contains(&verb)) {
+            return false;
+        }
+        let schema = self.schema_of(&call.machine).await.ok();
+        schema.is_none_or(|schema| schema.is_of_outbox(&call.name))
+    }
+
+    /// Fails unless the caller may use the outboxes of a service. A raw message can name any function.
+    pub(crate) async fn expect_outboxes(
+        &self,
+        caller: &Caller,
+        machine: &Arc<RaftMachine>,
+    ) -> Result<(), Problem> {
+        if machine.handle.view().has_tables() && !self.schema_of(machine).await?.outboxes.is_empty()
+        {
+            self.authorize(caller, machine, Part::Outbox("")).await?;
+        }
+        Ok(())
     }
 
     /// Whom a function allows. Fails in the same way for a closed function, an unknown one, and a machine without a schema.
@@ -153,24 +183,27 @@ impl Service {
         Err(Problem::new(status, "no_such_function", title, detail).not_applied())
     }
 
-    /// Checks the right to call the function `name`, or any function if `name` is `None`. Call this before looking at the
+    /// Checks the right to use a part of a service. Call this before looking at the
     /// schema, because error messages reveal parts of it.
     pub(crate) async fn authorize<'a>(
         &self,
         caller: &Caller,
         machine: &Arc<RaftMachine>,
-        name: Option<&'a str>,
+        part: Part<'a>,
     ) -> Result<Grant<'a>, Problem> {
-        let part = name.map_or(Part::Schema, Part::Function);
         let grant = self.machines.authorize(caller, machine, part).await;
         grant.map_err(|refused| {
-            let only = name.map(|name| format!(" --only {name:.200}"));
-            let needs = machine.handle.name().beside_main().map(|machine| {
-                format!(
-                    "the right `call --machine {machine}{}`",
-                    only.unwrap_or_default()
-                )
-            });
+            let needs = machine
+                .handle
+                .name()
+                .beside_main()
+                .map(|machine| match part {
+                    Part::Outbox(_) => format!("the right `outbox --machine {machine}`"),
+                    Part::Function(name) => {
+                        format!("the right `call --machine {machine} --only {name:.200}`")
+                    }
+                    _ => format!("the right `call --machine {machine}`"),
+                });
             Problem::refused(refused, needs)
         })
     }

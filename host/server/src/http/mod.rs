@@ -51,6 +51,7 @@ pub(crate) fn router(
         node: Some(Arc::clone(&consensus.node)),
         access: Some(Arc::clone(&services.access)),
         table: Arc::clone(&table),
+        refuses_other_hosts: settings.refuses_other_hosts,
     };
     let gate = Arc::new(gate);
     let audit = settings.audit.clone();

@@ -54,12 +54,13 @@ fn operation(route: &Route) -> Value {
         };
         parameters.push(json!({ "name": name, "in": "path", "required": true, "schema": schema }));
     }
-    if route.is_conditional {
-        let revision = json!({ "type": "string", "example": "\"7\"" });
-        let missing = json!({ "type": "string", "enum": ["*"] });
-        for (name, schema) in [("If-Match", revision), ("If-None-Match", missing)] {
-            parameters.push(json!({ "name": name, "in": "header", "schema": schema }));
-        }
+    for name in &route.preconditions {
+        let (name, schema) = if name == header::IF_MATCH {
+            ("If-Match", json!({ "type": "string", "example": "\"7\"" }))
+        } else {
+            ("If-None-Match", json!({ "type": "string", "enum": ["*"] }))
+        };
+        parameters.push(json!({ "name": name, "in": "header", "schema": schema }));
     }
     let problem = json!({ "schema": { "$ref": "#/components/schemas/Problem" } });
     let mut operation = json!({
@@ -76,8 +77,9 @@ fn operation(route: &Route) -> Value {
     if route.is_socket {
         operation["responses"]["101"] = json!({ "description": "The WebSocket is open" });
     }
-    if let Some(content) = body(route) {
-        operation["requestBody"] = json!({ "content": content });
+    if let Some(media_type) = route.body {
+        let content = body_schema(route).map_or(json!({}), |schema| json!({ "schema": schema }));
+        operation["requestBody"] = json!({ "content": { media_type: content } });
     }
     operation
 }
@@ -139,52 +141,33 @@ fn schema(route: &Route, name: &str) -> Value {
         "consistency" => json!({ "enum": ["linearizable", "stale"] }),
         "scope" => json!({ "enum": ["node", "cluster"] }),
         "ttl" | "wait" => {
-            let pattern = "^[1-9][0-9]{0,7}(ms|s|m|h|d)?$";
+            let pattern = "^([1-9][0-9]{0,7}|([1-9][0-9]{0,5}(ms|s|m|h|d)){1,4})$";
             json!({ "type": "string", "pattern": pattern, "example": "30s" })
         }
         _ => json!({ "type": "string" }),
     }
 }
 
-/// The media types of a request body, if the route takes one.
-fn body(route: &Route) -> Option<Value> {
-    let bytes = || Some(json!({ "application/octet-stream": {} }));
-    let is_write = [Method::POST, Method::PUT].contains(&route.method);
-    match &*main_path(route) {
-        "/keys/{key}" | "/key/{key}" if is_write => bytes(),
-        "/fsm/apply" | "/fsm/query" => bytes(),
-        "/fsm/commands/{name}" | "/fsm/queries/{name}" => {
-            Some(json!({ "application/json": { "schema": { "type": "object" } } }))
-        }
-        "/fsm/tables/{name}" | "/fsm/tables/{name}/check" if is_write => {
-            Some(json!({ "application/json": {} }))
-        }
-        "/fsm/modules" if is_write => Some(json!({ "application/wasm": {} })),
-        "/keys" if is_write => Some(json!({ "application/json": { "schema": {
-            "type": "object",
-            "additionalProperties": { "type": "string" },
-        } } })),
-        "/login" => Some(json!({ "application/json": { "schema": {
+/// The schema of a request body, where one is known.
+fn body_schema(route: &Route) -> Option<Value> {
+    let text = json!({ "type": "string" });
+    let list = json!({ "type": "array", "items": { "type": "object" } });
+    Some(match &*main_path(route) {
+        "/fsm/commands/{name}" | "/fsm/queries/{name}" => json!({ "type": "object" }),
+        "/keys" => json!({ "type": "object", "additionalProperties": text }),
+        "/login" => json!({
             "type": "object",
             "required": ["user", "password"],
-            "properties": {
-                "user": { "type": "string" },
-                "password": { "type": "string" },
-            },
+            "properties": { "user": text, "password": text },
             "additionalProperties": false,
-        } } })),
-        "/issuers/{name}" | "/fsm/origins" if is_write => Some(json!({ "application/json": {} })),
-        "/users/{name}" if is_write => Some(json!({ "text/plain": {} })),
-        "/txn" => {
-            let list = json!({ "type": "array", "items": { "type": "object" } });
-            Some(json!({ "application/json": { "schema": {
-                "type": "object",
-                "properties": { "if": list, "then": list, "else": list },
-                "additionalProperties": false,
-            } } }))
-        }
-        _ => None,
-    }
+        }),
+        "/txn" => json!({
+            "type": "object",
+            "properties": { "if": list, "then": list, "else": list },
+            "additionalProperties": false,
+        }),
+        _ => return None,
+    })
 }
 
 /// The media types of a successful response.

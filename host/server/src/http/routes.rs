@@ -12,7 +12,8 @@ use axum::routing::{self, MethodFilter};
 use tower::ServiceExt;
 
 use super::cluster::{
-    backup, certificates, console, end_users, health, join, members, metrics, status, users, whoami,
+    backup, certificates, console, end_users, health, join, members, metrics, status, tokens,
+    users, whoami,
 };
 use super::common::Api;
 use super::common::route::{Names, Route, RouteTable, nothing_at, routed};
@@ -178,16 +179,16 @@ pub(super) fn routes() -> (Handlers, RouteTable) {
 fn of_keys(routes: Routes) -> Routes {
     routes! { routes:
         GET "/keys" KEYS, LIST => lists::list: "Lists keys or folders, with values on request; or searches, counts or watches them";
-        POST "/keys" KEYS, &[] => keys::write_all: "Sets several keys, all or none";
+        POST "/keys" KEYS, &[] => keys::write_all, json: "Sets several keys, all or none";
         GET "/keys/{key}" KEYS, READ => keys::read: "Reads a key, waits until it changes, or watches it";
-        POST "/keys/{key}" KEYS, &["val"] => keys::write: "Sets a key";
-        PUT "/keys/{key}" KEYS, &["ttl", "lease"] => keys::put, conditional: "Sets a key if a condition holds";
+        POST "/keys/{key}" KEYS, &["val"] => keys::write, bytes: "Sets a key";
+        PUT "/keys/{key}" KEYS, &["ttl", "lease"] => keys::put, if_match, if_none_match, bytes: "Sets a key if a condition holds";
         PATCH "/keys/{key}" KEYS, &["add"] => keys::add: "Adds to the number that a key has";
-        DELETE "/keys/{key}" KEYS, &[] => keys::delete, conditional: "Deletes a key";
+        DELETE "/keys/{key}" KEYS, &[] => keys::delete, if_match, if_none_match: "Deletes a key";
         GET "/key/{key}" KEYS, READ => keys::read: "Reads a key, waits until it changes, or watches it";
-        POST "/key/{key}" KEYS, &["val"] => keys::write: "Sets a key";
-        DELETE "/key/{key}" KEYS, &[] => keys::delete, conditional: "Deletes a key";
-        POST "/txn" KEYS, &[] => txn::execute: "Compares, and then does one list of operations or the other";
+        POST "/key/{key}" KEYS, &["val"] => keys::write, bytes: "Sets a key";
+        DELETE "/key/{key}" KEYS, &[] => keys::delete, if_match, if_none_match: "Deletes a key";
+        POST "/txn" KEYS, &[] => txn::execute, json: "Compares, and then does one list of operations or the other";
         GET "/leases" KEYS, &["after", "limit", "details"] => leases::list: "Lists the ids of leases, or their times and numbers of keys";
         POST "/leases" KEYS, &["ttl", "id"] => leases::grant: "Creates a lease";
         GET "/leases/{id}" KEYS, &[] => leases::inspect: "Shows a lease and its keys";
@@ -202,16 +203,16 @@ fn of_keys(routes: Routes) -> Routes {
 
 fn of_services(routes: Routes) -> Routes {
     routes! { routes:
-        POST "/machines/{machine}/commands/{name}" FUNCTION, &[] => functions::command: "Runs a command of a state machine with tables";
-        POST "/machines/{machine}/queries/{name}" FUNCTION, &["consistency", "watch"] => functions::query: "Runs a query of a state machine with tables, once or after each change";
+        POST "/machines/{machine}/commands/{name}" FUNCTION, &[] => functions::command, json: "Runs a command of a state machine with tables";
+        POST "/machines/{machine}/queries/{name}" FUNCTION, &["consistency", "watch"] => functions::query, json: "Runs a query of a state machine with tables, once or after each change";
         GET "/machines/{machine}/live" FUNCTION, &[] => socket::open, socket: "Carries live queries of a service on a WebSocket";
         GET "/machines/{machine}/changes" ROOT, &[] => live::changes: "Streams the log index of a service whenever its state changes";
         GET "/machines/{machine}/schema" KEYS, &["consistency"] => tables::schema: "Describes the tables, commands and queries of a state machine, and its jobs";
         GET "/machines/{machine}/openapi.json" KEYS, &[] => tables::openapi: "Returns the OpenAPI document of a state machine with tables";
         GET "/machines/{machine}/tables/{name}" ROOT, ROWS => rows::list: "Lists the rows of a table";
-        PUT "/machines/{machine}/tables/{name}" ROOT, &["version", "import"] => operator::put: "Adds or replaces rows of a table";
+        PUT "/machines/{machine}/tables/{name}" ROOT, &["version", "import"] => operator::put, json: "Adds or replaces rows of a table";
         DELETE "/machines/{machine}/tables/{name}" ROOT, &["key", "tag"] => operator::delete: "Deletes a row of a table";
-        POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check: "Checks rows without writing them";
+        POST "/machines/{machine}/tables/{name}/check" ROOT, &["version", "replace"] => operator::check, json: "Checks rows without writing them";
         GET "/machines/{machine}/tables/{name}/verify" ROOT, &["index", "after"] => operator::verify: "Compares the next rows of a table with their type and indexes";
         POST "/machines/{machine}/tables/{name}/rebuild" ROOT, &["index"] => operator::rebuild: "Builds an index again";
         GET "/machines/{machine}/export" ROOT, &["table", "consistency"] => rows::export: "Returns the rows and counters of a service at one moment";
@@ -227,12 +228,12 @@ fn of_services(routes: Routes) -> Routes {
 fn of_machines(routes: Routes) -> Routes {
     routes! { routes:
         GET "/fsm" USER, &[] => modules::overview: "Shows the active module and earlier ones";
-        POST "/fsm/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to the module";
-        POST "/fsm/query" KEYS, &["consistency"] => commands::query: "Sends a query to the module";
+        POST "/fsm/apply" KEYS, &["deletes"] => commands::apply, bytes: "Sends a command to the module";
+        POST "/fsm/query" KEYS, &["consistency"] => commands::query, bytes: "Sends a query to the module";
         GET "/fsm/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of the module";
         GET "/fsm/log" MODULES, &["after", "node"] => modules::log: "Returns what the module has logged on a node";
         GET "/fsm/modules" MODULES, &[] => modules::list, by_member: "Lists the modules";
-        POST "/fsm/modules" MODULES, &[] => modules::upload, by_leader: "Uploads a module";
+        POST "/fsm/modules" MODULES, &[] => modules::upload, by_leader, wasm: "Uploads a module";
         POST "/fsm/bundled" MODULES, &[] => modules::upload_bundled, by_leader: "Uploads the key-value store that comes with the leader's rkvd";
         GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect, by_member: "Describes a module, or returns its bytes";
         DELETE "/fsm/modules/{id}" MODULES, &[] => modules::remove, by_leader: "Removes a module";
@@ -246,8 +247,8 @@ fn of_machines(routes: Routes) -> Routes {
         GET "/machines/{machine}" USER, &[] => modules::overview: "Shows the active module of a state machine and earlier ones";
         PUT "/machines/{machine}" MODULES, ADD => machines::add, by_leader: "Adds a state machine with a module";
         DELETE "/machines/{machine}" MODULES, &["force"] => machines::remove, by_leader: "Removes a state machine, and keeps its state for a week";
-        POST "/machines/{machine}/apply" KEYS, &["deletes"] => commands::apply: "Sends a command to a state machine";
-        POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query: "Sends a query to a state machine";
+        POST "/machines/{machine}/apply" KEYS, &["deletes"] => commands::apply, bytes: "Sends a command to a state machine";
+        POST "/machines/{machine}/query" KEYS, &["consistency"] => commands::query, bytes: "Sends a query to a state machine";
         GET "/machines/{machine}/events" KEYS, &["key", "prefix", "after"] => events::listen: "Streams the events of a state machine";
         GET "/machines/{machine}/state" ROOT, PAIRS => state::browse: "Lists the raw pairs of a stored machine";
         GET "/machines/{machine}/log" MODULES, &["after", "node"] => modules::log: "Returns what the module of a state machine has logged on a node";
@@ -270,40 +271,40 @@ fn of_machines(routes: Routes) -> Routes {
 
 fn of_access(routes: Routes) -> Routes {
     routes! { routes:
-        POST "/login" NOTHING, &[] => users::log_in: "Returns a token for a user and its password";
+        POST "/login" NOTHING, &[] => users::log_in, json: "Returns a token for a user and its password";
         GET "/whoami" USER, &[] => whoami::whoami, by_member: "Tells who the caller is, and what it may do";
         GET "/auth" NOTHING, &[] => users::status, by_member: "Tells whether requests need rights";
-        PUT "/auth" ROOT, &["enabled"] => users::enable: "Turns authentication on or off";
+        PUT "/auth" ROOT, &["enabled"] => users::enable, if_match: "Turns authentication on or off";
         GET "/users" ROOT, &[] => users::list, by_member: "Lists the users";
-        POST "/users/{name}" ROOT, &[] => users::add: "Adds a user with a password";
-        PUT "/users/{name}" ROOT, &[] => users::set_password: "Sets the password of a user";
-        DELETE "/users/{name}" ROOT, &[] => users::delete: "Deletes a user";
+        POST "/users/{name}" ROOT, &[] => users::add, text, if_match: "Adds a user with a password";
+        PUT "/users/{name}" ROOT, &[] => users::set_password, text, if_match: "Sets the password of a user";
+        DELETE "/users/{name}" ROOT, &[] => users::delete, if_match: "Deletes a user";
         POST "/users/{name}/certificate" ROOT, &[] => certificates::certify: "Makes a certificate for a user";
-        DELETE "/users/{name}/certificate" ROOT, &[] => certificates::revoke: "Revokes all certificates that the cluster has made for a user";
-        PUT "/users/{name}/roles/{role}" ROOT, &[] => users::grant_role: "Gives a role to a user";
-        DELETE "/users/{name}/roles/{role}" ROOT, &[] => users::revoke_role: "Takes a role from a user";
+        DELETE "/users/{name}/certificate" ROOT, &[] => certificates::revoke, if_match: "Revokes all certificates that the cluster has made for a user";
+        PUT "/users/{name}/roles/{role}" ROOT, &[] => users::grant_role, if_match: "Gives a role to a user";
+        DELETE "/users/{name}/roles/{role}" ROOT, &[] => users::revoke_role, if_match: "Takes a role from a user";
         GET "/roles" ROOT, &[] => users::roles, by_member: "Lists the roles";
-        POST "/roles/{name}" ROOT, &[] => users::add_role: "Adds a role";
-        DELETE "/roles/{name}" ROOT, &[] => users::delete_role: "Deletes a role";
-        PUT "/roles/{name}/keys" ROOT, RANGE => users::grant: "Lets a role read or write keys";
-        DELETE "/roles/{name}/keys" ROOT, RANGE => users::revoke: "Takes a range of keys from a role";
-        PUT "/roles/{name}/rights/{right}" ROOT, &["machine", "only", "prefix"] => users::allow: "Gives a right to a role";
-        DELETE "/roles/{name}/rights/{right}" ROOT, &["machine", "only", "prefix"] => users::forbid: "Takes a right from a role";
-        GET "/tokens" USER, &[] => users::tokens, by_member: "Lists the tokens";
-        POST "/tokens" USER, &["user", "name", "ttl"] => users::add_token: "Makes a token for a program";
-        DELETE "/tokens" USER, &["user", "name"] => users::end_token: "Ends tokens of a user";
+        POST "/roles/{name}" ROOT, &[] => users::add_role, if_match: "Adds a role";
+        DELETE "/roles/{name}" ROOT, &[] => users::delete_role, if_match: "Deletes a role";
+        PUT "/roles/{name}/keys" ROOT, RANGE => users::grant, if_match: "Lets a role read or write keys";
+        DELETE "/roles/{name}/keys" ROOT, RANGE => users::revoke, if_match: "Takes a range of keys from a role";
+        PUT "/roles/{name}/rights/{right}" ROOT, &["machine", "only", "prefix"] => users::allow, if_match: "Gives a right to a role";
+        DELETE "/roles/{name}/rights/{right}" ROOT, &["machine", "only", "prefix"] => users::forbid, if_match: "Takes a right from a role";
+        GET "/tokens" USER, &[] => tokens::list, by_member: "Lists the tokens";
+        POST "/tokens" USER, &["user", "name", "ttl"] => tokens::add, if_match, if_none_match: "Makes a token for a program";
+        DELETE "/tokens" USER, &["user", "name"] => tokens::end, if_match: "Ends tokens of a user";
         GET "/issuers" ROOT, &[] => end_users::issuers, by_member: "Lists the issuers of end users' tokens";
-        PUT "/issuers/{name}" ROOT, &[] => end_users::add_issuer: "Adds an issuer, or replaces its settings";
-        DELETE "/issuers/{name}" ROOT, &[] => end_users::remove_issuer: "Removes an issuer";
+        PUT "/issuers/{name}" ROOT, &[] => end_users::add_issuer, json, if_match: "Adds an issuer, or replaces its settings";
+        DELETE "/issuers/{name}" ROOT, &[] => end_users::remove_issuer, if_match: "Removes an issuer";
         GET "/machines/{machine}/origins" ROOT, &[] => end_users::origins: "Lists the origins whose pages may call a service";
-        PUT "/machines/{machine}/origins" ROOT, &[] => end_users::set_origins: "Sets the origins whose pages may call a service";
+        PUT "/machines/{machine}/origins" ROOT, &[] => end_users::set_origins, json, if_match: "Sets the origins whose pages may call a service";
         GET "/ca.crt" NOTHING, &[] => certificates::authority, by_member: "Returns the certificates of the cluster's authorities";
         GET "/ca" ROOT, &[] => certificates::status, by_member: "Tells how far the rotation of the authorities is";
         POST "/ca/prepare" ROOT, &[] => certificates::prepare, by_leader: "Makes new authorities, and trusts them beside the old ones";
         POST "/ca/switch" ROOT, &[] => certificates::switch, by_leader: "Lets the new authorities sign";
         POST "/ca/finish" ROOT, &[] => certificates::finish, by_leader: "Ends the trust in the old authorities";
         POST "/invitations" MEMBERS, &[] => join::invite: "Invites a node into a cluster with certificates";
-        POST "/join" NOTHING, &[] => join::accept: "Gives a node that was invited what it needs to join";
+        POST "/join" NOTHING, &[] => join::accept, json: "Gives a node that was invited what it needs to join";
     }
 }
 
@@ -326,7 +327,7 @@ fn of_cluster(routes: Routes) -> Routes {
         GET "/readyz/{check}" NOTHING, &["verbose"] => health::ready_check: "Answers one check of /readyz";
         GET "/metrics" USER, &[] => metrics::scrape: "Returns metrics for Prometheus";
         GET "/backup" ROOT, &["consistency", "kept"] => backup::backup: "Returns a new backup of the cluster, or one that the node has kept";
-        GET "/log" ROOT, &["after", "archived"] => backup::log: "Returns committed log entries, for an archive";
+        GET "/log" ROOT, &["after", "archived", "faults"] => backup::log: "Returns committed log entries, for an archive";
         GET "/" NOTHING, &[] => console::welcome: "Tells what this is, and leads a browser to the console";
         GET "/console" NOTHING, &[] => console::add_slash: "Leads to the console";
         GET "/console/" NOTHING, &[] => console::page: "Returns the page of the console";

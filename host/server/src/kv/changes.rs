@@ -201,6 +201,16 @@ impl Service {
         Ok(self.ask_unguarded(query, Consistency::Stale).await?.0)
     }
 
+    /// Like [`Self::status`] on this node, but requires no rights. `None` if there is no store that answers.
+    pub(crate) async fn figures(&self) -> Option<(i64, StatusAnswer)> {
+        self.expect_kv().await.ok()?;
+        let query = query::Kind::Status(StatusQuery {}).into();
+        match self.ask_unguarded(query, Consistency::Stale).await.ok()? {
+            (revision, answer::Kind::Status(status)) => Some((revision, status)),
+            _ => None,
+        }
+    }
+
     /// Revisions and sizes, with the revision of the store.
     pub(crate) async fn status(
         &self,

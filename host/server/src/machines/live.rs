@@ -50,6 +50,7 @@ pub(crate) struct Watched {
     pub(crate) name: String,
     /// What the function allows, if the caller is an end user or a visitor.
     pub(crate) allow: Option<Allow>,
+    pub(crate) is_of_outbox: bool,
     pub(crate) message: Bytes,
 }
 
@@ -62,6 +63,7 @@ pub(crate) struct Results {
     machine: Arc<RaftMachine>,
     /// The query whose right the caller needs. `None` for the changes of the whole service, which need root.
     function: Option<(String, Option<Allow>)>,
+    is_of_outbox: bool,
     last: Option<LiveResult>,
     room: Arc<Room>,
     /// The memory of the arguments, and of the largest result so far: the buffer of a connection keeps that size.
@@ -79,6 +81,7 @@ impl Results {
         machine: &Arc<RaftMachine>,
         query: Option<Watched>,
     ) -> Result<Self, Error> {
+        let is_of_outbox = query.as_ref().is_some_and(|query| query.is_of_outbox);
         let (function, message) = query.map(|it| ((it.name, it.allow), it.message)).unzip();
         let _listener = room.listeners.admit()?;
         let arguments = room.reserve(message.as_ref().map_or(0, Bytes::len))?;
@@ -97,6 +100,7 @@ impl Results {
             caller: caller.clone(),
             machine: Arc::clone(machine),
             function,
+            is_of_outbox,
             last: None,
             room: Arc::clone(room),
             arguments,
@@ -119,6 +123,7 @@ impl Results {
     pub(crate) fn expect_right(&self) -> Result<(), Refused> {
         let part = match &self.function {
             Some((_, Some(allow))) => Part::Open(*allow),
+            Some((name, None)) if self.is_of_outbox => Part::Outbox(name),
             Some((name, None)) => Part::Function(name),
             None => Part::Operator,
         };

@@ -115,6 +115,14 @@ impl Problem {
         Self::new(status, "bad_request", "Bad request", detail).not_applied()
     }
 
+    pub(crate) fn precondition_failed(detail: impl Into<String>) -> Self {
+        let (status, title) = (
+            StatusCode::PRECONDITION_FAILED,
+            "The precondition does not hold",
+        );
+        Self::new(status, "precondition_failed", title, detail).not_applied()
+    }
+
     pub(crate) fn too_large(what: &str, limit: usize) -> Self {
         let detail = format!("{what} is larger than the limit of {limit} bytes");
         Self::above_limit(detail, limit)

@@ -22,6 +22,9 @@ const MAX_BYTES: usize = 8 << 20;
 /// Longer queries are not kept, so that queries cannot push out the commands.
 const MAX_QUERY_BYTES: usize = 1 << 10;
 
+/// How long a call is kept, in ms. Its changes include the old values of rows that have been erased since.
+const MAX_AGE_MS: u64 = 24 * 60 * 60 * 1_000;
+
 /// The memory of a step in addition to its message and its changes.
 const STEP_BYTES: usize = 256;
 
@@ -99,6 +102,7 @@ impl Recording {
         };
         match call.filter(|it| !it.is_query() || it.message.len() <= MAX_QUERY_BYTES) {
             Some(call) => {
+                self.expire(call.context.time.wall_ms);
                 self.push(Arc::new(Step { call, changes }));
                 self.added += 1;
             }
@@ -142,6 +146,16 @@ impl Recording {
                 true => self.push(step),
                 false => self.join(&step.changes),
             }
+        }
+    }
+
+    /// Drops the steps that are too old at the wall time `now_ms`.
+    pub fn expire(&mut self, now_ms: u64) {
+        let is_old = |step: &mut Arc<Step>| {
+            now_ms.saturating_sub(step.call.context.time.wall_ms) > MAX_AGE_MS
+        };
+        while let Some(oldest) = self.steps.pop_front_if(is_old) {
+            self.bytes -= oldest.bytes();
         }
     }
 

@@ -18,7 +18,7 @@ pub struct Invitation {
 impl Invitation {
     /// Whether a text is meant to be an invitation, and not an address.
     pub fn is_meant(text: &str) -> bool {
-        text.contains('/') && !text.starts_with("https://")
+        text.contains('/') && !text.starts_with("https://") && !text.starts_with("http://")
     }
 
     /// Reads an invitation.

@@ -32,17 +32,22 @@ impl FromStr for Retention {
     /// As in etcd, zero turns automatic compaction off.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const VALID: &str =
-            "write a duration such as 8h, 30m or 1h30m, a number of revisions, or `all`";
+            "write a duration such as 7d, 8h or 1h30m, a number of revisions, or `all`";
         match text.parse::<u64>() {
             Ok(0) => Ok(Self::All),
             Ok(count) => Ok(Self::Revisions(count)),
             Err(_) if text == "all" => Ok(Self::All),
-            Err(_) => match milliseconds(text).ok_or(VALID)? {
+            Err(_) => match rounded_up(text).ok_or(VALID)? {
                 0 => Ok(Self::All),
                 ms => Ok(Self::Millis(ms)),
             },
         }
     }
+}
+
+fn rounded_up(duration: &str) -> Option<u64> {
+    let nanoseconds = humantime::parse_duration(duration).ok()?.as_nanos();
+    nanoseconds.div_ceil(1_000_000).try_into().ok()
 }
 
 /// Reads a duration in Go's syntax, such as `1m30s`, and rounds it up.
@@ -81,6 +86,7 @@ mod tests {
         for (text, expected) in [
             ("8h", Millis(28_800_000)),
             ("1h30m", Millis(5_400_000)),
+            ("7d", Millis(604_800_000)),
             ("1.5s", Millis(1_500)),
             ("1ns", Millis(1)),
             ("1000", Revisions(1_000)),
@@ -91,7 +97,7 @@ mod tests {
         ] {
             assert_eq!(text.parse::<Retention>(), Ok(expected), "{text}");
         }
-        for text in ["", "h", "1d", "-1", "-1h", "1h30", "1.5", "8 h"] {
+        for text in ["", "h", "-1", "-1h", "1h30", "1.5"] {
             assert!(text.parse::<Retention>().is_err(), "{text}");
         }
     }

@@ -163,7 +163,14 @@ impl Log {
         if self.version >= 3 {
             for role in ["a", "b", "b"] {
                 let kind = Some(Kind::AddRole(role.to_owned()));
-                self.pin(MAIN, "add role", Proposal::Auth(Change { kind }))?;
+                self.pin(
+                    MAIN,
+                    "add role",
+                    Proposal::Auth(Change {
+                        kind,
+                        if_revision: None,
+                    }),
+                )?;
             }
             let outdated = Proposal::Command(Command {
                 caller: Some("ann".to_owned()),

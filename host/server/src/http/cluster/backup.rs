@@ -1,6 +1,7 @@
 //! `/backup`: the whole cluster in one file. `/log`: the committed entries after it.
 
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use crate::admin::{self, Download};
 use crate::http::services::kept::find_state;
@@ -43,7 +44,11 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
         number.map_err(|_| Problem::bad_request(format!("`{name}` must not be negative")))
     };
     let (after, archived_ms) = (number("after")?, number("archived")?);
-    let page = api.admin.backups.log_after(after).await;
+    let page = api
+        .admin
+        .backups
+        .log_after(after, archived_ms.is_some())
+        .await;
     // Catching up may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
     (api.admin.archived_ms).fetch_max(
@@ -52,6 +57,9 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
             .min(rkv_types::clock::now_ms()),
         Ordering::Relaxed,
     );
+    if let Some(faults) = number("faults")? {
+        *api.admin.archive_faults.lock() = Some((faults, Instant::now()));
+    }
     let page = page.map_err(|error| {
         let (status, code, title) = match error {
             PageError::Read(error) => return error.into(),

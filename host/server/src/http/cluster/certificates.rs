@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::access::AccessError;
 use crate::http::common::Api;
-use crate::http::common::options::Forwarded;
+use crate::http::common::options::AccessChange;
 use crate::request::Problem;
 use crate::request::tls::Tls;
 
@@ -119,7 +119,7 @@ pub(crate) async fn certify(
 pub(crate) async fn revoke(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
     // Fail if the cluster has no authorities. Nothing would be revoked, yet the caller would see success.
     authorities(&api)?;

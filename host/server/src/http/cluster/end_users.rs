@@ -4,14 +4,16 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use rkv_auth::{AuthError, Issuer, Kind, NamedIssuer, Origins, PublicKey, is_origin, is_prefix};
+use rkv_auth::{
+    Auth, AuthError, Issuer, Kind, NamedIssuer, Origins, PublicKey, is_origin, is_prefix,
+};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::access::{AccessError, NO_KEYS, discover, keys_of};
 use crate::http::common::Api;
-use crate::http::common::options::Forwarded;
+use crate::http::common::options::AccessChange;
 use crate::http::common::target::{Target, machine_name};
 use crate::request::Problem;
 
@@ -23,18 +25,24 @@ const MAX_ITEMS: usize = 100;
 /// The longest URL, audience or name of a claim, in bytes.
 const MAX_TEXT_BYTES: usize = 512;
 
+/// A setting that is left out keeps its present value.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewIssuer {
-    issuer: String,
-    audience: Audience,
-    machines: Vec<String>,
-    #[serde(default)]
-    claims: Vec<String>,
+    issuer: Option<String>,
+    audience: Option<Audience>,
+    machines: Option<Vec<String>>,
+    claims: Option<Vec<String>>,
     subject_claim: Option<String>,
     /// A JWK set, instead of discovery.
     jwks: Option<Value>,
     jwks_url: Option<String>,
+    /// Returns from `jwks` or `jwks_url` to discovery.
+    #[serde(default)]
+    discovery: bool,
+    /// Gives the name of a removed issuer to another provider.
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(Deserialize)]
@@ -46,47 +54,79 @@ enum Audience {
 }
 
 impl NewIssuer {
-    /// The issuer without its keys, and its fixed JWK set.
-    fn checked(self) -> Result<(Issuer, Option<Value>), Problem> {
+    /// The issuer `known` with these settings, and the new JWK set if that is fixed.
+    fn applied_to(self, known: Option<&Issuer>) -> Result<(Issuer, Option<Value>), Problem> {
+        let is_complete =
+            self.issuer.is_some() && self.audience.is_some() && self.machines.is_some();
+        if known.is_none() && !is_complete {
+            return Err(Problem::bad_request(
+                "a new issuer needs `issuer`, `audience` and `machines` (--issuer, --audience and --machine)",
+            ));
+        }
+        let sources = [self.jwks.is_some(), self.jwks_url.is_some(), self.discovery];
+        let mut issuer = known.cloned().unwrap_or_default();
+        match sources.iter().filter(|is_given| **is_given).count() {
+            0 if known.is_some() => {}
+            0 | 1 => (issuer.is_discovered, issuer.keys_url) = (self.jwks.is_none(), self.jwks_url),
+            _ => {
+                return Err(Problem::bad_request(
+                    "give only one of `jwks`, `jwks_url` and `discovery`",
+                ));
+            }
+        }
         let audiences = match self.audience {
-            Audience::One(only) => vec![only],
-            Audience::List(all) => all,
+            Some(Audience::One(only)) => vec![only],
+            Some(Audience::List(all)) => all,
+            None => issuer.audiences().map(str::to_owned).collect(),
         };
-        let texts = [&self.issuer]
-            .into_iter()
-            .chain(&audiences)
-            .chain(&self.claims);
-        let texts = texts.chain(&self.subject_claim).chain(&self.jwks_url);
-        if !texts
-            .map(String::len)
-            .all(|it| (1..=MAX_TEXT_BYTES).contains(&it))
-            || !(1..=MAX_ITEMS).contains(&self.machines.len())
-            || self.claims.len().max(audiences.len()) > MAX_ITEMS
-        {
-            return Err(Problem::bad_request(format!(
-                "an issuer has 1 to {MAX_ITEMS} machines, and up to {MAX_ITEMS} audiences and claims. Each URL, audience and \
-                 name of a claim has 1 to {MAX_TEXT_BYTES} bytes"
-            )));
-        }
-        if self.jwks.is_some() && self.jwks_url.is_some() {
-            return Err(Problem::bad_request("give `jwks` or `jwks_url`, not both"));
-        }
-        for machine in &self.machines {
-            machine_name(machine)?;
-        }
+        issuer.url = self.issuer.unwrap_or(issuer.url);
+        issuer.machines = self.machines.unwrap_or(issuer.machines);
+        issuer.claims = self.claims.unwrap_or(issuer.claims);
+        issuer.subject_claim = self
+            .subject_claim
+            .or(issuer.subject_claim)
+            .filter(|claim| claim != "sub");
+        expect_limits(&issuer, &audiences)?;
         let mut audiences = audiences.into_iter();
-        let issuer = Issuer {
-            url: self.issuer,
-            audience: audiences.next().unwrap_or_default(),
-            other_audiences: audiences.collect(),
-            machines: self.machines,
-            claims: self.claims,
-            subject_claim: self.subject_claim.filter(|it| it != "sub"),
-            is_discovered: self.jwks.is_none(),
-            keys_url: self.jwks_url,
-            ..Issuer::default()
-        };
+        issuer.audience = audiences.next().unwrap_or_default();
+        issuer.other_audiences = audiences.collect();
         Ok((issuer, self.jwks))
+    }
+}
+
+fn expect_limits(issuer: &Issuer, audiences: &[String]) -> Result<(), Problem> {
+    let texts = audiences.iter().chain([&issuer.url]).chain(&issuer.claims);
+    let mut texts = texts.chain(&issuer.subject_claim).chain(&issuer.keys_url);
+    if !texts.all(|text| (1..=MAX_TEXT_BYTES).contains(&text.len()))
+        || !(1..=MAX_ITEMS).contains(&issuer.machines.len())
+        || issuer.claims.len().max(audiences.len()) > MAX_ITEMS
+    {
+        return Err(Problem::bad_request(format!(
+            "an issuer has 1 to {MAX_ITEMS} machines, and up to {MAX_ITEMS} audiences and claims. Each URL, audience and \
+             name of a claim has 1 to {MAX_TEXT_BYTES} bytes"
+        )));
+    }
+    issuer
+        .machines
+        .iter()
+        .try_for_each(|machine| machine_name(machine).map(drop))
+}
+
+/// Fails if the name was that of a removed issuer whose end users were other people.
+fn expect_same_people(auth: &Auth, name: &str, issuer: &Issuer) -> Result<(), Problem> {
+    match auth.retired_issuers.get(name) {
+        Some(earlier)
+            if earlier.url != issuer.url || earlier.subject_claim != issuer.subject_claim =>
+        {
+            let (url, claim) = (&earlier.url, earlier.identifying_claim());
+            let detail = format!(
+                "the name {name} was that of {url} with the claim `{claim}`, so the new end users could get the rows of others. \
+                 Choose another name, or pass `force` (--force) if equal subjects are the same people"
+            );
+            let title = "Users and roles were not changed";
+            Err(Problem::new(StatusCode::CONFLICT, "users", title, detail).not_applied())
+        }
+        _ => Ok(()),
     }
 }
 
@@ -129,23 +169,25 @@ pub(crate) async fn issuers(api: Api) -> Json<Vec<Value>> {
 pub(crate) async fn add_issuer(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     body: Body,
 ) -> Result<Json<Value>, Problem> {
     let form = r#"{"issuer": URL, "audience": "..." or [...], "machines": [...]}, and may have "claims", "subject_claim", and "jwks" or "jwks_url""#;
     let new: NewIssuer = read(&api, body, form).await?;
     let name = prefix(name)?;
-    let names_claim = new.subject_claim.is_some();
-    let (mut issuer, fixed) = new.checked()?;
-    // Without authentication, anyone could make this node fetch a URL.
     let auth = api.access.current().await;
+    let force = new.force;
+    let (mut issuer, fixed) = new.applied_to(auth.issuers.get(&name))?;
+    // Without authentication, anyone could make this node fetch a URL.
     if !auth.enabled {
         return Err(AccessError::from(AuthError::EndUsersNeedAuth).into());
     }
-    if let Some(known) = auth.issuers.get(&name).filter(|_| !names_claim) {
-        issuer.subject_claim.clone_from(&known.subject_claim);
+    if !force {
+        expect_same_people(&auth, &name, &issuer)?;
     }
-    issuer.keys = first_keys(&issuer, fixed).await?;
+    if issuer.is_discovered || fixed.is_some() {
+        issuer.keys = first_keys(&issuer, fixed).await?;
+    }
     let added = view(&name, &issuer);
     let add = Kind::AddIssuer(NamedIssuer { name, issuer });
     api.access.change(add, command).await?;
@@ -176,9 +218,14 @@ async fn first_keys(issuer: &Issuer, fixed: Option<Value>) -> Result<Vec<PublicK
 pub(crate) async fn remove_issuer(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
-    Ok(api.access.change(Kind::RemoveIssuer(name), command).await?)
+    let removal = if api.access.has_log_version_13() {
+        Kind::RetireIssuer(name)
+    } else {
+        Kind::RemoveIssuer(name)
+    };
+    Ok(api.access.change(removal, command).await?)
 }
 
 pub(crate) async fn origins(api: Api, Target(machine): Target) -> Json<Vec<String>> {
@@ -189,7 +236,7 @@ pub(crate) async fn origins(api: Api, Target(machine): Target) -> Json<Vec<Strin
 pub(crate) async fn set_origins(
     api: Api,
     Target(machine): Target,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     body: Body,
 ) -> Result<(), Problem> {
     let mut origins: Vec<String> = read(&api, body, "a JSON list of origins").await?;

@@ -10,15 +10,20 @@ use crate::access::open_warning;
 use crate::http::common::Api;
 use crate::http::common::api::MAX_SCRAPES;
 use crate::request::Problem;
+use rkv_kv_api::StatusAnswer;
 use rkv_metrics::{Page, write_process};
 use rkv_raft::NodeStatus;
 
 /// How long a scrape waits for another one to finish. Two Prometheus servers may scrape at the same time.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a scrape waits for the store. The other metrics are needed most when the store is stuck.
+const STORE_TIMEOUT: Duration = Duration::from_millis(500);
+
 pub(crate) async fn scrape(api: Api) -> Result<Response, Problem> {
     // Before the permit, so that a scrape that hangs on the volume does not keep later scrapes out.
     let status = api.admin.node().status;
+    let store = tokio::time::timeout(STORE_TIMEOUT, api.kv.figures()).await;
     let permit = Arc::clone(&api.scrapes).acquire_owned();
     let permit = tokio::time::timeout(SCRAPE_TIMEOUT, permit).await;
     let permit = permit.ok().and_then(Result::ok).ok_or_else(|| {
@@ -27,7 +32,7 @@ pub(crate) async fn scrape(api: Api) -> Result<Response, Problem> {
     // Collecting the metrics reads directories, which blocks.
     let written = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        write(&api, &status)
+        write(&api, &status, store.ok().flatten())
     });
     let failed = |reason: String| {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -38,7 +43,11 @@ pub(crate) async fn scrape(api: Api) -> Result<Response, Problem> {
     Ok(([(header::CONTENT_TYPE, Page::CONTENT_TYPE)], text).into_response())
 }
 
-fn write(api: &Api, status: &NodeStatus) -> Result<String, impl std::error::Error + use<>> {
+fn write(
+    api: &Api,
+    status: &NodeStatus,
+    store: Option<(i64, StatusAnswer)>,
+) -> Result<String, impl std::error::Error + use<>> {
     let mut page = Page::default();
     page.gauges(
         "rkv_build_info",
@@ -47,6 +56,27 @@ fn write(api: &Api, status: &NodeStatus) -> Result<String, impl std::error::Erro
     );
     api.admin.measure(status, &mut page);
     crate::etcd::write_versions(&mut page);
+    if let Some((revision, store)) = store {
+        for (name, help, value) in [
+            (
+                "etcd_debugging_mvcc_keys_total",
+                "The keys of the store.",
+                store.keys as f64,
+            ),
+            (
+                "etcd_debugging_mvcc_current_revision",
+                "The revision of the store.",
+                revision as f64,
+            ),
+            (
+                "etcd_debugging_mvcc_compact_revision",
+                "The oldest revision that can be read.",
+                store.compacted_revision as f64,
+            ),
+        ] {
+            page.gauge(name, help, value);
+        }
+    }
     api.metrics.write(&mut page);
     api.access.limits.measure(&mut page);
     page.gauge(

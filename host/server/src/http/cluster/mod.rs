@@ -10,5 +10,6 @@ pub(super) mod join;
 pub(super) mod members;
 pub(super) mod metrics;
 pub(super) mod status;
+pub(super) mod tokens;
 pub(super) mod users;
 pub(super) mod whoami;

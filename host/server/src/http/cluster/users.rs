@@ -1,4 +1,4 @@
-//! `/login`, `/auth`, `/users`, `/roles` and `/tokens`. Passwords are sent in the body, because URLs end up in logs.
+//! `/login`, `/auth`, `/users` and `/roles`. Passwords are sent in the body, because URLs end up in logs.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,15 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use rkv_auth::{
-    Acting, Auth, DEFAULT_PREFIX, Kind, NewUser, Permission, RoleOfUser, RolePermission, RoleRight,
-    Token, TokenOf,
+    Acting, DEFAULT_PREFIX, Kind, NewUser, Permission, RoleOfUser, RolePermission, RoleRight,
 };
 use rkv_kv_api::prefix_end;
-use rkv_types::clock;
 use serde::{Deserialize, Serialize};
 
 use super::end_users::prefix;
 use crate::access::{LOGIN_MS, RIGHTS};
 use crate::http::common::Api;
-use crate::http::common::options::Forwarded;
+use crate::http::common::options::{AccessChange, Forwarded};
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::machine_name;
 use crate::request::Problem;
@@ -43,9 +41,9 @@ struct Login {
 
 #[derive(Serialize)]
 pub(crate) struct NewToken {
-    token: String,
+    pub(super) token: String,
     /// In seconds. `None` for a token that never expires.
-    expires_in: Option<u64>,
+    pub(super) expires_in: Option<u64>,
 }
 
 pub(crate) async fn log_in(
@@ -88,7 +86,7 @@ pub(crate) async fn status(api: Api) -> Json<Status> {
 
 pub(crate) async fn enable(
     api: Api,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let kind = match parameters.text("enabled")?.as_deref() {
@@ -122,8 +120,11 @@ async fn password(api: &Api, body: Body) -> Result<Option<String>, Problem> {
     let body = body.await?;
     let text = String::from_utf8(body.bytes.to_vec());
     let text = text.map_err(|_| Problem::bad_request("a password is UTF-8"))?;
-    // Strip the newline that `echo` and editors append.
-    match text.trim_end_matches(['\r', '\n']) {
+    // Strip the byte order mark and the newline that editors add.
+    match text
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+    {
         "" => Ok(None),
         text => Ok(Some(api.access.hash(text.to_owned()).await?)),
     }
@@ -132,7 +133,7 @@ async fn password(api: &Api, body: Body) -> Result<Option<String>, Problem> {
 pub(crate) async fn add(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     body: Body,
 ) -> Result<(), Problem> {
     let password = password(&api, body).await?;
@@ -142,7 +143,7 @@ pub(crate) async fn add(
 pub(crate) async fn set_password(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     body: Body,
 ) -> Result<(), Problem> {
     let password = password(&api, body).await?;
@@ -153,7 +154,7 @@ pub(crate) async fn set_password(
 pub(crate) async fn delete(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
     Ok(api.access.change(Kind::DeleteUser(name), command).await?)
 }
@@ -161,7 +162,7 @@ pub(crate) async fn delete(
 pub(crate) async fn grant_role(
     api: Api,
     Path((user, role)): Path<(String, String)>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
     let grant = Kind::GrantRole(RoleOfUser { user, role });
     Ok(api.access.change(grant, command).await?)
@@ -170,7 +171,7 @@ pub(crate) async fn grant_role(
 pub(crate) async fn revoke_role(
     api: Api,
     Path((user, role)): Path<(String, String)>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
     let revoke = Kind::RevokeRole(RoleOfUser { user, role });
     Ok(api.access.change(revoke, command).await?)
@@ -183,6 +184,9 @@ pub(crate) struct Role {
     rights: Vec<&'static str>,
     /// The machines that the role may call without the right `call`.
     machines: Vec<String>,
+    /// The machines whose outboxes the role may use without the right `outbox`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outboxes: Vec<String>,
     /// Single commands and queries, as `machine/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     commands: Vec<String>,
@@ -227,6 +231,7 @@ pub(crate) async fn roles(api: Api) -> Json<Vec<Role>> {
             .map(|(name, _)| name)
             .collect(),
         machines: role.machines.clone(),
+        outboxes: role.outboxes.clone(),
         commands: role.commands.clone(),
         acts: role.acts.clone(),
     };
@@ -236,7 +241,7 @@ pub(crate) async fn roles(api: Api) -> Json<Vec<Role>> {
 pub(crate) async fn add_role(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
     Ok(api.access.change(Kind::AddRole(name), command).await?)
 }
@@ -244,7 +249,7 @@ pub(crate) async fn add_role(
 pub(crate) async fn delete_role(
     api: Api,
     Path(name): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
 ) -> Result<(), Problem> {
     Ok(api.access.change(Kind::DeleteRole(name), command).await?)
 }
@@ -274,7 +279,7 @@ fn permission(parameters: &Parameters) -> Result<Permission, Problem> {
 pub(crate) async fn grant(
     api: Api,
     Path(role): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let permission = Some(permission(&parameters)?);
@@ -285,7 +290,7 @@ pub(crate) async fn grant(
 pub(crate) async fn revoke(
     api: Api,
     Path(role): Path<String>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let permission = Some(permission(&parameters)?);
@@ -312,9 +317,9 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
         return Err(Problem::bad_request("only the right `act` has a prefix"));
     }
     let machine = match parameters.text("machine")? {
-        Some(_) if name != "call" => {
+        Some(_) if !["call", "outbox"].contains(&name) => {
             return Err(Problem::bad_request(
-                "only the rights `call` and `act` are for one state machine",
+                "only the rights `call`, `outbox` and `act` are for one state machine",
             ));
         }
         Some(machine) => Some(machine_name(&machine)?.to_string()),
@@ -331,7 +336,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
             "`{wrong:.200}` is not the name of a command or query: only=hold,mine names two"
         )));
     }
-    if machine.is_none() && !only.is_empty() {
+    if (machine.is_none() || name != "call") && !only.is_empty() {
         return Err(Problem::bad_request(
             "`only` needs the right `call` and a machine",
         ));
@@ -355,7 +360,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
 pub(crate) async fn allow(
     api: Api,
     Path((role, name)): Path<(String, String)>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let allow = match name.as_str() {
@@ -368,7 +373,7 @@ pub(crate) async fn allow(
 pub(crate) async fn forbid(
     api: Api,
     Path((role, name)): Path<(String, String)>,
-    Forwarded(command): Forwarded,
+    AccessChange(command): AccessChange,
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let forbid = match name.as_str() {
@@ -376,74 +381,4 @@ pub(crate) async fn forbid(
         _ => Kind::Forbid(right(role, &name, &parameters)?),
     };
     Ok(api.access.change(forbid, command).await?)
-}
-
-#[derive(Serialize)]
-pub(crate) struct TokenView {
-    user: String,
-    /// Empty for a login token.
-    name: String,
-    /// In seconds. `None` for a token that never expires.
-    expires_in: Option<u64>,
-}
-
-pub(crate) async fn tokens(api: Api) -> Json<Vec<TokenView>> {
-    let auth = api.access.current().await;
-    let now_ms = clock::now_ms();
-    let tokens = auth.tokens.values();
-    let caller = api.caller();
-    let shown = tokens
-        .filter(|token| token.is_valid(now_ms) && caller.expect_self(&auth, &token.user).is_ok());
-    let view = |token: &Token| TokenView {
-        user: token.user.clone(),
-        name: token.name.clone(),
-        expires_in: (token.expires_ms > 0).then(|| (token.expires_ms - now_ms) / 1_000),
-    };
-    Json(shown.map(view).collect())
-}
-
-/// The user and name of a token, from the parameters. Fails unless the caller may manage that user's tokens.
-fn named(api: &Api, auth: &Auth, parameters: &Parameters) -> Result<(String, String), Problem> {
-    match (parameters.text("user")?, parameters.text("name")?) {
-        (Some(user), Some(name)) if !name.is_empty() => {
-            api.caller().expect_self(auth, &user)?;
-            Ok((user, name))
-        }
-        _ => Err(Problem::bad_request(
-            "a token has ?user= and a name of its own: ?name=",
-        )),
-    }
-}
-
-pub(crate) async fn add_token(
-    api: Api,
-    Forwarded(command): Forwarded,
-    parameters: Parameters,
-) -> Result<Json<NewToken>, Problem> {
-    let auth = api.access.current().await;
-    let (user, name) = named(&api, &auth, &parameters)?;
-    let expires_in = parameters.ttl()?;
-    let expires_in = expires_in.and_then(|seconds| u64::try_from(seconds).ok());
-    let token = Token {
-        user,
-        name,
-        expires_ms: expires_in.map_or(0, |seconds| {
-            clock::now_ms().saturating_add(seconds.saturating_mul(1_000))
-        }),
-    };
-    Ok(Json(NewToken {
-        token: api.access.add_token(&auth, token, command).await?,
-        expires_in,
-    }))
-}
-
-pub(crate) async fn end_token(
-    api: Api,
-    Forwarded(command): Forwarded,
-    parameters: Parameters,
-) -> Result<(), Problem> {
-    let auth = api.access.current().await;
-    let (user, name) = named(&api, &auth, &parameters)?;
-    let end = Kind::EndToken(TokenOf { user, name });
-    Ok(api.access.change(end, command).await?)
 }

@@ -24,6 +24,9 @@ struct Me<'a> {
     rights: Vec<&'static str>,
     /// The machines that the caller may call without the right `call`.
     machines: Vec<&'a str>,
+    /// The machines whose outboxes the caller may use without the right `outbox`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outboxes: Vec<&'a String>,
     /// Single commands and queries, as `machine/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     commands: Vec<&'a String>,
@@ -92,6 +95,7 @@ pub(crate) async fn whoami(api: Api) -> Result<Response, Problem> {
             .flat_map(|role| &role.machines)
             .map(String::as_str)
             .collect(),
+        outboxes: roles.iter().flat_map(|role| &role.outboxes).collect(),
         commands: roles.iter().flat_map(|role| &role.commands).collect(),
         acts: roles.iter().flat_map(|role| &role.acts).collect(),
         keys: match root {

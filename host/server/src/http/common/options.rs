@@ -17,6 +17,9 @@ const MAX_KEY_BYTES: usize = 255;
 /// The options of a command, without its payload yet. A follower forwards the command to the leader.
 pub(crate) struct Forwarded(pub(crate) ClientCommand);
 
+/// Like [`Forwarded`], for a change of users, roles, tokens, issuers or origins. `If-Match` names the revision of `GET /auth`.
+pub(crate) struct AccessChange(pub(crate) ClientCommand);
+
 /// Like [`Forwarded`], but a follower redirects the client unless it asks for forwarding.
 pub(crate) struct Redirected {
     command: ClientCommand,
@@ -50,6 +53,25 @@ impl<S: Sync> FromRequestParts<S> for Forwarded {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         options(parts).map(Self)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for AccessChange {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let mut command = options(parts)?;
+        if let Some(tag) = parts.headers.find(&header::IF_MATCH) {
+            let revision = tag.to_str().unwrap_or_default().trim_matches('"').parse();
+            let revision = revision.map_err(|_| {
+                Problem::bad_request("If-Match has the revision of GET /auth, such as \"7\"")
+            })?;
+            command.change = Some(Box::new(rkv_auth::Change {
+                kind: None,
+                if_revision: Some(revision),
+            }));
+        }
+        Ok(Self(command))
     }
 }
 

@@ -157,20 +157,10 @@ impl Parameters {
     }
 }
 
-/// Parses a duration such as `30s`. A number without a unit is in seconds.
+/// Parses a duration such as `30s` or `1h30m`. A number without a unit is in seconds.
 pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let seconds = match unit {
-        "ms" => return Some(Duration::from_millis(number)),
-        "" | "s" => number,
-        "m" => number.checked_mul(60)?,
-        "h" => number.checked_mul(60 * 60)?,
-        "d" => number.checked_mul(24 * 60 * 60)?,
-        _ => return None,
-    };
-    Some(Duration::from_secs(seconds))
+    let seconds = text.parse().map(Duration::from_secs);
+    seconds.or_else(|_| humantime::parse_duration(text)).ok()
 }
 
 /// A duration in seconds, rounded up.
@@ -218,7 +208,7 @@ mod tests {
             ("30s", 30_000),
             ("2", 2_000),
             ("1m", 60_000),
-            ("1h", 3_600_000),
+            ("1h30m", 5_400_000),
         ];
         for (text, ms) in known {
             assert_eq!(parse(text), Some(ms), "{text}");
@@ -227,9 +217,7 @@ mod tests {
             "",
             "s",
             "-1s",
-            "1.5s",
-            "1 s",
-            "1y",
+            "1x",
             "99999999999999999999",
             "9999999999999999d",
         ] {

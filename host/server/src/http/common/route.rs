@@ -1,10 +1,15 @@
 //! The metadata of a route, and the checks based on it.
 //!
-//! Unknown parameters and preconditions are refused. Ignoring `If-None-Match: *`, for example, would tell two clients
-//! that each of them created the same key.
+//! Parameters, preconditions and bodies that a route does not read are refused. Ignoring `If-None-Match: *`, for example,
+//! would tell two clients that each of them created the same key.
 
+use std::time::Duration;
+
+use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::http::{HeaderName, Method, StatusCode, header};
+use bytes::Bytes;
+use http_body_util::BodyExt;
 
 use super::parameters::pairs;
 use crate::access::Needs;
@@ -12,6 +17,9 @@ use crate::request::{Headers, Problem};
 
 /// Names of query parameters.
 pub(crate) type Names = &'static [&'static str];
+
+/// How long a request may take to show that its body of unknown length is empty.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Preconditions that change the result of a read. The others only avoid resending a cached value, and can be ignored.
 const OF_READS: [HeaderName; 2] = [header::IF_MATCH, header::IF_UNMODIFIED_SINCE];
@@ -59,8 +67,10 @@ pub(crate) struct Route {
     pub(crate) parameters: Names,
     /// The right that a caller needs while authentication is on.
     pub(crate) needs: Needs,
-    /// Whether its handler checks `If-Match` and `If-None-Match`.
-    pub(crate) is_conditional: bool,
+    /// The preconditions that its handler checks.
+    pub(crate) preconditions: Vec<HeaderName>,
+    /// The media type of the body, if its handler reads one.
+    pub(crate) body: Option<&'static str>,
     /// Whether only the leader can handle the route. Followers forward the request.
     pub(crate) is_by_leader: bool,
     /// Whether the route responds from this node's view of the cluster, even without a leader. A removed node refuses
@@ -84,16 +94,48 @@ impl Route {
             summary,
             parameters,
             needs,
-            is_conditional: false,
+            preconditions: Vec::new(),
+            body: None,
             is_by_leader: false,
             is_by_member: false,
             is_socket: false,
         }
     }
 
-    /// The handler checks `If-Match` and `If-None-Match`.
-    pub(crate) fn conditional(mut self) -> Self {
-        self.is_conditional = true;
+    /// The handler checks `If-Match`.
+    pub(crate) fn if_match(mut self) -> Self {
+        self.preconditions.push(header::IF_MATCH);
+        self
+    }
+
+    /// The handler checks `If-None-Match`.
+    pub(crate) fn if_none_match(mut self) -> Self {
+        self.preconditions.push(header::IF_NONE_MATCH);
+        self
+    }
+
+    /// The handler reads a body of any bytes.
+    pub(crate) fn bytes(self) -> Self {
+        self.reading("application/octet-stream")
+    }
+
+    /// The handler reads a body of JSON.
+    pub(crate) fn json(self) -> Self {
+        self.reading("application/json")
+    }
+
+    /// The handler reads a body of text.
+    pub(crate) fn text(self) -> Self {
+        self.reading("text/plain")
+    }
+
+    /// The handler reads a module from the body.
+    pub(crate) fn wasm(self) -> Self {
+        self.reading("application/wasm")
+    }
+
+    fn reading(mut self, media_type: &'static str) -> Self {
+        self.body = Some(media_type);
         self
     }
 
@@ -122,34 +164,80 @@ impl Route {
             Method::GET => OF_READS.iter(),
             _ => OF_WRITES.iter(),
         };
-        let is_ignored = |name: &&HeaderName| {
-            let is_checked =
-                self.is_conditional && [header::IF_MATCH, header::IF_NONE_MATCH].contains(name);
-            request.headers().has(name) && !is_checked
-        };
+        let is_ignored =
+            |name: &&HeaderName| request.headers().has(name) && !self.preconditions.contains(name);
         if let Some(name) = preconditions.find(is_ignored) {
             return Err(Problem::bad_request(format!(
                 "{method} {path} does not support the precondition `{name}`: nothing was done"
             )));
         }
-        let Some(query) = request.uri().query() else {
-            return Ok(());
+        let query = request.uri().query().unwrap_or_default();
+        // One bit for each parameter of the route.
+        let mut seen = 0_u64;
+        for (name, _) in pairs(query) {
+            let position = self.parameters.iter().position(|known| *known == name);
+            let bit = 1 << position.ok_or_else(|| self.unknown_parameter(name))?;
+            if seen & bit != 0 && !self.takes_list(name) {
+                return Err(Problem::bad_request(format!(
+                    "{method} {path} reads only one `{name}`: send a request for each value"
+                )));
+            }
+            seen |= bit;
+        }
+        Ok(())
+    }
+
+    fn unknown_parameter(&self, name: &str) -> Problem {
+        let (method, path, known) = (&self.method, self.path, self.known_parameters());
+        let advice = if path.ends_with("/activate") && name == "guard" {
+            ". The guard runs in the client: `rkv machine ship --guard 5m`"
+        } else {
+            ""
         };
-        let mut names = pairs(query).map(|(name, _)| name);
-        let Some(unknown) = names.find(|name| !self.parameters.contains(name)) else {
-            return Ok(());
-        };
-        let known = if self.parameters.is_empty() {
+        Problem::bad_request(format!(
+            "there is no parameter `{name}` here: {method} {path} takes {known}{advice}"
+        ))
+    }
+
+    fn known_parameters(&self) -> String {
+        if self.parameters.is_empty() {
             "no parameters".to_owned()
         } else {
             format!("only {}", self.parameters.join(", "))
+        }
+    }
+
+    /// Whether the handler reads all values of a repeated parameter.
+    fn takes_list(&self, name: &str) -> bool {
+        matches!(name, "where" | "only" | "exclude")
+            || name == "table" && self.path.contains("/import")
+    }
+
+    /// Whether the request may have a body that the handler would ignore.
+    pub(crate) fn may_ignore_body(&self, request: &Request) -> bool {
+        self.body.is_none() && request.body().size_hint().upper() != Some(0)
+    }
+
+    /// Fails if the request has a body. `curl -d machine=jobs` would otherwise grant a right for every machine.
+    pub(crate) async fn expect_no_body(&self, request: &mut Request) -> Result<(), Problem> {
+        let body = request.body_mut();
+        let ends_empty = async {
+            if body.size_hint().lower() > 0 {
+                return false;
+            }
+            while let Some(frame) = body.frame().await {
+                if !frame.is_ok_and(|frame| frame.data_ref().is_none_or(Bytes::is_empty)) {
+                    return false;
+                }
+            }
+            true
         };
-        let advice = match path.ends_with("/activate") && unknown == "guard" {
-            true => ". The guard runs in the client: `rkv machine ship --guard 5m`",
-            false => "",
-        };
+        if tokio::time::timeout(END_TIMEOUT, ends_empty).await == Ok(true) {
+            return Ok(());
+        }
+        let (method, path, known) = (&self.method, self.path, self.known_parameters());
         Err(Problem::bad_request(format!(
-            "there is no parameter `{unknown}` here: {method} {path} takes {known}{advice}"
+            "{method} {path} reads no body, so nothing was done. In the URL, it takes {known}"
         )))
     }
 }
@@ -195,7 +283,11 @@ mod tests {
             &["consistency"],
         ));
         table.add(Route::new(Method::POST, key, Needs::Keys, "", &["val"]));
-        table.add(Route::new(Method::PUT, key, Needs::Keys, "", &[]).conditional());
+        table.add(
+            Route::new(Method::PUT, key, Needs::Keys, "", &[])
+                .if_match()
+                .if_none_match(),
+        );
         table.add(Route::new(Method::GET, "/state", Needs::Keys, "", &[]));
         let mut request = Request::builder().method(method).uri(format!("/?{query}"));
         if let Some(name) = header {
@@ -211,6 +303,7 @@ mod tests {
         for (method, route, query, is_accepted) in [
             (Method::POST, "/keys/{key}", "val=a%26b=c", true),
             (Method::POST, "/keys/{key}", "&val&", true),
+            (Method::POST, "/keys/{key}", "val=1&val=2", false),
             (Method::HEAD, "/keys/{key}", "consistency=stale", true),
             (
                 Method::POST,

@@ -108,9 +108,16 @@ pub(crate) fn disarm(answer: &mut HeaderMap) {
 
 /// Detects a browser that sends no `Sec-Fetch-Site`, which is the case for plain HTTP to a host other than loopback.
 /// Browsers always send `Accept-Language`, and a page cannot remove it. Node.js's `fetch` sends it too, but is
-/// recognized by sending `Sec-Fetch-Mode` without `Sec-Fetch-Site`.
+/// recognized by sending `Sec-Fetch-Mode` without `Sec-Fetch-Site`. Deno's is recognized by accepting Brotli without
+/// deflate, which no browser does. A page can set neither header.
 fn is_plain_browser(headers: &HeaderMap) -> bool {
-    headers.has(&header::ACCEPT_LANGUAGE) && !headers.has(&SEC_FETCH_MODE)
+    let is_deno = || {
+        let accepted = headers
+            .find(&header::ACCEPT_ENCODING)
+            .and_then(|value| value.to_str().ok());
+        accepted.is_some_and(|accepted| accepted.contains("br") && !accepted.contains("deflate"))
+    };
+    headers.has(&header::ACCEPT_LANGUAGE) && !headers.has(&SEC_FETCH_MODE) && !is_deno()
 }
 
 /// The host and port that the client called.

@@ -1,5 +1,6 @@
 //! The steps of the middleware: admit, run and finish.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request};
@@ -41,6 +42,8 @@ pub(crate) struct Gate {
     pub(crate) node: Option<Arc<RaftNode>>,
     /// Identifies callers. `None` in tests.
     pub(crate) access: Option<Arc<Access>>,
+    /// See [`Settings::refuses_other_hosts`](crate::Settings::refuses_other_hosts).
+    pub(crate) refuses_other_hosts: bool,
 }
 
 /// Admits a request, runs its handler, and completes the response. [`crate::access`] describes the whole path.
@@ -108,7 +111,7 @@ impl<'a> Passage<'a> {
             && request
                 .uri()
                 .query()
-                .is_some_and(|it| it.contains("after="));
+                .is_some_and(|query| query.contains("after=") || query.starts_with("faults="));
         if route.is_some_and(|route| route.needs.is_privileged()) && !is_poll {
             audit::note(Notes::log);
         }
@@ -148,11 +151,17 @@ impl<'a> Passage<'a> {
             Monitoring::check(self.path)?;
         } else {
             self.tls.map_or(Ok(()), |tls| tls.check(self.path))?;
+            self.expect_protected(request)?;
             self.identify(request).await?;
         }
         of_site?;
         content::check(request.method(), request.headers())?;
-        self.route.map_or(Ok(()), |route| route.check(request))?;
+        if let Some(route) = self.route {
+            route.check(request)?;
+            if route.may_ignore_body(request) {
+                Box::pin(route.expect_no_body(request)).await?;
+            }
+        }
         self.expect_member()
     }
 
@@ -178,6 +187,49 @@ impl<'a> Passage<'a> {
         });
         self.origin = Some(origin);
         Ok(())
+    }
+
+    /// Refuses other hosts while authentication is off, as after `rkv auth off` or after joining a cluster without users.
+    fn expect_protected(&self, request: &Request) -> Result<(), Problem> {
+        let is_open = self.gate.refuses_other_hosts
+            && self
+                .gate
+                .access
+                .as_ref()
+                .is_some_and(|access| !access.auth().enabled);
+        let peer = || request.extensions().get::<SocketAddr>();
+        if !is_open
+            || self
+                .route
+                .is_some_and(|route| route.needs == Needs::Nothing)
+            || request.extensions().get::<Relayed>().is_some()
+            || peer().is_some_and(|peer| peer.ip().to_canonical().is_loopback())
+        {
+            return Ok(());
+        }
+        let detail = "authentication is off, so this node serves only its own host. There, run `rkv user add root --role root` \
+                      and `rkv auth on`, or start the node with --insecure";
+        // A node that is new does not know yet whether authentication is on.
+        if self
+            .gate
+            .node
+            .as_ref()
+            .is_some_and(|node| node.machines.main().active().is_none())
+        {
+            return Err(Problem::unavailable(
+                "catching_up",
+                "The node is catching up",
+                "try again".to_owned(),
+            )
+            .not_applied());
+        }
+        Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "authentication_off",
+            "Authentication is off",
+            detail,
+        )
+        .not_applied())
     }
 
     async fn identify(&mut self, request: &mut Request) -> Result<(), Problem> {

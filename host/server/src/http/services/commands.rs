@@ -19,6 +19,9 @@ pub(crate) async fn apply(
     let limit = api.limits.max_body_bytes;
     let body = api.bodies.read(body, "the command", limit).await?;
     command.is_small = parameters.flag("deletes")?;
+    api.functions
+        .expect_outboxes(api.caller(), &machine)
+        .await?;
     let response = api
         .machines
         .apply(api.caller(), &machine, body.bytes.clone(), command);
@@ -34,6 +37,9 @@ pub(crate) async fn query(
     let limit = api.limits.max_body_bytes;
     let query = api.bodies.read(body, "the query", limit).await?;
     let consistency = parameters.consistency()?;
+    api.functions
+        .expect_outboxes(api.caller(), &machine)
+        .await?;
     let response = api
         .machines
         .query(api.caller(), &machine, query.bytes.clone(), consistency);

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::state::catch_up;
 use crate::access::Needs;
+use crate::access::Part;
 use crate::functions::{pairs, value};
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
@@ -28,7 +29,9 @@ async fn described(
     machine: &Arc<RaftMachine>,
     parameters: &Parameters,
 ) -> Result<Arc<Schema>, Problem> {
-    api.functions.authorize(api.caller(), machine, None).await?;
+    api.functions
+        .authorize(api.caller(), machine, Part::Schema)
+        .await?;
     catch_up(machine, parameters).await?;
     api.functions.schema_of(machine).await
 }

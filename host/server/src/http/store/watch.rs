@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures::stream;
@@ -30,21 +30,64 @@ const OF_SINGLE_READS: Names = &[
     "count",
 ];
 
-/// The revision up to which the client has seen all changes, from `Last-Event-ID` (sent by a reconnecting browser) or
-/// `?after=`. `None` if the client wants the current state first.
+/// The revision up to which a client has seen all changes. As the id of an event, it is written `REVISION-CLUSTER`.
+#[derive(Clone, Copy)]
+pub(crate) struct Position {
+    revision: i64,
+    /// `None` if the client has given only a revision.
+    cluster: Option<u64>,
+}
+
+impl Position {
+    fn parse(text: &str) -> Option<Self> {
+        let (revision, cluster) = match text
+            .split_once('-')
+            .filter(|(revision, _)| !revision.is_empty())
+        {
+            Some((revision, cluster)) => (revision, Some(u64::from_str_radix(cluster, 16).ok()?)),
+            None => (text, None),
+        };
+        let revision = revision.parse().ok()?;
+        Some(Self { revision, cluster })
+    }
+
+    /// Fails unless the position is in the history of this cluster. A watch would otherwise wait, and keep outdated keys.
+    async fn expect_own(self, api: &Api) -> Result<(), Problem> {
+        let mut is_own = self
+            .cluster
+            .is_none_or(|cluster| cluster == api.admin.identity().cluster);
+        if is_own && self.revision > api.kv.revision().await? {
+            api.consensus.main.reads.catch_up().await?;
+            is_own = self.revision <= api.kv.revision().await?;
+        }
+        if is_own {
+            return Ok(());
+        }
+        let detail = "that position is of another cluster, or of a state that was replaced: watch again without it";
+        Err(Problem::new(
+            StatusCode::GONE,
+            "compacted",
+            "The revision is gone",
+            detail,
+        ))
+    }
+}
+
+/// The position in `Last-Event-ID` (sent by a reconnecting browser) or `?after=`. `None` if the client wants the current state
+/// first.
 pub(crate) fn starting_point(
     parameters: &Parameters,
     headers: &HeaderMap,
-) -> Result<Option<i64>, Problem> {
+) -> Result<Option<Position>, Problem> {
     parameters.exclude(OF_SINGLE_READS, "watch=true")?;
-    let header = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty());
-    match header {
-        None => parameters.number("after"),
-        Some(id) => match id.to_str().ok().and_then(|id| id.parse().ok()) {
-            Some(revision) => Ok(Some(revision)),
-            None => Err(Problem::bad_request("Last-Event-ID is not a revision")),
-        },
-    }
+    let text = match headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
+        Some(id) => Some(id.to_str().unwrap_or_default().to_owned()),
+        None => parameters.text("after")?,
+    };
+    let invalid =
+        || Problem::bad_request("`after` and Last-Event-ID take the id of an event, or a revision");
+    text.map(|text| Position::parse(&text).ok_or_else(invalid))
+        .transpose()
 }
 
 /// Streams a key, or all keys with a prefix.
@@ -52,7 +95,7 @@ pub(crate) async fn stream(
     api: Api,
     key: &[u8],
     is_prefix: bool,
-    after: Option<i64>,
+    after: Option<Position>,
     values: Values,
 ) -> Result<Response, Problem> {
     api.functions.expect_fit(&api.consensus.main)?;
@@ -60,7 +103,14 @@ pub(crate) async fn stream(
         true => api.kv.watch_prefix(key).await?,
         false => api.kv.watch(key.to_vec(), Vec::new(), false).await?,
     };
+    // A node of 0.4.0 could not resume at a longer id.
+    let id_suffix = if api.consensus.node.log_version() >= 13 {
+        format!("-{:016x}", api.admin.identity().cluster)
+    } else {
+        String::new()
+    };
     let mut feed = Feed {
+        id_suffix,
         watch,
         values,
         state: None,
@@ -70,8 +120,9 @@ pub(crate) async fn stream(
     };
     // Do the first read before responding, so that a failure can still set the HTTP status.
     match after {
-        Some(revision) => {
-            feed.watch.seek(revision.saturating_add(1));
+        Some(position) => {
+            position.expect_own(&feed.api).await?;
+            feed.watch.seek(position.revision.saturating_add(1));
             feed.read_changes(Duration::ZERO).await?;
         }
         None => feed.begin_with_state(key, is_prefix).await?,
@@ -86,6 +137,8 @@ struct Feed {
     api: Api,
     watch: Watch,
     values: Values,
+    /// Follows the revision in the id of an event.
+    id_suffix: String,
     /// The part of the initial state that has not been read yet.
     state: Option<Range>,
     ready: VecDeque<Event>,
@@ -124,14 +177,17 @@ impl Feed {
         if self.state.is_none() {
             let revision = page.revision;
             self.watch.seek(revision + 1);
-            self.ready.push_back(synced(revision));
+            self.ready.push_back(synced(revision).id(self.id(revision)));
         }
         Ok(())
     }
 
     async fn read_changes(&mut self, timeout: Duration) -> Result<(), kv::Error> {
         let changes = self.api.kv.next_changes(&mut self.watch, timeout).await?;
-        let events: Option<Vec<_>> = changes.iter().map(|it| change(it, self.values)).collect();
+        let events: Option<Vec<_>> = changes
+            .iter()
+            .map(|changes| Some(change(changes, self.values)?.id(self.id(changes.revision))))
+            .collect();
         self.ready.extend(events.ok_or(kv::Error::BrokenModule)?);
         Ok(())
     }
@@ -153,8 +209,14 @@ impl Feed {
             return Some(Ok(failed(&error.to_string())));
         }
         // An id without data raises no event, but the client remembers it and resumes from there.
-        let bookmark = || Event::default().id((self.watch.next_revision() - 1).to_string());
-        Some(Ok(self.ready.pop_front().unwrap_or_else(bookmark)))
+        let ready = self.ready.pop_front();
+        Some(Ok(ready.unwrap_or_else(|| {
+            Event::default().id(self.id(self.watch.next_revision() - 1))
+        })))
+    }
+
+    fn id(&self, revision: i64) -> String {
+        format!("{revision}{}", self.id_suffix)
     }
 }
 
@@ -163,7 +225,7 @@ fn synced(revision: i64) -> Event {
     struct Synced {
         revision: i64,
     }
-    let event = Event::default().event("synced").id(revision.to_string());
+    let event = Event::default().event("synced");
     with_json(event, &Synced { revision })
 }
 
@@ -175,7 +237,7 @@ fn change(changes: &Revision, values: Values) -> Option<Event> {
         changes: Vec<Change<'a>>,
     }
     let revision = changes.revision;
-    let event = Event::default().event("change").id(revision.to_string());
+    let event = Event::default().event("change");
     let decoded: Option<Vec<_>> = changes.events.iter().map(|it| it.decode()).collect();
     let decoded = decoded?;
     let changes = decoded

@@ -1,0 +1,281 @@
+//! Compares the settings of a node with its data directory. A node starts only if it does what each setting says.
+//!
+//! `--fsm`, `--join` and `--root-password-file` are for a new cluster or a new node, but stay in a configuration while the cluster
+//! moves on. So the directory records them, and only a setting that has changed since the last start has to agree with the cluster.
+
+use std::fs;
+use std::time::Duration;
+
+use rkv_auth::ROOT;
+use rkv_raft::Consensus;
+use rkv_storage::Origin;
+use rkv_types::config::{Config, JoinProof, TlsClients, is_loopback};
+use serde::{Deserialize, Serialize};
+
+use super::error::StartError;
+use super::join::Credentials;
+
+/// The file with the [`Recorded`] settings.
+const FILE: &str = "settings.json";
+
+/// How long a start waits for the members that `--join` names.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a data directory has of the things that protect a cluster. The default is an empty directory.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Protection {
+    /// Whether the cluster has a module, and so is past its founding.
+    has_data: bool,
+    has_authorities: bool,
+    has_authentication: bool,
+}
+
+/// The settings of the last start.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Recorded {
+    module: Option<String>,
+    /// The members to join, without the secret of an invitation.
+    join: Vec<String>,
+    root_password_hash: Option<String>,
+}
+
+fn refuse<T>(reason: String) -> Result<T, StartError> {
+    Err(StartError::Setting(reason))
+}
+
+/// Fails if other hosts could use the node without authentication, or if a setting for security would have no effect.
+pub(super) fn expect_protection(
+    config: &Config,
+    is_invited: bool,
+    found: Protection,
+) -> Result<(), StartError> {
+    let gets_certificates = config.secure || is_invited || found.has_authorities;
+    if config.tls.clients == TlsClients::Certified
+        && !config.has_certificate()
+        && !gets_certificates
+    {
+        return refuse(
+            "--tls-clients certified needs a certificate of the node: add --secure, or --tls-cert"
+                .to_owned(),
+        );
+    }
+    if config.insecure {
+        return Ok(());
+    }
+    let checks_peers =
+        gets_certificates || matches!(config.join_proof, Some(JoinProof::Certificate { .. }));
+    // The server refuses other hosts until it knows that the joined cluster has authentication.
+    let joins = config.joins()
+        || config
+            .initial_cluster
+            .as_ref()
+            .is_some_and(|listed| listed.exists);
+    let gets_root = if found.has_data {
+        config.root_password_file.is_some() && !found.has_authorities
+    } else {
+        config.secure || joins
+    };
+    let checks_clients = found.has_authentication || gets_root;
+    if config.secure && !checks_clients {
+        return refuse(
+            "--secure would leave this cluster open to everybody, because its authentication is off. Start the node with --insecure \
+             too, run `rkv user add root --role root` and `rkv auth on`, and then remove --insecure"
+                .to_owned(),
+        );
+    }
+    let exposed = config.exposed_server_addr().filter(|_| !checks_clients);
+    let exposed =
+        exposed.or(Some(&config.raft_addr).filter(|addr| !checks_peers && !is_loopback(addr)));
+    let Some(addr) = exposed else {
+        return Ok(());
+    };
+    let secure = if found.has_data {
+        "secure the cluster (docs/operating/tls.md#enable-tls-on-a-running-cluster)"
+    } else {
+        "add --secure, or join by an invitation, for TLS and users"
+    };
+    refuse(format!(
+        "whoever reaches {addr} could read and change everything. Either {secure}, or add --insecure if only trusted hosts reach \
+         this node"
+    ))
+}
+
+/// Fails unless each setting takes effect, or agrees with the cluster that the directory has.
+pub(super) async fn expect_agreement(
+    config: &Config,
+    consensus: &Consensus,
+    (credentials, root_password): (&Credentials, Option<&String>),
+) -> Result<(), StartError> {
+    let found = Protection {
+        has_data: consensus.main.handle.active().is_some(),
+        has_authorities: super::secure::newest_authorities(consensus)?.is_some(),
+        has_authentication: consensus.auth().enabled,
+    };
+    expect_protection(config, credentials.is_invited(), found)?;
+    let path = config.data_dir.join(FILE);
+    // A directory of 0.4.0 or from a restore has no record, so its settings count as unchanged.
+    let last: Option<Recorded> = fs::read(&path)
+        .ok()
+        .and_then(|json| serde_json::from_slice(&json).ok());
+    let (last, is_compared) = (last.as_ref(), found.has_data && last.is_some());
+    let module = config
+        .fsm
+        .as_ref()
+        .and_then(|file| fs::read(file).ok())
+        .map(|bytes| rkv_storage::module_id(&bytes));
+    let invited_by = config
+        .invitation
+        .iter()
+        .map(|invitation| invitation.addr.clone());
+    let token_file = config
+        .join_token_file
+        .iter()
+        .map(|file| file.display().to_string());
+    let mut now = Recorded {
+        module: module.map(|module| module.to_string()),
+        join: config
+            .join
+            .iter()
+            .cloned()
+            .chain(invited_by)
+            .chain(token_file)
+            .collect(),
+        root_password_hash: None,
+    };
+    let active = consensus.main.handle.active().map(|active| active.module);
+    if is_compared
+        && module.is_some()
+        && module != active
+        && last.is_some_and(|last| last.module != now.module)
+    {
+        return refuse(
+            "--fsm is only for a new cluster, and this one runs another module. Remove the flag, and run `rkv machine ship main FILE`"
+                .to_owned(),
+        );
+    }
+    if found.has_data && config.joins() {
+        let has_changed = last.is_some_and(|last| last.join != now.join);
+        expect_own_cluster(config, consensus, credentials, has_changed).await?;
+    }
+    if let Some(password) = root_password {
+        let is_that_of =
+            |hash: Option<&str>| rkv_server::is_password(password.clone(), hash.map(str::to_owned));
+        now.root_password_hash = last.and_then(|last| last.root_password_hash.clone());
+        if !is_that_of(now.root_password_hash.as_deref()).await {
+            let is_set = found.has_authorities || found.has_authentication;
+            if is_compared && is_set && !is_that_of(consensus.auth().password_of(ROOT)).await {
+                return refuse(
+                    "--root-password-file only sets the first password, and root has another one. Undo the change of that setting, \
+                     and run `rkv user passwd root` first"
+                        .to_owned(),
+                );
+            }
+            now.root_password_hash = rkv_server::hash_password(password.clone()).await.ok();
+        }
+    }
+    if last != Some(&now)
+        && let Err(error) = fs::write(&path, serde_json::to_vec(&now).unwrap_or_default())
+    {
+        tracing::warn!(%error, "cannot record the settings in the data directory");
+    }
+    Ok(())
+}
+
+/// Fails if `--join` names another cluster. A member that answers with another id may merely have lost its disk, so a node with
+/// peers and an unchanged setting does not ask.
+async fn expect_own_cluster(
+    config: &Config,
+    consensus: &Consensus,
+    credentials: &Credentials,
+    has_changed: bool,
+) -> Result<(), StartError> {
+    let local = &consensus.node.local;
+    let is_lone_founder = local.origin == Origin::Bootstrap && !consensus.node.has_peers();
+    let Some(own) = local.cluster().filter(|_| has_changed || is_lone_founder) else {
+        return Ok(());
+    };
+    // The API reports the first half of the id.
+    let own = (u128::from_be_bytes(own.0) >> 64) as u64;
+    let ask = async |addr: &String| {
+        if addr.trim_start_matches("https://") == local.http_addr {
+            return Some(own);
+        }
+        let client = credentials.client(local, std::slice::from_ref(addr)).ok()?;
+        client.with_timeout(PROBE_TIMEOUT).cluster_id().await.ok()?
+    };
+    let answers = futures::future::join_all(config.join.iter().map(ask)).await;
+    let other = match answers.iter().flatten().next() {
+        _ if answers.contains(&Some(own)) => return Ok(()),
+        Some(other) => format!("the cluster {other:016x}"),
+        None if is_lone_founder && has_changed => {
+            "a cluster that does not have this node".to_owned()
+        }
+        None => return Ok(()),
+    };
+    refuse(format!(
+        "this node is to join {other}, but its data directory belongs to the cluster {own:016x}. To join, start it with an empty \
+         --data-dir. To keep its own cluster, remove --join and --join-token-file"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::Flags;
+
+    #[test]
+    fn other_hosts_are_served_only_with_authentication_on_both_ports() {
+        let empty = Protection::default();
+        let open = Protection {
+            has_data: true,
+            ..empty
+        };
+        let with_users = Protection {
+            has_authentication: true,
+            ..open
+        };
+        let secure = Protection {
+            has_authorities: true,
+            ..with_users
+        };
+        for (flags, found, starts) in [
+            ("", open, true),
+            ("--server-addr 10.0.0.1:2", empty, false),
+            (
+                "--server-addr 0.0.0.0:2 --server-advertise-addr 127.0.0.1:2",
+                empty,
+                false,
+            ),
+            ("--extra-server-addr 10.0.0.1:2", open, false),
+            ("--server-addr 10.0.0.1:2", with_users, true),
+            ("--raft-addr 10.0.0.1:1", with_users, false),
+            ("--raft-addr 10.0.0.1:1", secure, true),
+            (
+                "--raft-addr 10.0.0.1:1 --server-addr 10.0.0.1:2 --secure",
+                empty,
+                true,
+            ),
+            (
+                "--raft-addr 10.0.0.1:1 --server-addr 10.0.0.1:2 --insecure",
+                open,
+                true,
+            ),
+            ("--secure", open, false),
+            ("--secure --root-password-file p", open, true),
+            ("--tls-clients certified --insecure", open, false),
+        ] {
+            let words = ["rkvd", "--id", "1"]
+                .into_iter()
+                .chain(flags.split_whitespace());
+            let config = Flags::parse_from(words).into_config().unwrap();
+            assert_eq!(
+                expect_protection(&config, false, found).is_ok(),
+                starts,
+                "{flags}"
+            );
+        }
+    }
+}
