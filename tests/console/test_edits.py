@@ -167,7 +167,14 @@ def test_a_delete_spares_a_key_that_has_changed(cluster, console):
 
 
 @pytest.mark.parametrize(
-    "line", [b'{"key":"b"}', b'{"key":"b","value":"YQ==","mod_revision":1}', b'{"key":"b","value":"\xff"}', b"{"]
+    "line",
+    [
+        b'{"key":"b"}',
+        b'{"key":"b","value":"YQ==","mod_revision":1}',
+        b'{"key":"b","value":"\xff"}',
+        b"{",
+        b'{"key":"b","value":"cut off","first":true}\n',
+    ],
 )
 def test_an_import_refuses_with_the_line_before_it_writes(clusters, console, line):
     cluster = clusters(size=1)

@@ -7,12 +7,21 @@ import { field, fromText, toText } from "../../lib/bytes.js";
  * @typedef {{ key: Bytes, value: Bytes, ttl?: number | null }} Line
  */
 
-/** Those that mean nothing in another cluster are read and ignored. */
-const FIELDS = ["key", "key_base64", "value", "value_base64", "ttl", "lease", "revision", "create_revision", "version"];
+const FIELDS = ["key", "key_base64", "value", "value_base64", "ttl", "lease", "first", "last"];
 
-/** @param {Entry} entry @param {number | undefined} ttl */
-export function lineOf({ key, value, revision, created, version, lease }, ttl) {
-  return `${JSON.stringify({ ...field("key", key), ...field("value", value), revision, create_revision: created, version, lease, ttl })}\n`;
+/** They mean nothing in another cluster. */
+const IGNORED = ["revision", "create_revision", "version"];
+
+/** An empty file would look like an export that has failed. */
+export const NO_KEYS = '{"complete":true}\n';
+
+const CUT_OFF =
+  "the export that begins here is cut off, because no line has the field last. If you have filtered its lines, remove the field first";
+
+/** @param {Entry} entry @param {{ ttl?: number, first?: true, last?: true }} [more] */
+export function lineOf({ key, value, revision, created, version, lease }, more) {
+  const both = { ...field("key", key), ...field("value", value) };
+  return `${JSON.stringify({ ...both, revision, create_revision: created, version, lease, ...more })}\n`;
 }
 
 /** @param {Record<string, unknown>} object @param {string} name */
@@ -29,12 +38,11 @@ function bytesIn(object, name) {
   throw new Error(`it needs either ${name} with text, or ${name}_base64`);
 }
 
-/** @param {string} text @returns {Line[]} */
-function parseLine(text) {
-  const object = JSON.parse(text);
+/** @param {any} object @returns {Line[]} */
+function parseLine(object) {
   // The last line of the same list by curl.
   if (object?.complete === true) return [];
-  const unknown = Object.keys(object ?? {}).find((name) => !FIELDS.includes(name));
+  const unknown = Object.keys(object ?? {}).find((name) => !FIELDS.includes(name) && !IGNORED.includes(name));
   if (unknown || !object)
     throw new Error("it is no key of rkv export. The command rkv import also reads the exports of etcd and Consul");
   const [key, value] = [bytesIn(object, "key"), bytesIn(object, "value")];
@@ -51,17 +59,24 @@ function parseLine(text) {
 export function parseLines(bytes) {
   /** @type {Map<Bytes, Line>} */
   const all = new Map();
-  bytes.split("\n").forEach((raw, at) => {
+  const refusal = (/** @type {number} */ number, /** @type {string} */ reason) =>
+    new Error(`Nothing was imported. Line ${number}: ${reason}.`);
+  let [openAt, isEmpty] = [0, true];
+  for (const [at, raw] of bytes.split("\n").entries()) {
+    // `trim` also removes a byte-order mark.
+    const text = toText(raw)?.trim();
+    if (text === "") continue;
     try {
-      // `trim` also removes a byte-order mark.
-      const text = toText(raw)?.trim();
       if (text === undefined) throw new Error("it is not UTF-8");
-      for (const line of text ? parseLine(text) : []) all.set(line.key, line);
+      const object = JSON.parse(text);
+      for (const line of parseLine(object)) all.set(line.key, line);
+      if (object.first && openAt) break;
+      [openAt, isEmpty] = [object.last ? 0 : object.first ? at + 1 : openAt, false];
     } catch (error) {
-      throw new Error(
-        `Nothing was imported. Line ${at + 1}: ${error instanceof SyntaxError ? "it is not one value of JSON" : Object(error).message}.`,
-      );
+      throw refusal(at + 1, error instanceof SyntaxError ? "it is not one value of JSON" : Object(error).message);
     }
-  });
+  }
+  if (openAt) throw refusal(openAt, CUT_OFF);
+  if (isEmpty) throw refusal(1, "the file is empty, so its export has probably failed");
   return [...all.values()];
 }

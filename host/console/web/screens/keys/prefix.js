@@ -13,7 +13,7 @@ import { tell } from "../../ui/dialog.js";
 import { following } from "../../ui/live.js";
 import { commands, notice, problem } from "../../ui/parts.js";
 import { MAX_DOWNLOAD } from "../backup.js";
-import { lineOf, parseLines } from "./lines.js";
+import { lineOf, NO_KEYS, parseLines } from "./lines.js";
 import { isStale, noteWrite } from "./state.js";
 
 /** Keys in one transaction, and the bytes after which it takes no more. */
@@ -87,11 +87,18 @@ export function exportKeys(prefix) {
     /** @type {Blob[]} */
     const parts = [];
     let [keys, bytes] = [0, 0];
+    /** @param {Entry} entry @param {true} [last] */
+    const line = (entry, last) =>
+      lineOf(entry, { ttl: leases.get(entry.lease ?? ""), first: entry === first || undefined, last });
+    /** @type {(Entry | undefined)[]} The newest waits until it is known whether it is the last. */
+    let [first, newest] = [];
     for await (const entries of pages(prefix, {}, true, signal)) {
       for (const { lease } of entries)
         if (lease && !leases.has(lease))
           leases.set(lease, missingMajority() ? undefined : await secondsOf(lease, signal));
-      parts.push(new Blob(entries.map((it) => lineOf(it, leases.get(it.lease ?? "")))));
+      first ??= entries[0];
+      parts.push(new Blob([newest ?? [], entries.slice(0, -1)].flat().map((entry) => line(entry))));
+      newest = entries.at(-1);
       [keys, bytes] = [keys + entries.length, bytes + parts[parts.length - 1].size];
       if (bytes > MAX_DOWNLOAD)
         throw new Error(
@@ -99,8 +106,9 @@ export function exportKeys(prefix) {
         );
       progress(`${counted(keys, "key")} read`);
     }
-    download("keys.ndjson", parts);
-    return `${counted(keys, "key")} exported, ${size(bytes)}.`;
+    const file = new Blob([...parts, newest ? line(newest, true) : NO_KEYS]);
+    download("keys.ndjson", [file]);
+    return `${counted(keys, "key")} exported, ${size(file.size)}.`;
   };
   return withCount(
     prefix,
