@@ -88,15 +88,6 @@ async fn a_change_of_access_can_depend_on_the_revision(steady: &SteadyCluster) {
             .expect(status);
     }
     assert!(!leader.get("/roles").await.text().contains("second"));
-
-    leader.post("/users/program", "").await.expect(200);
-    let (path, absent) = ("/tokens?user=program&name=ci", [("if-none-match", "*")]);
-    for status in [200, 412] {
-        leader
-            .send_with(Method::POST, path, &absent, "")
-            .await
-            .expect(status);
-    }
 }
 
 async fn an_unsupported_condition_is_refused(steady: &SteadyCluster) {

@@ -28,7 +28,7 @@ async fn one_person_has_one_name_with_several_audiences_or_none() {
     for (name, mut settings) in [
         (
             "app",
-            json!({ "issuer": issuer.url, "audience": ["web", "phone"] }),
+            json!({ "issuer": issuer.url, "audience": ["web", "phone"], "claims": [] }),
         ),
         (
             "bare",

@@ -57,7 +57,7 @@ async fn stale_and_linearizable_reads_have_the_same_answer(steady: &SteadyCluste
     }
     let too_long = "k".repeat(5_000);
     for (key, status) in [("same-answer", 200), ("not-there", 404), (&too_long, 413)] {
-        for body in ["", "not asked for"] {
+        for (body, status) in [("", status), ("not asked for", 400)] {
             let path = key_path(key);
             let linearizable = leader.send(Method::GET, &path, body).await;
             let stale_path = format!("{path}?consistency=stale");

@@ -161,7 +161,8 @@ async fn a_node_that_has_missed_the_switch_lets_nobody_in() {
             2 => (Method::PUT, format!("/roles/late-{number}/rights/members")),
             _ => (Method::POST, "/fsm/query".to_owned()),
         };
-        client.send(method, &path, "x").await
+        let body = if matches!(number % 4, 0 | 3) { "x" } else { "" };
+        client.send(method, &path, body).await
     });
     let resume = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -322,6 +323,20 @@ async fn a_node_joins_with_a_token() {
         check(count == 4, || members.to_string())
     });
     members.await;
+}
+
+#[tokio::test]
+async fn a_token_is_not_replaced_if_it_must_not_exist() {
+    let cluster = secured().await;
+    let node = cluster.client(1);
+    let root = log_in(&node, "root").await;
+    let headers = [("authorization", &root.header[..]), ("if-none-match", "*")];
+    for status in [200, 412] {
+        let path = "/tokens?user=alice&name=ci";
+        node.send_with(Method::POST, path, &headers, "")
+            .await
+            .expect(status);
+    }
 }
 
 #[tokio::test]

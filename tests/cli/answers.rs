@@ -34,7 +34,7 @@ async fn against(answers: &Value, arguments: &[&str], code: i32) -> (String, Str
         }
     };
     let output = tokio::select! {
-        output = run(&nodes, arguments, b"") => output,
+        output = run(&nodes, arguments, b"a module") => output,
         never = serve => never,
     };
     texts(output, code)

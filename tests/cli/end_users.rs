@@ -32,7 +32,7 @@ async fn issuers_and_origins_are_set_shown_and_removed() {
     let add = "issuer add app --issuer urn:test --audience notes";
     root(&format!("{add} --jwks -"), 1).await;
     let (_, told) = root(&format!("{add} --machine a --jwks /dev/null"), 1).await;
-    assert!(told.contains("is not a JWK set"), "{told}");
+    assert!(told.contains("is empty"), "{told}");
     let lists = "--machine a,b --machine notes --claims email --claims name";
     root(&format!("{add} {lists} --jwks -"), 0).await;
     assert_eq!(

@@ -35,7 +35,7 @@ async fn only_the_owner_may_read_a_secret() {
         }
         let script = format!(
             "umask {umask}; . \"$FILES/env\"
-            rkv backup new; rkv backup old; rkv backup - > piped
+            rkv backup new; rkv backup old --force; rkv backup - > piped
             rkv user certify root; rkv node invite invitation; rkv context add here {node}
             printf 'ls\\nexit\\n' | script --quiet --command rkv /dev/null"
         );

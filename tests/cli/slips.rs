@@ -60,6 +60,24 @@ async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
         script(&cluster, &twice, 0).await;
         assert_eq!(state().await, before, "{command}");
     }
+    for cut in ["head -c -3", "head -n 1"] {
+        let export = "rkv machine export seats --table bookings --format csv";
+        let import = "rkv machine import seats - --table bookings --replace --yes";
+        script(
+            &cluster,
+            &format!("{export} > rows.csv; {cut} rows.csv | {import}"),
+            1,
+        )
+        .await;
+    }
+    script(&cluster, "touch empty; rkv put a -f empty", 1).await;
+    script(
+        &cluster,
+        "sed s/ann/cat/ rows.ndjson | rkv machine import seats - --ignore bookings.customer",
+        0,
+    )
+    .await;
+    assert_eq!(state().await, before);
     script(
         &cluster,
         "rkv put a ''; rkv export nothing/ | rkv import",
@@ -90,6 +108,28 @@ async fn a_backup_replaces_only_an_earlier_one_of_its_cluster() {
 }
 
 #[tokio::test]
+async fn a_rotation_keeps_a_backup_of_a_later_state() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.node_mut(1).stop().await;
+    script(&cluster, "cp -a node-1 copy; mkdir backups", 0).await;
+    cluster.restart(1).await;
+    script(
+        &cluster,
+        "for key in $(seq 20); do rkv put $key 1; done; rkv backup backups --keep 1; sleep 1",
+        0,
+    )
+    .await;
+    cluster.node_mut(1).kill9();
+    cluster.node_mut(1).spec_mut().data_dir = cluster.folder().join("copy");
+    cluster.restart(1).await;
+    assert_contains!(
+        script(&cluster, "rkv backup backups --keep 1", 1).await.1,
+        "has a later state"
+    );
+    assert_eq!(script(&cluster, "ls backups | wc -l", 0).await.0, "2\n");
+}
+
+#[tokio::test]
 async fn a_token_ends_with_the_token_that_has_created_it() {
     let cluster = Cluster::start(1).await;
     let prepare = r"
@@ -102,6 +142,8 @@ async fn a_token_ends_with_the_token_that_has_created_it() {
     let (listed, _) = script(&cluster, prepare, 0).await;
     assert_contains!(listed, "grandchild");
     assert!(!listed.contains(r#""expires_in":null"#), "{listed}");
+    let (_, told) = script(&cluster, "rkv token add root parent --user root:secret", 1).await;
+    assert_contains!(told, "--force");
     script(&cluster, "rkv token rm root parent --user root:secret", 0).await;
     script(&cluster, "RKV_TOKEN=$(cat grandchild) rkv ls", 1).await;
 }

@@ -49,7 +49,7 @@ async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
 
     // These lines do not include the remaining time.
     let file = said(&new, &["ls", "-o", "json"], 0).await;
-    let (printed, told) = import(&old, &["-o", "json"], &file, 0).await;
+    let (printed, told) = import(&old, &["-o", "json"], &file, 1).await;
     assert_eq!(printed, "{\"keys\":1,\"skipped\":1}\n");
     assert_contains!(told, "skipped", "`job` in line 1");
     said(&old, &["get", "job"], 3).await;

@@ -162,7 +162,7 @@ async fn open_connections_change_over_when_certificates_become_required() {
         cluster.restart(id).await;
     }
     assert!(is_readable(&cluster, &tap).await);
-    let flags = ["--secure", "--tls-clients=optional"].map(str::to_owned);
+    let flags = ["--secure", "--insecure", "--tls-clients=optional"].map(str::to_owned);
     for id in cluster.ids() {
         restart_with(&mut cluster, id, &flags).await;
     }

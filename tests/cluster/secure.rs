@@ -247,7 +247,7 @@ async fn a_running_cluster_changes_over_without_an_outage() {
     let client = Client::new(nodes, Duration::from_secs(30)).expect("addresses");
     for id in cluster.ids() {
         cluster.node_mut(id).stop().await;
-        let flags = ["--secure", "--tls-clients", "optional"].map(str::to_owned);
+        let flags = ["--secure", "--insecure", "--tls-clients", "optional"].map(str::to_owned);
         cluster.node_mut(id).spec_mut().flags.extend(flags);
         cluster.node_mut(id).start();
         until("the node is ready", TIMEOUT, async || {

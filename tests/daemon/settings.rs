@@ -30,12 +30,12 @@ const REFUSED: &[(&str, &str)] = &[
         "--join $OTHER --join-token-file $DIR/secret",
         "its data directory belongs to the cluster",
     ),
-    ("--secure", "rkv auth on"),
+    ("--secure", "--root-password-file"),
     ("--root-password-file $DIR/secret", "--secure"),
     ("--fsm $DIR/ledger.wasm", "rkv machine ship main"),
     ("--tls-clients certified", "needs a certificate"),
     ("--tls-cert $DIR/secret --tls-key $DIR/secret", "secret"),
-    ("--tls-ca $DIR/secret", "secret"),
+    ("--tls-ca $DIR/secret", "needs a certificate"),
     ("--extra-server-addr 0.0.0.0:$PORT", "--insecure"),
     ("--plain-server-addr 0.0.0.0:$PORT", "--insecure"),
 ];
@@ -57,7 +57,7 @@ const EFFECTIVE: &[(&str, &str)] = &[
     ),
     (
         "--secure --root-password-file $DIR/secret",
-        "curl -k https://$NODE/keys/a | grep 401",
+        "curl -k https://$NODE/keys/a | grep 401 && test -s $DIR/node-1/client/env",
     ),
     (
         "--secure --insecure",
@@ -69,7 +69,7 @@ const EFFECTIVE: &[(&str, &str)] = &[
     ),
     (
         "--keep-history 7d --quota-bytes 123456789",
-        "curl $NODE/history | grep 123456789 | grep -E '604800|7d'",
+        "curl $NODE/metrics | grep 'quota_bytes 123456789' && curl $NODE/history | grep 'max_changes.:7000'",
     ),
     (
         "--max-key-bytes 3 --max-value-bytes 3 --max-body-bytes 2000 --max-module-bytes 3",

@@ -56,7 +56,7 @@ impl Cluster {
 
     /// Restarts the nodes one by one with TLS between them. Clients continue without TLS.
     pub async fn secure(&mut self) {
-        let flags = ["--secure", "--tls-clients", "optional"].map(str::to_owned);
+        let flags = ["--secure", "--insecure", "--tls-clients", "optional"].map(str::to_owned);
         self.flags.extend(flags.clone());
         for id in self.ids() {
             self.node(id).terminate();

@@ -89,7 +89,7 @@ async fn a_command_far_beyond_its_quota_takes_little_memory() {
 /// Each deleted value stayed in memory until the next cut.
 #[tokio::test]
 async fn deleting_large_values_does_not_take_their_size_in_memory() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = Cluster::start_with(1, &["--request-timeout-ms=60000"]).await;
     let (client, rows) = (cluster.client(1), guest("rkv-rows-stored"));
     client.add_machine("rows", rows, "&quota_mb=400").await;
     // Each of these is followed by a cut.

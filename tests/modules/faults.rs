@@ -237,7 +237,8 @@ async fn a_cluster_without_a_state_can_be_reset() {
     cluster.start_each(&cluster.ids());
     let client = cluster.client(leader);
     let post = async |path: String| {
-        let answer = client.try_follow(reqwest::Method::POST, &path, "add").await;
+        let body = if path.ends_with("/apply") { "add" } else { "" };
+        let answer = client.try_follow(reqwest::Method::POST, &path, body).await;
         answer.map_err(|error| error.to_string())
     };
     let target = format!("/fsm/activate?module={}", active.module);

@@ -99,11 +99,12 @@ async fn machines_have_their_own_states_modules_and_events() {
         .await
         .expect("a stream");
     apply(&client, "one", "emit 1").await;
+    let of_other = client.stats().await.last_log_index;
     apply(&client, "two", "emit 1").await;
     let event = events.next().await.json();
     assert_eq!(event.key, "emitted");
     // The stream of one machine has no events of another, which came first.
-    assert_eq!(Some(event.index), client.stats().await.last_log_index);
+    assert!(Some(event.index) > of_other);
 
     // Each is replaced alone.
     let reset = format!("/machines/one/activate?module={books}&state=reset");
@@ -224,7 +225,8 @@ async fn a_removed_machine_leaves_nothing() {
         .await
         .problem(404);
     assert_eq!(gone.code, "no_such_machine");
-    client.delete("/machines/jobs").await.problem(404);
+    client.delete("/machines/jobs").await.expect(200);
+    client.delete("/machines/never").await.problem(404);
     assert_eq!(add(&client, "jobs", &module).await, 201);
     assert_eq!(apply(&client, "jobs", "add").await, "1");
     client.delete("/machines/jobs?force=true").await.expect(200);

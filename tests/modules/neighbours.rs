@@ -227,7 +227,12 @@ async fn a_stream_ends_with_its_machine_or_with_the_right_to_it() {
     let mut goes = listen("/machines/goes/events").await;
     let mut stays = listen("/machines/stays/events").await;
     client.delete("/machines/goes").await.expect(200);
-    assert!(goes.next().await.data.contains("was removed"));
+    // The position of the removal may arrive first.
+    let mut last = goes.next().await;
+    while last.event != "failed" {
+        last = goes.next().await;
+    }
+    assert!(last.data.contains("was removed"), "{last:?}");
     require_users(&client).await;
     let emitted = client.send_with(Method::POST, "/machines/stays/apply", &ROOT, "emit 1");
     emitted.await.expect(200);

@@ -66,7 +66,11 @@ async fn exported() -> BTreeSet<String> {
         .await;
     let status = cluster.client(1).post("/v3/maintenance/status", "{}").await;
     status.expect(200);
-    cluster.client(1).get("/log?archived=1").await.expect(200);
+    cluster
+        .client(1)
+        .get("/log?archived=1&faults=0")
+        .await
+        .expect(200);
     let leader = cluster.leader().await;
     let mut number = 0;
     until("the log is purged", TIMEOUT, async || {
@@ -131,7 +135,8 @@ async fn metrics_count_requests_and_commands() {
     for (series, by) in [
         (posted, 7.0),
         ("rkv_fsm_commands_total", 7.0),
-        ("rkv_fsm_queries_total", 1.0),
+        // A scrape asks the store for its figures.
+        ("rkv_fsm_queries_total", 2.0),
         (
             r#"rkv_http_request_seconds_count{route="/keys/{key}"}"#,
             8.0,

@@ -258,6 +258,7 @@ async fn a_partial_or_lossy_csv_erases_nothing() {
     );
     for lossy in [
         "show,seat,customer\n1.23457E+06,A1,ann\n",
+        "show,seat,ticket\n1,A1,4.11111E+15\n",
         "show,seat,customer,ticket\n1,A1,ann,\\N\n",
     ] {
         assert_contains!(import(lossy, &[], 1).await, "--lossy");

@@ -225,7 +225,9 @@ impl Catalog {
             .0
             .get(&own)
             .is_some_and(|history| history.last_old_base(kept_ms).is_some());
-        let related = self.0.iter().filter(|it| it.0.family == own.family);
+        let related = self.0.iter().filter(|(origin, history)| {
+            **origin == own || origin.family == own.family && history.has_fallen_silent()
+        });
         let of_cluster = |(&origin, history): (&Origin, &History)| {
             let names = history.outdated(kept_ms, has_old_base && origin != own);
             names.into_iter().map(move |name| (origin, name))
@@ -334,6 +336,8 @@ mod tests {
                 .to_string()
                 .contains("both")
         );
+        let idle = catalog(&[&[base(1), segment(1, 900)], &[base(910), segment(910, 990)]]);
+        assert_eq!(idle.outdated(origin(1), 950_000), []);
         assert!(both.find(Moment::Latest).is_err());
         assert_eq!(both.outdated(origin(1), 99_000), []);
     }

@@ -92,6 +92,13 @@ impl History {
         points
     }
 
+    /// Whether the cluster has probably ended. Until then, a copy of an idle cluster looks like its successor.
+    pub(crate) fn has_fallen_silent(&self) -> bool {
+        const SILENCE_MS: u64 = 10 * 60 * 1_000;
+        let last = self.points().pop().map(|point| self.dated(point));
+        last.is_none_or(|last| self.now_ms.saturating_sub(last.time_ms) > SILENCE_MS)
+    }
+
     /// `point` with a time that agrees with the order of the log.
     pub fn dated(&self, point: Point) -> Point {
         self.timeline.dated(point)

@@ -299,7 +299,7 @@ impl Place {
         let way_out = match name {
             _ if matches!(damage, Damage::Newer(_)) => "upgrade this program".to_owned(),
             Name::Base(base) | Name::Part(base, _) => format!(
-                "put a good copy there, or delete {} so that an earlier base is used",
+                "put a good copy there, or delete {} so that an earlier base is used, if there is one",
                 path(Name::Base(base))
             ),
             Name::Segment(crate::Segment { after, .. }) | Name::Gap(after, _) => format!(

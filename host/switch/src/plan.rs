@@ -137,7 +137,7 @@ fn repetition(switch: Switch, view: &View) -> Option<&'static str> {
             if view.cause == Cause::Restore && id.is_none_or(|id| Some(id) == view.restored) =>
         {
             Some(
-                "the last switch has restored a kept state already. To restore another one, name its id",
+                "the last switch has restored a kept state already. To restore another one, name its id. To return to the same one, import its `rkv kept export`",
             )
         }
         _ => None,

@@ -145,7 +145,7 @@ async fn a_program_ends_if_its_key_is_deleted_or_overwritten() {
     for (verb, reason) in [("del", "deleted"), ("put", "overwritten")] {
         let job = Job::new();
         let mut owner = job.start(&nodes, &LASTING, STUBBORN).await;
-        said(&nodes, &[verb, job.name()], 0).await;
+        texts(run(&nodes, &[verb, job.name()], b"value").await, 0);
         assert_exit(&owner.exit(TIMEOUT).await, 124, &[reason]);
         run(&nodes, &["del", job.name()], b"").await;
         job.assert_gone_before_the_next(&nodes).await;
@@ -173,8 +173,7 @@ async fn who_waits_for_a_lock_whose_key_is_deleted_waits_for_its_owner() {
     .await;
     cable.cut();
     said(&nodes, &["del", job.name()], 0).await;
-    let exit = next.exit(TIMEOUT).await;
-    assert_eq!((exit.status.code(), &exit.log[..]), (Some(0), ""));
+    assert_no_survivors(&next.exit(TIMEOUT).await);
 }
 
 #[tokio::test]

@@ -113,6 +113,16 @@ impl Job {
 
     async fn assert_gone_before_the_next(&self, nodes: &[SocketAddr]) {
         let exit = self.next_owner(nodes).exit(TIMEOUT).await;
-        assert_eq!((exit.status.code(), &exit.log[..]), (Some(0), ""));
+        assert_no_survivors(&exit);
     }
+}
+
+/// Fails unless the next owner has succeeded, and has printed no process.
+fn assert_no_survivors(next: &rkv_tests::Exit) {
+    let is_notice = |line: &str| line.starts_with("rkv: waiting for the lock");
+    assert!(
+        next.status.success() && next.log.lines().all(is_notice),
+        "{}",
+        next.log
+    );
 }

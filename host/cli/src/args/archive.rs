@@ -104,7 +104,7 @@ fn instead(text: &str) -> Result<Instead, String> {
 /// A bare number could be meant as days, or as an index.
 fn with_unit(text: &str) -> Result<Duration, String> {
     match text.ends_with(|it: char| it.is_ascii_digit()) {
-        true => Err("add a unit, as in 30m, 3h or 14d".to_owned()),
+        true => Err("add a unit, as in 30min, 3h or 14d".to_owned()),
         false => duration(text),
     }
 }

@@ -137,6 +137,9 @@ pub(crate) enum Token {
         /// Time after which the token expires [default: never]
         #[arg(long, value_parser = duration, value_name = "TIME")]
         ttl: Option<Duration>,
+        /// Replace the token with this name, which ends at once
+        #[arg(long)]
+        force: bool,
     },
     /// Revoke a token
     Rm {

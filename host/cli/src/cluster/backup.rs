@@ -106,7 +106,7 @@ pub(crate) async fn rotate(
     )
     .await?;
     let deleted = delete_oldest(folder, &newest, keep);
-    deleted.context("the backup is written, but older ones cannot be deleted")?;
+    deleted.context("the backup is written, but older ones were not deleted")?;
     Ok(outcome)
 }
 
@@ -135,6 +135,12 @@ fn delete_oldest(folder: &Path, newest: &str, keep: NonZeroUsize) -> io::Result<
         others.extend(name.filter(|name| name != newest && pattern(name) == pattern(newest)));
     }
     others.sort_unstable();
+    let index = |name: &str| Some(BackupState::of(fs::File::open(folder.join(name)).ok()?)?.index);
+    if let Some(later) = others.iter().find(|name| index(name) > index(newest)) {
+        return Err(io::Error::other(format!(
+            "{later} has a later state than the cluster has now. Restore that backup, or move it out of the folder"
+        )));
+    }
     let mut outdated = others.iter().rev().skip(keep.get() - 1);
     outdated.try_for_each(|name| fs::remove_file(folder.join(name)))
 }

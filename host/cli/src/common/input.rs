@@ -38,7 +38,7 @@ pub(crate) fn keys() -> Limit {
     Limit { bytes, ..KEYS }
 }
 
-/// The content of a file, or of standard input for `-`. An empty pipe is an error, because its writer has probably failed.
+/// The content of a file, or of standard input for `-`. Empty input is an error, because its writer has probably failed.
 pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
     let is_stdin = path == Path::new("-");
     let content = || -> anyhow::Result<Vec<u8>> {
@@ -59,7 +59,7 @@ pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
         } else {
             read_all(file, size, limit)?
         };
-        if bytes.is_empty() && (is_stdin || !metadata.is_file()) {
+        if bytes.is_empty() {
             bail!(
                 "it is empty, so nothing was done. If you mean an empty value, pass '' as the argument"
             );

@@ -258,11 +258,32 @@ pub(crate) async fn token(
                 })?;
             }
         }
-        Token::Add { user, name, ttl } => {
+        Token::Add {
+            user,
+            name,
+            ttl,
+            force,
+        } => {
+            let tokens: Vec<TokenView> = client.get_json("/tokens").await?;
+            if !force
+                && tokens
+                    .iter()
+                    .any(|token| token.user == user && token.name == name)
+            {
+                bail!(
+                    "the user has a token of that name: choose another name, or end that token with --force"
+                );
+            }
+            let wanted = ttl.map_or(u64::MAX, |ttl| ttl.as_secs());
             let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}ms", ttl.as_millis()));
             let path = format!("{}{ttl}", of(&user, &name));
             let answer = client.api("POST", &path, "").await?;
             let token: NewToken = serde_json::from_slice(&answer.body)?;
+            if let Some(seconds) = token.expires_in.filter(|seconds| *seconds < wanted) {
+                eprintln!(
+                    "warning: the token ends in {seconds} s, with the token that has created it"
+                );
+            }
             output.print(&token, |token| token.token.clone())?;
         }
         Token::Rm { user, name } => send(client, "DELETE", &of(&user, &name), "").await?,

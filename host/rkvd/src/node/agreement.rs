@@ -51,12 +51,12 @@ pub(super) fn expect_protection(
     found: Protection,
 ) -> Result<(), StartError> {
     let gets_certificates = config.secure || is_invited || found.has_authorities;
-    if config.tls.clients == TlsClients::Certified
-        && !config.has_certificate()
-        && !gets_certificates
-    {
+    // `--tls-ca` also verifies the member that a node joins.
+    let verifies_clients = config.tls.clients == TlsClients::Certified
+        || config.tls.client_ca.is_some() && !config.joins();
+    if verifies_clients && !config.has_certificate() && !gets_certificates {
         return refuse(
-            "--tls-clients certified needs a certificate of the node: add --secure, or --tls-cert"
+            "verifying clients by --tls-ca or --tls-clients needs a certificate of the node: add --secure, or --tls-cert"
                 .to_owned(),
         );
     }
@@ -78,11 +78,16 @@ pub(super) fn expect_protection(
     };
     let checks_clients = found.has_authentication || gets_root;
     if config.secure && !checks_clients {
-        return refuse(
-            "--secure would leave this cluster open to everybody, because its authentication is off. Start the node with --insecure \
-             too, run `rkv user add root --role root` and `rkv auth on`, and then remove --insecure"
-                .to_owned(),
-        );
+        let step = if found.has_authorities {
+            "Start the node with --insecure too, save https://NODE/ca.crt for `rkv --cacert`, run `rkv user add root --role root` and \
+             `rkv auth on`, and then remove --insecure"
+        } else {
+            "Add --root-password-file with a new password for root, which turns authentication on. To give clients time, see \
+             docs/operating/tls.md#enable-tls-on-a-running-cluster"
+        };
+        return refuse(format!(
+            "--secure would leave this cluster open to everybody, because its authentication is off. {step}"
+        ));
     }
     let exposed = config.exposed_server_addr().filter(|_| !checks_clients);
     let exposed =
@@ -208,9 +213,7 @@ async fn expect_own_cluster(
     let other = match answers.iter().flatten().next() {
         _ if answers.contains(&Some(own)) => return Ok(()),
         Some(other) => format!("the cluster {other:016x}"),
-        None if is_lone_founder && has_changed => {
-            "a cluster that does not have this node".to_owned()
-        }
+        None if is_lone_founder && has_changed => "a cluster that does not answer".to_owned(),
         None => return Ok(()),
     };
     refuse(format!(

@@ -40,6 +40,14 @@ impl ClientFiles {
         self.folder.join(ENVIRONMENT)
     }
 
+    /// Creates the folder, which [`Self::refresh`] fills once the cluster has its authorities and the user root.
+    pub(super) fn request(&self) -> io::Result<()> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)
+    }
+
     /// Writes all files, the script last. Only the founder knows the password.
     pub(super) fn create(
         &self,

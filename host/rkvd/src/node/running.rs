@@ -247,7 +247,7 @@ async fn report_ready(config: &Config, consensus: &Consensus, has_tls: bool) {
     if tokio::time::timeout(MODULE_TIMEOUT, active).await.is_err() {
         tracing::warn!("no module is active yet: waiting for the cluster");
     }
-    if let Some(warning) = rkv_server::open_warning(consensus) {
+    if let Some(warning) = rkv_server::open_warning(consensus).filter(|_| config.insecure) {
         tracing::warn!("{warning}");
     }
     let local = &consensus.node.local;

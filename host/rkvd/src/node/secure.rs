@@ -276,6 +276,12 @@ impl Keeper {
             let mut missing = Vec::new();
             if self.consensus.node.view().is_leader() {
                 let root_password = self.root_password.clone().filter(|_| !auth.enabled);
+                if root_password.is_some()
+                    && auth.authorities.is_none()
+                    && let Err(error) = self.files.request()
+                {
+                    fail("certificate: the files of root cannot be written", &error);
+                }
                 match advance(
                     &self.consensus,
                     auth.authorities.as_ref(),

@@ -240,7 +240,8 @@ mod tests {
 
     #[test]
     fn only_tokens_of_a_complete_sign_in_count() {
-        for (header, claims, counts) in [
+        assert!(expect_sign_in(&json!({}), &json!({})).is_err());
+        for (header, mut claims, counts) in [
             (json!({ "typ": "logout+jwt" }), json!({}), false),
             (json!({ "typ": "application/Logout+JWT" }), json!({}), false),
             (json!({ "crit": ["b64"] }), json!({}), false),
@@ -252,6 +253,7 @@ mod tests {
                 true,
             ),
         ] {
+            claims["iss"] = GOOGLE.into();
             assert_eq!(
                 expect_sign_in(&header, &claims).is_ok(),
                 counts,

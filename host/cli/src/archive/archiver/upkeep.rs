@@ -15,6 +15,9 @@ const OBJECTS_PER_INTERVAL: usize = 10_000;
 
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 
+/// How long a loss counts as a fault after it was mended. A lost base leaves no trace that a later look could find.
+const LOSS_INTERVAL: Duration = Duration::from_hours(24);
+
 /// What the archiver has believed when a look began.
 #[derive(Clone, Copy)]
 struct Belief {
@@ -37,6 +40,7 @@ pub(super) struct Upkeep {
     look: JoinSet<anyhow::Result<Findings>>,
     looked_at: Option<Instant>,
     swept_at: Option<Instant>,
+    refuted_at: Option<Instant>,
     /// The faults that have been printed.
     known: Vec<String>,
 }
@@ -49,6 +53,7 @@ impl Upkeep {
             look: JoinSet::new(),
             looked_at: None,
             swept_at: None,
+            refuted_at: None,
             known: Vec::new(),
         }
     }
@@ -92,7 +97,11 @@ impl Upkeep {
             );
         }
         self.known = findings.faults;
-        let faults = self.known.len().max(refuted.is_some().into());
+        self.refuted_at = refuted.map(|_| Instant::now()).or(self.refuted_at);
+        let has_loss = self
+            .refuted_at
+            .is_some_and(|at| at.elapsed() < LOSS_INTERVAL);
+        let faults = self.known.len().max(has_loss.into());
         // The next look reports again, and a node of 0.4.0 has no such metric.
         let _ = client
             .with_timeout(CLUSTER_TIMEOUT)
@@ -140,7 +149,7 @@ async fn look(place: Place, belief: Belief, kept_ms: Option<u64>) -> anyhow::Res
         let mut reaching = spans.iter().filter(|span| span.last.index >= belief.index);
         reaching.any(|span| span.bases.iter().any(|whole| *whole >= base))
     });
-    if let Some(kept_ms) = kept_ms.filter(|_| is_whole) {
+    if let Some(kept_ms) = kept_ms.filter(|kept_ms| is_whole && *kept_ms > 0) {
         let outdated = catalog.outdated(belief.origin, kept_ms);
         let (count, kept) = (outdated.len(), time_text(kept_ms));
         match place.delete(outdated).await {

@@ -50,6 +50,7 @@ pub(super) fn record(cells: impl Iterator<Item = String>) -> String {
         || cell.contains(['"', '\r', '\n'])
         || cell.trim() != cell
         || values::NULLS.contains(&&*cell)
+        || values::is_shortened(&cell)
     {
         true => format!("\"{}\"", cell.replace('"', "\"\"")),
         false => cell,

@@ -36,6 +36,8 @@ struct Target<'a> {
     replace: bool,
     /// Whether a row that exists keeps the fields that the file lacks.
     keeps_fields: bool,
+    /// The fields that such a row keeps in any case, as `table.field`.
+    ignored: &'a [String],
 }
 
 /// Consecutive rows of one table.
@@ -57,11 +59,12 @@ impl Rows {
 
     async fn batch(&self, target: Target<'_>, import: Option<u64>) -> anyhow::Result<Batch> {
         let mut json = format!("[{}]", self.json.trim_end_matches(','));
-        if target.keeps_fields {
+        if target.keeps_fields || !target.ignored.is_empty() {
             let merge = Merge {
                 client: target.client,
                 schema: target.schema,
                 table: &self.table,
+                only: (!target.keeps_fields).then_some(target.ignored),
                 is_tagged: import.is_some(),
             };
             json = merge.all(&json).await?;
@@ -294,6 +297,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         schema: &schema,
         replace: args.replace,
         keeps_fields: source.keeps_fields(),
+        ignored: source.ignored_fields(),
     };
     let (file, rows, checksum) = check(target, &mut source, args).await.context(UNCHANGED)?;
     let reply_warnings = source.reply_warnings(&tables);
@@ -302,6 +306,11 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         .warnings()
         .chain(reply_warnings)
         .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
+    if rows == 0 && args.replace && !source.is_export() && args.file.as_os_str() == "-" {
+        bail!(
+            "{UNCHANGED}: the input has no rows, so its writer has probably failed. To empty the table, import a file"
+        );
+    }
     if source.has_loss() && !args.lossy {
         bail!(
             "{UNCHANGED}: cells would lose digits or change their meaning. Correct them as the warnings say, or pass --lossy"

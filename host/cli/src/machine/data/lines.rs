@@ -21,6 +21,8 @@ pub(super) struct Lines {
     pub(super) number: u64,
     /// A line that was read and given back.
     ahead: Option<String>,
+    /// Whether the input has ended within a line.
+    pub(super) ends_in_line: bool,
 }
 
 impl Lines {
@@ -45,6 +47,7 @@ impl Lines {
             input: Box::new(BufReader::new(decoded(io::Cursor::new(start).chain(input)))),
             number: 0,
             ahead: None,
+            ends_in_line: false,
         })
     }
 
@@ -74,6 +77,7 @@ impl Lines {
                 );
             }
         }
+        self.ends_in_line |= line.last().is_some_and(|byte| !b"\r\n".contains(byte));
         let line = String::from_utf8(line).ok().with_context(|| {
             format!("line {} is not UTF-8, perhaps Windows-1252: save the file as UTF-8, or convert it with `iconv`", self.number)
         })?;

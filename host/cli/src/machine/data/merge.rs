@@ -17,6 +17,8 @@ pub(super) struct Merge<'a> {
     pub(super) client: &'a Client,
     pub(super) schema: &'a Schema,
     pub(super) table: &'a str,
+    /// Limits the fields that are completed, as `table.field`.
+    pub(super) only: Option<&'a [String]>,
     /// Whether a completed row gets a `$tag`, so that the service refuses the row if it has changed since the lookup.
     pub(super) is_tagged: bool,
 }
@@ -37,6 +39,10 @@ impl Merge<'_> {
         let absent: Vec<&String> = columns
             .map(|column| &column.name)
             .filter(|name| !fields.contains_key(*name))
+            .filter(|name| {
+                self.only
+                    .is_none_or(|only| only.contains(&format!("{}.{name}", self.table)))
+            })
             .collect();
         let key: Option<Vec<&str>> = table
             .key

@@ -44,7 +44,9 @@ impl Remarks {
             let stored = || fields.get(table.stored_fields.get(&column.name)?);
             let is_timer = table.indexes.get(&column.name).is_some_and(|it| it.timer);
             match fields.get(&column.name).or_else(stored).map(|it| it.get()) {
-                None => self.missing.extend(is_current.then(name)),
+                None => self
+                    .missing
+                    .extend((is_current && !column.required).then(name)),
                 Some("null") => {}
                 // An outbox sets the times of its messages itself, and so do schedules.
                 Some(_)

@@ -202,7 +202,21 @@ impl<'a> Source<'a> {
 
     /// Whether a row that exists keeps the fields that the file lacks. An export has whole rows, and may omit a null.
     pub(super) fn keeps_fields(&self) -> bool {
-        !self.args.replace && !matches!(self.layout, Layout::Export(_))
+        !self.args.replace && !self.is_export()
+    }
+
+    /// The fields of an export that are not read, as `table.field`. A row that exists keeps them.
+    pub(super) fn ignored_fields(&self) -> &'a [String] {
+        if self.args.replace {
+            &[]
+        } else {
+            &self.args.ignore
+        }
+    }
+
+    /// Whether the file shows that it is whole, even if it has no rows.
+    pub(super) fn is_export(&self) -> bool {
+        matches!(self.layout, Layout::Export(_))
     }
 
     /// Whether a cell that was read so far would lose digits or change its meaning.
@@ -231,7 +245,14 @@ impl<'a> Source<'a> {
                 version: Some(self.schema.tables[table.as_str()].version),
                 json,
             };
-            return Ok(reader.next(&mut self.lines)?.map(row));
+            let row = reader.next(&mut self.lines)?.map(row);
+            // CSV has no end mark, and a cell that is cut off would be a valid value.
+            if self.lines.ends_in_line && self.args.file == Path::new("-") {
+                bail!(
+                    "the input ends within a line, so its writer has probably failed. If the last line is whole, add a line break"
+                );
+            }
+            return Ok(row);
         }
         let mut last_text = self.lines.number;
         while let Some(text) = self.lines.next()? {

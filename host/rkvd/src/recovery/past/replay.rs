@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use openraft::EntryPayload;
 use rkv_machine::{Backup, MachineHandle, Provenance, Purpose};
@@ -11,7 +12,7 @@ use rkv_schema::Service;
 use rkv_storage::SnapshotFile;
 use rkv_trial::past::{self, Correction, Scratch};
 use rkv_types::{LogIndex, MAIN_MACHINE};
-use rkv_wire::{Entry, Proposal, StateSource, proposal_of};
+use rkv_wire::{Checkpoint, Content, Entry, Proposal, StateSource, proposal_of};
 use serde_json::{Value, json};
 
 use super::log_input::{LogInput, Timed};
@@ -212,11 +213,18 @@ async fn print_rows(
     }
 }
 
-/// Makes a command for another machine a blank entry. No result of `machine` depends on such a command.
+/// Replaces a command for another machine, on which no result of `machine` depends. A blank entry would change the digest of the
+/// store, so the replacement is for a machine that does not exist.
 fn keep_only(machine: &str, entry: &mut Entry) {
+    static NOTHING: LazyLock<Content> = LazyLock::new(|| {
+        let nobody = "left-out-of-an-export".parse().expect("the name is valid");
+        Proposal::Checkpoint(Checkpoint::default())
+            .for_machine(&nobody)
+            .into()
+    });
     let addressed = proposal_of(entry).map(Proposal::addressed);
     if addressed.is_some_and(|(name, proposal)| name != machine && proposal.command().is_some()) {
-        entry.payload = EntryPayload::Blank;
+        entry.payload = EntryPayload::Normal(NOTHING.clone());
     }
 }
 

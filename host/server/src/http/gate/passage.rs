@@ -1,6 +1,6 @@
 //! The steps of the middleware: admit, run and finish.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request};
@@ -198,12 +198,20 @@ impl<'a> Passage<'a> {
                 .as_ref()
                 .is_some_and(|access| !access.auth().enabled);
         let peer = || request.extensions().get::<SocketAddr>();
+        let is_own = |ip: IpAddr| {
+            let own = self
+                .gate
+                .node
+                .as_ref()
+                .and_then(|node| node.local.http_addr.parse::<SocketAddr>().ok());
+            ip.is_loopback() || own.is_some_and(|own| own.ip() == ip)
+        };
         if !is_open
             || self
                 .route
                 .is_some_and(|route| route.needs == Needs::Nothing)
             || request.extensions().get::<Relayed>().is_some()
-            || peer().is_some_and(|peer| peer.ip().to_canonical().is_loopback())
+            || peer().is_some_and(|peer| is_own(peer.ip().to_canonical()))
         {
             return Ok(());
         }

@@ -177,7 +177,7 @@ impl Feed {
         if self.state.is_none() {
             let revision = page.revision;
             self.watch.seek(revision + 1);
-            self.ready.push_back(synced(revision).id(self.id(revision)));
+            self.ready.push_back(synced(revision, self.id(revision)));
         }
         Ok(())
     }
@@ -186,7 +186,7 @@ impl Feed {
         let changes = self.api.kv.next_changes(&mut self.watch, timeout).await?;
         let events: Option<Vec<_>> = changes
             .iter()
-            .map(|changes| Some(change(changes, self.values)?.id(self.id(changes.revision))))
+            .map(|changes| change(changes, self.values, self.id(changes.revision)))
             .collect();
         self.ready.extend(events.ok_or(kv::Error::BrokenModule)?);
         Ok(())
@@ -220,24 +220,24 @@ impl Feed {
     }
 }
 
-fn synced(revision: i64) -> Event {
+fn synced(revision: i64, id: String) -> Event {
     #[derive(Serialize)]
     struct Synced {
         revision: i64,
     }
-    let event = Event::default().event("synced");
+    let event = Event::default().event("synced").id(id);
     with_json(event, &Synced { revision })
 }
 
 /// All changes of a revision, in one event. `None` if a change is malformed.
-fn change(changes: &Revision, values: Values) -> Option<Event> {
+fn change(changes: &Revision, values: Values, id: String) -> Option<Event> {
     #[derive(Serialize)]
     struct Changes<'a> {
         revision: i64,
         changes: Vec<Change<'a>>,
     }
     let revision = changes.revision;
-    let event = Event::default().event("change");
+    let event = Event::default().event("change").id(id);
     let decoded: Option<Vec<_>> = changes.events.iter().map(|it| it.decode()).collect();
     let decoded = decoded?;
     let changes = decoded

@@ -27,6 +27,7 @@ pub(super) enum Sign {
     NoOffset,
     BelowMillisecond,
     RoundedInteger,
+    ShortenedText,
     LongDecimal,
     /// Bytes that look hexadecimal, as the base64 of an export may.
     Hexadecimal,
@@ -44,6 +45,7 @@ impl Sign {
                 | Self::Spaces
                 | Self::BelowMillisecond
                 | Self::RoundedInteger
+                | Self::ShortenedText
                 | Self::LongDecimal
                 | Self::MarkedHexadecimal
         )
@@ -121,6 +123,9 @@ impl Signs {
             Sign::BelowMillisecond => "a timestamp keeps milliseconds, and drops further digits",
             Sign::RoundedInteger => {
                 "a whole number is written as a float, and may have lost digits. Export the column as integers or text"
+            }
+            Sign::ShortenedText => {
+                "a spreadsheet has probably shortened a long number. Format the column as text, or put quotes around the cell"
             }
             Sign::LongDecimal => "a decimal keeps 28 digits, and this number has more",
             Sign::Hexadecimal | Sign::MarkedHexadecimal => {

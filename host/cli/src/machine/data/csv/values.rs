@@ -56,6 +56,9 @@ pub(super) fn json_of(
         }
         signs.push(Sign::NullAsText);
     }
+    signs.extend(
+        (kind == "string" && !cell.is_quoted && is_shortened(plain)).then_some(Sign::ShortenedText),
+    );
     let wrong = |expected: &str| format!("expected {expected}, not `{plain:.100}`");
     Ok(Some(match kind {
         _ if is_quoted_in_json(column) => {
@@ -84,6 +87,15 @@ pub(super) fn json_of(
             .get()
             .replace(['\r', '\n'], " "),
     }))
+}
+
+/// Whether a text looks as a spreadsheet saves a long number, such as that of a card: `4.11111E+15`.
+pub(super) fn is_shortened(text: &str) -> bool {
+    let has_digits =
+        |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    text.split_once("E+").is_some_and(|(mantissa, exponent)| {
+        mantissa.split(['.', ',']).all(has_digits) && has_digits(exponent)
+    })
 }
 
 fn empty(
