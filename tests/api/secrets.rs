@@ -55,7 +55,7 @@ async fn a_cursor_hides_its_row_and_works_on_every_node_and_after_a_restart() {
     assert!(!sealed.to_string().contains(ann_in_hex), "{sealed}");
     let refusal = call(&node, &[], "notes/queries/more").await.expect(422);
     assert!(
-        refusal.json::<Value>()["data"]["next"].is_string(),
+        refusal.parse::<Value>()["data"]["next"].is_string(),
         "{refusal}"
     );
     assert!(!refusal.text().contains(ann_in_hex), "{refusal}");

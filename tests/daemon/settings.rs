@@ -33,6 +33,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("--secure", "--root-password-file"),
     ("--root-password-file $DIR/secret", "--secure"),
     ("--fsm $DIR/ledger.wasm", "rkv machine ship main"),
+    ("--quota-bytes 12345678", "--quota-mb 12"),
     ("--tls-clients certified", "needs a certificate"),
     ("--tls-cert $DIR/secret --tls-key $DIR/secret", "secret"),
     ("--tls-ca $DIR/secret", "needs a certificate"),
@@ -68,8 +69,8 @@ const EFFECTIVE: &[(&str, &str)] = &[
         "curl $NODE/console/ | grep 404 && curl -d b $NODE/roles/a; grep roles $DIR/audit",
     ),
     (
-        "--keep-history 7d --quota-bytes 123456789",
-        "curl $NODE/metrics | grep 'quota_bytes 123456789' && curl $NODE/history | grep 'max_changes.:7000'",
+        "--keep-history 7d",
+        "curl $NODE/history | grep 'max_changes.:7000'",
     ),
     (
         "--max-key-bytes 3 --max-value-bytes 3 --max-body-bytes 2000 --max-module-bytes 3",

@@ -85,6 +85,8 @@ async fn flags_that_were_ignored_neither_fill_the_store_nor_shorten_its_history(
     node.send(Method::PUT, path, "").await.expect(200);
     let (before, oldest) = (quota(&node).await, history(&node, "oldest_revision").await);
 
+    // An earlier release has left no record of its settings.
+    std::fs::remove_file(cluster.data_dir(1).join("settings.json")).expect("a record");
     let flags = &mut cluster.node_mut(1).spec_mut().flags;
     flags.push("--keep-history=1".to_owned());
     restart_with(&mut cluster, 1, "--quota-bytes=500000").await;

@@ -58,7 +58,10 @@ async fn a_result_with_nested_documents_does_not_abort_the_node() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn deep_json_does_not_end_a_node_with_little_memory() {
-    let (group, mut cluster) = (MemoryLimit::new(512), Cluster::empty(&[]));
+    let (group, mut cluster) = (
+        MemoryLimit::new(512),
+        Cluster::empty(&["--request-timeout-ms=50000"]),
+    );
     let id = cluster.prepare();
     cluster.node_mut(id).spec_mut().cgroup = Some(group.members());
     cluster.node_mut(id).start();

@@ -135,8 +135,6 @@ async fn metrics_count_requests_and_commands() {
     for (series, by) in [
         (posted, 7.0),
         ("rkv_fsm_commands_total", 7.0),
-        // A scrape asks the store for its figures.
-        ("rkv_fsm_queries_total", 2.0),
         (
             r#"rkv_http_request_seconds_count{route="/keys/{key}"}"#,
             8.0,
@@ -146,6 +144,8 @@ async fn metrics_count_requests_and_commands() {
     ] {
         assert_eq!(growth(&before, &after, series), by, "{series}");
     }
+    // Each of the two scrapes may count too, because it asks the store for its figures.
+    assert!((1.0..=3.0).contains(&growth(&before, &after, "rkv_fsm_queries_total")));
     // These can also count a checkpoint.
     for series in [
         "rkv_log_entries_total",

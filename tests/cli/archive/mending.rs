@@ -24,11 +24,12 @@ async fn is_mended(mut archive: Archive, list: &str, harm: &str, position: usize
         archive.catch_up(&mut cluster).await;
     }
     let listed = archive.said(list).await;
-    let objects: Vec<&str> = listed
-        .lines()
-        .filter(|name| !name.contains("/log/") || !name.ends_with("-0"))
-        .collect();
-    assert!(objects.len() >= 4, "{listed}");
+    let (mut segments, mut objects): (Vec<&str>, Vec<&str>) =
+        listed.lines().partition(|name| name.contains("/log/"));
+    segments.retain(|name| !name.ends_with("-0"));
+    // An earlier segment may end within the base, and is then not needed.
+    objects.extend(&segments[segments.len() - 2..]);
+    assert_eq!(objects.len(), 4, "{listed}");
     archive
         .said(&format!("OBJECT={}; {harm}", objects[position]))
         .await;
@@ -79,7 +80,7 @@ async fn each_lost_or_cut_object_of_a_bucket_is_mended() {
         ),
         delete: format!("{curl}$OBJECT -X DELETE"),
         cut: format!(
-            "{curl}$OBJECT | head -c -1 > cut; {curl}$OBJECT -X PUT -H 'Content-Type: text/plain' --data-binary @cut"
+            "{curl}$OBJECT | head -c -1 > cut; {curl}$OBJECT -X PUT -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' --data-binary @cut"
         ),
     };
     let archive = |case| Archive {

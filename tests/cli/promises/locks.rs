@@ -145,7 +145,7 @@ async fn a_program_ends_if_its_key_is_deleted_or_overwritten() {
     for (verb, reason) in [("del", "deleted"), ("put", "overwritten")] {
         let job = Job::new();
         let mut owner = job.start(&nodes, &LASTING, STUBBORN).await;
-        texts(run(&nodes, &[verb, job.name()], b"value").await, 0);
+        crate::texts(run(&nodes, &[verb, job.name()], b"value").await, 0);
         assert_exit(&owner.exit(TIMEOUT).await, 124, &[reason]);
         run(&nodes, &["del", job.name()], b"").await;
         job.assert_gone_before_the_next(&nodes).await;

@@ -38,6 +38,7 @@ struct Recorded {
     /// The members to join, without the secret of an invitation.
     join: Vec<String>,
     root_password_hash: Option<String>,
+    quota_bytes: Option<u64>,
 }
 
 fn refuse<T>(reason: String) -> Result<T, StartError> {
@@ -147,7 +148,12 @@ pub(super) async fn expect_agreement(
             .chain(token_file)
             .collect(),
         root_password_hash: None,
+        quota_bytes: config.store_flags.quota_bytes,
     };
+    if is_compared && last.is_some_and(|last| last.quota_bytes != now.quota_bytes) {
+        super::store_flags::expect_reachable_quota(consensus, now.quota_bytes)
+            .map_err(StartError::Setting)?;
+    }
     let active = consensus.main.handle.active().map(|active| active.module);
     if is_compared
         && module.is_some()
@@ -164,20 +170,9 @@ pub(super) async fn expect_agreement(
         expect_own_cluster(config, consensus, credentials, has_changed).await?;
     }
     if let Some(password) = root_password {
-        let is_that_of =
-            |hash: Option<&str>| rkv_server::is_password(password.clone(), hash.map(str::to_owned));
-        now.root_password_hash = last.and_then(|last| last.root_password_hash.clone());
-        if !is_that_of(now.root_password_hash.as_deref()).await {
-            let is_set = found.has_authorities || found.has_authentication;
-            if is_compared && is_set && !is_that_of(consensus.auth().password_of(ROOT)).await {
-                return refuse(
-                    "--root-password-file only sets the first password, and root has another one. Undo the change of that setting, \
-                     and run `rkv user passwd root` first"
-                        .to_owned(),
-                );
-            }
-            now.root_password_hash = rkv_server::hash_password(password.clone()).await.ok();
-        }
+        let recorded = last.and_then(|last| last.root_password_hash.clone());
+        let must_agree = is_compared && (found.has_authorities || found.has_authentication);
+        now.root_password_hash = hash_to_record(consensus, password, recorded, must_agree).await?;
     }
     if last != Some(&now)
         && let Err(error) = fs::write(&path, serde_json::to_vec(&now).unwrap_or_default())
@@ -185,6 +180,28 @@ pub(super) async fn expect_agreement(
         tracing::warn!(%error, "cannot record the settings in the data directory");
     }
     Ok(())
+}
+
+/// With `must_agree`, fails if the password is neither the `recorded` one nor that of root.
+async fn hash_to_record(
+    consensus: &Consensus,
+    password: &str,
+    recorded: Option<String>,
+    must_agree: bool,
+) -> Result<Option<String>, StartError> {
+    let is_that_of =
+        |hash: Option<&str>| rkv_server::is_password(password.to_owned(), hash.map(str::to_owned));
+    if is_that_of(recorded.as_deref()).await {
+        return Ok(recorded);
+    }
+    if must_agree && !is_that_of(consensus.auth().password_of(ROOT)).await {
+        return refuse(
+            "--root-password-file only sets the first password, and root has another one. Undo the change of that setting, \
+             and run `rkv user passwd root` first"
+                .to_owned(),
+        );
+    }
+    Ok(rkv_server::hash_password(password.to_owned()).await.ok())
 }
 
 /// Fails if `--join` names another cluster. A member that answers with another id may merely have lost its disk, so a node with

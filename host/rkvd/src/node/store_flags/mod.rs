@@ -6,6 +6,8 @@
 mod history;
 mod quota;
 
+pub(super) use quota::expect_reachable_quota;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

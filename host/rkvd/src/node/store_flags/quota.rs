@@ -3,7 +3,7 @@
 //! Such an activation has [`QUOTA_FLAG`] as its user. So the cluster remembers which value it has applied, and can tell a
 //! changed flag from a flag that an earlier release ignored, or that `--quota-mb` has overridden.
 
-use rkv_raft::{ActiveModule, NodeStatus};
+use rkv_raft::{ActiveModule, Consensus, NodeStatus};
 use rkv_switch::Switches;
 use rkv_switch::{QUOTA_FLAG, largest_quota, quota_for_memory};
 use rkv_switch::{Request, Switch};
@@ -45,6 +45,38 @@ fn decide(quotas: Quotas) -> Option<u64> {
     // A higher quota from `--quota-mb` stays.
     let may_replace = applied == Some(present) || target > present;
     (is_raised || (is_lowered && may_replace)).then_some(target)
+}
+
+/// Fails if the flag is below a quota that the flag has not set, and so would have no effect.
+pub(in crate::node) fn expect_reachable_quota(
+    consensus: &Consensus,
+    wanted: Option<u64>,
+) -> Result<(), String> {
+    let Some((wanted, active)) = wanted.zip(consensus.main.handle.active()) else {
+        return Ok(());
+    };
+    let (module, present, mebibytes) = (
+        active.module,
+        active.limits.quota_bytes,
+        wanted.div_ceil(1 << 20),
+    );
+    let view = consensus.main.handle.view();
+    let mut by_flag = view
+        .history
+        .iter()
+        .chain([&*active])
+        .filter(|module| module.user.as_deref() == Some(QUOTA_FLAG));
+    if mebibytes << 20 >= present
+        || by_flag
+            .next_back()
+            .is_some_and(|module| module.limits.quota_bytes == present)
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "{FLAG} is {wanted}, but does not lower the quota of {present} bytes, which the flag has not set. Start without the \
+         change, and first run `rkv machine activate main {module} --quota-mb {mebibytes}`"
+    ))
 }
 
 /// Whether the store is about to discard history for lack of room.
