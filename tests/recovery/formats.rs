@@ -11,6 +11,7 @@
 
 use std::fs;
 
+use rkv_tests::wait::{TIMEOUT, until};
 use rkv_tests::{Client, Cluster, assert_contains, assert_exit};
 use serde_json::{Value, json};
 
@@ -30,7 +31,13 @@ async fn data_and_backup_open(format: u32) {
         fs::remove_dir_all(&dir).expect("it is removed");
         assert_exit(&migrate(&[&old], &dir, None).await, 0, &["next"]);
     }
-    cluster.restart(1).await;
+    cluster.node_mut(1).start();
+    // A debug build needs most of a minute of CPU time for a sample's interpreter, and shares the CPU with other tests.
+    until("the modules are compiled", 10 * TIMEOUT, async || {
+        cluster.client(1).passes("/readyz").await
+    })
+    .await;
+    cluster.ready().await;
     expect_all(&cluster.client(1), format).await;
     if format == 7 {
         expect_kept_backup(&cluster).await;
