@@ -122,7 +122,7 @@ impl Catalog {
                 history,
             }));
         }
-        ways.sort_by_key(|it| it.span.first.time_ms);
+        ways.sort_by_key(|way| way.span.first.time_ms);
         match ways.is_empty() {
             true => Err(NoMoment(
                 "the place has no complete base, so nothing can be restored: check its name, or start `rkv archive run`".to_owned(),
@@ -201,8 +201,8 @@ impl Catalog {
             |way: &mut Way<'_>| moment.includes(way.span.first) && !moment.is_after(way.span.last);
         let mut found: Vec<Way<'_>> = ways.extract_if(.., has_it).collect();
         let Some(newest) = found.pop() else {
-            let before = ways.iter().rfind(|it| moment.is_after(it.span.last));
-            let after = ways.iter().find(|it| !moment.includes(it.span.first));
+            let before = ways.iter().rfind(|way| moment.is_after(way.span.last));
+            let after = ways.iter().find(|way| !moment.includes(way.span.first));
             return Err(refusal(before, after));
         };
         match found.iter().find(|it| it.origin != newest.origin) {
@@ -238,7 +238,10 @@ impl Catalog {
 
 fn refusal(before: Option<&Way<'_>>, after: Option<&Way<'_>>) -> NoMoment {
     let cause = before.map_or("the archive begins later".to_owned(), Way::ending);
-    let nearest = [before.map(|it| it.span.last), after.map(|it| it.span.first)];
+    let nearest = [
+        before.map(|way| way.span.last),
+        after.map(|way| way.span.first),
+    ];
     let nearest: Vec<String> = nearest.iter().flatten().map(ToString::to_string).collect();
     NoMoment(format!(
         "that moment cannot be restored: {cause}. The nearest that can: {}",

@@ -293,9 +293,14 @@ pub(crate) mod tests {
             base(29),
         ];
         let spans = history(&[overlapping, later].concat()).spans();
-        let found = spans
-            .iter()
-            .map(|it| (it.first.index, it.last.index, it.bases.len(), it.end));
+        let found = spans.iter().map(|span| {
+            (
+                span.first.index,
+                span.last.index,
+                span.bases.len(),
+                span.end,
+            )
+        });
         let expected = [
             (5, 12, 2, End::Gap),
             (20, 25, 1, End::Missing),
@@ -350,7 +355,9 @@ pub(crate) mod tests {
             let kept = rng.u64(..120);
             let moments = |names: &[Name]| {
                 let spans = history(names).spans();
-                let all = spans.iter().flat_map(|it| it.first.index..=it.last.index);
+                let all = spans
+                    .iter()
+                    .flat_map(|span| span.first.index..=span.last.index);
                 all.filter(|it| *it >= kept).collect::<Vec<_>>()
             };
             let before = moments(&names);

@@ -60,7 +60,7 @@ pub(crate) fn encode(path: &str, content: &[u8]) -> io::Result<Vec<u8>> {
     Ok([MAGIC, &numbers[..], &Sha256::digest(&rest), &rest].concat())
 }
 
-/// What the first bytes of an object of `size` bytes tell about it. Only [`decode`] finds all damage.
+/// The damage that the first bytes of an object of `size` bytes show. Only [`decode`] finds all damage.
 pub(crate) fn damage_in_head(head: &[u8], size: u64) -> Option<Damage> {
     let length = head
         .get(12..16)

@@ -29,7 +29,9 @@ export default service({
       const { items, next } = db.all(notes).page(after, 1);
       return { items: items.map((it) => it.text), next };
     }).allow("anyone"),
-    more: query({}, (db) => refuse(12, "there are more", { next: db.all(notes).page(undefined, 1).next })).allow("anyone"),
+    more: query({}, (db) => {
+      return refuse(12, "there are more", { next: db.all(notes).page(undefined, 1).next });
+    }).allow("anyone"),
     me: query({}, (db) => `${db.caller} ${db.claims.email ?? "-"}`).allow("anyone"),
   },
 });

@@ -70,10 +70,10 @@ pub(super) async fn print(
     let mut ways = catalog.ways()?;
     let newest = ways
         .iter()
-        .map(|it| it.span.last)
+        .map(|way| way.span.last)
         .max_by_key(|it| it.time_ms)
         .unwrap_or_default();
-    ways.retain(|it| !since.is_after(it.span.last) && until.includes(it.span.first));
+    ways.retain(|way| !since.is_after(way.span.last) && until.includes(way.span.first));
     if ways.is_empty() {
         eprintln!(
             "warning: the archive has nothing of that time, and ends at {newest}: see `rkv archive status`"

@@ -57,7 +57,7 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-/// What an export reads.
+/// The data that an export reads.
 #[derive(Clone, Copy)]
 pub(crate) enum Reading<'a> {
     /// The keys of the store with this prefix.

@@ -20,7 +20,7 @@ use crate::module::component::Component;
 /// The file in which `rkvd` leaves the backup.
 pub(super) const BACKUP: &str = "backup";
 
-/// What a replay yields.
+/// The result of a replay.
 #[derive(Clone, Copy)]
 pub(super) enum Product<'a> {
     /// The file [`BACKUP`].

@@ -103,10 +103,10 @@ fn instead(text: &str) -> Result<Instead, String> {
 
 /// A bare number could be meant as days, or as an index.
 fn with_unit(text: &str) -> Result<Duration, String> {
-    match text.ends_with(|it: char| it.is_ascii_digit()) {
-        true => Err("add a unit, as in 30min, 3h or 14d".to_owned()),
-        false => duration(text),
+    if text.ends_with(|last: char| last.is_ascii_digit()) {
+        return Err("add a unit, as in 30min, 3h or 14d".to_owned());
     }
+    duration(text)
 }
 
 /// Taking minutes for months would delete the archive at once.

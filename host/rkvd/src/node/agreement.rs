@@ -21,7 +21,7 @@ const FILE: &str = "settings.json";
 /// How long a start waits for the members that `--join` names.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a data directory has of the things that protect a cluster. The default is an empty directory.
+/// The protections that a data directory has. The default is an empty directory.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Protection {
     /// Whether the cluster has a module, and so is past its founding.

@@ -18,7 +18,7 @@ const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 /// How long a loss counts as a fault after it was mended. A lost base leaves no trace that a later look could find.
 const LOSS_INTERVAL: Duration = Duration::from_hours(24);
 
-/// What the archiver has believed when a look began.
+/// The position of the archiver when a look began.
 #[derive(Clone, Copy)]
 struct Belief {
     origin: Origin,

@@ -318,7 +318,8 @@ impl Survey {
     fn batches<'a>(&self, entries: &'a [Timed]) -> impl Iterator<Item = &'a [Timed]> {
         let is_command = |it: &Timed| {
             matches!(it.0.payload, EntryPayload::Blank)
-                || proposal_of(&it.0).is_some_and(|it| it.addressed().1.command().is_some())
+                || proposal_of(&it.0)
+                    .is_some_and(|proposal| proposal.addressed().1.command().is_some())
         };
         let runs = entries.chunk_by(move |left, right| {
             is_command(left) && is_command(right) && !self.snapshots.contains(&left.0.log_id.index)
