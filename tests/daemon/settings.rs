@@ -85,6 +85,12 @@ const NEVER_STORED: &str = "--data-dir --raft-addr --server-addr --allowed-host 
     --max-event-listeners --max-caller-rate --trusted-proxy --watch-progress-ms --request-timeout-ms --head-timeout-ms \
     --body-timeout-ms --log --log-format --config --help --version";
 
+/// A port outside of the range that other tests use on their loopback addresses, with which `0.0.0.0` would collide.
+fn unused_port() -> u16 {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    listener.local_addr().expect("an address").port()
+}
+
 /// A stopped node with a key, and a function that fills in the variables of the tables.
 async fn stopped_node(other: String) -> (Cluster, impl Fn(&str) -> String) {
     let mut cluster = Cluster::start(1).await;
@@ -97,7 +103,7 @@ async fn stopped_node(other: String) -> (Cluster, impl Fn(&str) -> String) {
         ("$OTHER", other),
         ("$DIR", folder.display().to_string()),
         ("$FREE", free.to_string()),
-        ("$PORT", free.port().to_string()),
+        ("$PORT", unused_port().to_string()),
         ("$NODE", cluster.node(1).spec().http_addr.to_string()),
     ];
     let fill = move |text: &str| {
