@@ -63,7 +63,9 @@ fn an_invitation_leads_to_a_cluster_with_certificates() {
         Some("node-1:7")
     );
     assert!(invited.joins() && invited.secure && invited.has_certificate());
-    for wrong in ["node-1:7/0f/0f", "node-1/a/b", "http://node-1:7"] {
+    let by_url = config(&["--join", "http://node-1:7"]).unwrap();
+    assert_eq!(by_url.join, ["node-1:7"]);
+    for wrong in ["node-1:7/0f/0f", "node-1/a/b"] {
         let error = config(&["--join", wrong]).unwrap_err().to_string();
         assert!(error.contains("--join"), "{error}");
     }
