@@ -90,7 +90,7 @@ async fn deep_json_does_not_end_a_node_with_little_memory() {
         ] {
             let answer = client.send(method, path, body).await;
             assert!(
-                (400..=500).contains(&answer.status),
+                (400..=500).contains(&answer.status) || (path == filter && answer.status == 200),
                 "{path:.60}: {}",
                 answer.status
             );

@@ -27,6 +27,8 @@ async fn is_mended(mut archive: Archive, list: &str, harm: &str, position: usize
     let (mut segments, mut objects): (Vec<&str>, Vec<&str>) =
         listed.lines().partition(|name| name.contains("/log/"));
     segments.retain(|name| !name.ends_with("-0"));
+    // The mark of the gap before the first base restores nothing.
+    objects.retain(|name| !name.contains("/gap/"));
     // An earlier segment may end within the base, and is then not needed.
     objects.extend(&segments[segments.len() - 2..]);
     assert_eq!(objects.len(), 4, "{listed}");
