@@ -112,8 +112,8 @@ pub struct Flags {
     )]
     secure: bool,
 
-    /// Serve other hosts although authentication is off, or although nodes do not authenticate each other. Whoever reaches
-    /// such an address can read and change everything
+    /// Allow non-loopback addresses without authentication of clients or peers. Any host that reaches such an address
+    /// can read and change all data
     #[arg(
         long,
         env = "RKV_INSECURE",
