@@ -34,6 +34,11 @@ pub struct EventData {
 }
 
 impl SentEvent {
+    /// The revision in the id of a watch's event, which the id of the cluster may follow.
+    pub fn revision(&self) -> Option<i64> {
+        self.id.split('-').next()?.parse().ok()
+    }
+
     /// The data as JSON.
     ///
     /// # Panics

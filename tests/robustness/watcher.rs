@@ -35,7 +35,7 @@ struct Told {
     watcher: u32,
     end: String,
     has_ended: bool,
-    /// `None`: the watcher has to read the state first.
+    /// A revision, which stays valid when a restore gives the cluster another id. `None`: the watcher has to read the state first.
     position: Option<i64>,
     spans: Vec<Span>,
 }
@@ -101,8 +101,7 @@ impl Told {
     }
 
     fn learn(&mut self, event: &SentEvent) {
-        let id = event.id.parse().ok();
-        match (&event.event[..], id, self.spans.last_mut()) {
+        match (&event.event[..], event.revision(), self.spans.last_mut()) {
             ("synced", Some(revision), _) => self.begin(revision),
             ("put", ..) => {
                 let item: Change = parse(event);
@@ -153,7 +152,7 @@ mod tests {
     fn a_watcher_knows_what_it_was_told() {
         let mut told = Told::new(1, "end".to_owned(), 4);
         let change = r#"{"revision":7,"changes":[{"type":"put","key":"a","value":"5:xx"}]}"#;
-        told.learn(&event("change", "7", change));
+        told.learn(&event("change", "7-00ab", change));
         told.learn(&event("", "9", ""));
         assert_eq!((told.position, told.spans[0].until), (Some(9), 9));
         let changes = [("a".to_owned(), Some("5".to_owned()))].into();
