@@ -216,3 +216,20 @@ async fn within<T, E: Into<AnyError>>(
     };
     Err(HttpError::new_boxed(HttpErrorKind::Request, text.into()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_keeps_only_the_keys_of_the_archive() {
+        let own =
+            "rkv/000000000000000a-0000000000000000000000000000000b/gap/00000000000000000000-7";
+        let listing = |keys: [&str; 3]| keys.map(|key| format!("<Key>{key}</Key>")).concat();
+        let nested = format!("rkv//{own}");
+        assert_eq!(
+            without_foreign_keys(&listing(["rkv/a//b", own, &nested])),
+            listing(["foreign", own, "foreign"])
+        );
+    }
+}

@@ -3,6 +3,7 @@
 mod corrected;
 mod damage;
 mod guide;
+mod hardship;
 mod history;
 mod life;
 mod mending;

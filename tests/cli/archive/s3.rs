@@ -6,7 +6,7 @@ use super::*;
 
 pub(super) struct Server {
     process: Process,
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     command: Vec<String>,
     folder: TempDir,
 }
@@ -17,9 +17,11 @@ impl Server {
         let (folder, mut loopback) = (TempDir::new().expect("a folder"), Loopback::localhost());
         let address = loopback.free().expect("a port");
         let user = json!({ "name": "rkv", "actions": ["Admin"], "credentials": [{ "accessKey": "test", "secretKey": "test-secret" }] });
+        // SeaweedFS's names for the four rights that the manual asks for.
+        let archiver = json!({ "name": "archiver", "actions": ["List", "Read", "Write"], "credentials": [{ "accessKey": "archiver", "secretKey": "test-secret" }] });
         fs::write(
             folder.path().join("s3.json"),
-            json!({ "identities": [user] }).to_string(),
+            json!({ "identities": [user, archiver] }).to_string(),
         )
         .expect("writes");
         let fixed = "server -dir=. -s3 -s3.config=s3.json -s3.port.iceberg=0 -master.telemetry=false -master.volumeSizeLimitMB=64 \
