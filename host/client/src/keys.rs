@@ -1,12 +1,15 @@
 //! Keys: reading, writing under conditions, lists and transactions.
 
+mod listing;
+
 use std::time::{Duration, Instant};
 
 use http::header;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::answer::Answer;
+pub use listing::Listing;
+
 use crate::call::Repeat;
 use crate::json::{KeyValue, RawKey, RawValue};
 use crate::transport::Call;
@@ -375,12 +378,8 @@ impl Client {
 
     pub(crate) async fn listing_of(&self, target: String) -> Result<Listing, Error> {
         let call = Call::stream(target).header(header::ACCEPT.as_str(), "application/x-ndjson");
-        Ok(Listing {
-            answer: self.call(call, Repeat::Read).await?,
-            timeout: self.timeout,
-            received: Vec::new(),
-            revision: None,
-        })
+        let answer = self.call(call, Repeat::Read).await?;
+        Ok(Listing::new(answer, self.timeout))
     }
 
     /// Waits for at most `wait` until the key's revision differs from `known`, where 0 means that the key does not
@@ -413,67 +412,6 @@ impl Client {
                 return Ok(differs);
             }
         }
-    }
-}
-
-/// Keys of one revision that are being read.
-#[derive(Debug)]
-pub struct Listing {
-    answer: Answer,
-    timeout: Duration,
-    received: Vec<u8>,
-    revision: Option<i64>,
-}
-
-#[derive(Deserialize)]
-struct End {
-    revision: i64,
-}
-
-impl Listing {
-    /// The next key. `None` after the last one.
-    ///
-    /// # Errors
-    /// If the response ends early, or stalls for longer than the client's timeout.
-    pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
-        self.next_as().await
-    }
-
-    /// As [`next`](Self::next), with the seconds that the key's lease has left. Only a listing of the rollback state has them.
-    ///
-    /// # Errors
-    /// As [`next`](Self::next).
-    pub async fn next_with_ttl(&mut self) -> Result<Option<(KeyValue, Option<u64>)>, Error> {
-        #[derive(Deserialize)]
-        struct Line {
-            #[serde(flatten)]
-            kv: KeyValue,
-            ttl: Option<u64>,
-        }
-        Ok(self.next_as().await?.map(|it: Line| (it.kv, it.ttl)))
-    }
-
-    async fn next_as<T: serde::de::DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
-        while self.revision.is_none() {
-            if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.received.drain(..=end).collect();
-                if line.starts_with(b"{\"complete\"") {
-                    self.revision = Some(self.answer.parse::<End>(&line)?.revision);
-                    break;
-                }
-                return self.answer.parse(&line).map(Some);
-            }
-            let piece = self.answer.piece(self.timeout).await;
-            let piece = piece.and_then(|piece| piece.ok_or("its last line is missing".to_owned()));
-            let piece = piece.map_err(|reason| self.answer.broken("the list", &reason))?;
-            self.received.extend_from_slice(&piece);
-        }
-        Ok(None)
-    }
-
-    /// The revision that was read. Available after the last key.
-    pub fn revision(&self) -> Option<i64> {
-        self.revision
     }
 }
 

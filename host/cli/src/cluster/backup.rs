@@ -136,7 +136,8 @@ fn delete_oldest(folder: &Path, newest: &str, keep: NonZeroUsize) -> io::Result<
     }
     others.sort_unstable();
     let index = |name: &str| Some(BackupState::of(fs::File::open(folder.join(name)).ok()?)?.index);
-    if let Some(later) = others.iter().find(|name| index(name) > index(newest)) {
+    let newest_index = index(newest);
+    if let Some(later) = others.iter().find(|name| index(name) > newest_index) {
         return Err(io::Error::other(format!(
             "{later} has a later state than the cluster has now. Restore that backup, or move it out of the folder"
         )));

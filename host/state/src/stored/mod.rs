@@ -7,6 +7,7 @@
 
 mod accounts;
 mod calls;
+mod frozen;
 mod recording;
 mod rehearsal;
 mod takeover;
@@ -17,13 +18,14 @@ mod transfer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rkv_map::{EncodeMeta, Export, MAX_ROLLBACK_BYTES, Map, Stats, Undo, View};
+use rkv_map::{EncodeMeta, MAX_ROLLBACK_BYTES, Map, Stats, Undo};
 use rkv_schema::Kind;
 use rkv_types::TrapKind;
 use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, Range, Reads, StoredInstance, Written};
 
 pub use accounts::Accounts;
 pub use calls::{CallTotals, Calls, function_of};
+pub use frozen::frozen_map;
 pub use recording::{Call, Recording, Step};
 pub use rehearsal::Effects;
 pub use takeover::Switch;
@@ -32,8 +34,8 @@ pub use transfer::read_portable;
 
 use crate::streak::Streak;
 use crate::{
-    CHUNK_BYTES, Command, DiskPressure, Failed, Frozen, MapUsage, Outcome, Piece, Response, Rules,
-    Saved, Setup, State, StateError, Usage,
+    Command, DiskPressure, Failed, Frozen, MapUsage, Outcome, Response, Rules, Saved, Setup, State,
+    StateError, Usage,
 };
 
 // A flush point is due after this many commands or this much fuel, or when the map needs one. These values affect
@@ -439,23 +441,5 @@ impl State for Stored {
 
     fn map(&self) -> Option<&Map> {
         Some(self.map())
-    }
-}
-
-/// A map as a frozen state, whose chunks are its pairs.
-pub fn frozen_map(view: View) -> Box<dyn Frozen> {
-    Box::new(Export::new(view))
-}
-
-impl Frozen for Export {
-    fn read(&mut self) -> Result<Piece, StateError> {
-        let chunk = Export::read(self, CHUNK_BYTES as usize)?;
-        Ok(chunk.map_or(Piece::End, Piece::Chunk))
-    }
-
-    fn stored_as(&self, _: Saved) {}
-
-    fn map(&self) -> Option<View> {
-        Some(self.view().clone())
     }
 }

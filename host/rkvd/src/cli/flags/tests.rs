@@ -1,4 +1,5 @@
 use clap::CommandFactory;
+use rkv_types::config::{Config, ConfigError, TlsClients};
 
 use super::*;
 

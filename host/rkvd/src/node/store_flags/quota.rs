@@ -47,30 +47,25 @@ fn decide(quotas: Quotas) -> Option<u64> {
     (is_raised || (is_lowered && may_replace)).then_some(target)
 }
 
+/// The last quota that the flag has set.
+fn applied_by_flag(history: &[ActiveModule], active: &ActiveModule) -> Option<u64> {
+    let mut activations = history.iter().chain([active]);
+    let by_flag = activations.rfind(|activation| activation.user.as_deref() == Some(QUOTA_FLAG));
+    by_flag.map(|activation| activation.limits.quota_bytes)
+}
+
 /// Fails if the flag is below a quota that the flag has not set, and so would have no effect.
 pub(in crate::node) fn expect_reachable_quota(
     consensus: &Consensus,
     wanted: Option<u64>,
 ) -> Result<(), String> {
-    let Some((wanted, active)) = wanted.zip(consensus.main.handle.active()) else {
+    let view = consensus.main.handle.view();
+    let Some((wanted, active)) = wanted.zip(view.active.as_deref()) else {
         return Ok(());
     };
-    let (module, present, mebibytes) = (
-        active.module,
-        active.limits.quota_bytes,
-        wanted.div_ceil(1 << 20),
-    );
-    let view = consensus.main.handle.view();
-    let mut by_flag = view
-        .history
-        .iter()
-        .chain([&*active])
-        .filter(|module| module.user.as_deref() == Some(QUOTA_FLAG));
-    if mebibytes << 20 >= present
-        || by_flag
-            .next_back()
-            .is_some_and(|module| module.limits.quota_bytes == present)
-    {
+    let (module, present) = (active.module, active.limits.quota_bytes);
+    let mebibytes = wanted.div_ceil(1 << 20);
+    if mebibytes << 20 >= present || applied_by_flag(&view.history, active) == Some(present) {
         return Ok(());
     }
     Err(format!(
@@ -107,11 +102,9 @@ pub(super) async fn apply(
         return;
     }
     let (module, present) = (active.module, active.limits.quota_bytes);
-    let is_by_flag = |it: &&ActiveModule| it.user.as_deref() == Some(QUOTA_FLAG);
-    let by_flag = view.history.iter().chain([active]).rfind(is_by_flag);
     let quotas = Quotas {
         present,
-        applied: by_flag.map(|it| it.limits.quota_bytes),
+        applied: applied_by_flag(&view.history, active),
         wanted,
         is_from_all: flags.len() == count,
         largest: largest_quota(&members),
