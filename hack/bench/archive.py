@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures an archive in a folder: its cost for three nodes, its delay, and restores of a long log and of large states.
+"""Measures an archive in a folder: its cost for three nodes, its delay, and restores and exports of a long log and of large states.
 
 Usage: hack/bench/archive.py FOLDER [ROUNDS] [SECONDS]
 FOLDER has release builds of rkvd and rkv, for example target/release.
@@ -10,6 +10,7 @@ import os
 import signal
 import statistics
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -62,6 +63,24 @@ def restore(cluster: Cluster, what: str, at: str = "latest") -> None:
     _, status, usage = os.wait4(pid, 0)
     assert status == 0
     print(f"{what}: {file.stat().st_size >> 20} MiB restored in {time.monotonic() - began:.1f} s with {usage.ru_maxrss >> 10} MiB", flush=True)
+    export(cluster, at)
+
+
+def export(cluster: Cluster, at: str) -> None:
+    """Exports the keys of one prefix, and samples the size of the temporary files."""
+    command = [str(cluster.rkv_program), "export", "0000001", "--from", f"{cluster.folder}/archive", "--at", at]
+    began, peak = time.monotonic(), 0
+    with (
+        tempfile.TemporaryDirectory(dir=cluster.folder) as scratch,
+        subprocess.Popen(command, env=os.environ | {"TMPDIR": scratch}, stdout=subprocess.DEVNULL) as process,
+    ):
+        while process.poll() is None:
+            # A file may disappear while `du` runs.
+            usage = subprocess.run(["du", "--summarize", "--block-size=1K", scratch], capture_output=True, check=False)
+            peak = max(peak, int(usage.stdout.split()[0]))
+            time.sleep(0.1)
+    assert process.returncode == 0
+    print(f"  one prefix exported in {time.monotonic() - began:.1f} s with {peak >> 10} MiB on disk", flush=True)
 
 
 def cost(cluster: Cluster, rounds: int, seconds: int) -> None:
