@@ -5,8 +5,9 @@
 #[expect(dead_code, unreachable_pub, reason = "only the parser is needed")]
 mod cron;
 mod data;
-mod heuristics;
 mod index;
+mod marks;
+mod notes;
 mod outbox;
 mod schedule;
 mod service;

@@ -99,7 +99,7 @@ impl Outbox {
         let reply_of = |function: &Path, reply: TokenStream| {
             quote!(::rkv_tables::untyped::Reply {
                 describe: &|generator| ::rkv_tables::generated::describe_reply::<#data, #reply>(#function, generator),
-                read: &|json| ::rkv_tables::generated::parse::<#data>(json.as_bytes()).map(|_| ()),
+                read: &|json| ::rkv_tables::generated::parse_message::<#data>(json).map(|_| ()),
                 check: &::rkv_tables::generated::check_data::<#data>,
                 run: &|tx, json| ::rkv_tables::generated::run_reply::<#data, #reply>(#function, tx, json),
             })

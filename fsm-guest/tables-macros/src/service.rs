@@ -10,11 +10,10 @@ use syn::{
     PatType, Path, Result, ReturnType, Signature, Token, Type, Visibility, parse_quote,
 };
 
-use crate::heuristics::{flattened, notes};
 use crate::outbox::Outbox;
 use crate::schedule::Schedules;
-use crate::syntax::list;
-use crate::{constant, misplaced, name_of};
+use crate::syntax::{conditions_of, list};
+use crate::{constant, misplaced, name_of, notes};
 
 const FIRST_PARAMETER: &str =
     "a command begins with `tx: &mut Tx`, and a query with `db: &Db`; remove `pub` from a helper";
@@ -237,26 +236,23 @@ fn call(
             let type_name = format_ident!("ArgumentsOf_{name}");
             let names = parameters.iter().map(|it| argument(it));
             let names = names.collect::<Result<Vec<&Ident>>>()?;
-            let readers = flattened::readers(parameters.iter().map(|it| &it.attrs[..]));
-            let fields = parameters.iter().zip(&names).zip(&readers);
-            let fields = fields.map(|((PatType { attrs, ty, .. }, name), reader)| {
-                parse_quote!(#(#attrs)* #(#reader)* #name: #ty)
-            });
+            let fields = parameters.iter().zip(&names);
+            let fields =
+                fields.map(|(PatType { attrs, ty, .. }, name)| parse_quote!(#(#attrs)* #name: #ty));
             let mut fields: Vec<Field> = fields.collect();
             for field in &mut fields {
                 notes::add_aliases(&mut field.attrs);
             }
-            let notes = fields.iter().zip(&names);
-            let notes = notes
-                .filter_map(|(field, name)| notes::flattened_note(field, &name.to_string(), &[]));
-            // serde would take the fields of a flattened enum or map for unknown fields. The schema finds the unknown ones instead.
-            is_plain = readers.iter().all(Vec::is_empty);
+            // serde would take the fields of a flattened enum or map for unknown fields.
+            is_plain = fields
+                .iter()
+                .all(|field| conditions_of(&field.attrs, &["flatten"]).is_empty());
             let deny = is_plain.then(|| quote!(deny_unknown_fields,));
             structs.push(quote! {
-                #[derive(::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
+                #[derive(::rkv_tables::serde::Serialize, ::rkv_tables::serde::Deserialize, ::rkv_tables::schemars::JsonSchema)]
                 #[serde(crate = "::rkv_tables::serde", #deny expecting = "an object")]
                 #[schemars(crate = "::rkv_tables::schemars")]
-                #(#notes)*
+                #[schemars(extend("x-note data" = true, "x-note custom" = (!#is_plain)))]
                 #[allow(non_camel_case_types, reason = "it has the name of its function")]
                 struct #type_name { #(#fields),* }
             });
@@ -266,7 +262,6 @@ fn call(
             )
         }
     };
-    let needs_schema = !is_plain;
     let doc = documentation(&function.attrs);
     let result =
         quote_spanned!(returned.span()=> <#returned as ::rkv_tables::generated::Outcome>::Value);
@@ -278,7 +273,7 @@ fn call(
         result: &::rkv_tables::generated::referenced::<#result>,
         run: &|tables, json| {
             #[allow(unused_variables, reason = "there may be none")]
-            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #needs_schema)?;
+            let arguments: #arguments = ::rkv_tables::generated::arguments(#name, json, #is_plain)?;
             #reply(<#service>::#ident(tables, #(#values),*))
         },
     }))

@@ -6,8 +6,8 @@ use syn::meta::ParseNestedMeta;
 use syn::parse::{Parse, Parser};
 use syn::punctuated::Punctuated;
 use syn::{
-    Attribute, GenericArgument, Ident, LitStr, Meta, MetaList, PathArguments, PathSegment, Token,
-    Type, parse_quote,
+    Attribute, GenericArgument, Ident, LitStr, Meta, PathArguments, PathSegment, Token, Type,
+    parse_quote,
 };
 
 /// The options of a `#[serde(..)]`. `None` for any other attribute.
@@ -34,20 +34,6 @@ pub(crate) fn has_option(attributes: &[Attribute], names: &[&str]) -> bool {
         .any(|name| !serde_options(attributes, name).is_empty())
 }
 
-/// The values of `rename = ".."` and of `rename(deserialize = "..")`.
-pub(crate) fn renamed_for_reading(attributes: &[Attribute]) -> Vec<LitStr> {
-    let options = attributes.iter().filter_map(options_of).flatten();
-    let names = options
-        .filter(|it| it.path().is_ident("rename"))
-        .flat_map(|option| match option {
-            Meta::List(MetaList { tokens, .. }) => {
-                serde_options(&[parse_quote!(#[serde(#tokens)])], "deserialize")
-            }
-            other => serde_options(&[parse_quote!(#[serde(#other)])], "rename"),
-        });
-    names.flatten().collect()
-}
-
 /// For each `#[serde(..)]` that has one of these options, the condition of the `cfg_attr`s around it.
 pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<TokenStream> {
     let all = in_any_build(attributes).into_iter();
@@ -56,7 +42,7 @@ pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<Tok
 }
 
 /// The attributes that have a list of options, each after the condition of the `cfg_attr`s around it.
-pub(crate) fn in_any_build(attributes: &[Attribute]) -> Vec<(TokenStream, Attribute)> {
+fn in_any_build(attributes: &[Attribute]) -> Vec<(TokenStream, Attribute)> {
     let mut unread: Vec<_> = attributes
         .iter()
         .map(|it| (quote!(all()), it.meta.clone()))

@@ -49,9 +49,7 @@ pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<Token
     for (field, marks) in row.fields.iter().zip(marks) {
         table.add_field(field, &marks)?;
     }
-    row.fields
-        .iter_mut()
-        .for_each(crate::heuristics::notes::add_map_keys);
+    row.fields.iter_mut().for_each(crate::notes::add_map_keys);
     syn::meta::parser(|option| table.add_option(&option)).parse2(options)?;
     for name in &table.with_nulls {
         match table
@@ -237,13 +235,11 @@ impl Table {
         let former = self.from.as_ref().map_or(quote!(None), |old| {
             quote_spanned!(old.span()=> Some(::rkv_tables::generated::Former {
                 describe: ::rkv_tables::generated::referenced::<#old>,
-                read: |row| ::rkv_tables::generated::parse_former::<#old>(row).map(<#ident as From<#old>>::from),
-                check: ::rkv_tables::generated::check::<#old>,
-                may_have_flattened: ::rkv_tables::generated::may_have_flattened::<#old>,
-                rewrite: {
+                read: |row| ::rkv_tables::generated::parse::<#old>(row).map(<#ident as From<#old>>::from),
+                check: {
                     #[allow(unused_imports, reason = "only a type without `Serialize` needs it")]
                     use ::rkv_tables::generated::WithoutSerialize as _;
-                    ::rkv_tables::generated::Rewriter::<#old>::FUNCTION
+                    ::rkv_tables::generated::Checker::<#old>::FUNCTION
                 },
             }))
         });

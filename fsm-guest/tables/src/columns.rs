@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{FieldInfo, Layout, is_builtin};
-use crate::heuristics::flattened_options::Flattened;
 use crate::language::Language;
 use crate::shape::{Field, Fields, Shape};
 use crate::text::brief;
@@ -35,10 +34,9 @@ pub(crate) struct Stored {
     /// [`FieldInfo::type_name`] of each field, by its stored name. Empty after a module of an earlier release.
     #[serde(default)]
     pub(crate) type_names: BTreeMap<String, String>,
-    /// The stored names of the fields that were accepted with an ambiguous untagged enum, because an earlier release had
-    /// stored them.
+    /// The stored names of the fields whose values a confirmed switch may change or lose, until such a field gets other types.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) ambiguous: BTreeSet<String>,
+    pub(crate) accepted: BTreeSet<String>,
     /// For an outbox, the fields that the data of its messages can have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) messages: Option<Columns>,
@@ -51,9 +49,7 @@ pub(crate) struct Stored {
     /// The fields of [`Self::messages`] in which waiting messages may lack a nested field that a later module has added.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) extended: BTreeSet<String>,
-    /// The flattened `Option`s among the fields of the data, in the latest module with this outbox.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) flattened: Vec<Flattened>,
+
     /// Whether any module has had a function for the replies of this outbox.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_replies: bool,
@@ -71,6 +67,11 @@ impl Stored {
         let indexed = self.indexes.values().flat_map(|index| &index.fields);
         let all = self.key.iter().chain(indexed);
         all.filter(|name| self.columns.get(name).is_some())
+    }
+
+    pub(crate) fn unaccepted<'a>(&self, names: impl Iterator<Item = &'a String>) -> Vec<String> {
+        let others = names.filter(|name| !self.accepted.contains(*name));
+        others.cloned().collect()
     }
 
     pub(crate) fn take_type_names(&mut self, layout: &Layout) {
@@ -164,6 +165,10 @@ impl Columns {
         self.0.get(name).map(|column| &column.field)
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     pub(crate) fn is_in_all_rows(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|column| column.is_in_all_rows)
     }
@@ -188,12 +193,7 @@ impl Columns {
                     owner.trim_start_matches("in ")
                 ));
             }
-            if let Some(loss) = old.and_then(|it| new.flattened_loss(&it.field)) {
-                return Some(format!(
-                    "in {}.{name}, {loss}",
-                    owner.trim_start_matches("in ")
-                ));
-            }
+
             let reason = match (old.map(|it| &it.field), &new.default) {
                 _ if old.is_some_and(|it| it.is_in_all_rows && !it.field.may_be_omitted) => {
                     return None;

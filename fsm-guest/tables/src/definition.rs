@@ -43,16 +43,6 @@ pub trait RowType: Any {
     /// If the object is not a row of this type.
     fn read(&self, json: &[u8]) -> Result<Row, String>;
 
-    /// Checks the result of [`read`](Self::read) more thoroughly than each call can, for an activation, `verify` and input of an operator.
-    ///
-    /// # Errors
-    ///
-    /// If `read` lacks a nested value of the object `json`.
-    fn check_read(&self, json: &[u8], read: &Row) -> Result<(), String> {
-        _ = (json, read);
-        Ok(())
-    }
-
     /// Like [`read`](Self::read), for input of an operator. Also refuses unknown fields at any depth.
     ///
     /// # Errors
@@ -64,7 +54,7 @@ pub trait RowType: Any {
     ///
     /// # Errors
     ///
-    /// If the object is not a row of the previous version, or if a map would lose a value because two of its keys are read as one.
+    /// If the object is not a row of the previous version.
     fn convert(&self, json: &[u8]) -> Result<Vec<u8>, String>;
 
     /// Checks input of an operator before [`convert`](Self::convert).

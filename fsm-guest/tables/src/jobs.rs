@@ -71,8 +71,13 @@ impl Job {
                 .add_entry(tx, (table, at), key, stored)
                 .map_err(Stop::Failed);
         }
+        if self.is_check() {
+            let read = table.rows.read(stored);
+            let checked = read.and_then(|read| row::expect_unchanged(stored, &read.json, self));
+            return checked.map_err(|reason| Stop::Failed(row::unreadable(layout, key, &reason)));
+        }
         if !row::is_current(layout, stored) {
-            let converted = row::convert(table, stored, &self.carried);
+            let converted = row::convert_unchanged(table, stored, self);
             let converted =
                 converted.map_err(|it| Stop::Failed(row::unreadable(layout, key, &it)))?;
             if !converted.changed.is_empty() {

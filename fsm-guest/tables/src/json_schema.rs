@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value};
 
 /// The targets of `$ref`, by name.
@@ -39,12 +40,30 @@ pub(crate) fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)>
     object.as_object().into_iter().flatten()
 }
 
-/// The schema of the members of an object that are no properties, or `None` if the object does not describe such members.
-pub(crate) fn schema_of_any_name(object: &Value) -> Option<&Value> {
-    let others = ["additionalProperties", "unevaluatedProperties"];
-    let others = others.into_iter().filter_map(|it| object.get(it));
-    let by_pattern = entries(&object["patternProperties"]).map(|it| it.1);
-    by_pattern.chain(others).find(|it| **it != false)
+/// The names and aliases of the fields of a struct, including those that it flattens.
+pub(crate) fn field_names<T: JsonSchema>() -> BTreeSet<String> {
+    let mut generator = SchemaGenerator::default();
+    let schema = T::json_schema(&mut generator);
+    let (mut names, mut visited) = (BTreeSet::new(), BTreeSet::new());
+    let mut unread = vec![schema.as_value()];
+    while let Some(part) = unread.pop() {
+        let target = referred(part, generator.definitions());
+        unread.extend(
+            target
+                .filter(|(name, _)| visited.insert(*name))
+                .map(|(_, target)| target),
+        );
+        unread.extend(
+            ["allOf", "anyOf", "oneOf"]
+                .into_iter()
+                .flat_map(|list| items(&part[list])),
+        );
+        for (name, field) in entries(&part["properties"]) {
+            let aliases = items(&field[ALIASES]).filter_map(Value::as_str);
+            names.extend(aliases.chain([name.as_str()]).map(str::to_owned));
+        }
+    }
+    names
 }
 
 /// Whether a schema has several untagged variants.
@@ -53,15 +72,6 @@ pub(crate) fn is_untagged_enum(schema: &Value) -> bool {
 }
 
 /// Whether an item of `anyOf` is a variant, and not the `None` of an `Option`, which is null or, if flattened, an empty object.
-pub(crate) fn is_variant(schema: &Value) -> bool {
+fn is_variant(schema: &Value) -> bool {
     *schema == true || (schema["type"] != "null" && entries(schema).next().is_some())
-}
-
-/// The name and the aliases of a property. The only property of a variant without a tag has the aliases of that variant.
-pub(crate) fn names_of<'a>(object: &'a Value, property: &'a str) -> impl Iterator<Item = &'a str> {
-    let is_variant =
-        object["additionalProperties"] == false && entries(&object["properties"]).count() == 1;
-    let of_variant = items(&object[ALIASES]).filter(move |_| is_variant);
-    let aliases = items(&object["properties"][property][ALIASES]).chain(of_variant);
-    aliases.filter_map(Value::as_str).chain([property])
 }

@@ -174,6 +174,8 @@ impl Catalog {
     /// Removes a table with its indexes, and queues the jobs that delete their keys.
     pub(crate) fn discard_table(&mut self, table: &str) -> Option<Place> {
         let place = self.tables.remove(table)?;
+        self.jobs
+            .retain(|job| !job.is_check() || job.table != table);
         self.discard(table, None, place.id);
         for (index, id) in &place.indexes {
             self.discard(table, Some(index), *id);
@@ -201,6 +203,12 @@ impl Catalog {
     pub(crate) fn conversion(&self, table: &str) -> Option<&Job> {
         let mut jobs = self.jobs.iter();
         jobs.find(|job| job.kind == Kind::Convert && job.table == table)
+    }
+
+    /// The job that looks for values that the types of a large table would lose or change.
+    pub(crate) fn check(&self, table: &str) -> Option<&Job> {
+        let mut jobs = self.jobs.iter();
+        jobs.find(|job| job.is_check() && job.table == table)
     }
 
     /// Asks the host to wake the machine for the next timer or the next step of a job, whichever is earlier.
@@ -239,7 +247,7 @@ impl Pace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
-    /// Adds the entries of an index.
+    /// Adds the entries of an index. Without an index, [checks](Catalog::check) the rows: a module of 0.4.0 can finish such a job.
     Build,
     /// Rewrites the rows of the table's previous version.
     Convert,
@@ -280,6 +288,9 @@ pub(crate) struct Job {
     pub(crate) trapped_on: Option<Cursor>,
     #[serde(default, skip_serializing_if = "Carried::is_empty")]
     pub(crate) carried: Carried,
+    /// The stored names of the fields whose values must come back when a row is read and written again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) checked: Vec<String>,
 }
 
 impl Job {
@@ -295,7 +306,12 @@ impl Job {
             pace: Pace::default(),
             trapped_on: None,
             carried: Carried::new(),
+            checked: Vec::new(),
         }
+    }
+
+    pub(crate) fn is_check(&self) -> bool {
+        self.kind == Kind::Build && self.index.is_none()
     }
 }
 

@@ -48,7 +48,6 @@ mod db;
 mod definition;
 mod end_users;
 mod front_end;
-mod heuristics;
 mod index;
 mod init;
 mod jobs;
@@ -56,8 +55,10 @@ mod json_schema;
 mod key;
 mod language;
 mod layout;
+mod loss;
 mod machine;
 mod members;
+mod notes;
 mod operator;
 mod outbox;
 mod random;
@@ -151,17 +152,14 @@ pub mod failure {
 #[doc(hidden)]
 pub mod generated {
     pub use crate::front_end::{describe_reply, run_reply};
-    pub use crate::heuristics::ambiguous::{mark, write_flattened};
-    pub use crate::heuristics::flattened_options::flattened_fields;
-    pub use crate::heuristics::flattened_reader::read_flattened;
-    pub use crate::heuristics::notes::{Noted, Printed, Unwritable, key_names, list_variants};
-    pub use crate::heuristics::readers::{read_variant, variant_note};
-    pub use crate::heuristics::untagged::note_checked;
-    pub use crate::heuristics::watched::may_have_flattened;
     pub use crate::key::{pack_each, pack_variant};
+    pub use crate::notes::{
+        Noted, Printed, Unwritable, key_names, key_schema, list_variants, note_marked,
+    };
+    pub use crate::typed::marks::{mark, mark_flattened};
     pub use crate::typed::{
-        FieldOf, Former, Inexact, Outcome, Rewriter, Timer, Unreadable, WithoutSerialize,
-        arguments, check, check_data, inline, parse, parse_former, referenced, reply, table_of,
+        Checker, FieldOf, Former, Inexact, Outcome, Timer, WithoutSerialize, arguments, check_data,
+        inline, parse, parse_message, referenced, reply, table_of,
     };
     pub use crate::values::Time;
 }

@@ -9,7 +9,6 @@ use crate::call::{self, Function};
 use crate::db::Access;
 use crate::end_users::{NO_CLAIMS, caller_of};
 use crate::failure::BUILDING;
-use crate::heuristics::flattened_reader::Caches;
 use crate::layout::{self, CATALOG, Catalog, Import, json};
 use crate::timers::{self, Timers};
 use crate::{Db, Result, Service, Tx, adopt, init, jobs, operator, outbox, refuse};
@@ -62,7 +61,6 @@ impl<S: Service> StoredMachine for Machine<S> {
     }
 
     fn adopt(map: &mut Map, now: &Context, before: Option<&Description>) -> Result<()> {
-        let _caches = Caches;
         check_adoptable(&Self::describe(), before)?;
         adopt::adopt(map, now, S::definition(), S::init(), S::allowed())
     }
@@ -73,7 +71,6 @@ impl<S: Service> StoredMachine for Machine<S> {
         command: Vec<u8>,
         events: &mut Events,
     ) -> Result<Vec<u8>> {
-        let _caches = Caches;
         if operator::is_calling(now) {
             return operator::apply(map, now, S::definition(), &command, events);
         }
@@ -103,7 +100,6 @@ impl<S: Service> StoredMachine for Machine<S> {
     /// the work, and the third runs no code of the author and only reduces the step size. This narrows the cause down
     /// to one row, which is set aside.
     fn wake(map: &mut Map, now: &Context, traps: u32, events: &mut Events) {
-        let _caches = Caches;
         if S::init().is_some() {
             init::emit_waiting(map, events);
         }
@@ -149,7 +145,6 @@ impl<S: Service> StoredMachine for Machine<S> {
     }
 
     fn query(map: &Map, now: &Context, request: Vec<u8>) -> Result<Vec<u8>> {
-        let _caches = Caches;
         if operator::is_calling(now) {
             return Self::read(map, (now, NO_CLAIMS), |db| operator::query(db, &request));
         }

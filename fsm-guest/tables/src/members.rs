@@ -1,8 +1,7 @@
 //! Lists the members of JSON objects as they are written, including names that occur twice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
@@ -12,53 +11,6 @@ use crate::text::brief;
 
 /// The limit of serde_json. Only a `RawValue` can have deeper values.
 pub(crate) const MAX_DEPTH: u32 = 128;
-
-/// An object within a JSON text. All slices point into that text.
-pub(crate) struct Members<'a> {
-    /// A hash of the names and positions that lead to the object.
-    pub(crate) path: u64,
-    pub(crate) text: &'a str,
-    pub(crate) list: Vec<(String, &'a str)>,
-}
-
-impl Members<'_> {
-    /// The names in sorted order.
-    pub(crate) fn names(&self) -> Vec<&str> {
-        let mut names: Vec<_> = self.list.iter().map(|it| it.0.as_str()).collect();
-        names.sort_unstable();
-        names
-    }
-}
-
-/// The objects at each depth of a value, in the order of the text.
-pub(crate) fn levels(json: &str) -> impl Iterator<Item = Vec<Members<'_>>> {
-    let mut unread = vec![(0, json)];
-    (0..=MAX_DEPTH).map_while(move |_| {
-        let (values, mut objects) = (std::mem::take(&mut unread), Vec::new());
-        for &(path, text) in &values {
-            let Some(children) = children(text) else {
-                continue;
-            };
-            let nested = children
-                .iter()
-                .zip(0_u32..)
-                .filter(|it| is_container(it.0.1));
-            unread.extend(nested.map(|((name, value), position)| {
-                let step = name.as_ref().ok_or(position);
-                (
-                    BuildHasherDefault::<DefaultHasher>::new().hash_one((path, step)),
-                    *value,
-                )
-            }));
-            if text.starts_with('{') {
-                let named = children.into_iter().filter_map(|it| Some((it.0?, it.1)));
-                let list = named.collect();
-                objects.push(Members { path, text, list });
-            }
-        }
-        (!values.is_empty()).then_some(objects)
-    })
-}
 
 /// Returns false only if an object has no other object in it. Does not parse the text.
 pub(crate) fn may_be_nested(json: &[u8]) -> bool {
@@ -85,10 +37,14 @@ pub(crate) fn expect_none_lost(
 
 /// Counts the members, at any depth, whose object has an earlier member with the same name.
 fn repeated_names(json: &str) -> BTreeMap<String, usize> {
-    let mut counts = BTreeMap::new();
-    for object in levels(json).flatten() {
-        for pair in object.names().windows(2).filter(|it| it[0] == it[1]) {
-            *counts.entry(pair[0].to_owned()).or_default() += 1;
+    let (mut counts, mut unread) = (BTreeMap::new(), vec![(json, 0)]);
+    while let Some((text, depth)) = unread.pop() {
+        let mut names = BTreeSet::new();
+        for (name, value) in children(text).into_iter().flatten() {
+            unread.extend((depth < MAX_DEPTH && is_container(value)).then_some((value, depth + 1)));
+            if let Some(repeated) = name.and_then(|name| names.replace(name)) {
+                *counts.entry(repeated).or_default() += 1;
+            }
         }
     }
     counts

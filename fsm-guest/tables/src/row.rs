@@ -10,7 +10,9 @@ use serde_json::value::RawValue;
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::NOT_FOUND;
 use crate::key::shown;
-use crate::layout::{Carried, Catalog, State, json};
+use crate::layout::{Catalog, Job, State, json};
+use crate::loss::{self, Ignored, Node};
+use crate::members::may_be_nested;
 use crate::{Cursor, Result, refuse};
 
 pub(crate) const VERSION: &str = "$v";
@@ -84,16 +86,12 @@ pub(crate) struct Converted {
 }
 
 /// Converts a row of the previous version. Fails if that would change the row's key.
-pub(crate) fn convert(
-    table: &TableInfo,
-    old: &[u8],
-    carried: &Carried,
-) -> Result<Converted, String> {
+pub(crate) fn convert(table: &TableInfo, old: &[u8], job: &Job) -> Result<Converted, String> {
     let layout = table.layout;
-    let row = table.rows.read(&table.rows.convert(old)?)?;
+    let row = read_whole(table, &table.rows.convert(old)?, &|_| true)?;
     let (old, mut fields) = (object(old)?, with_stored_names(layout, object(&row.json)?));
     let mut changed = Vec::new();
-    for (name, default) in carried {
+    for (name, default) in &job.carried {
         let default = serde_json::from_str(default).map_err(|error| error.to_string())?;
         let value = old.get(name.as_str()).copied().unwrap_or(default);
         if fields.insert(name.into(), value).map(RawValue::get) != Some(value.get()) {
@@ -121,7 +119,64 @@ fn pending_conversion(
     stored: &[u8],
 ) -> Option<Result<Converted, String>> {
     let job = catalog.conversion(table.layout.stored)?;
-    (!is_current(table.layout, stored)).then(|| convert(table, stored, &job.carried))
+    (!is_current(table.layout, stored)).then(|| convert_unchanged(table, stored, job))
+}
+
+/// As [`convert`], but also fails if the conversion loses or changes a value that no switch has asked about.
+pub(crate) fn convert_unchanged(
+    table: &TableInfo,
+    old: &[u8],
+    job: &Job,
+) -> Result<Converted, String> {
+    let converted = convert(table, old, job)?;
+    expect_unchanged(old, &converted.row.json, job).map(|()| converted)
+}
+
+/// Fails if `written` lacks a value that the row `stored` has in a field that `job` checks.
+pub(crate) fn expect_unchanged(stored: &[u8], written: &[u8], job: &Job) -> Result<(), String> {
+    match loss::changed(stored, written, &job.checked)
+        .into_values()
+        .next()
+    {
+        Some(change) => Err(format!(
+            "{change}. The plan of the next module asks about that value"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A nested member of the row `json` that the type of a table ignores, in a field that `is_wanted` selects. `read` is the row as that
+/// type writes it.
+pub(crate) fn ignored(
+    table: &TableInfo,
+    [json, read]: [&[u8]; 2],
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Option<Ignored> {
+    if !may_be_nested(json) {
+        return None;
+    }
+    let is_declared = |name: &str| {
+        table
+            .layout
+            .fields
+            .iter()
+            .any(|field| [field.name, field.stored].contains(&name))
+    };
+    let is_nested = |member: &Node<'_>, field: &str| {
+        member.depth > 1 && !member.is_empty() && is_declared(field) && is_wanted(field)
+    };
+    let rewrite = |json: &[u8]| table.rows.read(json).map(|row| row.json);
+    loss::ignored([json, read], &rewrite, &is_nested)
+}
+
+/// Reads a row, and fails if its type ignores a nested member.
+pub(crate) fn read_whole(
+    table: &TableInfo,
+    json: &[u8],
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Result<Row, String> {
+    let row = table.rows.read(json)?;
+    ignored(table, [json, &row.json], is_wanted).map_or(Ok(row), |ignored| Err(ignored.message()))
 }
 
 /// If this row is not converted, and the table's conversion has failed with a trap, the key on which it has trapped.
@@ -146,7 +201,14 @@ pub(crate) fn current(
 ) -> Result<Vec<u8>, String> {
     match pending_conversion(table, catalog, &stored) {
         Some(converted) => Ok(converted?.row.json),
-        None => Ok(stored),
+        None => {
+            // A write of the row would make the loss permanent before the check has reached it.
+            if let Some(job) = catalog.check(table.layout.stored) {
+                let is_checked = |field: &str| job.checked.iter().any(|name| name == field);
+                read_whole(table, &stored, &is_checked)?;
+            }
+            Ok(stored)
+        }
     }
 }
 

@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 
 use crate::definition::{Call, Definition, Describe, TableInfo};
 use crate::end_users::Allowed;
-use crate::heuristics::notes;
-use crate::heuristics::untagged::{self, Risk};
+use crate::json_schema::referred;
 use crate::language::Language;
+use crate::notes;
 use crate::outbox::calls::{COMMANDS, QUERIES};
 use crate::outbox::{self, WithFailed};
 use crate::schedules;
@@ -25,8 +25,6 @@ pub(crate) struct Described {
     /// In the order of the definition.
     pub(crate) tables: Vec<TableFields>,
     pub(crate) calls: BTreeMap<String, Fields>,
-    /// Warnings about the types of arguments and replies.
-    pub(crate) warnings: Vec<String>,
 }
 
 /// The fields of a table, by their stored names.
@@ -35,8 +33,8 @@ pub(crate) struct TableFields {
     pub(crate) fields: Fields,
     /// The fields that the conversion reads from a row of the previous version.
     pub(crate) former: Option<Fields>,
-    /// See [`untagged::overlaps`]. By the declared names of the fields.
-    pub(crate) overlaps: BTreeMap<String, String>,
+    /// Whether the type of such a row is [custom itself](notes::is_custom_itself). It may then read or lose any field.
+    pub(crate) is_former_custom: bool,
 }
 
 struct Generator(SchemaGenerator);
@@ -95,7 +93,6 @@ impl Generator {
 pub(crate) fn describe(definition: &Definition, allowed: Allowed) -> Described {
     // A separate generator keeps the types of previous versions out of the published schema.
     let mut plain = SchemaGenerator::default();
-    let mut written = SchemaSettings::default().for_serialize().into_generator();
     let of_table = |table: &TableInfo| {
         let (own, former) = (
             table.rows.describe(&mut plain),
@@ -104,9 +101,12 @@ pub(crate) fn describe(definition: &Definition, allowed: Allowed) -> Described {
         let fields_of = |schema: Schema| fields(schema.as_value(), plain.definitions());
         let stored =
             |(name, field): (String, _)| (table.layout.stored_name(&name).to_owned(), field);
-        let row = table.rows.describe(&mut written);
+        let former_type = former
+            .as_ref()
+            .and_then(|former| referred(former.as_value(), plain.definitions()));
         TableFields {
-            overlaps: untagged::overlaps(row.as_value(), written.definitions()),
+            is_former_custom: definition.language == Language::Rust
+                && former_type.is_some_and(|(_, own)| notes::is_custom_itself(own)),
             fields: fields_of(own).into_iter().map(stored).collect(),
             former: former.map(|it| stored_fields(it.as_value(), plain.definitions())),
         }
@@ -129,47 +129,7 @@ pub(crate) fn describe(definition: &Definition, allowed: Allowed) -> Described {
         schema: schema(definition, allowed),
         tables,
         calls: calls.map(|(name, it)| (name, fields_of(it))).collect(),
-        warnings: unchecked_inputs(definition, &mut plain),
     }
-}
-
-/// Warns about the arguments and replies whose type can drop a field without an error.
-fn unchecked_inputs(definition: &Definition, generator: &mut SchemaGenerator) -> Vec<String> {
-    let commands = definition
-        .commands
-        .iter()
-        .map(|it| ("the command", it.name, it.arguments));
-    let queries = definition
-        .queries
-        .iter()
-        .map(|it| ("the query", it.name, it.arguments));
-    let replies = outbox::all(definition).filter_map(|(table, info)| {
-        Some((
-            "the function for the replies of",
-            table.layout.name,
-            info.reply.as_ref()?.describe,
-        ))
-    });
-    let warning = |(kind, name, describe): (&str, &str, Describe)| {
-        let problem = match Risk::in_schema(
-            describe(generator).as_value(),
-            generator.definitions(),
-        )? {
-            Risk::Shadowed => {
-                "in which a variant also reads the values of a later one, and ignores some of their fields: put the \
-                later variant first, or give the earlier one a required field of its own"
-            }
-            Risk::Unchecked => {
-                "that can drop a field with a wrong value, by reading a later variant: use an enum with `#[data]` and \
-                without generic parameters, for which rkv refuses that value"
-            }
-        };
-        Some(format!("{kind} {name} takes an untagged enum {problem}"))
-    };
-    let all = commands.chain(queries).chain(replies);
-    all.filter(|_| definition.language == Language::Rust)
-        .filter_map(warning)
-        .collect()
 }
 
 fn schema(definition: &Definition, allowed: Allowed) -> Value {

@@ -4,7 +4,6 @@ use rkv_tuple::skip;
 use serde::Serialize;
 
 use crate::definition::{IndexInfo, TableInfo};
-use crate::heuristics::map_keys;
 use crate::key::{entry, shown};
 use crate::{Db, outbox, row};
 
@@ -17,9 +16,9 @@ pub(crate) struct Fault {
     /// Whether the row's type cannot read the row.
     #[serde(skip)]
     pub(crate) is_unreadable: bool,
-    /// Whether that type reads the row without an error, but drops a part of it.
+    /// The field of which that type drops a part without an error.
     #[serde(skip)]
-    pub(crate) is_silent: bool,
+    pub(crate) lossy_field: Option<String>,
 }
 
 impl Fault {
@@ -28,7 +27,7 @@ impl Fault {
             message,
             index: None,
             is_unreadable,
-            is_silent: false,
+            lossy_field: None,
         }
     }
 
@@ -38,7 +37,7 @@ impl Fault {
             message: format!("the index {table}.{name} {problem} the row {key}"),
             index: Some(name),
             is_unreadable: false,
-            is_silent: false,
+            lossy_field: None,
         }
     }
 }
@@ -57,29 +56,22 @@ pub(crate) fn row(
         return (cause == map_key).then(fault).into_iter().collect();
     }
     let read = row::indexed(table, db.catalog, stored).and_then(|it| row::with_key(it, key));
-    // Keys of a map can merge after an import under a version without the field, or after a change of their type. The conversion
-    // checks the rows of the previous version.
-    let read = read.and_then(|row| {
-        if row::is_current(layout, stored) {
-            map_keys::expect_distinct_in(table, stored, &row)?;
-        }
-        Ok(row)
-    });
     let row = match read {
         Ok(row) => row,
         Err(reason) => return vec![Fault::of_row(row::unreadable(layout, key, &reason), true)],
     };
-    let checked = row::is_current(layout, stored).then(|| table.rows.check_read(stored, &row));
-    if let Some(Err(reason)) = checked {
+    let ignored = row::is_current(layout, stored)
+        .then(|| row::ignored(table, [stored, &row.json], &|_| true));
+    let ignored = ignored.flatten().map(|ignored| {
         let reason = format!(
-            "{reason}. Use a type that reads it, or correct the row with `rkv machine put`"
+            "{}. Use a type that reads it, or correct the row with `rkv machine put`",
+            ignored.message()
         );
-        let fault = Fault::of_row(row::unreadable(layout, key, &reason), true);
-        return vec![Fault {
-            is_silent: true,
-            ..fault
-        }];
-    }
+        Fault {
+            lossy_field: ignored.path.into_iter().next(),
+            ..Fault::of_row(row::unreadable(layout, key, &reason), false)
+        }
+    });
     let of_entry = |(at, values): (usize, &[u8])| {
         let index = &layout.indexes[at];
         let id = db.index_id(table, index);
@@ -96,7 +88,8 @@ pub(crate) fn row(
             false,
         ))
     };
-    table.entries(&row.values).filter_map(of_entry).collect()
+    let of_entries = table.entries(&row.values).filter_map(of_entry);
+    ignored.into_iter().chain(of_entries).collect()
 }
 
 /// The fault of a message whose data the function for replies cannot read.

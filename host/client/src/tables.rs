@@ -200,7 +200,7 @@ pub struct Function {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Job {
-    /// `build`, `convert` or `delete`.
+    /// `build`, `check`, `convert` or `delete`.
     pub kind: String,
     /// The table.
     pub table: String,

@@ -74,9 +74,13 @@ impl Outlook {
         after: &Service<P>,
         now: Time,
     ) -> Result<Self, Error> {
+        let question = |text: &String| Effect {
+            text: text.clone(),
+            needs_confirmation: true,
+        };
         let mut outlook = Self {
             changes: after.schema.changes.clone(),
-            effects: Vec::new(),
+            effects: after.schema.questions.iter().map(question).collect(),
             warnings: after.schema.warnings.clone(),
             jobs: after.catalog.jobs.clone(),
             way_back: after.schema.way_back.clone(),

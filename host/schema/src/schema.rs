@@ -63,6 +63,9 @@ pub struct Schema {
     /// The changes of the last activation that can block a rollback.
     #[serde(skip_serializing)]
     pub(crate) way_back: Vec<String>,
+    /// The effects of the last activation on stored values that need confirmation.
+    #[serde(skip_serializing)]
+    pub(crate) questions: Vec<String>,
     /// The stored fields that the conversions of the last activation do not read, by the stored name of the table.
     #[serde(skip_serializing)]
     pub(crate) lost_fields: BTreeMap<String, Vec<String>>,

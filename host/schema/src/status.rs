@@ -47,7 +47,13 @@ impl Catalog {
     /// # Errors
     /// If it is malformed.
     pub fn parse(json: Option<&[u8]>) -> Result<Self, Broken> {
-        parse("its catalog", json.unwrap_or(b"{}"))
+        let mut catalog: Self = parse("its catalog", json.unwrap_or(b"{}"))?;
+        // A check is stored as a build without an index, which earlier modules can read.
+        let is_check = |job: &&mut Job| job.kind == "build" && job.index.is_none();
+        for job in catalog.jobs.iter_mut().filter(is_check) {
+            "check".clone_into(&mut job.kind);
+        }
+        Ok(catalog)
     }
 
     /// The author's tables that have rows, and that the active module does not use.

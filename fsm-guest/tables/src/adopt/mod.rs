@@ -4,6 +4,7 @@
 mod indexes;
 mod narrowing;
 mod outboxes;
+mod questions;
 mod refusals;
 mod survey;
 mod way_back;
@@ -12,13 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::{Context, log};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::columns::{Columns, Shapes, Stored, broken_calls};
 use crate::definition::{Definition, Layout, TableInfo};
 use crate::end_users::Allowed;
 use crate::failure::FOREIGN_SNAPSHOT;
-use crate::heuristics::earlier_maps::lacks_map;
 use crate::layout::{
     self, CATALOG, Catalog, Job, Kind, LAST_ID, Place, SCHEMA, SHAPES, State, json, own_key,
 };
@@ -33,9 +33,6 @@ const AT_ONCE: u64 = 10_000;
 /// The host truncates the message of a refusal at 1 KiB.
 const MAX_REASONS_BYTES: usize = 960;
 
-const UNTAGGED_ADVICE: &str = ", whose variants can have the same JSON and be read back wrongly: use an enum with tags, or \
-    one whose writes `#[data]` checks (no `remote` or `cfg_attr`; if generic, no bounds, `skip`, `with` or `PhantomData`)";
-
 struct Adoption<'a> {
     map: &'a mut Map,
     now: &'a Context,
@@ -45,6 +42,8 @@ struct Adoption<'a> {
     changes: Vec<String>,
     warnings: Vec<String>,
     reasons: Vec<String>,
+    /// The effects on stored values that need confirmation.
+    questions: Vec<String>,
     /// The changes that can block a rollback.
     way_back: Vec<String>,
     /// For each table that is converted, the stored fields that the conversion does not read.
@@ -71,15 +70,14 @@ pub(crate) fn adopt(
         changes: Vec::new(),
         warnings: broken_calls(&shapes.calls, &described.calls),
         reasons: outboxes::refusals(definition),
+        questions: Vec::new(),
         way_back: Vec::new(),
         lost_fields: BTreeMap::new(),
     };
-    adoption.warnings.append(&mut described.warnings);
     adoption.leave_tables(&mut shapes, &described);
     for (table, fields) in definition.tables.iter().zip(&mut described.tables) {
         let stored = shapes.tables.entry(table.layout.stored.to_owned());
         let stored = stored.or_default();
-        adoption.check_earlier_maps(table.layout, stored, &described.schema);
         adoption.take_table(table, fields, stored);
         if stored.has_replies {
             described.schema["outboxes"][table.layout.name]["ever_replies"] = true.into();
@@ -97,6 +95,9 @@ pub(crate) fn adopt(
         .extend(init.map(|_| "`init` runs".to_owned()));
     described.schema["changes"] = adoption.changes.into();
     described.schema["warnings"] = adoption.warnings.into();
+    if !adoption.questions.is_empty() {
+        described.schema["questions"] = adoption.questions.into();
+    }
     described.schema["way_back"] = adoption.way_back.into();
     described.schema["lost_fields"] = json!(adoption.lost_fields);
     shapes.calls = described.calls;
@@ -204,7 +205,6 @@ impl Adoption<'_> {
                 .retain_stored_aliases(stored.columns.get(name).map(|it| &it.shape));
         }
         let (layout, name, fields) = (table.layout, table.layout.name, &new.fields);
-        self.check_untagged(layout, new, stored);
         self.warn_of_missed_writes(layout, stored);
         self.check_messages(table, stored);
         let is_new = stored.version == 0;
@@ -264,44 +264,7 @@ impl Adoption<'_> {
             self.survey(table, fields, &before);
             self.expect_unique(layout, &before);
         }
-    }
-
-    /// `stored` must not be updated yet. A conversion needs no such check, because it reads every row.
-    fn check_earlier_maps(&mut self, table: &Layout, stored: &Stored, schema: &Value) {
-        if !stored.type_names.is_empty() || stored.version != table.version {
-            return;
-        }
-        let earlier: Value = layout::read(self.map, SCHEMA);
-        let fields = table.fields.iter();
-        for field in fields.filter(|it| lacks_map(table, it, [&earlier, schema])) {
-            self.reasons.push(format!(
-                "in {}.{}, the entries of a flattened map are stored, and the new type lacks that map or has other fields beside it: \
-                 keep the type, or convert the rows with {}",
-                table.name,
-                field.name,
-                self.definition.language.conversion(table.name, table.version + 1)
-            ));
-        }
-    }
-
-    /// Refuses a field whose values could change their variant unnoticed. A field that a module of an earlier release has
-    /// stored only gets a warning.
-    fn check_untagged(&mut self, layout: &Layout, new: &TableFields, stored: &mut Stored) {
-        for (name, overlap) in &new.overlaps {
-            let own = layout.stored_name(name);
-            let is_from_release = stored.type_names.is_empty() && layout.version == stored.version;
-            if is_from_release && stored.columns.get(own).is_some() {
-                stored.ambiguous.insert(own.to_owned());
-            }
-            let messages = match stored.ambiguous.contains(own) {
-                true => &mut self.warnings,
-                false => &mut self.reasons,
-            };
-            // The list of reasons has room for the advice only once.
-            let is_first = !messages.iter().any(|it| it.ends_with(UNTAGGED_ADVICE));
-            let advice = if is_first { UNTAGGED_ADVICE } else { "" };
-            messages.push(format!("{}.{name} has {overlap}{advice}", layout.name));
-        }
+        self.ask_about_values(table, new, &before, stored);
     }
 
     fn begin_conversion(&mut self, layout: &Layout, new: &TableFields, stored: &mut Stored) {
@@ -309,7 +272,9 @@ impl Adoption<'_> {
         self.changes.push(format!(
             "the rows of {name} are converted to version {version}"
         ));
-        let unread = new.former.iter().flat_map(|it| stored.columns.unread(it));
+        // Only the rows show which fields a custom type reads.
+        let declared = new.former.iter().filter(|_| !new.is_former_custom);
+        let unread = declared.flat_map(|fields| stored.columns.unread(fields));
         self.lost_fields
             .insert(layout.stored, unread.map(str::to_owned).collect());
         let mut job = Job::new(Kind::Convert, layout.stored, None, self.place(layout).id);
@@ -339,6 +304,8 @@ impl Adoption<'_> {
             let (is_ready, left) = match job.kind {
                 Kind::Delete => (true, &mut to_delete),
                 _ if self.definition.table(&job.table).is_none() => (false, &mut to_write),
+                // The activation has read the first rows, and asks where this job would fail.
+                Kind::Build if job.is_check() => (false, &mut to_write),
                 Kind::Build => (self.catalog.conversion(&job.table).is_none(), &mut to_write),
                 Kind::Convert => (true, &mut to_write),
             };

@@ -10,7 +10,6 @@ use serde_json::json;
 use super::Adoption;
 use crate::columns::{Columns, Stored};
 use crate::definition::{Definition, Layout, TableInfo};
-use crate::heuristics::flattened_options::Flattened;
 use crate::json_schema::referred;
 use crate::key::span_of;
 use crate::outbox::operator::{WHOLE_DATA, misreading_of_row};
@@ -62,14 +61,14 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
     reasons
 }
 
-/// The fields of the data of messages, and the flattened `Option`s among them. Data that is no plain object counts as one field.
-fn fields_of(info: &OutboxInfo) -> (Fields, Vec<Flattened>) {
+/// The fields of the data of messages. Data that is no plain object counts as one field.
+fn fields_of(info: &OutboxInfo) -> Fields {
     let mut generator = SchemaGenerator::default();
     let schema = (info.data)(&mut generator);
     let (schema, types) = (schema.as_value(), generator.definitions());
     let own = referred(schema, types).map_or(schema, |it| it.1);
     let has_other_fields = |keyword: &&str| own.get(keyword).is_some_and(|it| it != false);
-    let fields = match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
+    match own["type"] == "object" && !OTHER_FIELDS.iter().any(has_other_fields) {
         true => {
             let mut all = fields(schema, types);
             for (name, field) in &mut all {
@@ -81,8 +80,7 @@ fn fields_of(info: &OutboxInfo) -> (Fields, Vec<Flattened>) {
             &json!({ "properties": { WHOLE_DATA: schema }, "required": [WHOLE_DATA] }),
             types,
         ),
-    };
-    (fields, Flattened::in_parts(&[own]))
+    }
 }
 
 impl Adoption<'_> {
@@ -124,13 +122,12 @@ impl Adoption<'_> {
         };
         let (name, language) = (table.layout.name, self.definition.language);
         let [oldest, newest] = [false, true].map(|it| self.waiting(table.layout, it));
-        let (new, flattened) = fields_of(info);
+        let new = fields_of(info);
         self.note_way_back_of_messages(table.layout, &new, stored);
         let has_reader = Reply::of(table).is_some();
         let adds_replies = has_reader && !stored.takes_replies;
         stored.takes_replies = has_reader;
         stored.has_replies |= adds_replies;
-        let former = std::mem::replace(&mut stored.flattened, flattened);
         let earlier = std::mem::replace(&mut stored.last_message, newest);
         if oldest.is_none() {
             (stored.messages, stored.misread) = (Some(Columns::new(&new)), None);
@@ -162,10 +159,7 @@ impl Adoption<'_> {
         if old.removed(&new).contains(&WHOLE_DATA) {
             misreadings.push("their type becomes a plain object".to_owned());
         }
-        let options = stored.flattened.iter();
-        misreadings
-            .extend(options.filter_map(|it| it.loss(|name| old.get(name).is_some(), &former)));
-        misreadings.extend(Flattened::retyping(&stored.flattened, &former));
+
         old.take_on(&new);
         let read = self.read_oldest(table, old);
         let last_edited = &mut self.place(table.layout).last_edited;

@@ -49,7 +49,11 @@ impl Adoption<'_> {
             || !imported.is_empty()
             || layout.version != before.version
             || retyped().count() > 0;
-        let found = self.read_rows(table, if is_changed { AT_ONCE } else { SAMPLE_ROWS });
+        let found = self.read_rows(
+            table,
+            fields,
+            if is_changed { AT_ONCE } else { SAMPLE_ROWS },
+        );
         match found.unreadable {
             // Earlier releases accepted rows that they could not read. Only a newer module lets an operator remove them.
             Some((reason, false)) if before.type_names.is_empty() => self.warnings.push(format!(
@@ -72,15 +76,6 @@ impl Adoption<'_> {
             .map(|it| format!("the index {name}.{it} is built again, because its values change"));
         self.changes.extend(rebuilt);
 
-        if before.type_names.is_empty()
-            && !found.is_complete
-            && layout.fields.iter().any(|it| !it.is_builtin())
-        {
-            self.warnings.push(format!(
-                "{name} was written with an earlier SDK: if one of its types has become stricter or has lost a flattened map, run \
-                 `rkv machine verify` after the activation"
-            ));
-        }
         let unproven = imported.iter().filter(|_| !found.is_complete).map(|field| {
             format!(
                 "{name}.{field} may have values from an import under another version, and the table is too large to try all \
@@ -89,10 +84,9 @@ impl Adoption<'_> {
         });
         self.warnings.extend(unproven);
         for (field, change) in retyped().filter(|_| !found.is_complete) {
-            // An untagged enum would read a value that has become wrong as a later variant.
-            let needs_all_rows = fields.get(field.stored).is_some_and(|it| {
-                it.shape.has_number_keys() || (it.shape.has_untagged() && !field.is_builtin())
-            });
+            let needs_all_rows = fields
+                .get(field.stored)
+                .is_some_and(|new| new.shape.has_number_keys());
             let unproven = format!(
                 "{name}.{} {change}, and the table is too large to try all rows",
                 field.name
@@ -106,15 +100,11 @@ impl Adoption<'_> {
                 // The conversion reads every row.
             } else if needs_all_rows || before.lost_map_key(field.stored, fields).is_some() {
                 self.reasons.push(format!("{unproven}: convert the rows"));
-            } else if !field.is_builtin() {
-                self.warnings.push(format!(
-                    "{unproven}: run `rkv machine verify` after the activation"
-                ));
             }
         }
     }
 
-    fn read_rows(&self, table: &'static TableInfo, most_rows: u64) -> Findings {
+    fn read_rows(&self, table: &'static TableInfo, fields: &Fields, most_rows: u64) -> Findings {
         let db = &Db::new(
             Access::Read(self.map),
             self.now,
@@ -136,7 +126,7 @@ impl Adoption<'_> {
         found.is_complete = !page.more;
         for (map_key, stored) in page.pairs {
             if let Some(job) = conversion.filter(|_| !row::is_current(layout, &stored)) {
-                match row::convert(table, &stored, &job.carried) {
+                match row::convert(table, &stored, job) {
                     Ok(converted) => found.changed_fields.extend(converted.changed),
                     Err(reason) => {
                         found.unreadable =
@@ -148,8 +138,11 @@ impl Adoption<'_> {
             }
             for fault in verify::row(db, table, &map_key, &stored) {
                 found.stale_indexes.extend(fault.index);
-                if fault.is_silent && !matches!(found.unreadable, Some((_, true))) {
+                // The switch asks about the values that a custom type drops.
+                let lossy = fault.lossy_field.and_then(|name| fields.get(&name));
+                if lossy.is_some_and(|field| !field.is_custom) {
                     found.unreadable = Some((fault.message, true));
+                    return found;
                 } else if fault.is_unreadable {
                     found.unreadable.get_or_insert((fault.message, false));
                 }

@@ -8,8 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::failure::MALFORMED;
-use crate::heuristics::strict::parse_reply;
-use crate::typed::{encode_data, parse};
+use crate::typed::{encode_data, parse_message};
 use crate::{Result, Tx, refuse};
 
 /// An outbox whose messages have a `T` as their data. A service has a constant for each outbox.
@@ -43,14 +42,17 @@ pub fn describe_reply<T, R: JsonSchema>(
 /// # Errors
 ///
 /// [`MALFORMED`] if the data or the reply has another type, and those of the function.
-pub fn run_reply<T: DeserializeOwned + JsonSchema, R: DeserializeOwned + JsonSchema>(
+pub fn run_reply<
+    T: Serialize + DeserializeOwned + JsonSchema,
+    R: Serialize + DeserializeOwned + JsonSchema,
+>(
     function: fn(&mut Tx<'_>, T, R) -> Result<()>,
     tx: &mut Tx<'_>,
     [data, reply]: [&str; 2],
 ) -> Result<()> {
-    let data = parse(data.as_bytes());
+    let data = parse_message(data);
     let data = data.or_else(|reason| refuse(MALFORMED, format!("the data: {reason}")))?;
-    let reply = parse_reply(reply);
+    let reply = parse_message(reply);
     let reply = reply.or_else(|reason| refuse(MALFORMED, format!("the reply: {reason}")))?;
     function(tx, data, reply)
 }

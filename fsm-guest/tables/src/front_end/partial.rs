@@ -12,7 +12,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::packed;
-use crate::heuristics::flattened_names::Names;
+use crate::json_schema::field_names;
 use crate::layout::json;
 use crate::text::{brief, list, malformed};
 use crate::typed::{Table, parse};
@@ -44,7 +44,7 @@ impl<Fields: DeserializeOwned + JsonSchema> Partial<Fields> {
 
     /// Fails unless `Fields` reads its part of a patched row. Its types may be narrower than those of the table.
     fn check(&self, row: &[u8]) -> Result<(), String> {
-        let (names, mut own) = (Names::of(Fields::json_schema).fields, row::object(row)?);
+        let (names, mut own) = (field_names::<Fields>(), row::object(row)?);
         own.retain(|name, _| names.contains(&**name));
         parse::<Fields>(&json(&own)).map(drop)
     }
@@ -73,7 +73,7 @@ impl Tx<'_> {
 impl<'de, Fields: JsonSchema> Deserialize<'de> for Partial<Fields> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let given = BTreeMap::<String, Box<RawValue>>::deserialize(from)?;
-        let names = Names::of(Fields::json_schema).fields;
+        let names = field_names::<Fields>();
         if let Some(name) = given.keys().find(|it| !names.contains(*it)) {
             let (name, names) = (brief(name), list(names.iter().map(String::as_str)));
             return Err(D::Error::custom(format!(

@@ -9,7 +9,6 @@ use serde_json::value::RawValue;
 use crate::columns::Shapes;
 use crate::definition::{Layout, Row, TableInfo};
 use crate::failure::{FIRST_OWN, MALFORMED};
-use crate::heuristics::map_keys;
 use crate::key::{has_null, shown};
 use crate::layout::{self, Import, SHAPES, json};
 use crate::outbox::{self, OutboxInfo};
@@ -120,7 +119,10 @@ impl Batch<'_> {
                     .map_err(|reason| format!("the conversion from version {version}: {reason}"))?;
                 let converted = table.rows.convert(&old)?;
                 members::expect_none_lost(input.get(), || converted.clone())?;
-                return Ok((table.rows.read(&converted)?, Object::new()));
+                return Ok((
+                    row::read_whole(table, &converted, &|_| true)?,
+                    Object::new(),
+                ));
             }
             if version != layout.version {
                 let own = layout.version;
@@ -148,8 +150,9 @@ impl Batch<'_> {
             members::expect_none_lost(input.get(), || {
                 row::to_stored(layout, &row.json, &kept).into()
             })?;
-            map_keys::expect_distinct_in(table, &given, &row)?;
-            table.rows.check_read(&given, &row)?;
+            if let Some(ignored) = row::ignored(table, [&given, &row.json], &|_| true) {
+                return Err(ignored.message());
+            }
             Ok((row, kept))
         };
         let (row, kept) = read().map_err(malformed)?;

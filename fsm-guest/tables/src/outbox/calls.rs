@@ -59,7 +59,7 @@ pub(crate) fn of<Run>(
 /// Declares the arguments of a call.
 macro_rules! input {
     ($($item:item)+) => {$(
-        #[derive(Deserialize, JsonSchema)]
+        #[derive(Serialize, Deserialize, JsonSchema)]
         #[serde(deny_unknown_fields)]
         #[schemars(inline)]
         $item

@@ -1,6 +1,5 @@
 //! The shape of a type: which JSON values it can read. It is the type's schema without type names and documentation.
 
-mod flattened;
 mod messages;
 mod narrowing;
 mod skipped;
@@ -11,9 +10,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::heuristics::flattened_options::Flattened;
-use crate::heuristics::notes;
 use crate::json_schema::{ALIASES, Types, constants, entries, items, parts, referred};
+use crate::notes;
 
 /// The schema keywords whose values must not change between versions.
 const RULES: [&str; 9] = [
@@ -52,8 +50,6 @@ struct Form {
     alias_of: Option<Box<Form>>,
     #[serde(skip_serializing_if = "skipped::Defaults::is_empty")]
     skipped: skipped::Defaults,
-    #[serde(skip_serializing_if = "flattened::Others::is_none")]
-    others: flattened::Others,
 }
 
 /// A field of a row, or an argument.
@@ -68,9 +64,14 @@ pub(crate) struct Field {
     /// The enums that are keys of maps, at any depth.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) map_keys: notes::MapKeys,
-    /// The flattened `Option`s at any depth.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    flattened: Vec<Flattened>,
+    /// Whether a type at any depth is [custom](notes::is_custom), has a flattened field, or is an untagged enum whose variant a write
+    /// cannot see. Known only for the module that is being activated.
+    #[serde(skip)]
+    pub(crate) is_custom: bool,
+    #[serde(skip)]
+    pub(crate) flattens: bool,
+    #[serde(skip)]
+    pub(crate) has_unmarked_enum: bool,
     /// Whether stored values may lack this field although their writer knew it. Only for the data of messages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_be_omitted: bool,
@@ -92,7 +93,9 @@ pub(crate) fn fields(schema: &Value, types: &Types) -> Fields {
                 default,
                 inner_types: notes::field_types(&parts),
                 map_keys: notes::map_keys(&parts),
-                flattened: Flattened::in_parts(&parts),
+                is_custom: notes::is_custom(property, types),
+                flattens: notes::flattens(&parts),
+                has_unmarked_enum: notes::has_unmarked_enum(&parts),
                 may_be_omitted: false,
             },
         )
@@ -171,10 +174,6 @@ impl Shape {
                         ..it
                     }));
                 }
-            }
-            let others = flattened::Others::of(schema, types, path);
-            for form in forms.iter_mut().filter(|_| !others.is_none()) {
-                form.others = others.clone();
             }
             return Self(forms);
         }
@@ -259,12 +258,6 @@ impl Shape {
         parts.any(|(name, it)| name.starts_with("patternProperties/") || it.has_number_keys())
     }
 
-    /// Whether the shape contains an untagged enum at any depth.
-    pub(crate) fn has_untagged(&self) -> bool {
-        let mut parts = self.0.iter().flat_map(|form| &form.parts);
-        parts.any(|(name, it)| name == "anyOf/0" || it.has_untagged())
-    }
-
     /// Whether the shape contains a part that takes any JSON, at any depth.
     pub(crate) fn has_any(&self) -> bool {
         // The items of a list or a map have no part if they can be anything.
@@ -310,7 +303,6 @@ impl Form {
         }
         let mut form = Self::with("type", kind.clone());
         form.skipped = skipped::Defaults::of(schema);
-        form.others = flattened::Others::of(schema, types, path);
         for (keyword, value) in entries(schema) {
             let mut add = |name: String, part: &Value| {
                 form.parts.insert(name, Shape::of(part, types, path));

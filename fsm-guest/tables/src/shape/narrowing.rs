@@ -34,7 +34,7 @@ type Child<'a> = (Option<String>, &'a str);
 impl Field {
     /// Whether `wide` reads all values of this field, and [`Shape::fit`] can tell which values of `wide` this field reads.
     pub(crate) fn narrows(&self, wide: &Self) -> bool {
-        let is_plain = |it: &Self| it.flattened.is_empty() && it.shape.is_plain();
+        let is_plain = |it: &Self| !it.flattens && it.shape.is_plain();
         is_plain(self)
             && is_plain(wide)
             && self.map_keys == wide.map_keys
@@ -48,8 +48,7 @@ impl Shape {
     fn is_plain(&self) -> bool {
         self.0.iter().all(|form| {
             let has = |prefix: &str| form.parts.keys().any(|it| it.starts_with(prefix));
-            let has_entries =
-                !form.others.is_none() || has("additionalProperties") || has("patternProperties/");
+            let has_entries = has("additionalProperties") || has("patternProperties/");
             let is_flattened = has_entries && has("properties/");
             !is_flattened
                 && !["allOf/", "anyOf/", "oneOf/"].into_iter().any(has)

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Field, Form};
-use crate::heuristics::notes;
 use crate::json_schema::{entries, items};
+use crate::notes;
 use crate::text::brief;
 
 /// The skipped defaults of a struct or a tuple as JSON, under the names of its parts.

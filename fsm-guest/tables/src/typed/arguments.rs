@@ -4,25 +4,25 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::input::parse_strictly;
 use crate::Result;
-use crate::heuristics::flattened_names::Names;
-use crate::heuristics::strict;
+use crate::json_schema::field_names;
 use crate::layout::json;
 use crate::text::{list, malformed};
 
-/// Parses the arguments of the function `name`. Refuses unknown fields at any depth. `needs_schema` is false if `A` is a
-/// struct that refuses unknown fields by itself.
+/// Parses the arguments of the function `name`. Refuses unknown fields at any depth. `is_struct` is true if `A` is a
+/// struct without flattened fields.
 ///
 /// # Errors
 ///
 /// [`MALFORMED`](crate::failure::MALFORMED). The message names the invalid argument, and lists all arguments.
-pub fn arguments<A: DeserializeOwned + JsonSchema>(
+pub fn arguments<A: Serialize + DeserializeOwned + JsonSchema>(
     name: &str,
     json: &str,
-    needs_schema: bool,
+    is_struct: bool,
 ) -> Result<A> {
-    strict::parse(json, needs_schema).map_err(|reason| {
-        let names = list(Names::of(A::json_schema).fields.iter().map(String::as_str));
+    parse_strictly(json, is_struct).map_err(|reason| {
+        let names = list(field_names::<A>().iter().map(String::as_str));
         malformed(format!("{reason}. The arguments of {name}: {names}"))
     })
 }

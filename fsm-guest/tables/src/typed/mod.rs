@@ -3,6 +3,8 @@
 mod arguments;
 mod exact;
 mod former;
+mod input;
+pub(crate) mod marks;
 mod round_trip;
 
 use std::marker::PhantomData;
@@ -12,13 +14,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::definition::{Layout, Row, RowType, TableInfo};
-use crate::heuristics::{flattened_names, lost, strict};
 use crate::index::IndexOptions;
 use crate::layout::json;
+use crate::text::{brief, without_position};
 use crate::{Result, Tx};
 pub use arguments::{Outcome, arguments, reply};
 pub use exact::{FieldOf, Inexact};
-pub use former::{Former, Rewriter, Unreadable, WithoutSerialize, parse_former};
+pub use former::{Checker, Former, WithoutSerialize};
+pub use input::parse_message;
 pub use round_trip::check_data;
 pub(crate) use round_trip::{encode_data, read_back};
 
@@ -63,26 +66,28 @@ pub trait Table: Serialize + DeserializeOwned + JsonSchema + 'static {
     fn timer(index: usize) -> Option<Timer<Self>>;
 }
 
-/// Fails unless `T` reads every field of a row, at any depth.
-///
-/// # Errors
-///
-/// The message names the field.
-pub fn check<T: DeserializeOwned + JsonSchema>(json: &str) -> Result<(), String> {
-    strict::parse::<T>(json, true).map(drop)
-}
-
 /// Decodes a stored row.
 ///
 /// # Errors
 ///
 /// The message begins with the field that is wrong.
-pub fn parse<T: DeserializeOwned + JsonSchema>(json: &[u8]) -> Result<T, String> {
+pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     // `from_slice` would check each name and each string by itself.
     let text = str::from_utf8(json).map_err(|error| error.to_string())?;
-    flattened_names::within::<T, _>(|| {
-        serde_json::from_str(text).map_err(|error| strict::locate::<T>(json, &error))
-    })
+    serde_json::from_str(text).map_err(|error| locate::<T>(json, &error))
+}
+
+/// Parses `json` again, to prefix the message of `error` with the path of the field.
+fn locate<T: DeserializeOwned>(json: &[u8], error: &serde_json::Error) -> String {
+    let reader = &mut serde_json::Deserializer::from_slice(json);
+    let located = serde_path_to_error::deserialize::<_, T>(reader).err();
+    let reason = located.map_or_else(|| error.to_string(), |located| located.to_string());
+    let reason = without_position(&reason);
+    // The path of a deeply nested value would leave no room for the cause.
+    match reason.split_once(": ") {
+        Some((path, cause)) => brief(&format!("{path:.80}: {cause}")),
+        None => brief(reason),
+    }
 }
 
 /// The row type of the struct `T`.
@@ -132,12 +137,8 @@ impl<T: Table> RowType for Typed<T> {
         parse::<T>(json).map(|row| untyped(&row))
     }
 
-    fn check_read(&self, json: &[u8], read: &Row) -> Result<(), String> {
-        lost::expect_none(T::LAYOUT, json, &read.json, &former::rewrite::<T>)
-    }
-
     fn read_strictly(&self, json: &str) -> Result<Row, String> {
-        read_back(&strict::parse::<T>(json, false)?)
+        read_back(&input::parse_strictly::<T>(json, true)?)
     }
 
     fn convert(&self, old: &[u8]) -> Result<Vec<u8>, String> {

@@ -1,62 +1,54 @@
 //! Encodes rows and the data of messages, and checks that decoding them gives the same value.
 
 use rkv_fsm::is_equal;
-use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::input::parse_known_fields;
+use super::marks::Marks;
 use super::{Table, parse, with_json};
 use crate::definition::Row;
-use crate::heuristics::ambiguous::Marks;
-use crate::heuristics::{readers, strict};
 use crate::layout::json;
+use crate::loss;
 use crate::members::without_order;
 use crate::row::{self, Object};
 use crate::text::brief;
-
-const REPEATED_BY_MAP: &str = "a flattened map must not repeat the name of a field, as it does beside a flattened enum with an inner \
-    tag or without tags: give the map a field of its own";
 
 pub(crate) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
     let written = encode(row)?;
     if T::IS_EXACT {
         return Ok(with_json(row, written));
     }
-    let read = parse::<T>(&written).map_err(|reason| {
-        let is_repeated = reason.contains("duplicate field") || reason.contains("untagged enum");
-        match is_repeated && readers::schema(T::json_schema).has_flattened_map() {
-            true => format!("{reason} ({REPEATED_BY_MAP})"),
-            false => reason,
-        }
-    })?;
+    let read = parse::<T>(&written)?;
     Ok(with_json(&read, expect_same(row, &written, &read)?))
 }
 
 /// Encodes the data of a message. An outbox without replies needs the check too, because a later version may add replies.
-pub(crate) fn encode_data<T: Serialize + DeserializeOwned + JsonSchema>(
-    data: &T,
-) -> Result<Vec<u8>, String> {
+pub(crate) fn encode_data<T: Serialize + DeserializeOwned>(data: &T) -> Result<Vec<u8>, String> {
     let written = encode(data)?;
     expect_same(data, &written, &parse::<T>(&written)?).map(|_| written)
 }
 
-/// Fails unless `T` reads all of the data of a message without the alias of a field. Accepts the fields that `T` writes without
-/// reading them, such as the tag of a struct.
+/// Fails unless `T` reads all of the data of a message under the present names of its fields. Accepts the fields that `T` writes
+/// without reading them, such as the tag of a struct.
 ///
 /// # Errors
 ///
 /// The message names the field.
-pub fn check_data<T: Serialize + DeserializeOwned + JsonSchema>(data: &str) -> Result<(), String> {
-    let again = encode(&parse::<T>(data.as_bytes())?)?;
-    // A set can be written in another order.
-    if difference(data.as_bytes(), &again).is_none() {
+pub fn check_data<T: Serialize + DeserializeOwned>(data: &str) -> Result<(), String> {
+    let again = rewrite::<T>(data.as_bytes())?;
+    let Some(path) = loss::unwritten([data.as_bytes(), &again], &rewrite::<T>) else {
         return Ok(());
-    }
-    let again = parse(&again)?;
-    match strict::contains(&again, &parse(data.as_bytes())?) {
-        true => Ok(()),
-        false => strict::expect_declared::<T>(data, &again),
-    }
+    };
+    parse_known_fields::<T>(data)?;
+    Err(format!(
+        "`{}` has a former name, or is not read",
+        brief(&path)
+    ))
+}
+
+pub(super) fn rewrite<T: Serialize + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, String> {
+    encode(&parse::<T>(json)?)
 }
 
 /// Fails unless `read`, which was decoded from `written`, equals `value`. Types can fail that in many ways: maps with integer

@@ -104,7 +104,7 @@ impl KeyPart for Steady {
 #[derive(Debug, Clone, Copy, Default, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Finite(f64);
 
-described!(Finite, { "type": "number", "x-note float": true });
+described!(Finite, { "type": "number" });
 
 impl Finite {
     /// `None` for NaN and the infinities.

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use crate::flattened_values::{Address, Contact, External, Tagged, With};
 use crate::shorthands::*;
-use crate::{refusal, version};
+use crate::{objection, version};
 
-/// A type without `Serialize`.
-#[derive(rkv_tables::serde::Deserialize, JsonSchema)]
-struct OnlyRead {
+/// A type without `#[data]`.
+#[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
+struct Derived {
     to: With<Contact>,
 }
 
@@ -83,7 +83,7 @@ impl Keeper {
         Ok(matches!(party, Party::Firm) && contact.is_none())
     }
 
-    pub fn forward(_: &mut Tx, order: OnlyRead) -> Result<bool> {
+    pub fn forward(_: &mut Tx, order: Derived) -> Result<bool> {
         Ok(order.to.it.is_some())
     }
 }
@@ -100,21 +100,17 @@ fn no_part_of_an_argument_is_dropped() {
     for (arguments, expected) in [
         (
             json!({"tagged": {"id": 1, "kind": "Mial"}}),
-            "`kind` would be lost",
+            "`tagged.kind` would be lost",
         ),
         (
             json!({"tagged": {"id": 1, "email": "a@b"}}),
-            "`email` would be lost",
+            "`tagged.email` would be lost",
         ),
         (
             json!({"external": {"id": 1, "Mial": "a@b"}}),
             "`external.Mial`",
         ),
-        (
-            json!({"external": {"id": 1, "Letter": "a"}}),
-            "`external.Letter`",
-        ),
-        (json!({"name": "a"}), "missing field `email`"),
+        (json!({"name": "a"}), "name` would be lost"),
     ] {
         let message = call(arguments).unwrap_err().message;
         assert!(message.contains(expected), "{message}");
@@ -129,11 +125,11 @@ fn no_part_of_an_argument_is_dropped() {
     for (call, expected) in [
         (
             r#"{"change":{"it":{"id":1,"name":"a"}}}"#,
-            "missing field `email`",
+            "name` would be lost",
         ),
         (
             r#"{"change":{"it":{"id":1,"name":"a","email":"a"}}}"#,
-            "not an address",
+            "would be lost",
         ),
         (r#"{"sign":{"kind":"Firm","name":"a"}}"#, "`name`"),
         (
@@ -154,11 +150,11 @@ fn no_part_of_an_argument_is_dropped() {
         ),
         (
             r#"{"send":{"to":{"id":1,"email":"a"}}}"#,
-            "to: `email` would be lost",
+            "`to.email` would be lost",
         ),
         (
             r#"{"forward":{"order":{"to":{"id":1,"email":"a@b"}}}}"#,
-            "missing field `name`",
+            "`order.to.email` would be lost",
         ),
     ] {
         let message = test
@@ -176,7 +172,7 @@ fn no_part_of_an_argument_is_dropped() {
     );
     let both = r#"{"keep":{"external":{"id":1,"Post":"a","Mail":"a@b"}}}"#;
     let message = test.host().apply(now, both).response.unwrap_err().message;
-    message.assert_contains("unknown field");
+    message.assert_contains("`external.Mail` would be lost");
 }
 
 /// The versions differ only in the target of a type alias, which an activation cannot see.
@@ -201,44 +197,6 @@ fn with_rows<V: rkv_tables::Service, Item: rkv_tables::Table>(last: u32) -> Test
     test
 }
 
-with_address!(before, String;
-    #[data] #[derive(Debug, Clone, PartialEq)]
-    pub struct Outer { #[serde(flatten)] pub it: Option<Address> }
-);
-with_address!(stricter, crate::readable::Email;
-    #[data] #[derive(Debug, Clone, PartialEq)]
-    pub struct Outer { #[serde(flatten)] pub it: Option<Address> }
-);
-
-#[test]
-fn an_activation_finds_the_row_that_fits_no_variant() {
-    let reason = refusal::<stricter::V>(&with_rows::<before::V, before::Item>(2));
-    reason.assert_contains("former[1]: `email` would be lost: data did not match");
-}
-
-#[test]
-#[should_panic(
-    expected = "the row [1000] of items cannot be read: former[1]: `email` would be lost"
-)]
-fn a_call_does_not_read_a_part_of_a_row_that_the_activation_has_not_seen() {
-    let test = with_rows::<before::V, before::Item>(1_000);
-    let test = test.activate::<stricter::V>().unwrap();
-    assert!(test.row::<stricter::Item>(999).all[1].it.is_some());
-    test.read(|db| db.get::<stricter::Item>(1_000));
-}
-
-#[test]
-fn a_conversion_does_not_read_a_part_of_a_row() {
-    with_address!(converted (version = 2, from = Old), crate::readable::Email;
-        #[data] #[derive(Debug, Clone, PartialEq)]
-        pub struct Outer { #[serde(flatten)] it: Option<Address> }
-        #[data] pub struct Old { id: u32, #[serde(alias = "former")] all: Vec<Outer> }
-        conversion!(|old| Self { id: old.id, all: old.all });
-    );
-    let reason = refusal::<converted::V>(&with_rows::<before::V, before::Item>(2));
-    reason.assert_contains("former[1]: `email` would be lost");
-}
-
 #[test]
 fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_data_drops() {
     macro_rules! derived {
@@ -251,8 +209,8 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
     }
     derived!(lenient, String);
     derived!(strict, crate::readable::Email);
-    let reason = refusal::<strict::V>(&with_rows::<lenient::V, lenient::Item>(2));
-    reason.assert_contains("`all.1.email` would be lost");
+    let reason = objection::<strict::V>(&with_rows::<lenient::V, lenient::Item>(2));
+    reason.assert_contains("`former.1.email` would be lost");
 
     macro_rules! converted {
         ($module:ident, $($serialize:path)?) => {
@@ -263,7 +221,7 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
                 pub struct Old { id: u32, #[serde(rename = "former")] all: Vec<Outer> }
                 conversion!(|old| Self { id: old.id, all: old.all });
             );
-            let reason = refusal::<$module::V>(&with_rows::<lenient::V, lenient::Item>(2));
+            let reason = objection::<$module::V>(&with_rows::<lenient::V, lenient::Item>(2));
             reason.assert_contains(".1.email` would be lost");
         };
     }
@@ -289,8 +247,8 @@ fn an_activation_a_conversion_and_an_import_find_the_field_that_a_type_without_d
         test
     };
     stored("c@d").activate::<moved::V>().unwrap();
-    let reason = refusal::<moved::V>(&stored("c"));
-    reason.assert_contains(".2.email` would be lost");
+    let reason = objection::<moved::V>(&stored("c"));
+    reason.assert_contains(".email` would be lost");
 
     let mut test = crate::map_keys::importing(Test::<strict::V>::new());
     let mut import = |email| {
@@ -357,20 +315,4 @@ fn a_write_is_refused_if_a_flattened_field_is_read_back_as_another_value() {
         let message = put(value).unwrap_err();
         assert!(message.contains(expected), "{message}");
     }
-}
-
-#[test]
-fn a_flattened_option_keeps_a_required_field() {
-    macro_rules! cancelled {
-        ($module:ident, $by:ty) => {
-            version!($module { #[key] pub id: u8, pub all: Vec<Outer> }
-                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Outer { #[serde(flatten)] it: Option<Cancelled> }
-                #[data] #[derive(Debug, Clone, PartialEq)] pub struct Cancelled { by: $by }
-            );
-        };
-    }
-    cancelled!(required, String);
-    cancelled!(optional, Option<String>);
-    let reason = refusal::<optional::V>(&Test::<required::V>::new());
-    reason.assert_contains("would read `None` as `Some`");
 }

@@ -127,27 +127,8 @@ fn a_flattened_map_can_be_none_and_have_a_name_of_an_absent_option() {
 }
 
 #[test]
-fn an_untagged_enum_can_pass_over_a_variant_with_an_incomplete_option() {
-    #[data]
-    struct Customer {
-        #[serde(flatten)]
-        contact: Option<crate::flattened_values::Contact>,
-    }
-
-    #[data]
-    #[serde(untagged)]
-    enum Event {
-        Order { who: Customer, total: u32 },
-        Visit { who: Name },
-    }
-
-    let read = parse::<Event>(br#"{"who":{"name":1}}"#).unwrap();
-    assert!(matches!(read, Event::Visit { .. }));
-}
-
-#[test]
 fn an_alias_does_not_hide_a_misspelled_argument() {
-    #[derive(Deserialize, rkv_tables::schemars::JsonSchema)]
+    #[derive(Serialize, Deserialize, rkv_tables::schemars::JsonSchema)]
     struct Plain {
         #[serde(alias = "from")]
         after: u8,

@@ -1,6 +1,7 @@
 //! Services on a map in memory.
 
 #![allow(unreachable_pub, reason = "`pub` makes a function a command")]
+#![allow(deprecated, reason = "many tests have custom types")]
 
 /// Converts the type `Old` of a [`version`] to its rows.
 macro_rules! conversion {
@@ -15,6 +16,7 @@ macro_rules! conversion {
 
 mod calls;
 mod changes;
+mod checks;
 mod conversions;
 mod defaults;
 mod end_users;
@@ -22,7 +24,6 @@ mod exact_rows;
 mod finding;
 mod flattened;
 mod flattened_calls;
-mod flattened_enums;
 mod flattened_sources;
 mod flattened_values;
 mod histories;
@@ -80,6 +81,21 @@ use version;
 /// Why `Next` cannot be activated.
 fn refusal<Next: Service>(test: &Test<impl Service>) -> String {
     test.activate::<Next>().expect_err("it is refused").message
+}
+
+/// Why `Next` is refused, or else the questions of its plan. Empty if `Next` is activated without confirmation.
+fn objection<Next: Service>(test: &Test<impl Service>) -> String {
+    match test.activate::<Next>() {
+        Ok(next) => questions(&next),
+        Err(refusal) => refusal.message,
+    }
+}
+
+fn questions(test: &Test<impl Service>) -> String {
+    let questions = test.schema()["questions"].take();
+    serde_json::from_value::<Vec<String>>(questions)
+        .unwrap_or_default()
+        .join("; ")
 }
 
 /// The context in which the host sends the messages of an operator.

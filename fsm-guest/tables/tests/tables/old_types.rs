@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::readable::Email;
 use crate::shorthands::*;
-use crate::{refusal, version};
+use crate::{objection, version};
 
 version!(first { #[key] pub id: u8, pub name: String, pub email: String, pub meta: BTreeMap<String, Value> });
 
@@ -36,7 +36,7 @@ fn a_flattened_option_drops_no_field_of_the_row_but_the_conversion_can() {
             );
             let test = stored("a@b").activate::<$module::V>().unwrap();
             assert_eq!(test.row::<$module::Item>(1).color, "RED");
-            let reason = refusal::<$module::V>(&stored("a"));
+            let reason = objection::<$module::V>(&stored("a"));
             reason.assert_contains("`email` would be lost");
         };
     }
@@ -56,8 +56,7 @@ fn a_flattened_option_drops_no_field_in_any_mix_of_plain_and_data_types() {
             let test = stored("a@b").activate::<$module::V>().unwrap();
             let row = test.row::<$module::Item>(1);
             assert_eq!(row.email.as_deref(), Some(r#""a@b""#));
-            let refusal = stored("a").activate::<$module::V>().err();
-            (stringify!($module), refusal.is_some_and(|it| it.message.contains("`email` would be lost")))
+            (stringify!($module), objection::<$module::V>(&stored("a")).contains("`email` would be lost"))
         }};
     }
     let refusals = [
@@ -114,26 +113,7 @@ fn a_flattened_option_drops_no_field_in_any_mix_of_plain_and_data_types() {
 }
 
 #[test]
-fn a_conversion_drops_a_wrong_value_that_the_old_type_accepts() {
-    version!(cleaned (version = 2, from = Old) { #[key] pub id: u8, pub email: Option<String> }
-        #[data]
-        pub struct Old { id: u8, #[serde(flatten)] contact: Option<Contact> }
-        #[data]
-        pub struct Contact { email: String, #[serde(default, skip_serializing)] name: String }
-        conversion!(|old| {
-            let email = old.contact.filter(|it| it.email.contains('@')).map(|it| format!("{} {}", it.name, it.email));
-            Self { id: old.id, email }
-        });
-    );
-    for (email, converted) in [("a", None), ("a@b", Some("a a@b"))] {
-        let test = stored(email).activate::<cleaned::V>().unwrap();
-        let row = test.row::<cleaned::Item>(1);
-        assert_eq!(row.email.as_deref(), converted);
-    }
-}
-
-#[test]
-fn a_deserializer_of_the_old_type_can_drop_a_field_of_the_row() {
+fn a_deserializer_of_the_old_type_drops_no_field_without_a_question() {
     version!(cleaned (version = 2, from = Old) { #[key] pub id: u8, pub is_reachable: bool }
         #[derive(serde::Deserialize, JsonSchema)]
         pub struct Old { id: u8, #[serde(deserialize_with = "if_valid")] email: Option<Email> }
@@ -142,6 +122,5 @@ fn a_deserializer_of_the_old_type_can_drop_a_field_of_the_row() {
         }
         conversion!(|old| Self { id: old.id, is_reachable: old.email.is_some() });
     );
-    let test = stored("a").activate::<cleaned::V>().unwrap();
-    assert!(!test.row::<cleaned::Item>(1).is_reachable);
+    objection::<cleaned::V>(&stored("a")).assert_contains("`email` would be lost");
 }

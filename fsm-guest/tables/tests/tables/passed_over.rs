@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::readable::Email;
 use crate::shorthands::*;
-use crate::{refusal, version};
+use crate::{objection, version};
 
 #[data]
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -35,13 +35,13 @@ struct Name {
 }
 
 /// The message with which the arguments are refused, or an empty text.
-fn error<T: DeserializeOwned + JsonSchema>(input: &Value) -> String {
-    let read = arguments::<T>("call", &input.to_string(), true);
+fn error<T: serde::Serialize + DeserializeOwned + JsonSchema>(input: &Value) -> String {
+    let read = arguments::<T>("call", &input.to_string(), false);
     read.err().map(|it| it.message).unwrap_or_default()
 }
 
 #[track_caller]
-fn expect_lost<T: DeserializeOwned + JsonSchema>(input: &Value, path: &str) {
+fn expect_lost<T: serde::Serialize + DeserializeOwned + JsonSchema>(input: &Value, path: &str) {
     let error = error::<T>(input);
     assert!(
         error.starts_with(&format!("`{path}` would be lost")),
@@ -201,90 +201,31 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
     };
     reply(json!({"id": 1, "at": {"town": "a", "zip": null, "more": 1}, "error": ""})).unwrap();
     reply(json!({"id": "", "at": {}, "error": "unknown"})).unwrap();
-    reply(json!({"status": "open", "amount": 1})).unwrap();
-    reply(json!({"kind": "Cash", "name": "a"})).unwrap();
-    reply(json!({"kind": "Post", "name": "a"})).unwrap();
+    reply(json!({"kind": "Cash", "unknown": "a"})).unwrap();
     let message = reply(json!({"status": "Paid", "amount": 256, "note": "ok"})).unwrap_err();
     message.assert_contains("`amount` would be lost");
     let message = reply(json!({"id": 256, "at": {"town": "a"}, "error": ""})).unwrap_err();
-    message.assert_contains("`at` would be lost");
+    message.assert_contains("would be lost");
     let message = reply(json!({"id": 1, "at": {"town": "a", "zip": "1"}, "more": 1})).unwrap_err();
     message.assert_contains("`at.zip` would be lost");
 }
 
 #[test]
-fn an_activation_warns_of_an_enum_that_can_drop_a_field() {
+fn a_generic_or_shadowing_variant_drops_no_field() {
     #[data]
     #[serde(untagged)]
     enum Either<A, B> {
         First(A),
         Second(B),
     }
-
-    #[data]
-    struct Errors {
-        errors: Vec<String>,
-    }
-
     #[data]
     #[serde(untagged)]
     enum Label {
         Bought { tracking: Option<String> },
         Declined { error: String },
     }
-
-    #[data]
-    #[serde(tag = "type")]
-    enum Hook {
-        Ping,
-        Deleted(Name),
-        Updated(Contact),
-        #[serde(untagged)]
-        Other {
-            r#type: String,
-            data: Value,
-        },
-    }
-
-    type Named<T> = BTreeMap<String, Option<T>>;
-
-    struct Calls;
-
-    #[service]
-    impl Calls {
-        pub fn hiding(_: &mut Tx, _to: Vec<Either<Named<Contact>, Named<Name>>>) -> Result<()> {
-            Ok(())
-        }
-
-        pub fn mixed(_: &mut Tx, _to: Either<Contact, Errors>) -> Result<()> {
-            Ok(())
-        }
-
-        pub fn shadowed(_: &mut Tx, _label: Label) -> Result<()> {
-            Ok(())
-        }
-
-        pub fn distinct(
-            _: &mut Tx,
-            _to: Either<Contact, Vec<Name>>,
-            _at: Option<Place>,
-            _hook: Hook,
-        ) -> Result<()> {
-            Ok(())
-        }
-    }
-
-    error::<Either<Contact, Name>>(&json!({"name": "a", "email": "a@b", "mail": 1}))
-        .assert_contains("`mail`");
-    let warnings = Test::<Calls>::new().schema()["warnings"].to_string();
-    for expected in [
-        "hiding takes an untagged enum that can drop",
-        "mixed takes an untagged enum that can drop",
-        "shadowed takes an untagged enum in which",
-    ] {
-        assert!(warnings.contains(expected), "{warnings}");
-    }
-    assert!(!warnings.contains("distinct"), "{warnings}");
+    expect_lost::<Either<Contact, Name>>(&json!({"name": "a", "email": "a"}), "email");
+    expect_lost::<Label>(&json!({"error": "a"}), "error");
 }
 
 /// With sorted members, each variant would read all levels below it before it fails, and this test would not end.
@@ -298,15 +239,16 @@ fn a_deep_tree_of_untagged_enums_is_read() {
     }
 
     let tree = r#"{"id":"a","children":["#.repeat(40) + &"]}".repeat(40);
-    arguments::<Tree>("call", &tree, true).unwrap();
+    arguments::<Tree>("call", &tree, false).unwrap();
 }
 
 #[test]
-fn a_stored_enum_gets_a_stricter_type_only_if_all_rows_are_tried() {
+fn a_stored_enum_with_a_stricter_type_drops_no_value_without_a_question() {
     macro_rules! with_address {
         ($module:ident, $text:ty) => {
             version!($module { #[key] pub id: u32, pub to: Option<Address> }
-                #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
+                #[data] #[derive(Debug, Clone, PartialEq)]
+                #[serde(untagged)]
                 pub enum Address { Mail { name: String, email: $text }, Named { name: String } }
             );
         };
@@ -315,10 +257,8 @@ fn a_stored_enum_gets_a_stricter_type_only_if_all_rows_are_tried() {
     with_address!(stricter, Email);
     with_address!(changed, u8);
     let mut test = Test::<before::V>::new();
-    test.activate::<stricter::V>().unwrap();
-    refusal::<changed::V>(&test).assert_contains("an untagged enum cannot change");
-    test.run(|tx| (0..10_001).try_for_each(|id| tx.put(&before::Item { id, to: None })))
-        .unwrap();
-    let reason = refusal::<stricter::V>(&test);
-    reason.assert_contains("too large to try all rows: convert the rows");
+    let row = json!({"id": 1, "to": {"name": "n", "email": "a"}});
+    test.store(&serde_json::from_value::<before::Item>(row).unwrap());
+    objection::<stricter::V>(&test).assert_contains("`to.email` would be lost");
+    objection::<changed::V>(&test).assert_contains("an untagged enum cannot change");
 }

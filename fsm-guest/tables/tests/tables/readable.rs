@@ -199,13 +199,13 @@ fn a_stricter_type_is_noticed_in_a_nested_struct() {
     };
     refusal::<strict_inside::V>(&with_last(2_000))
         .assert_starts_with("the row [2000] of items cannot be read");
-    let schema = with_last(10_000)
-        .activate::<strict_inside::V>()
-        .unwrap()
-        .schema()
-        .to_string();
-    schema.assert_contains("items.contacts contains `Contact.email`, which becomes `Email`");
-    assert!(!schema.contains("x-note"));
+    let mut checked = with_last(10_100).activate::<strict_inside::V>().unwrap();
+    assert!(!checked.schema().to_string().contains("x-note"));
+    checked.advance(Duration::from_secs(5));
+    assert_eq!(
+        crate::own_value(&mut checked, "catalog")["jobs"][0]["state"],
+        "failed"
+    );
 }
 
 version!(unchecked { #[key] pub id: u32, pub email: Email }

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use crate::map_keys::{Drinks, SPELLINGS, import, importing, orders, usual};
 use crate::readable::Email;
 use crate::shorthands::*;
-use crate::{inquire, own_value, refusal, version};
+use crate::{inquire, objection, own_value, version};
 
 version!(without { #[key] pub id: u32 });
 
 #[test]
-fn a_map_that_an_old_type_does_not_write_cannot_be_checked() {
+fn a_conversion_that_drops_the_values_of_a_map_needs_confirmation() {
     version!(cups { #[key] pub id: u32, pub drinks: Drinks });
     version!(counted (version = 2, from = Old) { #[key] pub id: u32, pub kinds: usize }
         #[data] pub struct Old { id: u32, #[serde(skip_serializing)] drinks: Drinks }
@@ -26,14 +26,14 @@ fn a_map_that_an_old_type_does_not_write_cannot_be_checked() {
         id: 1,
         drinks: usual(),
     });
-    let reason = refusal::<counted::V>(&test);
-    reason.assert_contains("remove its `skip_serializing`");
+    let reason = objection::<counted::V>(&test);
+    reason.assert_contains(SPELLINGS);
 }
 
 #[test]
 fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
     version!(copied (version = 2, from = Old) { #[key] pub id: u32, pub given: BTreeMap<Email, u8>, pub left: BTreeMap<Email, u8> }
-        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, given: BTreeMap<Email, u8> }
+        #[data] pub struct Old { id: u32, given: BTreeMap<Email, u8> }
         conversion!(|Old { id, given }| Self { id, left: given.clone(), given });
     );
     let mut test = importing(Test::<copied::V>::new());
@@ -59,30 +59,14 @@ fn a_row_of_the_previous_version_is_checked_too() {
     let mut full = importing(Test::<full::V>::new());
     for (map, is_merged) in orders() {
         let row = format!(r#"{{"$v":1,"id":1,"drinks":{map}}}"#);
-        for imported in [import(&mut bare, &row), import(&mut full, &row)] {
-            match imported {
-                Ok(()) => assert!(!is_merged, "{row}"),
-                Err(it) => assert!(
-                    is_merged && it.message.starts_with(&format!("drinks: {SPELLINGS}")),
-                    "{row}: {it:?}"
-                ),
-            }
+        import(&mut bare, &row).assert_refused("put `#[data]` above");
+        match import(&mut full, &row) {
+            Ok(()) => assert!(!is_merged, "{row}"),
+            Err(failure) => assert!(
+                is_merged && failure.message.contains(SPELLINGS),
+                "{row}: {failure:?}"
+            ),
         }
-    }
-
-    // Without `Serialize`, a value that the conversion does not show cannot be told from a lost value.
-    let many = Value::from_iter((0..1_000).map(|it| (it.to_string(), 1)));
-    for (more, cause) in [
-        (json!({"a": 0, "b": 1}), SPELLINGS),
-        (many, "too many names"),
-    ] {
-        let row = json!({"$v": 1, "id": 1, "more": more}).to_string();
-        let reason = import(&mut bare, &row).unwrap_err().message;
-        assert!(
-            reason.contains(cause) && reason.contains("`#[data]`"),
-            "{reason}"
-        );
-        import(&mut full, &row).unwrap();
     }
 }
 
@@ -97,7 +81,7 @@ fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
         import(&mut test, &format!(r#"{{"id":1,{field}}}"#)).unwrap();
         let mut ended = test.activate::<without::V>().unwrap();
         ended.operate(json!({"resume": {}})).unwrap();
-        let reason = refusal::<with::V>(&ended);
+        let reason = objection::<with::V>(&ended);
         reason.assert_contains(SPELLINGS);
     }
     import(
@@ -133,13 +117,12 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
             .unwrap();
         test
     };
-    let reason = refusal::<typed::V>(&with_last(1));
-    reason.assert_starts_with(&format!(
-        "the row [1] of items cannot be read: owed: {SPELLINGS}"
-    ));
-    reason.assert_contains("`A@b` is one of them");
-    refusal::<converted::V>(&with_last(1)).assert_contains(SPELLINGS);
-    refusal::<built::V>(&with_last(1)).assert_contains(SPELLINGS);
+    let reason = objection::<typed::V>(&with_last(1));
+    reason.assert_starts_with(
+        "in the row [1] of items, and possibly in others, `owed.A@b` would be lost",
+    );
+    objection::<converted::V>(&with_last(1)).assert_contains(SPELLINGS);
+    objection::<built::V>(&with_last(1)).assert_contains(SPELLINGS);
     let mut test = with_last(10_000).activate::<converted::V>().unwrap();
     test.advance(Duration::from_secs(10));
     assert_eq!(
@@ -148,9 +131,7 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
     );
 
     let mut test = with_last(10_000).activate::<typed::V>().unwrap();
-    test.schema()["warnings"]
-        .to_string()
-        .assert_contains("rkv machine verify");
+
     let (mut after, mut faults) = (Value::Null, Vec::new());
     for _ in 0..=10 {
         let mut page = inquire(
@@ -171,13 +152,13 @@ fn an_activation_sees_new_keys_behind_a_type_alias() {
     let mut test = importing(Test::<text::V>::new());
     import(&mut test, r#"{"id":1,"owed":{"A@b":1,"a@b":2}}"#).unwrap();
     test.operate(json!({"resume": {}})).unwrap();
-    refusal::<typed::V>(&test).assert_contains(SPELLINGS);
+    objection::<typed::V>(&test).assert_contains(SPELLINGS);
 }
 
 #[test]
 fn a_conversion_may_keep_the_text_of_a_value() {
     version!(text (version = 2, from = Old) { #[key] pub id: u32, pub text: String }
-        #[derive(serde::Deserialize, schemars::JsonSchema)] pub struct Old { id: u32, raw: Box<RawValue> }
+        #[data] pub struct Old { id: u32, raw: Box<RawValue> }
         conversion!(|Old { id, raw }| Self { id, text: raw.to_string() });
     );
     let mut test = importing(Test::<text::V>::new());

@@ -1,4 +1,4 @@
-//! An untagged enum without `#[data]` cannot report its variant, so its variants must differ in their JSON.
+//! A write cannot see the variant of an untagged enum without `#[data]`, so a switch asks about such an enum.
 
 #![allow(dead_code, reason = "only the schemas of most types are used")]
 
@@ -8,41 +8,15 @@ use rkv_tables::Test;
 use rkv_tables::prelude::*;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::shorthands::*;
-use crate::{own_value, refusal, tamper, version};
-
-#[data]
-#[derive(Debug, Clone, PartialEq)]
-pub struct Point {
-    x: u8,
-}
+use crate::{objection, version};
 
 #[data]
 #[derive(Debug, Clone, PartialEq)]
 pub enum Tagged {
     Left { x: u8 },
     Right { x: u8 },
-}
-
-#[data]
-#[derive(Debug, Clone, PartialEq)]
-#[serde(untagged)]
-pub enum Scalar {
-    Number(u8),
-    Text(String),
-    Nothing,
-}
-
-#[data]
-#[derive(Debug, Clone, PartialEq)]
-pub struct Maybe(Option<Scalar>);
-
-#[data]
-#[derive(Debug, Clone, PartialEq)]
-pub enum Word {
-    Never,
 }
 
 /// A version whose field `value` contains an untagged enum with these variants.
@@ -58,54 +32,18 @@ macro_rules! by_hand {
 
 version!(without { #[key] pub id: u32 });
 
-/// Expects for each list of variants that the activation is refused, or that it has no warning.
-macro_rules! cases {
-    ($test:ident, $is_refused:literal: $($module:ident { $($variants:tt)* })*) => {
-        $(by_hand!($module: $($variants)*);)*
+by_hand!(texts: Login(String), Mail(String));
+by_hand!(numbers: Small(u8), Large(u64));
+by_hand!(more_fields: Flat { x: u8 }, Deep { x: u8, y: Option<u8> });
 
-        #[test]
-        fn $test() {
-            let test = Test::<without::V>::new();
-            $(match test.activate::<$module::V>() {
-                Ok(next) => assert!(!$is_refused && next.schema()["warnings"] == json!([]), stringify!($module)),
-                Err(Failure { message, .. }) => {
-                    assert!($is_refused && message.starts_with("items.value has the untagged enum Untagged"), "{message}");
-                }
-            })*
-        }
-    };
-}
+const QUESTION: &str = "items.value may be read back as another variant";
 
-cases! { variants_that_may_have_the_same_json_are_refused, true:
-    texts { Login(String), Number(u8), Mail(String) }
-    numbers { Small(u8), Large(u64) }
-    any_number { Whole(u8), Any(serde_json::Number) }
-    lists { Numbers(Vec<u8>), Texts(Vec<String>) }
-    units { First, Second }
-    nullable { Maybe(Option<u8>), Nothing }
-    anything { Any(Value), Nothing }
-    anything_last { Number(u8), Any(Value) }
-    skipped_field { Flat { x: u8 }, Deep { x: u8, #[serde(skip_serializing_if = "Option::is_none")] y: Option<u8> } }
-    struct_and_map { One(Point), Map(BTreeMap<String, u8>) }
-    catch_all { Known { id: u8, x: u8 }, Other { id: u8, #[serde(flatten)] rest: BTreeMap<String, Value> } }
-    only_written { First(String), #[serde(skip_deserializing)] Second(String) }
-    nested { Inner(Scalar), Text(String) }
-    recursive { Text(String), Boxed(Box<Self>) }
-}
-
-cases! { variants_whose_json_differs_are_accepted, false:
-    kinds { Nothing, Flag(bool), Number(u64), Float(Finite), Text(String), List(Vec<Self>), Map(BTreeMap<String, Self>) }
-    one_or_many { One(Point), Many(Vec<Point>) }
-    more_fields { Flat { x: u8 }, Deep { x: u8, y: Option<u8> } }
-    other_fields { Number { x: u8 }, Text { x: String } }
-    swapped { Left(u8, String), Right(String, u8) }
-    keywords { Word(Word), At(Timestamp) }
-    tuples { Flat(u8, u8), Deep(u8, u8, u8) }
-    formats { Id(rkv_tables::Uuid), At(Timestamp) }
-    point_or_nothing { One(Point), Nothing }
-    with_tags { Known(Tagged), Other(Point) }
-    nested_apart { Inner(Scalar), Flag(bool) }
-    in_newtype { Only(Maybe) }
+#[test]
+fn a_new_enum_without_data_needs_confirmation() {
+    crate::questions(&Test::<texts::V>::new()).assert_starts_with(QUESTION);
+    objection::<texts::V>(&Test::<without::V>::new()).assert_starts_with(QUESTION);
+    objection::<numbers::V>(&Test::<checked::V>::new()).assert_starts_with(QUESTION);
+    assert_eq!(objection::<texts::V>(&Test::<texts::V>::new()), "");
 }
 
 #[test]
@@ -130,8 +68,8 @@ version!(mixed_keys { #[key] pub id: u32, pub value: Scores }
 
 #[test]
 fn a_map_key_keeps_its_variant() {
-    let reason = refusal::<text_keys::V>(&Test::<without::V>::new());
-    reason.assert_starts_with("items.value has the untagged enum Key");
+    let reason = objection::<text_keys::V>(&Test::<without::V>::new());
+    reason.assert_starts_with(QUESTION);
     let mut test = Test::<mixed_keys::V>::new();
     let mut put = |key| {
         test.run(|tx| {
@@ -190,30 +128,14 @@ fn an_enum_with_data_is_accepted_if_it_reports_its_variant() {
     let test = Test::<without::V>::new();
     let schema = test.activate::<flattened::V>().unwrap().schema();
     assert!(
-        schema["warnings"] == json!([]) && !schema.to_string().contains("x-note"),
+        schema["questions"].is_null() && !schema.to_string().contains("x-note"),
         "{schema}"
     );
-    let reason = refusal::<bounded::V>(&test);
-    reason.assert_contains("the untagged enum Pair");
+    let reason = objection::<bounded::V>(&test);
+    reason.assert_contains(QUESTION);
 }
 
 version!(checked { #[key] pub id: u32, pub value: Option<Vec<Untagged>> }
     #[data] #[derive(Debug, Clone, PartialEq)] #[serde(untagged)]
     pub enum Untagged { Small(u8), Large(u64) }
 );
-
-#[test]
-fn an_enum_that_an_earlier_release_has_stored_gets_a_warning_until_it_has_data() {
-    let mut test = Test::<checked::V>::new();
-    refusal::<numbers::V>(&test).assert_contains("the untagged enum");
-    let mut shapes = own_value(&mut test, "shapes");
-    shapes["tables"]["items"]["type_names"] = json!({});
-    tamper(&mut test, b"\x14\x02shapes\0", Some(&shapes.to_string()));
-    let warned = test.activate::<numbers::V>().unwrap();
-    let fixed = warned.activate::<checked::V>().unwrap();
-    assert_eq!(fixed.schema()["warnings"], json!([]));
-    for test in [warned, fixed.activate::<numbers::V>().unwrap()] {
-        let warnings = test.schema()["warnings"].to_string();
-        warnings.assert_contains("items.value has the untagged enum");
-    }
-}

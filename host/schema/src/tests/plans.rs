@@ -165,6 +165,16 @@ fn every_change_of_stored_data_is_listed_with_its_rows() {
 }
 
 #[test]
+fn a_question_of_the_module_needs_confirmation_and_its_job_is_a_check() {
+    let before = version(&["id", "note", "until"], false);
+    let mut after = before.clone();
+    after.0["questions"] = json!(["`note` would be lost"]);
+    assert_eq!(effects(&before, &after), ["!`note` would be lost"]);
+    let catalog = Catalog::parse(Some(br#"{"jobs":[{"kind":"build","table":"t"}]}"#)).unwrap();
+    assert_eq!(json!(catalog.jobs)[0]["kind"], "check");
+}
+
+#[test]
 fn a_table_that_the_last_activation_has_deleted_comes_back_with_a_warning() {
     let before = service(&json!({ "changes": ["the table t is deleted"] }), "{}", &[]);
     let (schema, catalog) = version(&["id"], false);

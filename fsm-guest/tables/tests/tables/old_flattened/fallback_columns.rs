@@ -17,7 +17,7 @@ macro_rules! notes_of_column {
             $(#[data] $contact)*
             conversion!(|old| Self { id: old.id, note: old.contact.and_then(|$old| $note) });
         );
-        ["a@b", "a"].map(|$email| note_after!(with_row!(lax, json!({"id": 1, "contact": $column})), strict))
+        ["a@b", "a"].map(|$email| objection_to!(with_row!(lax, json!({"id": 1, "contact": $column})), strict))
     }};
 }
 
@@ -26,7 +26,7 @@ fn the_fallback_of_a_column_does_not_hide_a_wrong_value() {
     macro_rules! check {
         ($lost:literal, |$email:ident| $column:tt, $mail:pat, $($contact:item)*) => {
             let notes = notes_of_column!(|$email| $column, |old| match old { $mail => Some(json!($email)), other => Some(json!(format!("{:?}", std::mem::discriminant(&other)))) }, $($contact)*);
-            assert_eq!(wrong_outcomes(notes, json!("a@b"), $lost), None);
+            assert_eq!(wrong_outcomes(notes, $lost), None);
         };
     }
     check!(
@@ -63,36 +63,9 @@ fn the_fallback_of_a_column_does_not_hide_a_wrong_value() {
             Other(Value),
         }
     );
-    check!("contact.to.email", |email| {"kind": "Mail", "to": {"email": email}}, Contact::Mail { email },
+    check!("contact.kind", |email| {"kind": "Mail", "to": {"email": email}}, Contact::Mail { email },
         #[serde(tag = "kind", content = "to")] pub enum Contact { Mail { email: Email }, #[serde(untagged)] Other { kind: String, to: Rest } }
     );
-}
-
-#[test]
-fn a_conversion_takes_a_wrong_value_from_the_fallback_and_drops_the_tag() {
-    let notes = notes_of_column!(|email| {"kind": "Mail", "email": email},
-        |old| match old { Contact::Mail { email } => Some(json!(email)), Contact::Other(all) => all["email"].as_str().map(|it| json!(format!("{it}?"))) },
-        #[serde(tag = "kind")] pub enum Contact { Mail { email: Email }, #[serde(untagged)] Other(Value) }
-    );
-    assert_eq!(notes, [Ok(Some(json!("a@b"))), Ok(Some(json!("a?")))]);
-}
-
-#[test]
-fn a_conversion_drops_a_fallback_that_fits_no_other_variant() {
-    let notes = notes_of_column!(|email| {"kind": "Fax", "email": email},
-        |old| match old { Contact::Mail { email } => Some(json!(email)), Contact::Other(_) => None },
-        #[serde(tag = "kind")] pub enum Contact { Mail { email: Email }, #[serde(untagged)] Other(Value) }
-    );
-    assert_eq!(notes, [Ok(None), Ok(None)]);
-}
-
-#[test]
-fn a_conversion_changes_the_map_of_a_later_variant_that_is_no_fallback() {
-    let notes = notes_of_column!(|email| {"labels": {"to": email}},
-        |old| match old { Contact::Short { labels } => Some(json!(labels)), Contact::Long { labels } => Some(json!(Vec::from_iter(labels))) },
-        #[serde(untagged)] pub enum Contact { Short { labels: Vec<String> }, Long { labels: Texts } }
-    );
-    assert_eq!(notes, ["a@b", "a"].map(|it| Ok(Some(json!([["to", it]])))));
 }
 
 #[test]
@@ -107,7 +80,7 @@ fn a_conversion_keeps_a_long_list_from_the_fallback_under_another_name() {
             Other(Value),
         }
     );
-    assert_eq!(notes, ["a@b", "a"].map(|it| Ok(Some(json!(list(it))))));
+    assert_eq!(notes, ["", ""]);
 }
 
 #[test]
@@ -117,12 +90,12 @@ fn a_fallback_does_not_hide_a_wrong_key() {
         #[serde(untagged)] pub enum Contact { Mails(BTreeMap<Email, Person>), Other(BTreeMap<String, Person>) }
         pub struct Person { name: String }
     );
-    assert_eq!(wrong_outcomes(notes, json!("a@b"), "contact.a.name"), None);
+    assert_eq!(wrong_outcomes(notes, "contact.a.name"), None);
     let notes = notes_of_column!(|email| {email: [null]},
         |old| match old { Contact::Mails(all) => all.keys().next().map(|it| json!(it)), Contact::Other(_) => None },
         #[serde(untagged)] pub enum Contact { Mails(BTreeMap<Email, Vec<Option<u8>>>), Other(Value) }
     );
-    assert_eq!(wrong_outcomes(notes, json!("a@b"), "contact.a"), None);
+    assert_eq!(wrong_outcomes(notes, "contact.a.0"), None);
 }
 
 #[test]
@@ -132,7 +105,7 @@ fn a_declared_value_does_not_hide_an_object_that_lacks_a_field() {
         #[serde(untagged)] pub enum Contact { Mail { to: Person }, Other { to: Value } }
         pub struct Person { email: Email }
     );
-    assert_eq!(wrong_outcomes(notes, json!("a@b"), "contact.to.fax"), None);
+    assert_eq!(wrong_outcomes(notes, "contact.to.fax"), None);
 }
 
 #[test]
@@ -142,10 +115,7 @@ fn a_fallback_does_not_hide_the_field_of_a_second_variant_of_an_inner_enum() {
         #[serde(untagged)] pub enum Contact { Known(Known), Other(Value) }
         #[serde(untagged)] pub enum Known { Ping { to: u32 }, Mail { to: Email, text: String } }
     );
-    assert_eq!(
-        wrong_outcomes(notes, json!({"to": "a@b", "text": "t"}), "contact.text"),
-        None
-    );
+    assert_eq!(wrong_outcomes(notes, "contact.text"), None);
 }
 
 #[test]
@@ -157,7 +127,7 @@ fn a_conversion_that_parses_the_whole_fallback_must_still_use_each_value() {
         },
         #[serde(untagged)] pub enum Contact { Mail { email: Email, name: String }, Other(Value) }
     );
-    assert_eq!(wrong_outcomes(notes, json!("n"), "contact.email"), None);
+    assert_eq!(wrong_outcomes(notes, "contact.email"), None);
 }
 
 /// Stores a number as a string.
@@ -190,7 +160,7 @@ fn a_fallback_does_not_hide_a_wrong_number_that_is_stored_as_a_string() {
             Other(Value),
         }
     );
-    assert_eq!(wrong_outcomes(notes, json!(12), "contact"), None);
+    assert_eq!(wrong_outcomes(notes, "contact"), None);
 }
 
 #[test]
@@ -199,12 +169,12 @@ fn a_fallback_does_not_hide_a_wrong_key_in_a_field() {
         |old| match old { Contact::Mails { all } => all.keys().next().map(|it| json!(it)), Contact::Other { .. } => None },
         #[serde(untagged)] pub enum Contact { Mails { all: BTreeMap<Email, String> }, Other { all: BTreeMap<String, String> } }
     );
-    assert_eq!(wrong_outcomes(notes, json!("a@b"), "contact.all.a"), None);
+    assert_eq!(wrong_outcomes(notes, "contact.all.a"), None);
     let notes = notes_of_column!(|email| {"all": {email: []}},
         |old| match old { Contact::Mails { all } => all.keys().next().map(|it| json!(it)), Contact::Other(_) => None },
         #[serde(untagged)] pub enum Contact { Mails { all: BTreeMap<Email, Vec<u8>> }, Other(Value) }
     );
-    assert_eq!(wrong_outcomes(notes, json!("a@b"), "contact.all.a"), None);
+    assert_eq!(wrong_outcomes(notes, "contact.all.a"), None);
 }
 
 #[test]
@@ -216,22 +186,5 @@ fn a_conversion_that_parses_the_whole_fallback_must_still_use_a_large_number() {
         },
         #[serde(untagged)] pub enum Contact { Host { size: u8, port: u16 }, Other(Value) }
     );
-    assert_eq!(wrong_outcomes(notes, json!([3, 80]), "contact.port"), None);
-}
-
-#[test]
-fn a_conversion_parses_a_number_from_a_string_in_the_fallback() {
-    let notes = notes_of_column!(
-        |email| (if email == "a" { "0" } else { "9.5" }),
-        |old| match old {
-            Contact::Count(it) => Some(json!(it)),
-            Contact::Other(it) => it.as_str()?.parse::<f64>().ok().map(|it| json!(it)),
-        },
-        #[serde(untagged)]
-        pub enum Contact {
-            Count(u32),
-            Other(Value),
-        }
-    );
-    assert_eq!(notes, [Ok(Some(json!(9.5))), Ok(Some(json!(0.0)))]);
+    assert_eq!(wrong_outcomes(notes, "contact.port"), None);
 }

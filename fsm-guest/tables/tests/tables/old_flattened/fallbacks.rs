@@ -48,7 +48,6 @@ fn the_map_of_a_later_variant_does_not_hide_a_wrong_value() {
             Other(Value),
         }
     );
-    // Without `#[data]`, the valid row is refused, too: a typed map accepts no test value.
     assert_eq!(
         check!(
             typed_map,
@@ -102,38 +101,14 @@ fn an_item_that_its_variant_reads_does_not_stand_for_an_item_that_a_map_reads() 
                 });
             );
             let rows = ["c@d", "c"].map(|it| json!({"id": 1, "list": [{"email": "a@b"}, {"email": it}]}));
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!(["a@b", "c@d"]), "list.1.email")
+            wrong_outcomes(rows.map(|row| objection_to!(with_row!(lax, row), $module)), "list.1.email")
         }};
     }
     with_each_attribute!(check,);
 }
 
-/// Without `vip`, the conversion gives the same row.
 #[test]
-fn a_conversion_renames_a_default_value_in_a_variant_before_a_fallback() {
-    version!(marked { #[key] pub id: u8, pub email: String, pub vip: bool });
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {{
-            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-                #[$attribute]
-                pub struct Old { id: u8, #[serde(flatten)] contact: Contact<String> }
-                #[$attribute] #[serde(untagged)]
-                pub enum Contact<T> { Mail { email: T, #[serde(default)] vip: bool }, Other(Rest) }
-                conversion!(|old| {
-                    let note = match old.contact { Contact::Mail { email, vip } => json!([email, vip]), Contact::Other(rest) => json!(rest) };
-                    Self { id: old.id, note: Some(note) }
-                });
-            );
-            let note = note_after!(with_row!(marked, json!({"id": 1, "email": "a@b", "vip": false})), $module);
-            (note != Ok(Some(json!(["a@b", false])))).then(|| format!("{note:?}"))
-        }};
-    }
-    with_each_attribute!(check,);
-}
-
-/// Both variants give the same row, so only the enum itself can tell which variant has read `phone`. A generic enum cannot be asked.
-#[test]
-fn a_conversion_drops_a_field_only_if_its_variant_is_known_to_read_it() {
+fn a_conversion_drops_the_field_of_a_variant_only_after_a_question() {
     macro_rules! notes {
         ($phones:expr, $contact:ty, $($definition:tt)*) => {{
             version!(mailed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
@@ -146,7 +121,7 @@ fn a_conversion_drops_a_field_only_if_its_variant_is_known_to_read_it() {
                 });
             );
             $phones.map(|phone| {
-                note_after!(with_row!(contacts, json!({"id": 1, "kind": "k", "email": "e", "phone": phone})), mailed)
+                objection_to!(with_row!(contacts, json!({"id": 1, "kind": "k", "email": "e", "phone": phone})), mailed)
             })
         }};
     }
@@ -165,7 +140,6 @@ fn a_conversion_drops_a_field_only_if_its_variant_is_known_to_read_it() {
             },
         }
     );
-    assert_eq!(valid, Ok(Some(json!("e"))));
     let guessed = notes!(
         ["a@b", "a"],
         Contact<Email>,
@@ -181,8 +155,7 @@ fn a_conversion_drops_a_field_only_if_its_variant_is_known_to_read_it() {
             },
         }
     );
-    for note in guessed.into_iter().chain([invalid]) {
-        let reason = note.unwrap_err();
+    for reason in guessed.into_iter().chain([valid, invalid]) {
         reason.assert_contains("`phone` would be lost");
     }
 }

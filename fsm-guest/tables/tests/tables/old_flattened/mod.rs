@@ -39,13 +39,10 @@ macro_rules! with_row {
     }};
 }
 
-/// The `note` of the converted row, or the reason for the refusal.
-macro_rules! note_after {
+/// The objection to the conversion of `$module`.
+macro_rules! objection_to {
     ($test:expr, $module:ident) => {
-        match $test.activate::<$module::V>() {
-            Ok(test) => Ok(test.row::<$module::Item>(1).note),
-            Err(refusal) => Err(refusal.message),
-        }
+        crate::objection::<$module::V>(&$test)
     };
 }
 
@@ -61,21 +58,10 @@ macro_rules! with_each_attribute {
     };
 }
 
-type Note = Result<Option<Value>, String>;
-
-/// Describes the outcomes, unless the valid row has the note `kept`, and the other row is refused for the path `lost`, with advice.
-fn wrong_outcomes([valid, invalid]: [Note; 2], kept: Value, lost: &str) -> Option<String> {
-    // A `#[data]` type that refuses to read a nested field names the object before the field.
-    let (object, field) = lost.rsplit_once('.').unwrap_or_default();
-    let paths = [format!("`{lost}`"), format!("{object}: `{field}`")];
-    let has_path = |reason: &str| {
-        paths
-            .iter()
-            .any(|it| reason.contains(&format!("{it} would be lost")))
-    };
-    let is_refused =
-        matches!(&invalid, Err(reason) if has_path(reason) && reason.contains("declare the field"));
-    (valid != Ok(Some(kept)) || !is_refused).then(|| format!("{valid:?}, {invalid:?}"))
+/// Describes the objections, unless the one to the invalid row names the path `lost`, and the valid address has come back.
+fn wrong_outcomes([valid, invalid]: [String; 2], lost: &str) -> Option<String> {
+    let is_named = invalid.contains(&format!("`{lost}` would be lost"));
+    (!is_named || valid.contains(r#"is "a@b" now"#)).then(|| format!("{valid:?}, {invalid:?}"))
 }
 
 /// The wrong value is an empty list, which is not lost itself. No value is wrong for `meta`, or for a flattened map.
@@ -93,8 +79,8 @@ fn a_flattened_option_drops_no_field_that_takes_any_value() {
                 conversion!(|old| Self { id: old.id, note: old.extra.map(|it| it.meta) });
             );
             let rows = || [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
-            wrong_outcomes(rows().map(|row| note_after!(with_row!(meta_first, row), $module)), json!("m"), "meta")
-                .or_else(|| wrong_outcomes(rows().map(|row| note_after!(with_row!(tags_first, row), $module)), json!("m"), "meta"))
+            wrong_outcomes(rows().map(|row| objection_to!(with_row!(meta_first, row), $module)), "meta")
+                .or_else(|| wrong_outcomes(rows().map(|row| objection_to!(with_row!(tags_first, row), $module)), "meta"))
         }};
     }
     with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
@@ -126,25 +112,11 @@ fn a_nested_flattened_option_drops_no_field_that_takes_any_value() {
                 conversion!(|old| Self { id: old.id, note: old.inner.extra.map(|it| it.meta) });
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "inner": {"meta": "m", "tags": tags}}));
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(lax, row), $module)), json!("m"), "inner.meta")
+            wrong_outcomes(rows.map(|row| objection_to!(with_row!(lax, row), $module)), "inner.meta")
         }};
     }
     with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>);
     with_each_attribute!(check, #[serde(flatten)] extra: Option<Extra>, #[serde(flatten)] rest: Rest);
-}
-
-#[test]
-fn a_conversion_keeps_the_fields_of_a_failed_option_with_the_map_that_has_read_them() {
-    version!(kept (version = 2, from = Old) { #[key] pub id: u8, pub rest: Rest }
-        #[data]
-        pub struct Old { id: u8, #[serde(flatten)] rest: Rest, #[serde(flatten)] extra: Option<Extra> }
-        #[data]
-        pub struct Extra { meta: Value, tags: Tags }
-        conversion!(|old| Self { id: old.id, rest: old.rest });
-    );
-    let row = json!({"id": 1, "meta": "own", "tags": []});
-    let test = with_row!(meta_first, row).activate::<kept::V>().unwrap();
-    assert_eq!(test.row::<kept::Item>(1).rest["meta"], "own");
 }
 
 version!(contacts { #[key] pub id: u8, pub kind: String, pub email: String, pub phone: Option<String> });
@@ -160,9 +132,9 @@ macro_rules! check_contacts {
         let outcomes = [json!({}), json!($wrong)].map(|changes| {
             let mut row = json!({"id": 1, "kind": "Mail", "email": "a@b"});
             row.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-            note_after!(with_row!(contacts, row), $module)
+            objection_to!(with_row!(contacts, row), $module)
         });
-        wrong_outcomes(outcomes, json!(["a@b"]), $lost)
+        wrong_outcomes(outcomes, $lost)
     }};
 }
 
@@ -192,7 +164,7 @@ fn a_map_in_a_failed_option_drops_no_entry() {
                 conversion!(|old| Self { id: old.id, note: old.extra.and_then(|mut it| it.rest.remove("meta")) });
             );
             let rows = [json!([7]), json!([])].map(|tags| json!({"id": 1, "meta": "m", "tags": tags}));
-            wrong_outcomes(rows.map(|row| note_after!(with_row!(meta_first, row), $module)), json!("m"), "meta")
+            wrong_outcomes(rows.map(|row| objection_to!(with_row!(meta_first, row), $module)), "meta")
         }};
     }
     with_each_attribute!(check,);
@@ -219,35 +191,9 @@ fn a_map_in_an_option_that_lacks_a_field_drops_no_entry() {
     );
     for invalid in [json!({"meta": "m"}), json!({"name": null, "meta": "m"})] {
         let [valid, invalid] = [json!({"name": "n", "meta": "m"}), invalid]
-            .map(|inner| note_after!(with_row!(lax, json!({"id": 1, "inner": inner})), plain));
-        assert_eq!(valid, Ok(Some(json!("m"))));
-        let reason = invalid.unwrap_err();
-        reason.assert_contains("`inner.meta` may be lost");
+            .map(|inner| objection_to!(with_row!(lax, json!({"id": 1, "inner": inner})), plain));
+        assert_eq!(wrong_outcomes([valid, invalid], "inner.meta"), None);
     }
-}
-
-version!(lined { #[key] pub id: u8, pub lines: Vec<Line> }
-    #[data] #[derive(Debug, Clone, PartialEq)]
-    pub struct Line { pub number: u32, #[serde(flatten)] pub rest: Rest }
-);
-
-/// A repeated field has no effect in these lines, and each line has other names.
-#[test]
-fn a_conversion_renames_a_field_in_a_long_list_with_a_custom_deserializer() {
-    version!(renamed (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[data]
-        pub struct Old { id: u8, #[serde(deserialize_with = "through_value")] lines: Vec<lined::Line> }
-        fn through_value<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<lined::Line>, D::Error> {
-            serde_json::from_value(serde::Deserialize::deserialize(from)?).map_err(serde::de::Error::custom)
-        }
-        conversion!(|old| Self { id: old.id, note: Some(old.lines.iter().map(|it| json!([it.number, it.rest])).collect()) });
-    );
-    let lines = Vec::from_iter((0..=1_000).map(|it| json!({"number": it, format!("key {it}"): 1})));
-    let note = note_after!(with_row!(lined, json!({"id": 1, "lines": lines})), renamed);
-    assert_eq!(
-        note.unwrap().unwrap()[1_000],
-        json!([1_000, {"key 1000": 1}])
-    );
 }
 
 #[test]
@@ -266,30 +212,8 @@ fn a_nested_default_does_not_stand_for_a_field_of_the_row() {
         conversion!(|old| Self { id: old.id, note: old.sizes.map(|it| it.size.into()) });
     );
     let row = json!({"id": 1, "size": 0, "part": {"name": "a"}});
-    let reason = note_after!(with_row!(flat, row), boxed).unwrap_err();
+    let reason = objection_to!(with_row!(flat, row), boxed);
     reason.assert_contains("`size` would be lost");
-}
-
-/// A `Value` writes the members of `address` in another order.
-#[test]
-fn a_conversion_takes_a_struct_from_a_flattened_map_and_drops_another_entry() {
-    version!(addressed { #[key] pub id: u8, pub address: Address, pub former: Address }
-        #[data] #[derive(Debug, Default, Clone, PartialEq)]
-        pub struct Address { pub street: String, pub city: String }
-    );
-    macro_rules! check {
-        ($module:ident, $attribute:meta,) => {{
-            version!($module (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-                #[$attribute]
-                pub struct Old { id: u8, #[serde(flatten)] rest: Rest }
-                conversion!(|old| Self { id: old.id, note: Some(old.rest["address"].clone()) });
-            );
-            let address = json!({"street": "s", "city": "c"});
-            let note = note_after!(with_row!(addressed, json!({"id": 1, "address": address, "former": address})), $module);
-            (note != Ok(Some(address))).then(|| format!("{note:?}"))
-        }};
-    }
-    with_each_attribute!(check,);
 }
 
 /// `Contact` takes `email`, although its first variant fits the row, too.
@@ -310,7 +234,7 @@ fn a_map_does_not_hide_the_fields_of_a_second_enum_that_has_failed() {
         });
     );
     let row = json!({"id": 1, "email": "a@b", "fax": "2", "phone": "1"});
-    let reason = note_after!(with_row!(all, row), two).unwrap_err();
+    let reason = objection_to!(with_row!(all, row), two);
     reason.assert_contains("`phone` would be lost");
 }
 
@@ -336,7 +260,7 @@ fn a_map_does_not_hide_a_wrong_variant_of_a_second_enum() {
     );
     version!(all { #[key] pub id: u8, pub email: String, pub kind: String, pub phone: String });
     let row = json!({"id": 1, "email": "a@b", "kind": "k", "phone": "1"});
-    let reason = note_after!(with_row!(all, row), two).unwrap_err();
+    let reason = objection_to!(with_row!(all, row), two);
     reason.assert_contains("`phone` would be lost");
 }
 
@@ -351,7 +275,7 @@ fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
                 #[data] #[serde(untagged)] $($definition)*
                 conversion!(|old| Self { id: old.id, note: Some(json!([old.contact])) });
             );
-            let reason = note_after!(with_row!(phoned, json!({"id": 1, "phone": "1"})), passed).unwrap_err();
+            let reason = objection_to!(with_row!(phoned, json!({"id": 1, "phone": "1"})), passed);
             reason.assert_contains("`phone` would be lost");
         }};
     }

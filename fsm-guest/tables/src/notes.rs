@@ -8,19 +8,27 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::untagged;
-use crate::json_schema::{ALIASES, constants, entries, items, referred};
+use crate::json_schema::{
+    ALIASES, Types, constants, entries, is_untagged_enum, items, parts, referred,
+};
 
 const PREFIX: &str = "x-note ";
 
 /// The keyword for the default of a field in a tuple or with `skip_serializing_if`, which schemars leaves out.
 pub(crate) const DEFAULT: &str = "x-note default";
 
-/// The keyword for a field that serde requires even if it is an `Option`.
-pub(crate) const REQUIRED: &str = "x-note required";
+/// Each `#[data]` or `#[table]` type has this keyword.
+const DATA: &str = "x-note data";
 
-/// The keyword for a field with its own deserializer, if the field is not [`REQUIRED`].
-pub(crate) const DESERIALIZER: &str = "x-note deserializer";
+/// The keyword of a type with an attribute of serde whose effect its schema does not show.
+const CUSTOM: &str = "x-note custom";
+
+/// The keyword of a type with a flattened field.
+const FLATTENS: &str = "x-note flattens";
+
+/// The keyword of the first variant of an untagged enum that [marks](crate::typed::marks) its variant. `#[serde(flatten)]` can
+/// separate the variants from the other keywords of their enum.
+const MARKED: &str = "x-note marked";
 
 /// Notes by the names of their fields.
 pub(crate) type Notes = BTreeMap<String, String>;
@@ -39,11 +47,34 @@ pub(crate) fn field_types(parts: &[&Value]) -> Notes {
     all(parts).filter_map(note).collect()
 }
 
-/// The names under which serde reads the field `name` of the struct or variant `owner`, apart from the effect of `rename_all`.
-pub(super) fn serde_names<'a>(schema: &'a Value, owner: &str, name: &'a str) -> Vec<&'a str> {
-    match schema.get(format!("{PREFIX}names {owner}.{name}")) {
-        Some(noted) => items(noted).filter_map(Value::as_str).collect(),
-        None => vec![name.trim_start_matches("r#")],
+/// Whether a type can drop or change a value in a way that its schema does not show, apart from the types that it refers to.
+pub(crate) fn is_custom_itself(schema: &Value) -> bool {
+    schema[CUSTOM] == true || schema[DATA] != true
+}
+
+/// Whether a schema has, at any depth, a type for which [`is_custom_itself`] holds.
+pub(crate) fn is_custom(schema: &Value, types: &Types) -> bool {
+    parts(schema, types).into_iter().any(|part| {
+        part[CUSTOM] == true || referred(part, types).is_some_and(|(_, own)| is_custom_itself(own))
+    })
+}
+
+/// Whether one of the parts of a schema has a flattened field.
+pub(crate) fn flattens(parts: &[&Value]) -> bool {
+    parts.iter().any(|part| part[FLATTENS] == true)
+}
+
+/// Whether one of the parts of a schema is an untagged enum whose variant a write cannot see.
+pub(crate) fn has_unmarked_enum(parts: &[&Value]) -> bool {
+    let is_unmarked = |part: &&Value| is_untagged_enum(part) && part["anyOf"][0][MARKED] != true;
+    parts.iter().any(is_unmarked)
+}
+
+/// Notes in the schema of an untagged enum that the enum marks its variant.
+pub fn note_marked(schema: &mut Schema) {
+    let first = schema.pointer_mut("/anyOf/0");
+    if let Some(first) = first.and_then(|first| <&mut Schema>::try_from(first).ok()) {
+        first.insert(MARKED.to_owned(), true.into());
     }
 }
 
@@ -59,24 +90,28 @@ pub(crate) fn map_keys(parts: &[&Value]) -> MapKeys {
 }
 
 /// The notes in the parts of a schema, without their prefix.
-pub(super) fn all<'a>(parts: &[&'a Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
+fn all<'a>(parts: &[&'a Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
     let keywords = parts.iter().flat_map(|it| entries(it));
     keywords.filter_map(|(keyword, value)| Some((keyword.strip_prefix(PREFIX)?, value)))
 }
 
-/// The name of `K`, and if it is an enum, the names and aliases of its variants. An ambiguous untagged enum gives a note.
+/// The name of `K`, and if it is an enum, the names and aliases of its variants.
 #[must_use]
 pub fn key_names<K: JsonSchema>() -> Value {
     let mut generator = SchemaGenerator::default();
     let schema = K::json_schema(&mut generator).to_value();
     let schema = referred(&schema, generator.definitions()).map_or(&schema, |it| it.1);
-    if untagged::is_ambiguous(schema, generator.definitions()) {
-        return json!({ untagged::KEY: K::schema_name() });
-    }
     let names =
         items(&schema["oneOf"]).flat_map(|it| constants(it).into_iter().chain(items(&it[ALIASES])));
     let names: Vec<_> = names.chain(items(&schema["enum"])).collect();
     json!([K::schema_name(), names])
+}
+
+/// The schema of the keys of a map, which the schema of the map lacks. A named type may read two keys as one.
+#[must_use]
+pub fn key_schema<K: JsonSchema>() -> Value {
+    let schema = K::json_schema(&mut SchemaGenerator::default());
+    json!({ CUSTOM: !K::inline_schema(), "schema": schema })
 }
 
 /// Removes the notes from a schema that clients will see.

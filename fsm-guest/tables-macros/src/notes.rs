@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
-use syn::ext::IdentExt;
 use syn::{Attribute, ExprPath, Field, Fields, Generics, Ident, Member, Type, parse_quote};
 
-use super::flattened;
 use crate::syntax::{
-    contains_word, has_option, in_any_build, last_segment, remove_option, renamed_for_reading,
-    serde_options, type_arguments, type_name,
+    contains_word, has_option, last_segment, remove_option, serde_options, type_arguments,
+    type_name,
 };
 
 /// Adds the `#[serde(alias)]` of a variant or field, which may be its former name. Returns whether there is any.
@@ -47,9 +45,7 @@ pub(crate) fn add_fields<'a>(
                 false => type_name(&field.ty),
             };
             notes.insert(format!("x-note type {name}"), quote!(#type_name));
-            if let Some(names) = serde_names(field) {
-                notes.insert(format!("x-note names {name}"), quote!([#(#names),*]));
-            }
+
             // A skipped value would move the later values of a tuple into its place.
             if is_tuple && Some(&member) != last.as_ref() {
                 remove_option(&mut field.attrs, "skip_serializing_if");
@@ -63,28 +59,11 @@ pub(crate) fn add_fields<'a>(
                     .filter(|_| has_schemas)
                     .map(|it| (format!("x-note keys {name}"), it)),
             );
-            attributes.extend(flattened_note(field, &name, of_variant).filter(|_| has_schemas));
             // schemars gives no defaults for tuples, whose last fields an earlier version may have skipped.
             // A field's own serializer would write the same default differently from an earlier version's note.
             let options = ["skip_serializing_if", "with", "serialize_with"];
             let is_needed = is_tuple || has_option(&field.attrs, &options);
-            let has_default =
-                has_option(&field.attrs, &["default"]) || has_option(attributes, &["default"]);
-            let has_deserializer = has_option(&field.attrs, &["with", "deserialize_with"]);
-            if has_deserializer
-                && has_default
-                && field.ident.is_some()
-                && !has_option(&field.attrs, &["flatten"])
-            {
-                field
-                    .attrs
-                    .push(parse_quote!(#[schemars(extend("x-note deserializer" = true))]));
-            }
-            if has_deserializer && !has_default && field.ident.is_some() {
-                field
-                    .attrs
-                    .push(parse_quote!(#[schemars(extend("x-note required" = true))]));
-            }
+
             let note = default_of(attributes, field, &member)
                 .and_then(|value| default_note(field, &value, generics, is_needed));
             if let Some(note) = note {
@@ -98,26 +77,6 @@ pub(crate) fn add_fields<'a>(
     for (keyword, value) in notes {
         attributes.push(parse_quote!(#[schemars(extend(#keyword = #value))]));
     }
-}
-
-/// The names under which serde may read a field, if they are not just its Rust name.
-fn serde_names(field: &Field) -> Option<Vec<String>> {
-    let own = field.ident.as_ref()?.unraw().to_string();
-    if has_option(&field.attrs, &["flatten", "skip", "skip_deserializing"]) {
-        return Some(Vec::new());
-    }
-    let all: Vec<_> = in_any_build(&field.attrs)
-        .into_iter()
-        .map(|it| it.1)
-        .collect();
-    let aliases = serde_options(&all, "alias").into_iter().flatten();
-    let names = aliases.chain(renamed_for_reading(&all));
-    let mut names: Vec<_> = names.map(|it| it.value()).collect();
-    if names.is_empty() {
-        return None;
-    }
-    names.extend(renamed_for_reading(&field.attrs).is_empty().then_some(own));
-    Some(names)
 }
 
 /// The expression for the default of a field. `outer` are the attributes of its struct.
@@ -207,7 +166,7 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
                     keys.extend(
                         arguments
                             .peek()
-                            .map(|it| quote!(::rkv_tables::generated::key_names::<#it>())),
+                            .map(|it| quote!(::rkv_tables::generated::key_names::<#it>(), ::rkv_tables::generated::key_schema::<#it>())),
                     );
                 }
                 unread.extend(arguments);
@@ -216,28 +175,6 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
         }
     }
     (!keys.is_empty()).then(|| quote!((::std::vec![#(#keys),*])))
-}
-
-/// The attribute that describes a flattened `Option`. schemars leaves out which of its fields are required.
-pub(crate) fn flattened_note(
-    field: &Field,
-    name: &str,
-    of_variant: &[Attribute],
-) -> Option<Attribute> {
-    let flattened =
-        flattened::condition(&field.attrs, &[]).filter(|_| !replaces_schema(&field.attrs))?;
-    // The type may exist only in the builds that have the field.
-    let conditions = of_variant
-        .iter()
-        .filter(|it| it.path().is_ident("cfg"))
-        .filter_map(|it| Some(&it.meta.require_list().ok()?.tokens));
-    let (ty, keyword) = (&field.ty, format!("x-note flattened {name}"));
-    // Without its owner, so that the struct or variant around the `Option` can be renamed.
-    let (name, type_name) = (field.ident.as_ref()?.to_string(), type_name(ty));
-    let note = quote!((::rkv_tables::generated::flattened_fields::<#ty>(#name, #type_name)));
-    Some(
-        parse_quote!(#[cfg_attr(all(#flattened, #(#conditions),*), schemars(extend(#keyword = #note)))]),
-    )
 }
 
 /// Whether the types below these attributes need not have schemas.

@@ -41,22 +41,16 @@ pub fn mark(description: &'static str) {
     Mark::Value(description).record();
 }
 
-/// The `serialize_with` of each flattened field of a `#[data]` type. `POSITION` tells the fields of that type apart.
-///
-/// # Errors
-///
-/// The errors of the `Serialize` of `T`.
-pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
-    value: &T,
-    to: S,
-) -> Result<S::Ok, S::Error> {
-    // The marks within the value are recorded only once, below.
+/// Records a flattened field, as its `skip_serializing_if`, and skips nothing. `POSITION` tells the fields of a `#[data]` type apart.
+#[must_use]
+pub fn mark_flattened<const POSITION: usize, T: Serialize>(value: &T) -> bool {
+    // The marks within the value are recorded only once, when serde writes the field.
     if let Some(found) = FOUND.take() {
         let json = serde_json::to_string(value).unwrap_or_default();
         FOUND.set(Some(found));
         let (position, type_name) = (POSITION, type_name::<T>());
         let members = (json != "null" || is_optional_map(type_name))
-            .then(|| children(&json).map_or(0, |it| it.len()));
+            .then(|| children(&json).map_or(0, |members| members.len()));
         Mark::Flattened {
             members,
             position,
@@ -64,7 +58,7 @@ pub fn write_flattened<const POSITION: usize, T: Serialize, S: Serializer>(
         }
         .record();
     }
-    value.serialize(to)
+    false
 }
 
 /// A flattened `None` of such a type is read as an empty map, which says the same.

@@ -1,11 +1,11 @@
-//! Makes an untagged enum report its variant when it is serialized, because its JSON does not. `rkv-tables` can then refuse
-//! a row that would be read back with another variant.
+//! Makes an untagged enum and a flattened field record what their JSON does not show, when they are serialized. `rkv-tables` can then
+//! refuse a row that would be read back as another value.
 
 use proc_macro2::{Group, Ident, Literal, TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use syn::{Attribute, Fields, ItemEnum, Type, parse_quote};
 
-use crate::syntax::{conditions_of, contains_word, has_option, serde_options};
+use crate::syntax::{conditions_of, contains_word, has_option, remove_option, serde_options};
 
 fn is_untagged(item: &ItemEnum) -> bool {
     let of_variants = item.variants.iter().map(|it| &it.attrs);
@@ -14,26 +14,31 @@ fn is_untagged(item: &ItemEnum) -> bool {
         .any(|it| !conditions_of(it, &["untagged"]).is_empty())
 }
 
-/// Gives the schema of each variant a function that tells whether a value is read as that variant. The schema of a generic enum
-/// cannot call `Deserialize`, and a note on a variant without fields would change the schema.
-pub(crate) fn add_readers(item: &mut ItemEnum) {
-    let is_remote = !conditions_of(&item.attrs, &["remote"]).is_empty();
-    if !is_untagged(item) || !item.generics.params.is_empty() || is_remote {
-        return;
-    }
-    let name = &item.ident;
-    for variant in item
-        .variants
-        .iter_mut()
-        .filter(|it| !matches!(it.fields, Fields::Unit))
-    {
-        let (own, text) = (&variant.ident, variant.ident.to_string());
-        let note = quote!(::rkv_tables::generated::variant_note::<#name>(#text, |value| {
-            ::std::matches!(::rkv_tables::generated::read_variant::<#name>(value), ::std::option::Option::Some(#name::#own { .. }))
-        }));
-        variant
-            .attrs
-            .push(parse_quote!(#[schemars(extend("x-note variant" = (#note)))]));
+/// Makes each flattened field record its members, unless a function of the author writes or skips it.
+pub(crate) fn add_to_flattened(fields: &mut Fields) {
+    const OWN_WRITING: [&str; 5] = [
+        "with",
+        "serialize_with",
+        "skip",
+        "skip_serializing",
+        "skip_serializing_if",
+    ];
+    for (position, field) in fields.iter_mut().enumerate() {
+        let mut attributes = field.attrs.clone();
+        // A flattened `None` writes nothing anyway.
+        let skip = serde_options(&attributes, "skip_serializing_if")
+            .pop()
+            .flatten();
+        if skip.is_some_and(|skip| skip.value().ends_with("Option::is_none")) {
+            remove_option(&mut attributes, "skip_serializing_if");
+        }
+        if has_option(&attributes, &["flatten"])
+            && conditions_of(&attributes, &OWN_WRITING).is_empty()
+        {
+            let mark = format!("::rkv_tables::generated::mark_flattened::<{position}, _>");
+            attributes.push(parse_quote!(#[serde(skip_serializing_if = #mark)]));
+            field.attrs = attributes;
+        }
     }
 }
 
@@ -129,10 +134,7 @@ fn copy_of(item: &ItemEnum) -> ItemEnum {
         variant.discriminant = None;
         variant.attrs.retain(is_kept);
         for field in &mut variant.fields {
-            // Only the functions of a flattened field are in a `cfg_attr`.
-            field
-                .attrs
-                .retain(|it| is_kept(it) || it.path().is_ident("cfg_attr"));
+            field.attrs.retain(is_kept);
         }
     }
     copy
