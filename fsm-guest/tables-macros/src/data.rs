@@ -5,7 +5,7 @@ use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
 use syn::{Attribute, Error, Fields, Item, Result, parse_quote};
 
-use crate::syntax::{conditions_of, has_option};
+use crate::syntax::{conditions_of, has_option, remove_skipped_none};
 use crate::{marks, misplaced, notes};
 
 /// The options of serde whose effect a schema does not show.
@@ -66,7 +66,8 @@ fn note_custom(item: &mut Item) -> TokenStream {
         }
         _ => return quote!(),
     };
-    let all = Vec::from_iter(own.iter().chain(inner).cloned());
+    let mut all = Vec::from_iter(own.iter().chain(inner).cloned());
+    all.iter_mut().for_each(remove_skipped_none);
     let find = |option: &str| {
         let mut attributes = all.iter();
         attributes

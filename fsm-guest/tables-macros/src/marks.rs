@@ -5,7 +5,7 @@ use proc_macro2::{Group, Ident, Literal, TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 use syn::{Attribute, Fields, ItemEnum, Type, parse_quote};
 
-use crate::syntax::{conditions_of, contains_word, has_option, remove_option, serde_options};
+use crate::syntax::{conditions_of, contains_word, has_option, remove_skipped_none, serde_options};
 
 fn is_untagged(item: &ItemEnum) -> bool {
     let of_variants = item.variants.iter().map(|it| &it.attrs);
@@ -26,12 +26,7 @@ pub(crate) fn add_to_flattened(fields: &mut Fields) {
     for (position, field) in fields.iter_mut().enumerate() {
         let mut attributes = field.attrs.clone();
         // A flattened `None` writes nothing anyway.
-        let skip = serde_options(&attributes, "skip_serializing_if")
-            .pop()
-            .flatten();
-        if skip.is_some_and(|skip| skip.value().ends_with("Option::is_none")) {
-            remove_option(&mut attributes, "skip_serializing_if");
-        }
+        attributes.iter_mut().for_each(remove_skipped_none);
         if has_option(&attributes, &["flatten"])
             && conditions_of(&attributes, &OWN_WRITING).is_empty()
         {

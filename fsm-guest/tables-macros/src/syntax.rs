@@ -74,6 +74,15 @@ pub(crate) fn remove_option(attributes: &mut [Attribute], name: &str) {
     }
 }
 
+/// Removes `skip_serializing_if = "Option::is_none"`, which loses no value.
+pub(crate) fn remove_skipped_none(attribute: &mut Attribute) {
+    let own = std::slice::from_mut(attribute);
+    let condition = serde_options(own, "skip_serializing_if").pop().flatten();
+    if condition.is_some_and(|condition| condition.value().ends_with("Option::is_none")) {
+        remove_option(own, "skip_serializing_if");
+    }
+}
+
 /// A type as the author wrote it, without spaces.
 pub(crate) fn type_name(ty: &Type) -> String {
     ty.to_token_stream().to_string().replace(' ', "")

@@ -175,6 +175,7 @@ impl State {
 /// The result of adding: `{"added":true,"id":"#17","state":"ready"}`.
 #[data]
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(deprecated, reason = "a result is not stored")]
 pub struct Added {
     /// Whether the job is new. Otherwise the rest tells of the one that has its id.
     pub added: bool,
