@@ -114,6 +114,16 @@ impl<'a> Tree<'a> {
         (0..self.0.len()).filter_map(|at| self.member(at))
     }
 
+    /// Whether the object of a member has that name twice.
+    fn is_repeated(&self, at: usize) -> bool {
+        let own = (self.0[at].parent, &self.0[at].name);
+        self.0
+            .iter()
+            .filter(|node| (node.parent, &node.name) == own)
+            .count()
+            > 1
+    }
+
     fn is_part_of(&self, other: &[u8]) -> bool {
         surplus(self.members(), Tree::of(other).members()).is_empty()
     }
@@ -184,7 +194,7 @@ pub(crate) struct Ignored {
 impl Ignored {
     pub(crate) fn message(&self) -> String {
         let cause = if self.is_displaced {
-            "its map has two spellings of one key, or its enum two variants"
+            "its object has the same key twice, in any spelling, or two variants of one enum"
         } else {
             "its type does not read that field, or cannot read its value or that of a field beside it"
         };
@@ -224,7 +234,7 @@ pub(crate) fn ignored(
             let odd = input.edited(at, |members, own| {
                 members[own] = member_text(name, ODD_VALUE)
             });
-            return found(at, rewrite(&odd).is_err());
+            return found(at, input.is_repeated(at) || rewrite(&odd).is_err());
         }
         let in_front = input.edited(at, |members, own| members[..=own].rotate_right(1));
         if !rewrite(&in_front).is_ok_and(|result| without_order(&result) == expected) {
@@ -232,27 +242,57 @@ pub(crate) fn ignored(
         }
         entry = Some(at);
     }
-    // Too many keys have other spellings to test each one, but the number of values shows that two have merged.
-    let is_short = suspects.len() > MAX_TESTS && output.values().count() < input.values().count();
-    found(entry.filter(|_| is_short)?, true)
+    // Too many keys have other spellings to test each one, but their number shows that two have merged.
+    let entry = entry.filter(|_| suspects.len() > MAX_TESTS)?;
+    let width = |tree: &Tree<'_>| {
+        tree.members()
+            .filter(|(depth, ..)| *depth == input.0[entry].depth)
+            .count()
+    };
+    found(entry, true).filter(|_| width(&output) < width(&input))
 }
 
-/// The path of a member of `given` that `rewrite` does not write back under its name, unless that member is a skipped default.
-pub(crate) fn unwritten([given, written]: [&[u8]; 2], rewrite: Rewrite<'_>) -> Option<String> {
+/// The path of a member of `given` that `rewrite` ignores, or that it writes back under another name or as an object in place of a
+/// list. Members for which `may_be_renamed` holds are only tested for the first.
+pub(crate) fn renamed(
+    [given, written]: [&[u8]; 2],
+    rewrite: Rewrite<'_>,
+    may_be_renamed: &dyn Fn(&str) -> bool,
+) -> Option<String> {
+    fn form<'a>(node: &'a Node<'_>) -> Option<(u32, &'a str, bool)> {
+        Some((
+            node.depth,
+            node.name.as_deref()?,
+            node.text.starts_with('['),
+        ))
+    }
+    if given == written {
+        return None;
+    }
     if let Some(ignored) = ignored([given, written], rewrite, &|_, _| true) {
         return Some(ignored.path.join("."));
     }
-    let input = Tree::of(given);
+    let (input, output) = (Tree::of(given), Tree::of(written));
+    let missing = surplus(
+        input.0.iter().filter_map(form),
+        output.0.iter().filter_map(form),
+    );
+    let is_missing = |at: &usize| {
+        form(&input.0[*at]).is_some_and(|own| missing.contains(&own) && !may_be_renamed(own.1))
+    };
+    // A skipped default has no effect.
     let has_effect = |at: &usize| {
         let result = rewrite(&input.without(*at));
         !result.is_ok_and(|result| without_order(&result) == without_order(written))
     };
-    let suspects = suspects(&input, &Tree::of(written), &|_, _| true);
-    let renamed = suspects.into_iter().take(MAX_TESTS).find(has_effect)?;
+    let renamed = (0..input.0.len())
+        .filter(is_missing)
+        .take(MAX_TESTS)
+        .find(has_effect)?;
     Some(input.path(renamed).join("."))
 }
 
-/// The members that `output` may lack. Those with a missing value come first. Of the others, one stands for all of its name.
+/// The members that `output` may lack. Those with a missing value come first, and then one member of each name.
 fn suspects(input: &Tree<'_>, output: &Tree<'_>, is_wanted: Filter<'_>) -> Vec<usize> {
     let names = surplus(input.members(), output.members());
     let is_lacking = |at: &usize| {
@@ -270,14 +310,12 @@ fn suspects(input: &Tree<'_>, output: &Tree<'_>, is_wanted: Filter<'_>) -> Vec<u
     let missing = (0..input.0.len())
         .filter(|at| input.value(*at).is_some_and(|value| values.contains(value)));
     let around_missing = BTreeSet::from_iter(missing.flat_map(|at| input.ancestors(at)));
-    let (mut likely, others): (Vec<_>, Vec<_>) = lacking
+    let (likely, others): (Vec<_>, Vec<_>) = lacking
         .into_iter()
         .partition(|at| around_missing.contains(at));
     let mut seen = BTreeSet::new();
-    likely.extend(
-        others
-            .into_iter()
-            .filter(|at| seen.insert(input.member(*at))),
-    );
-    likely
+    let (first, repeated): (Vec<_>, Vec<_>) = others
+        .into_iter()
+        .partition(|at| seen.insert(input.member(*at)));
+    [likely, first, repeated].concat()
 }

@@ -49,7 +49,8 @@ pub(crate) fn field_types(parts: &[&Value]) -> Notes {
 
 /// Whether a type can drop or change a value in a way that its schema does not show, apart from the types that it refers to.
 pub(crate) fn is_custom_itself(schema: &Value) -> bool {
-    schema[CUSTOM] == true || schema[DATA] != true
+    let of_keys = all(std::slice::from_ref(&schema)).flat_map(|(_, note)| items(note));
+    schema[DATA] != true || of_keys.chain([schema]).any(|part| part[CUSTOM] == true)
 }
 
 /// Whether a schema has, at any depth, a type for which [`is_custom_itself`] holds.

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::round_trip::{encode, rewrite};
 use super::{locate, parse};
@@ -42,7 +43,7 @@ pub(super) fn parse_strictly<T: Serialize + DeserializeOwned + JsonSchema>(
 }
 
 /// Refuses the unknown fields that `serde_ignored` can see.
-pub(super) fn parse_known_fields<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+fn parse_known_fields<T: DeserializeOwned>(json: &str) -> Result<T, String> {
     let mut unknown = None;
     let note = |path: serde_ignored::Path<'_>| unknown = Some(path.to_string().replace(".?", ""));
     let parsed = serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note)
@@ -71,14 +72,49 @@ pub fn parse_message<T: Serialize + DeserializeOwned + JsonSchema>(
     ignored.map_or(Ok(parsed), |ignored| Err(ignored.message()))
 }
 
+/// Fails unless `T` reads all of the data of a message without the alias of a field, which a later version could drop unnoticed. Accepts
+/// the fields that `T` writes without reading them, such as the tag of a struct.
+///
+/// # Errors
+///
+/// The message names the field.
+pub fn check_data<T: Serialize + DeserializeOwned + JsonSchema>(data: &str) -> Result<(), String> {
+    let (again, declared) = (
+        rewrite::<T>(data.as_bytes())?,
+        LazyCell::new(Declared::of::<T>),
+    );
+    let is_variant = |name: &str| declared.variant_aliases.contains(name);
+    let renamed = loss::renamed([data.as_bytes(), &again], &rewrite::<T>, &is_variant);
+    // A variant can also be a string.
+    let is_replaced = |name: &&String| {
+        let count = |json: &str| {
+            json.matches(&Value::from(name.as_str()).to_string())
+                .count()
+        };
+        !is_variant(name) && count(data) > count(&String::from_utf8_lossy(&again))
+    };
+    let replaced = || declared.aliases.iter().find(is_replaced).cloned();
+    let Some(path) = renamed.or_else(|| (data.as_bytes() != again).then(replaced)?) else {
+        return Ok(());
+    };
+    parse_known_fields::<T>(data)?;
+    Err(format!(
+        "`{}` has a former name, or is not read",
+        brief(&path)
+    ))
+}
+
 fn unknown_field(path: &str) -> String {
     format!("unknown field `{}`", brief(path))
 }
 
 /// What the schema of a type tells, at any depth.
 struct Declared {
-    /// The names and aliases of fields and variants.
+    /// The names of fields and variants.
     names: BTreeSet<String>,
+    aliases: BTreeSet<String>,
+    /// An activation compares these aliases, so no version drops them unnoticed.
+    variant_aliases: BTreeSet<String>,
     is_custom: bool,
 }
 
@@ -89,24 +125,28 @@ impl Declared {
         let (schema, types) = (schema.as_value(), generator.definitions());
         let parts = parts(schema, types);
         let fields = parts.iter().flat_map(|part| entries(&part["properties"]));
-        let aliases = parts.iter().flat_map(|part| items(&part[ALIASES]));
-        let aliases = aliases.filter_map(|alias| Some(alias.as_str()?.to_owned()));
+        let aliases = parts.iter().flat_map(|part| aliases_of(part));
+        let enums = parts.iter().filter(|part| part.get("properties").is_none());
+        let variants = enums.flat_map(|part| items(&part["oneOf"]));
         Self {
-            names: fields
-                .map(|(name, _)| name.clone())
-                .chain(aliases)
-                .collect(),
+            names: fields.map(|(name, _)| name.clone()).collect(),
+            aliases: aliases.collect(),
+            variant_aliases: variants.flat_map(aliases_of).collect(),
             is_custom: notes::is_custom(schema, types)
                 || !T::inline_schema() && notes::is_custom_itself(schema),
         }
     }
 
     fn has(&self, name: Option<&String>) -> bool {
-        name.is_some_and(|name| self.names.contains(name))
+        name.is_some_and(|name| self.names.contains(name) || self.aliases.contains(name))
     }
 
     /// Whether the type declares a member, and may still drop it.
     fn may_drop(&self, name: Option<&String>) -> bool {
         self.is_custom && self.has(name)
     }
+}
+
+fn aliases_of(schema: &Value) -> impl Iterator<Item = String> {
+    items(&schema[ALIASES]).filter_map(|alias| Some(alias.as_str()?.to_owned()))
 }

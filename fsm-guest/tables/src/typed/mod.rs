@@ -21,8 +21,7 @@ use crate::{Result, Tx};
 pub use arguments::{Outcome, arguments, reply};
 pub use exact::{FieldOf, Inexact};
 pub use former::{Checker, Former, WithoutSerialize};
-pub use input::parse_message;
-pub use round_trip::check_data;
+pub use input::{check_data, parse_message};
 pub(crate) use round_trip::{encode_data, read_back};
 
 /// The schema of a type, or a `$ref` to it.

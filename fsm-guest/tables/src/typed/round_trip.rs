@@ -4,12 +4,10 @@ use rkv_fsm::is_equal;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::input::parse_known_fields;
 use super::marks::Marks;
 use super::{Table, parse, with_json};
 use crate::definition::Row;
 use crate::layout::json;
-use crate::loss;
 use crate::members::without_order;
 use crate::row::{self, Object};
 use crate::text::brief;
@@ -27,24 +25,6 @@ pub(crate) fn read_back<T: Table>(row: &T) -> Result<Row, String> {
 pub(crate) fn encode_data<T: Serialize + DeserializeOwned>(data: &T) -> Result<Vec<u8>, String> {
     let written = encode(data)?;
     expect_same(data, &written, &parse::<T>(&written)?).map(|_| written)
-}
-
-/// Fails unless `T` reads all of the data of a message under the present names of its fields. Accepts the fields that `T` writes
-/// without reading them, such as the tag of a struct.
-///
-/// # Errors
-///
-/// The message names the field.
-pub fn check_data<T: Serialize + DeserializeOwned>(data: &str) -> Result<(), String> {
-    let again = rewrite::<T>(data.as_bytes())?;
-    let Some(path) = loss::unwritten([data.as_bytes(), &again], &rewrite::<T>) else {
-        return Ok(());
-    };
-    parse_known_fields::<T>(data)?;
-    Err(format!(
-        "`{}` has a former name, or is not read",
-        brief(&path)
-    ))
 }
 
 pub(super) fn rewrite<T: Serialize + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, String> {

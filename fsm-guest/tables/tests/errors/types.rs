@@ -20,4 +20,8 @@ impl Plain {
     pub fn count(_: &Db) -> u8 { 1 }
 }
 
+#[data]
+#[serde(untagged)]
+enum Either { Number(u8), Text(String) }
+
 fn main() {}

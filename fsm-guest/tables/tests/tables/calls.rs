@@ -234,8 +234,7 @@ fn an_unknown_field_is_refused_in_every_kind_of_enum() {
         {
             Ok(_) => assert_eq!(unknown, "", "{arguments}"),
             Err(it) => assert!(
-                it.message
-                    .starts_with(&format!("unknown field `{unknown}`")),
+                it.message.contains(&format!("`{unknown}`")),
                 "{arguments}: {it:?}"
             ),
         }

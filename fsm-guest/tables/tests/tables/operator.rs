@@ -313,8 +313,15 @@ fn a_field_that_occurs_twice_is_refused_unless_both_are_stored() {
     ] {
         let command = format!(r#"{{"put":{{"table":"notes","rows":[{{"id":1,{fields}}}]}}}}"#);
         let written = test.operate(command);
-        let expected = repeated.map(|it| format!("the field `{it}` occurs twice"));
-        assert_eq!(written.err().map(|it| it.message), expected);
+        let Some(name) = repeated else {
+            written.unwrap();
+            continue;
+        };
+        let message = written.unwrap_err().message;
+        assert!(
+            message.contains(&format!("{name}` ")) && message.contains("twice"),
+            "{message}"
+        );
     }
 }
 

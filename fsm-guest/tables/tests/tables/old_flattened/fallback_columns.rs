@@ -127,7 +127,7 @@ fn a_conversion_that_parses_the_whole_fallback_must_still_use_each_value() {
         },
         #[serde(untagged)] pub enum Contact { Mail { email: Email, name: String }, Other(Value) }
     );
-    assert_eq!(wrong_outcomes(notes, "contact.email"), None);
+    notes[1].assert_contains("`contact.email` would be lost");
 }
 
 /// Stores a number as a string.

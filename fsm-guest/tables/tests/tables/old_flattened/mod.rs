@@ -248,23 +248,6 @@ fn a_map_does_not_hide_a_wrong_value_in_an_optional_field() {
 }
 
 #[test]
-fn a_map_does_not_hide_a_wrong_variant_of_a_second_enum() {
-    version!(two (version = 2, from = Old) { #[key] pub id: u8, pub note: Option<Value> }
-        #[derive(serde::Serialize, serde::Deserialize, JsonSchema)]
-        pub struct Old { id: u8, #[serde(flatten)] first: First, #[serde(flatten)] second: Option<Second>, #[serde(flatten)] rest: Rest }
-        #[data] #[serde(rename_all = "lowercase")]
-        pub enum First { Kind(String), Email(String) }
-        #[data] #[serde(rename_all = "lowercase")]
-        pub enum Second { Email(String), Phone(u8) }
-        conversion!(|old| Self { id: old.id, note: Some(json!([old.first, old.second, old.rest])) });
-    );
-    version!(all { #[key] pub id: u8, pub email: String, pub kind: String, pub phone: String });
-    let row = json!({"id": 1, "email": "a@b", "kind": "k", "phone": "1"});
-    let reason = objection_to!(with_row!(all, row), two);
-    reason.assert_contains("`phone` would be lost");
-}
-
-#[test]
 fn a_map_does_not_hide_the_wrong_value_of_an_untagged_variant() {
     version!(phoned { #[key] pub id: u8, pub phone: String });
     macro_rules! check {

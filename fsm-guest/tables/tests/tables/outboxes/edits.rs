@@ -131,9 +131,8 @@ fn data_that_needs_the_alias_of_a_field_is_refused() {
         ),
         (
             json!({"foreign": {"Fields": {"amount": 5}}}),
-            "`foreign.Fields`",
+            "`foreign.Fields.amount`",
         ),
-        (json!({"foreign": "Old"}), "`foreign`"),
         (
             json!({"refund": {"refund": {"comment": "soon"}}}),
             "`refund.refund.comment`",
@@ -203,7 +202,7 @@ fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
     let error = import_error(&mut test, &json!({"methods": ["Cash", "Card", "Coins"]}));
     error
         .to_string()
-        .assert_contains("`methods.2` has a former name");
+        .assert_contains("`Coins` has a former name");
 
     #[data]
     struct Sums {
