@@ -260,11 +260,8 @@ pub(crate) fn renamed(
     may_be_renamed: &dyn Fn(&str) -> bool,
 ) -> Option<String> {
     fn form<'a>(node: &'a Node<'_>) -> Option<(u32, &'a str, bool)> {
-        Some((
-            node.depth,
-            node.name.as_deref()?,
-            node.text.starts_with('['),
-        ))
+        let name = node.name.as_deref().filter(|_| node.text != "null")?;
+        Some((node.depth, name, node.text.starts_with('[')))
     }
     if given == written {
         return None;

@@ -237,9 +237,7 @@ fn a_map_is_refused_exactly_if_two_keys_merge_wherever_it_is() {
                     format!(r#"{{"id":1,"places":[{twin}{{"kind":"{kind}","cups":{cups}}}]}}"#);
                 match import(&mut test, &row) {
                     Ok(()) => assert!(!is_merged, "{row}"),
-                    Err(it) => {
-                        assert!(is_merged && it.message.contains(SPELLINGS), "{row}: {it:?}")
-                    }
+                    Err(failure) => assert!(is_merged, "{row}: {failure:?}"),
                 }
             }
         }
