@@ -87,6 +87,25 @@ def test_a_new_token_replaces_none_and_outlasts_the_sign_in(node, console):
         assert node.shell("rkv whoami", RKV_TOKEN=token).startswith(b"root")
 
 
+def test_a_replaced_token_is_not_revoked(node, console):
+    page = signed_in(console, node, "access", tab="tokens")
+    node.rkv("token", "add", "root", "deploy")
+    console.click("Revoke deploy of root")
+    live = node.rkv("token", "add", "root", "deploy", "--force", "--ttl", "1h").strip()
+    expect(page.locator("main tr", has_text="deploy")).not_to_contain_text("never")
+    console.refused("meanwhile")
+    assert node.shell("rkv whoami", RKV_TOKEN=live).startswith(b"root")
+
+
+def test_a_lease_with_more_keys_than_its_dialog_names_is_not_ended(node, console):
+    lease = node.rkv("lease", "new", "1h").strip()
+    console.open(node, "leases", id=lease)
+    console.click("End")
+    node.rkv("put", "late", "1", "--lease", lease)
+    console.refused("the lease has 1 key now")
+    assert node.value("late") == b"1"
+
+
 def test_a_token_that_was_brought_needs_no_password(node, console):
     node.require_users()
     page = console.open(node, "access", tab="tokens")

@@ -67,19 +67,29 @@ const detail = (id) =>
         submit: "Renew",
         done: () => load().then(() => "The lease is renewed."),
       });
-    const end = () =>
+    const end = () => {
+      const named = keyCount;
       ask({
         title: `End lease ${id}`,
         content: h(
           "p",
           "",
-          `This deletes ${counted(keyCount, "key")}. A program that holds a lock by this lease loses it.`,
+          `This deletes ${counted(named, "key")}. A program that holds a lock by this lease loses it.`,
         ),
         calls: () => [calls.endLease(id)],
+        async send(call) {
+          const { keys } = await send(calls.lease(id));
+          if (keys.length > named)
+            throw new Error(
+              `Nothing was deleted: the lease has ${counted(keys.length, "key")} now. Close this, and look at them.`,
+            );
+          return send(call);
+        },
         submit: "End lease",
         isDangerous: true,
         done: () => load().then(() => "The lease has ended."),
       });
+    };
     const load = async () => {
       try {
         /** @type {{ ttl: number, granted_ttl: number, keys: Named[] }} */

@@ -58,9 +58,11 @@ function rebase(form, before, now) {
 
 /**
  * `basis` is the part of the data that the user's decision rests on. A change of anything else does not stop it.
+ * `readsFirst` is for a basis that can change without a new revision, as a token can.
  * @template T
  * @typedef {Omit<import("./ask.js").Action, "calls" | "fields"> & {
- *   fields?: (data: T) => Field[], calls: (values: Values, data: T) => Call[], basis?: (data: T, values: Values) => unknown
+ *   fields?: (data: T) => Field[], calls: (values: Values, data: T) => Call[], basis?: (data: T, values: Values) => unknown,
+ *   readsFirst?: boolean
  * }} Change
  */
 
@@ -69,20 +71,23 @@ function rebase(form, before, now) {
  * @template T
  * @param {Versioned<T>} seen @param {Change<T>} change
  */
-export function askVersioned(seen, { basis, fields, ...change }) {
+export function askVersioned(seen, { basis, fields, readsFirst, ...change }) {
   let known = seen;
   /** @type {Child} */
   let difference = null;
   /** @param {Call} call @param {Values} values @returns {Promise<unknown>} */
   const sendChecked = async (call, values, attempt = 1) => {
+    /** @param {Versioned<T>} version */
+    const basisOf = ({ data }) => JSON.stringify(basis?.(data, values), null, 2) ?? "";
+    const isStale = readsFirst && basisOf(await readVersioned(seen.read)) !== basisOf(known);
     try {
-      return await send(call);
+      if (!isStale) return await send(call);
     } catch (error) {
       if (!(error instanceof ApiError && error.status === 412)) throw error;
     }
     const before = known;
     known = await readVersioned(seen.read);
-    const [old, now] = [before, known].map(({ data }) => JSON.stringify(basis?.(data, values), null, 2) ?? "");
+    const [old, now] = [before, known].map(basisOf);
     if (basis && old === now && attempt < ATTEMPTS)
       return sendChecked(Object.assign(call, { revision: known.revision }), values, attempt + 1);
     difference = old !== now && [h("h3", "", "Changed meanwhile"), diffView(fromText(old), fromText(now))];

@@ -12,7 +12,7 @@ import { showOnce } from "../../ui/dialog.js";
 import { asCommand, button, commands, empty, table } from "../../ui/parts.js";
 import { askVersioned, followingVersioned } from "../../ui/versioned.js";
 
-/** @typedef {{ tokens: { user: string, name: string, end: string }[], logins: number, users: string[] }} Listed */
+/** @typedef {{ tokens: { user: string, name: string, id: string, end: string }[], logins: number, users: string[] }} Listed */
 /** @typedef {import("../../ui/versioned.js").Versioned<Listed>} Seen */
 
 /**
@@ -72,7 +72,8 @@ const revoke = (seen, user, name) =>
   askVersioned(seen, {
     title: `Revoke the token ${shownName(name)} of ${shownName(user)}`,
     content: h("p", "", "Programs that use it, or a token that was made with it, are refused from now on."),
-    basis: ({ tokens }) => tokens.some((token) => token.user === user && token.name === name),
+    basis: ({ tokens }) => tokens.find((token) => token.user === user && token.name === name)?.id ?? null,
+    readsFirst: true,
     calls: () => [calls.revokeToken(user, name)],
     submit: "Revoke token",
     isDangerous: true,
@@ -107,7 +108,7 @@ function draw(own, seen) {
 
 /** @param {string} own @param {AbortSignal} [signal] @returns {Promise<Listed>} */
 async function read(own, signal) {
-  /** @type {[{ user: string, name: string, expires_in: number | null }[], { name: string }[]]} */
+  /** @type {[{ user: string, name: string, id?: string, expires_in: number | null }[], { name: string }[]]} */
   const [all, users] = await Promise.all([
     send(calls.tokens(), { signal }),
     session.me?.root ? send(calls.users(), { signal }) : [{ name: own }],
@@ -115,7 +116,12 @@ async function read(own, signal) {
   const tokens = all
     .filter((token) => token.name)
     .sort((a, b) => a.user.localeCompare(b.user) || a.name.localeCompare(b.name))
-    .map(({ user, name, expires_in: left }) => ({ user, name, end: left === null ? "never" : `in ${duration(left)}` }));
+    .map(({ user, name, id = "", expires_in: left }) => ({
+      user,
+      name,
+      id,
+      end: left === null ? "never" : `in ${duration(left)}`,
+    }));
   return { tokens, logins: all.length - tokens.length, users: users.map((user) => user.name) };
 }
 

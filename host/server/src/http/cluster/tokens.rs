@@ -17,6 +17,8 @@ pub(crate) struct TokenView {
     user: String,
     /// Empty for a login token.
     name: String,
+    /// The start of the token's hash, which tells it from an earlier token of the same name.
+    id: String,
     /// In seconds. `None` for a token that never expires.
     expires_in: Option<u64>,
 }
@@ -24,11 +26,13 @@ pub(crate) struct TokenView {
 pub(crate) async fn list(api: Api) -> Json<Vec<TokenView>> {
     let auth = api.access.current().await;
     let now_ms = clock::now_ms();
-    let tokens = auth.tokens.values();
+    let tokens = auth.tokens.iter();
     let caller = api.caller();
-    let shown = tokens
-        .filter(|token| token.is_valid(now_ms) && caller.expect_self(&auth, &token.user).is_ok());
-    let view = |token: &Token| TokenView {
+    let shown = tokens.filter(|(_, token)| {
+        token.is_valid(now_ms) && caller.expect_self(&auth, &token.user).is_ok()
+    });
+    let view = |(hash, token): (&String, &Token)| TokenView {
+        id: format!("{hash:.12}"),
         user: token.user.clone(),
         name: token.name.clone(),
         expires_in: (token.expires_ms > 0).then(|| (token.expires_ms - now_ms) / 1_000),
