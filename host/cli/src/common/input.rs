@@ -61,7 +61,7 @@ pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
         };
         if bytes.is_empty() {
             bail!(
-                "it is empty, so nothing was done. If you mean an empty value, pass '' as the argument"
+                "it is empty, so nothing was done. Check the program that has written it. To put an empty value, pass '' as the argument"
             );
         }
         Ok(bytes)

@@ -52,9 +52,10 @@ pub(super) fn expect_protection(
     found: Protection,
 ) -> Result<(), StartError> {
     let gets_certificates = config.secure || is_invited || found.has_authorities;
-    // `--tls-ca` also verifies the member that a node joins.
+    // `--tls-ca` also verifies the member that a node joins over TLS.
+    let verifies_member = config.join.iter().any(|addr| addr.starts_with("https://"));
     let verifies_clients = config.tls.clients == TlsClients::Certified
-        || config.tls.client_ca.is_some() && !config.joins();
+        || config.tls.client_ca.is_some() && !verifies_member;
     if verifies_clients && !config.has_certificate() && !gets_certificates {
         return refuse(
             "verifying clients by --tls-ca or --tls-clients needs a certificate of the node: add --secure, or --tls-cert"

@@ -102,6 +102,7 @@ fn an_ambiguous_cell_gives_one_warning_with_its_line() {
             "keeps milliseconds",
         ),
         ("s", "\\N", json!("\\N"), "is read as a value"),
+        ("s", "1.2e+19", json!("1.2e+19"), "shortened"),
         ("s", "'=x", json!("=x"), "apostrophe"),
         ("s", "'", json!(""), "apostrophe"),
         (

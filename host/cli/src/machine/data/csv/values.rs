@@ -89,11 +89,12 @@ pub(super) fn json_of(
     }))
 }
 
-/// Whether a text looks as a spreadsheet saves a long number, such as that of a card: `4.11111E+15`.
+/// Whether a text looks as a spreadsheet or pandas saves a long number, such as that of a card: `4.11111E+15`.
 pub(super) fn is_shortened(text: &str) -> bool {
     let has_digits =
         |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    text.split_once("E+").is_some_and(|(mantissa, exponent)| {
+    let parts = text.split_once("E+").or_else(|| text.split_once("e+"));
+    parts.is_some_and(|(mantissa, exponent)| {
         mantissa.split(['.', ',']).all(has_digits) && has_digits(exponent)
     })
 }
