@@ -56,7 +56,8 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     said(&nodes, &["machine", "rm", "jobs"], 0).await;
     let gone = warned(&nodes, &call, 1).await;
     assert!(gone.contains("no state machine `jobs`"), "{gone}");
-    warned(&nodes, &["machine", "rm", "jobs"], 1).await;
+    // A repeated removal names the kept state again.
+    said(&nodes, &["machine", "rm", "jobs"], 0).await;
     assert_eq!(machines(&nodes).await.len(), 1);
     // A machine that is added again starts empty.
     said(&nodes, &["machine", "add", "jobs", id], 0).await;

@@ -157,7 +157,7 @@ impl History {
         for (machine, mark) in &self.probes {
             let restored = archive
                 .json(&format!(
-                    "rkv archive backup $PLACE then.rkv --at index:{}",
+                    "rkv archive backup $PLACE then.rkv --force --at index:{}",
                     mark.index
                 ))
                 .await;
@@ -171,7 +171,7 @@ impl History {
         for index in &self.backups {
             archive
                 .said(&format!(
-                    "rkv archive backup $PLACE then.rkv --at index:{index}"
+                    "rkv archive backup $PLACE then.rkv --force --at index:{index}"
                 ))
                 .await;
             let exports = async |file: &str| {
