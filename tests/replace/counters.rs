@@ -48,7 +48,8 @@ pub(crate) struct Load {
 impl Counter {
     pub(crate) async fn add(cluster: &mut Cluster, name: &'static str) -> Self {
         let leader = cluster.leader().await;
-        let client = cluster.client(leader);
+        // A node of 0.4.0 refuses `check=false` here.
+        let client = cluster.client(leader).with_trials();
         client
             .add_machine(name, guest("rkv-faulty"), "&memory_mb=16")
             .await;
