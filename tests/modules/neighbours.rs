@@ -72,7 +72,8 @@ async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
 async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    client.add_machine("jobs", jobs(), "&fuel=20000000").await;
+    // The query also exceeds the tenfold fuel of its last attempt.
+    client.add_machine("jobs", jobs(), "&fuel=2000000").await;
     let job = json!({ "add": { "task": "x".repeat(100_000) } }).to_string();
     for _ in 0..40 {
         apply(&client, "jobs", &job).await;

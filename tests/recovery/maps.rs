@@ -276,6 +276,7 @@ async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
     assert_eq!(maps(&cluster, leader), 2);
     cluster.node_mut(away).kill9();
     client.delete("/machines/rows").await.expect(200);
+    client.delete("/kept/rows").await.expect(200);
     for id in cluster.ids().into_iter().filter(|id| *id != away) {
         until("the map is deleted", TIMEOUT, async || {
             check(maps(&cluster, id) == 1, || format!("not on node {id}"))
