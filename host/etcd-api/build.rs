@@ -37,9 +37,15 @@ const STORE_MESSAGES: [&str; 20] = [
 /// Declares the events of a `WatchResponse` as bytes, so that all watches share one encoding of each event. The wire
 /// format is the same. Reflection and the JSON gateway use the original descriptors.
 fn keep_events_encoded(files: &mut FileDescriptorSet) -> Option<()> {
-    let mut messages = files.file.iter_mut().flat_map(|it| &mut it.message_type);
-    let response = messages.find(|it| it.name() == "WatchResponse")?;
-    let events = response.field.iter_mut().find(|it| it.name() == "events")?;
+    let mut messages = files
+        .file
+        .iter_mut()
+        .flat_map(|file| &mut file.message_type);
+    let response = messages.find(|message| message.name() == "WatchResponse")?;
+    let events = response
+        .field
+        .iter_mut()
+        .find(|field| field.name() == "events")?;
     events.set_type(Type::Bytes);
     events.type_name = None;
     Some(())

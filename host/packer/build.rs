@@ -88,6 +88,6 @@ fn build(workspace: &Path, target: &Path, clang: &str) -> Result<Vec<u8>, String
 fn clang() -> Option<&'static str> {
     [KNOWN_CLANG, "clang"].into_iter().find(|name| {
         let targets = Command::new(name).arg("--print-targets").output();
-        targets.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("wasm32"))
+        targets.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("wasm32"))
     })
 }

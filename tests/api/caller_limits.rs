@@ -110,7 +110,7 @@ async fn unfinished_bodies_of_a_visitor_take_only_its_share_of_memory() {
             .text()
             .split(r#"refusals_total{limit="bodies"} "#)
             .nth(1);
-        let counted = counted.and_then(|it| it.lines().next()?.parse::<u64>().ok());
+        let counted = counted.and_then(|counted| counted.lines().next()?.parse::<u64>().ok());
         counted.expect("a counter")
     };
     let mut open = Vec::new();

@@ -94,7 +94,7 @@ async fn only_allowed_functions_answer_end_users_and_visitors() {
 
     let methods = SERVICES
         .services()
-        .flat_map(|it| it.methods().collect::<Vec<_>>());
+        .flat_map(|service| service.methods().collect::<Vec<_>>());
     for method in methods {
         if ["AuthStatus", "Authenticate"].contains(&method.name()) {
             continue;

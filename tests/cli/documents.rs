@@ -38,7 +38,7 @@ pub(crate) fn transcript(page: &str) -> Vec<(&str, String)> {
 pub(crate) fn section<'a>(page: &'a str, title: &str) -> &'a str {
     let mut sections = page.split("\n## ");
     sections
-        .find(|it| it.lines().next() == Some(title))
+        .find(|section| section.lines().next() == Some(title))
         .expect("a section")
 }
 

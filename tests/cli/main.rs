@@ -221,7 +221,7 @@ async fn one_program_at_a_time_holds_a_lock() {
     assert_eq!(text, "begin\nend\n".repeat(3));
     let mut tokens: Vec<u64> = runs
         .iter()
-        .map(|it| it.trim().parse().expect("a number"))
+        .map(|run| run.trim().parse().expect("a number"))
         .collect();
     tokens.sort_unstable();
     tokens.dedup();

@@ -44,7 +44,8 @@ impl Tap {
 
     fn has_seen(&self, text: &str) -> bool {
         let flows = self.flows.lock().expect("no panic");
-        let has_text = |flow: &Vec<u8>| flow.windows(text.len()).any(|it| it == text.as_bytes());
+        let has_text =
+            |flow: &Vec<u8>| flow.windows(text.len()).any(|pair| pair == text.as_bytes());
         flows.iter().any(has_text)
     }
 }

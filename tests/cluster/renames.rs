@@ -12,7 +12,7 @@ fn start_as(nodes: &mut NamedNodes, position: u64, names: [&str; 3]) {
         .map(|(name, at)| format!("{name}={}", addr(at)))
         .collect();
     let flags = &mut nodes.node(position).spec_mut().flags;
-    let name = flags.iter().position(|it| it == "--name");
+    let name = flags.iter().position(|flag| flag == "--name");
     flags.truncate(name.expect("a name") + 1);
     flags.push(names[position as usize - 1].to_owned());
     flags.push(format!("--initial-cluster={}", entries.join(",")));
@@ -25,7 +25,9 @@ async fn voters(nodes: &NamedNodes, names: [&str; 3]) -> Vec<u64> {
         let members = nodes.client(1).servers().await;
         let mut ids = Vec::new();
         for name in names {
-            let found = members.iter().find(|it| it.name.as_deref() == Some(name));
+            let found = members
+                .iter()
+                .find(|member| member.name.as_deref() == Some(name));
             let voter = found.filter(|it| it.role == "voter" && it.reachable);
             ids.extend(voter.map(|it| it.id));
         }

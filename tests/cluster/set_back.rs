@@ -110,7 +110,7 @@ async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
     let client = cluster.client(leader);
     until("the leader misses the node", TIMEOUT, async || {
         let servers = client.servers().await;
-        check(servers.iter().any(|it| !it.reachable), || {
+        check(servers.iter().any(|server| !server.reachable), || {
             format!("{servers:?}")
         })
     })

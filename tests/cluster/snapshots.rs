@@ -147,7 +147,9 @@ async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
             until("the follower answers a read", TIMEOUT, async || {
                 let answer = follower.try_send(Method::GET, "/keys/busy", "").await;
                 let status = answer.map(|answer| answer.status).ok();
-                check(status.is_some_and(|it| it == 200), || format!("{status:?}"))
+                check(status.is_some_and(|status| status == 200), || {
+                    format!("{status:?}")
+                })
             })
             .await;
         }

@@ -363,7 +363,7 @@ async fn a_password_can_be_given_as_its_hash() {
     // The record of the user has the name, and then the hash with its length.
     let record = snapshot
         .windows(10)
-        .rposition(|it| it == b"root\x12\x3c$2a$");
+        .rposition(|pair| pair == b"root\x12\x3c$2a$");
     let hash = &snapshot[record.expect("the hash of root") + 6..][..60];
     let user = json!({ "name": "root", "hashedPassword": BASE64_STANDARD.encode(hash) });
     call(&node, "", "auth/user/add", &user).await.expect(200);

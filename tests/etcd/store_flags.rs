@@ -18,7 +18,7 @@ async fn restart_with(cluster: &mut Cluster, id: u64, flag: &str) {
     let (name, _) = flag.split_once('=').expect("a value");
     cluster.node_mut(id).stop().await;
     let flags = &mut cluster.node_mut(id).spec_mut().flags;
-    flags.retain(|it| !it.starts_with(name));
+    flags.retain(|flag| !flag.starts_with(name));
     flags.push(flag.to_owned());
     cluster.restart(id).await;
 }

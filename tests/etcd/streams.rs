@@ -212,5 +212,5 @@ async fn a_watch_from_a_lost_revision_ends_although_nobody_writes() {
     let mut watch = watch_from(&channel, "key", 3).await;
     let response = tokio::time::timeout(TIMEOUT, watch.message()).await;
     let response = response.expect("a response").expect("no error");
-    assert!(response.is_some_and(|it| it.canceled && it.compact_revision > 0));
+    assert!(response.is_some_and(|response| response.canceled && response.compact_revision > 0));
 }

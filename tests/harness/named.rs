@@ -94,8 +94,12 @@ impl NamedNodes {
                 members = client.servers().await;
                 let addr = self.cluster.node(position).spec().raft_addr.to_string();
                 let name = Some(format!("n{position}"));
-                let is_listed = members.iter().any(|it| it.name == name && it.addr == addr);
-                let all_vote = members.iter().all(|it| it.role == "voter" && it.reachable);
+                let is_listed = members
+                    .iter()
+                    .any(|member| member.name == name && member.addr == addr);
+                let all_vote = members
+                    .iter()
+                    .all(|member| member.role == "voter" && member.reachable);
                 let is_complete = is_listed && all_vote && members.len() as u64 == count;
                 check(is_complete, || format!("n{position} has {members:?}"))?;
             }

@@ -62,7 +62,7 @@ fn parts(report: &Value) -> &[Value] {
 }
 
 fn assert_store_works(report: &Value) {
-    let works = parts(report).iter().all(|it| it["result"] == "works");
+    let works = parts(report).iter().all(|part| part["result"] == "works");
     assert!(works && parts(report).len() > 20, "{report}");
     assert_eq!(report["way_back"]["works"], true, "{report}");
     assert_eq!(report["state_changed"], false, "{report}");
@@ -76,10 +76,10 @@ async fn each_mistake_in_a_wrapper_stops_the_activation() {
         let problem = stopped(&client, &format!("{module}&quota_mb={quota}")).await;
         let report = &problem["dry_run"];
         assert_eq!(report["stops"][0]["kind"], "store", "{quota}: {report}");
-        let part = parts(report).iter().find(|it| it["name"] == name);
-        let detail = part.and_then(|it| it["detail"].as_str());
+        let part = parts(report).iter().find(|part| part["name"] == name);
+        let detail = part.and_then(|part| part["detail"].as_str());
         assert!(
-            detail.is_some_and(|it| it.contains(words)),
+            detail.is_some_and(|detail| detail.contains(words)),
             "{quota}: {report}"
         );
     }

@@ -19,7 +19,9 @@ async fn wait_for_warning(cluster: &Cluster, name: Option<&str>) {
                 .text()
                 .lines()
                 .filter_map(|line| line.strip_prefix("[!]"));
-            let names: BTreeSet<&str> = warnings.filter_map(|it| it.split(':').next()).collect();
+            let names: BTreeSet<&str> = warnings
+                .filter_map(|warning| warning.split(':').next())
+                .collect();
             let is_expected = names == name.into_iter().collect();
             check(answer.status == 200 && is_expected, || answer.to_string())
         })

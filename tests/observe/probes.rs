@@ -204,7 +204,9 @@ async fn a_node_that_was_paused_is_ready_only_once_it_has_caught_up() {
     cluster.node(id).pause();
     until("it has missed an election timeout", TIMEOUT, async || {
         let servers = leader.servers().await;
-        let is_over = servers.iter().any(|it| it.last_contact_ms > Some(3_500));
+        let is_over = servers
+            .iter()
+            .any(|server| server.last_contact_ms > Some(3_500));
         check(is_over, || format!("{servers:?}"))
     })
     .await;

@@ -158,7 +158,7 @@ async fn the_status_begins_with_a_lost_majority() {
     ] {
         assert_eq!(page.value(name), Some(0.0), "{name}");
     }
-    assert!(node.servers().await.iter().all(|it| !it.leader));
+    assert!(node.servers().await.iter().all(|server| !server.leader));
     let of_etcd: Value = node.post("/v3/maintenance/status", "{}").await.json();
     assert_eq!(of_etcd["errors"], json!(["etcdserver: no leader"]));
     assert_eq!(node.get("/health").await.expect(200).text(), "health");

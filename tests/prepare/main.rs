@@ -132,14 +132,14 @@ fn build(flags: &Flags, built: Sender<(String, Vec<u8>)>) -> Result<()> {
         let mut cargo =
             rkv_guest_build::cargo(checkout, &["build", "--quiet"], &target).map_err(Error::msg)?;
         cargo.args(options).envs(INCREMENTAL);
-        cargo.args(packages.iter().flat_map(|it| ["--package", it]));
+        cargo.args(packages.iter().flat_map(|package| ["--package", package]));
         ensure!(
             packages.is_empty() || cargo.status()?.success(),
             "cannot build {packages:?}"
         );
         packages
             .iter()
-            .try_for_each(|it| keep(it, rkv_guest_build::component(it, &target)))
+            .try_for_each(|package| keep(package, rkv_guest_build::component(package, &target)))
     };
 
     keep("store", Ok(rkv_bundled::KV.to_vec()))?;

@@ -16,7 +16,7 @@ async fn with_named_map() -> Cluster {
     let mut cluster = Cluster::start_with(1, &FLAGS).await;
     write_until_purged(&cluster, 1).await;
     let flags = &mut cluster.node_mut(1).spec_mut().flags;
-    let at = flags.iter().position(|it| it == "--snapshot-entries");
+    let at = flags.iter().position(|flag| flag == "--snapshot-entries");
     flags[at.expect("the flag") + 1] = "1000000".to_owned();
     cluster.restart_with(1, None).await;
     cluster

@@ -21,7 +21,8 @@ async fn expect_warning(client: &Client, begin: Option<&str>) {
         let ready = client.get("/readyz").await;
         let lines = ready.text().lines();
         let mut all = lines.filter_map(|line| line.strip_prefix("[!]machine seats: "));
-        let is_expected = begin.is_none_or(|it| all.next().is_some_and(|one| one.starts_with(it)));
+        let is_expected =
+            begin.is_none_or(|begin| all.next().is_some_and(|one| one.starts_with(begin)));
         check(is_expected && all.next().is_none(), || ready.to_string())
     })
     .await;

@@ -37,7 +37,7 @@ async fn command(client: &Client, name: &str, arguments: Value) -> Answer {
 }
 
 async fn hold(client: &Client, show: u32, seats: impl IntoIterator<Item: ToString>) {
-    let seats: Vec<String> = seats.into_iter().map(|it| it.to_string()).collect();
+    let seats: Vec<String> = seats.into_iter().map(|seat| seat.to_string()).collect();
     let held = command(client, "hold", json!({ "show": show, "seats": seats }));
     held.await.expect(200);
 }

@@ -118,11 +118,11 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
     let invoices = rkv(&["rows", "billing", "invoices"]).await;
     let invoices: Vec<Value> = invoices
         .lines()
-        .map(|it| serde_json::from_str(it).expect("a row"))
+        .map(|line| serde_json::from_str(line).expect("a row"))
         .collect();
     let periods: BTreeSet<String> = invoices
         .iter()
-        .map(|it| format!("{} {}", it["subscription"], it["month"]))
+        .map(|invoice| format!("{} {}", invoice["subscription"], invoice["month"]))
         .collect();
     let months = 9 * 12 + rkv_tuple::time::to_date(now_ms as i64).1 as usize - 1;
     assert_eq!(

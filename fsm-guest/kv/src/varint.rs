@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn numbers_of_every_length_are_encoded_as_by_protobuf() {
         let powers = (0..64).map(|bits| 1_u64 << bits);
-        for number in powers.flat_map(|it| [it - 1, it, it + 1, !it]) {
+        for number in powers.flat_map(|power| [power - 1, power, power + 1, !power]) {
             let (mut own, mut theirs) = (Vec::new(), Vec::new());
             put_number(number, &mut own);
             prost::encoding::encode_varint(number, &mut theirs);

@@ -107,7 +107,7 @@ fn a_large_lease_expires_in_parts_and_lets_other_leases_go_first() {
     }
     assert_eq!((keys(&client), client.store.next_expiry()), (0, None));
     let revisions = client.changes(from).unwrap().revisions;
-    let events: usize = revisions.iter().map(|it| it.events.len()).sum();
+    let events: usize = revisions.iter().map(|revision| revision.events.len()).sum();
     assert!(events > KEYS / 2, "the first page has {events}");
 }
 

@@ -24,7 +24,7 @@ impl Rules for Fixed {
     fn check(_: &mut Map, _: &Context, changes: &[KeyChange]) -> Result<(), Failure> {
         match changes
             .iter()
-            .any(|it| it.key == KEY && it.len_before.is_some())
+            .any(|change| change.key == KEY && change.len_before.is_some())
         {
             true => Err(Failure {
                 code: REFUSED,
@@ -54,9 +54,9 @@ fn put(key: &[u8], lease: i64) -> PutRequest {
 }
 
 fn txn(operations: impl IntoIterator<Item = Operation>) -> TxnRequest {
-    let operations = operations
-        .into_iter()
-        .map(|it| RequestOp { request: Some(it) });
+    let operations = operations.into_iter().map(|operation| RequestOp {
+        request: Some(operation),
+    });
     TxnRequest {
         success: operations.collect(),
         ..TxnRequest::default()

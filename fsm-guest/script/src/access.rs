@@ -174,11 +174,11 @@ impl Selection {
             as_list(arguments.data()?),
         );
         let layout = table.0.layout;
-        let (index, fields) = match layout.indexes.iter().position(|it| it.name == name) {
+        let (index, fields) = match layout.indexes.iter().position(|index| index.name == name) {
             Some(at) => (Some(at), layout.indexes[at].fields),
             None if name == KEY => (None, layout.key),
             None => {
-                let names = listed(layout.indexes.iter().map(|it| it.name).chain([KEY]));
+                let names = listed(layout.indexes.iter().map(|index| index.name).chain([KEY]));
                 return mistake(format!(
                     "{} has no index {name:?}. Its indexes: {names}",
                     layout.name
@@ -276,7 +276,7 @@ fn store(mut arguments: Arguments, replaces: bool) -> Result<Data, Thrown> {
     let row = arguments
         .data()
         .and_then(|it| Ok(rows.row.accept(it, Origin::Input)?));
-    let row = rows.encode(&row.map_err(|it| it.within(info.layout.name))?);
+    let row = rows.encode(&row.map_err(|error| error.within(info.layout.name))?);
     with_tx(|tx| Ok(tx.store(info, &row, replaces)?))?;
     Ok(Data::Null)
 }
@@ -309,7 +309,7 @@ fn delete(mut arguments: Arguments) -> Result<Data, Thrown> {
     }
     let key = table.pack(
         fields,
-        fields.iter().map(|it| row.get(it).clone()).collect(),
+        fields.iter().map(|field| row.get(field).clone()).collect(),
     )?;
     with_tx(|tx| {
         tx.remove(table.0, &key);
@@ -340,9 +340,9 @@ fn set_last_id(mut arguments: Arguments) -> Result<Data, Thrown> {
 
 fn due(_: Arguments) -> Result<Data, Thrown> {
     with_view(|_, tx| {
-        let steady = tx.and_then(|it| it.due()).map(|it| Data::of_count(it.0));
+        let steady = tx.and_then(|tx| tx.due()).map(|it| Data::of_count(it.0));
         Ok(steady
-            .or(tx.and_then(|it| it.due_timestamp()).map(Data::Time))
+            .or(tx.and_then(|tx| tx.due_timestamp()).map(Data::Time))
             .unwrap_or_default())
     })
 }
@@ -357,7 +357,7 @@ fn emit(mut arguments: Arguments) -> Result<Data, Thrown> {
             };
             data = own
                 .accept(std::mem::take(&mut data), Origin::Input)
-                .map_err(|it| it.within(&name))?;
+                .map_err(|error| error.within(&name))?;
             key = format!("{name}/{key}");
         }
         tx.emit_json(key, &data);

@@ -154,7 +154,7 @@ fn throw(thrown: Thrown) -> rquickjs::Error {
     let make = |name: &str, code: u32, (text, json): (&str, Option<&str>)| match values
         .export(name)
         .and_then(|it| {
-            let data = json.and_then(|it| Data::parse(it.as_bytes()).ok());
+            let data = json.and_then(|json| Data::parse(json.as_bytes()).ok());
             it.call((text, code, data.map(|it| values.to_js(&it)).transpose()?))
         }) {
         Ok(error) => values.context.throw(error),
@@ -220,7 +220,7 @@ pub(crate) fn call(
         // A promise would run after the transaction, and swallow a refusal.
         match HAS_PROMISE.get() {
             true => mistake("a function cannot wait: remove `async`, `await` and promises"),
-            false => accept(&result).map_err(|it| it.within("the result")),
+            false => accept(&result).map_err(|error| error.within("the result")),
         }
     });
     let result = result.map_err(|thrown| failure(thrown, name));
@@ -319,7 +319,7 @@ fn located(error: &rquickjs::Value<'_>) -> (String, String) {
     let of_package = || {
         stack
             .lines()
-            .find(|it| place_of(it).starts_with(PACKAGE_PREFIX))
+            .find(|line| place_of(line).starts_with(PACKAGE_PREFIX))
     };
     let message = match stack.lines().find(|it| is_authors(it)).or_else(of_package) {
         Some(frame) => format!("{}: {text}", place_of(frame)),

@@ -59,7 +59,7 @@ pub(crate) fn accept_fields(
     if members.len() == fields.len() && names.all(|(own, given)| is_same(own.0, &given.0)) {
         for (&(name, own), member) in fields.iter().zip(&mut members) {
             let value = own.accept(std::mem::take(&mut member.1), origin);
-            *member = (name.into(), value.map_err(|it| it.within(name))?);
+            *member = (name.into(), value.map_err(|error| error.within(name))?);
         }
         return Ok(members);
     }
@@ -74,7 +74,7 @@ pub(crate) fn accept_fields(
             (None, None) if own.is_optional() => Ok(Data::Null),
             (None, None) => Err(Fault::new("is missing")),
         };
-        Ok((name.into(), value.map_err(|it| it.within(name))?))
+        Ok((name.into(), value.map_err(|error| error.within(name))?))
     };
     fields.iter().zip(given).map(field).collect()
 }

@@ -32,7 +32,8 @@ impl Data {
             b'[' | b'{' if depth >= MAX_DEPTH => return Err(Fault::too_deep()),
             b'[' => {
                 let items: Vec<&RawValue> = serde_json::from_str(json).map_err(malformed)?;
-                let item = |(at, raw)| Self::of_raw(raw, depth + 1).map_err(|it| it.within(at));
+                let item =
+                    |(at, raw)| Self::of_raw(raw, depth + 1).map_err(|error| error.within(at));
                 Self::List(
                     items
                         .into_iter()

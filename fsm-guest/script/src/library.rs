@@ -20,7 +20,7 @@ pub(crate) const NATIVES: &[(&str, Native)] = &[
         ))
     }),
     ("checkRefusal", |mut arguments| {
-        let data = arguments.data().map_err(|it| it.within("the data"))?;
+        let data = arguments.data().map_err(|error| error.within("the data"))?;
         with_data(0, "", &data.json()).map_err(Fault::new)?;
         Ok(Data::Null)
     }),
@@ -69,7 +69,7 @@ fn calculate(mut arguments: Arguments) -> Result<Data, Thrown> {
         "*" => left.checked_mul(right),
         _ => left.checked_div(right),
     };
-    let result = result.and_then(|it| it.to_string().parse().ok());
+    let result = result.and_then(|result| result.to_string().parse().ok());
     result.map_or_else(
         || {
             mistake(format!(

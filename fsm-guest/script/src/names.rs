@@ -62,7 +62,7 @@ struct NumberHasher(u64);
 
 impl Hasher for NumberHasher {
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|it| self.write_u32((*it).into()));
+        bytes.iter().for_each(|byte| self.write_u32((*byte).into()));
     }
 
     fn write_u32(&mut self, number: u32) {

@@ -55,7 +55,7 @@ impl Rows {
         {
             true => (*row.get(index.fields[0]) != Data::Null).then(|| packed(index.fields)),
             false => options.values(&Vec::from_iter(
-                index.fields.iter().map(|it| pack_each(row.get(it))),
+                index.fields.iter().map(|field| pack_each(row.get(field))),
             )),
         };
         Row {
@@ -84,7 +84,7 @@ impl Rows {
             (value, item) => item.unwrap_or(own.1).accept(value, Origin::Input),
         };
         value
-            .map_err(|it| it.within(field).within(self.layout.name))?
+            .map_err(|error| error.within(field).within(self.layout.name))?
             .pack(tuple);
         Ok(())
     }
@@ -116,7 +116,7 @@ impl RowType for Rows {
         let new = engine::call((callback, name), Access::None, &old, |new| {
             Ok(self.row.accept(values().to_data(new)?, Origin::Converted)?)
         });
-        new.map(|it| it.json()).map_err(|it| it.message)
+        new.map(|it| it.json()).map_err(|error| error.message)
     }
 
     fn check_former(&self, json: &str) -> Result<(), String> {

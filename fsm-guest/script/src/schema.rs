@@ -151,9 +151,9 @@ fn choice(tag: Option<&str>, variants: &[Variant], generator: &mut SchemaGenerat
     if tag.is_none()
         && variants
             .iter()
-            .all(|it| it.content.is_none() && it.aliases.is_empty())
+            .all(|variant| variant.content.is_none() && variant.aliases.is_empty())
     {
-        return json_schema!({"type": "string", "enum": Vec::from_iter(variants.iter().map(|it| it.name))});
+        return json_schema!({"type": "string", "enum": Vec::from_iter(variants.iter().map(|variant| variant.name))});
     }
     let describe = |Variant {
                         name,

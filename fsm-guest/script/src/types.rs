@@ -182,7 +182,9 @@ impl Type {
             | Kind::Decimal
             | Kind::Uuid
             | Kind::Bytes => true,
-            Kind::Variants(None, variants) => variants.iter().all(|it| it.content.is_none()),
+            Kind::Variants(None, variants) => {
+                variants.iter().all(|variant| variant.content.is_none())
+            }
             _ => false,
         }
     }
@@ -275,7 +277,7 @@ fn plain(data: Data) -> Result<Data, Fault> {
         }
         Data::Big(..) => data.small().map_or(data, Data::Int),
         Data::List(items) => {
-            let item = |(at, item)| plain(item).map_err(|it| it.within(at));
+            let item = |(at, item)| plain(item).map_err(|error| error.within(at));
             Data::List(
                 items
                     .into_iter()
@@ -297,7 +299,7 @@ fn accept_items(
     origin: Origin,
 ) -> Result<Data, Fault> {
     let item = |(at, (own, item)): (usize, (&Type, Data))| {
-        own.accept(item, origin).map_err(|it| it.within(at))
+        own.accept(item, origin).map_err(|error| error.within(at))
     };
     types
         .zip(items)
@@ -327,7 +329,7 @@ fn accept_record(
         }
         *member = value
             .accept(std::mem::take(member), origin)
-            .map_err(|it| it.within(&name))?;
+            .map_err(|error| error.within(&name))?;
     }
     Ok(Data::Record(members))
 }
@@ -358,7 +360,8 @@ fn accept_variant(variants: &'static [Variant], data: Data, origin: Origin) -> R
         (None, None) => Ok(Data::Text((*name).to_owned())),
         (Some(own), Some(content)) => Ok(Data::object([(
             name,
-            own.accept(content, origin).map_err(|it| it.within(name))?,
+            own.accept(content, origin)
+                .map_err(|error| error.within(name))?,
         )])),
         (None, Some(_)) => Err(Fault::new(format!("{name} has no content: write {name:?}"))),
         (Some(_), None) => Err(Fault::new(format!(
@@ -378,7 +381,7 @@ fn accept_tagged(
         .position(|it| it.0 == tag)
         .map(|at| members.remove(at).1);
     let variant =
-        variant_named(variants, &name.unwrap_or_default()).map_err(|it| it.within(tag))?;
+        variant_named(variants, &name.unwrap_or_default()).map_err(|error| error.within(tag))?;
     let mut members = accept_fields(variant.content.map_or(&[], Type::fields), members, origin)?;
     members.insert(0, (tag.into(), Data::Text(variant.name.to_owned())));
     Ok(Data::Object(members))

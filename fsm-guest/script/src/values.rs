@@ -159,7 +159,8 @@ impl Values {
                     return mistake(INSTANCE);
                 }
                 let item = |(at, item): (usize, rquickjs::Result<Js>)| {
-                    self.read(&item?, depth + 1).map_err(|it| it.within(at))
+                    self.read(&item?, depth + 1)
+                        .map_err(|error| error.within(at))
                 };
                 array
                     .iter()
@@ -200,7 +201,7 @@ impl Values {
                 };
                 let value = self
                     .read(&value, depth + 1)
-                    .map_err(|it| it.within(&name))?;
+                    .map_err(|error| error.within(&name))?;
                 members.push((name, value));
             }
         }

@@ -163,7 +163,7 @@ pub(crate) fn expand(options: TokenStream, item: &mut Item) -> Result<TokenStrea
                 marks::add_to_flattened(&mut variant.fields);
             }
             implementations.extend(is_reporting.then(|| marks::serialize(it)));
-            let is_plain = it.variants.iter().all(|it| it.fields.is_empty());
+            let is_plain = it.variants.iter().all(|variant| variant.fields.is_empty());
             let pack = quote!(::rkv_tables::generated::pack_variant(self, key));
             (&it.ident, &it.generics, is_plain.then(|| (quote!(), pack)))
         }

@@ -44,7 +44,7 @@ pub(crate) struct Index {
 
 impl Index {
     fn lists(&self) -> impl Iterator<Item = &Field> {
-        self.fields.iter().filter(|it| it.item().is_some())
+        self.fields.iter().filter(|field| field.item().is_some())
     }
 
     pub(crate) fn check(&self) -> Result<()> {
@@ -68,7 +68,7 @@ impl Index {
         let types = self
             .fields
             .iter()
-            .map(|it| it.item().unwrap_or(it.required()));
+            .map(|field| field.item().unwrap_or(field.required()));
         let packs = self.fields.iter().zip(types.clone()).map(|(field, ty)| {
             let ident = &field.ident;
             let values = match (optional(&field.ty), field.item()) {

@@ -8,10 +8,10 @@ use syn::{Attribute, Fields, ItemEnum, Type, parse_quote};
 use crate::syntax::{conditions_of, contains_word, has_option, remove_skipped_none, serde_options};
 
 fn is_untagged(item: &ItemEnum) -> bool {
-    let of_variants = item.variants.iter().map(|it| &it.attrs);
+    let of_variants = item.variants.iter().map(|variant| &variant.attrs);
     of_variants
         .chain([&item.attrs])
-        .any(|it| !conditions_of(it, &["untagged"]).is_empty())
+        .any(|variant| !conditions_of(variant, &["untagged"]).is_empty())
 }
 
 /// Makes each flattened field record its members, unless a function of the author writes or skips it.
@@ -47,7 +47,7 @@ pub(crate) fn can_report(item: &ItemEnum) -> bool {
     let mut parameters = item.generics.type_params().peekable();
     let has_other_bounds = parameters.peek().is_some()
         && (item.generics.where_clause.is_some()
-            || parameters.any(|it| !it.bounds.is_empty())
+            || parameters.any(|parameter| !parameter.bounds.is_empty())
             || has_word(&[
                 "bound",
                 "skip",
@@ -80,7 +80,7 @@ pub(crate) fn serialize(item: &ItemEnum) -> TokenStream {
         quote!(#(#conditions)* Self::#variant { .. } => #description)
     });
     let into = serde_options(&item.attrs, "into").pop().flatten();
-    let (copy, write) = match into.and_then(|it| it.parse::<Type>().ok()) {
+    let (copy, write) = match into.and_then(|into| into.parse::<Type>().ok()) {
         Some(into) => {
             let converted =
                 quote!(::std::convert::Into::<#into>::into(::std::clone::Clone::clone(self)));

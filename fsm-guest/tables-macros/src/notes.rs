@@ -118,13 +118,13 @@ fn default_note(
     let is_parameter = |word: &Ident| {
         generics
             .type_params()
-            .any(|it| it.ident == *word || word == "Self")
+            .any(|param| param.ident == *word || word == "Self")
     };
     if !contains_word(noted.clone(), &is_parameter) {
         return is_needed.then_some(noted);
     }
     let outermost = last_segment(ty).filter(|_| matches!(function, Some(None)));
-    let empty = outermost.and_then(|it| match it.ident.to_string().as_str() {
+    let empty = outermost.and_then(|outermost| match outermost.ident.to_string().as_str() {
         "Option" => Some("null"),
         "Vec" | "VecDeque" | "BTreeSet" | "HashSet" => Some("[]"),
         "BTreeMap" | "HashMap" => Some("{}"),
@@ -180,10 +180,10 @@ fn map_keys(field: &Field) -> Option<TokenStream> {
 /// Whether the types below these attributes need not have schemas.
 fn replaces_schema(attributes: &[Attribute]) -> bool {
     let options = ["with", "schema_with", "skip", "skip_deserializing"];
-    attributes.iter().any(|it| {
-        (it.path().is_ident("serde") || it.path().is_ident("schemars"))
-            && contains_word(it.meta.to_token_stream(), &|word| {
-                options.iter().any(|it| word == it)
+    attributes.iter().any(|attribute| {
+        (attribute.path().is_ident("serde") || attribute.path().is_ident("schemars"))
+            && contains_word(attribute.meta.to_token_stream(), &|word| {
+                options.iter().any(|option| word == option)
             })
     })
 }

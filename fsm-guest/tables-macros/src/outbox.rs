@@ -104,7 +104,7 @@ impl Outbox {
                 run: &|tx, json| ::rkv_tables::generated::run_reply::<#data, #reply>(#function, tx, json),
             })
         };
-        let reply = self.reply.as_ref().map(|it| reply_of(it, quote!(_)));
+        let reply = self.reply.as_ref().map(|reply| reply_of(reply, quote!(_)));
         let reply = reply.map_or(quote!(None), |it| quote!(Some(#it)));
         let mut rows = quote!(#info {
             data: #describe,

@@ -164,12 +164,12 @@ fn audience_of(attribute: &Attribute) -> Option<TokenStream> {
 /// Removes the attributes that only this macro understands. Returns the function as it was before.
 fn take_attributes(function: &mut ImplItemFn) -> ImplItemFn {
     let whole = function.clone();
-    function.attrs.retain(|it| audience_of(it).is_none());
+    function.attrs.retain(|attr| audience_of(attr).is_none());
     for parameter in &mut function.sig.inputs {
         if let FnArg::Typed(parameter) = parameter {
             let ours = ["arguments", "doc", "schemars", "serde"];
             let attributes = &mut parameter.attrs;
-            attributes.retain(|it| !ours.iter().any(|name| it.path().is_ident(name)));
+            attributes.retain(|attribute| !ours.iter().any(|name| attribute.path().is_ident(name)));
         }
     }
     whole
@@ -234,7 +234,7 @@ fn call(
         }
         None => {
             let type_name = format_ident!("ArgumentsOf_{name}");
-            let names = parameters.iter().map(|it| argument(it));
+            let names = parameters.iter().map(|parameter| argument(parameter));
             let names = names.collect::<Result<Vec<&Ident>>>()?;
             let fields = parameters.iter().zip(&names);
             let fields =

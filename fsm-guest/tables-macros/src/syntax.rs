@@ -45,7 +45,7 @@ pub(crate) fn conditions_of(attributes: &[Attribute], names: &[&str]) -> Vec<Tok
 fn in_any_build(attributes: &[Attribute]) -> Vec<(TokenStream, Attribute)> {
     let mut unread: Vec<_> = attributes
         .iter()
-        .map(|it| (quote!(all()), it.meta.clone()))
+        .map(|attribute| (quote!(all()), attribute.meta.clone()))
         .collect();
     let mut found = Vec::new();
     while let Some((condition, meta)) = unread.pop() {

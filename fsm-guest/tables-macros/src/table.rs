@@ -36,7 +36,7 @@ pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<Token
     let fields = row.fields.iter_mut();
     let marks = fields.map(|it| it.attrs.extract_if(.., is_mark).collect());
     let marks: Vec<Vec<Attribute>> = marks.collect();
-    let own = row.attrs.iter().find(|it| it.path().is_ident("serde"));
+    let own = row.attrs.iter().find(|attr| attr.path().is_ident("serde"));
     let own = own.cloned();
     data::derive(&mut row.attrs);
     if let Some(attribute) = own {
@@ -55,7 +55,7 @@ pub(crate) fn expand(options: TokenStream, row: &mut ItemStruct) -> Result<Token
         match table
             .indexes
             .iter_mut()
-            .find(|it| it.ident == *name && it.timer.is_none())
+            .find(|index| index.ident == *name && index.timer.is_none())
         {
             Some(index) => index.nulls = true,
             None => return misplaced(name, "there is no such index"),
@@ -143,9 +143,16 @@ impl Table {
             );
         }
         index.parse_nested_meta(|part| {
-            let Some(field) = self.fields.iter().find(|it| part.path.is_ident(&it.ident)) else {
-                let names: Vec<String> =
-                    self.fields.iter().map(|it| it.ident.to_string()).collect();
+            let Some(field) = self
+                .fields
+                .iter()
+                .find(|field| part.path.is_ident(&field.ident))
+            else {
+                let names: Vec<String> = self
+                    .fields
+                    .iter()
+                    .map(|field| field.ident.to_string())
+                    .collect();
                 return Err(part.error(format!("no such field; there are {}", names.join(", "))));
             };
             fields.push(field.clone());
@@ -323,11 +330,11 @@ fn is_exact(row: &ItemStruct) -> TokenStream {
     // The options of `serde` were checked. Any other attribute may hide one, or be a macro that adds one.
     const HARMLESS: [&str; 6] = ["allow", "derive", "doc", "expect", "schemars", "serde"];
     let is_harmless = |it: &Attribute| HARMLESS.iter().any(|name| it.path().is_ident(name));
-    let of_fields = row.fields.iter().flat_map(|it| &it.attrs);
+    let of_fields = row.fields.iter().flat_map(|field| &field.attrs);
     if !row.attrs.iter().chain(of_fields).all(is_harmless) {
         return quote!(false);
     }
-    let types = row.fields.iter().map(|it| &it.ty);
+    let types = row.fields.iter().map(|field| &field.ty);
     quote!({
         #[allow(unused_imports, reason = "only a type that is not exact needs it")]
         use ::rkv_tables::generated::Inexact as _;

@@ -78,7 +78,7 @@ impl Stored {
         let names = layout
             .fields
             .iter()
-            .map(|it| (it.stored.to_owned(), it.type_name.to_owned()));
+            .map(|field| (field.stored.to_owned(), field.type_name.to_owned()));
         self.type_names.extend(names);
     }
 
@@ -183,11 +183,11 @@ impl Columns {
         let reasons = fields.iter().filter_map(|(name, new)| {
             let old = self.0.get(name);
             if let Some(misreading) =
-                old.and_then(|it| new.shape.misreading(&it.field.shape, language))
+                old.and_then(|old| new.shape.misreading(&old.field.shape, language))
             {
                 return Some(format!("{owner}.{name}{misreading}"));
             }
-            if let Some(change) = old.and_then(|it| new.changed_default(&it.field)) {
+            if let Some(change) = old.and_then(|old| new.changed_default(&old.field)) {
                 return Some(format!(
                     "in {}.{name}, {change} where it is missing",
                     owner.trim_start_matches("in ")
@@ -195,7 +195,7 @@ impl Columns {
             }
 
             let reason = match (old.map(|it| &it.field), &new.default) {
-                _ if old.is_some_and(|it| it.is_in_all_rows && !it.field.may_be_omitted) => {
+                _ if old.is_some_and(|old| old.is_in_all_rows && !old.field.may_be_omitted) => {
                     return None;
                 }
                 (Some(old), None) if old.may_be_omitted => {

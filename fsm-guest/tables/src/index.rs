@@ -23,7 +23,7 @@ impl IndexOptions {
         if fields.first()?.is_empty() && !self.nulls {
             return None;
         }
-        let mut items: Vec<_> = fields.iter().map(|it| it.iter().cycle()).collect();
+        let mut items: Vec<_> = fields.iter().map(|field| field.iter().cycle()).collect();
         let mut values = Vec::new();
         for _ in 0..fields.iter().map(BTreeSet::len).max()?.max(1) {
             for item in items.iter_mut().map(Iterator::next) {

@@ -34,10 +34,10 @@ pub(crate) fn run(
         ..now.clone()
     };
     let mut tx = Tx::new(map, &now, definition, catalog);
-    init(&mut tx).or_else(|it| {
+    init(&mut tx).or_else(|error| {
         refuse(
             FOREIGN_SNAPSHOT,
-            format!("`init` has failed: {}", it.message),
+            format!("`init` has failed: {}", error.message),
         )
     })?;
     let as_text =

@@ -79,7 +79,7 @@ impl Job {
         if !row::is_current(layout, stored) {
             let converted = row::convert_unchanged(table, stored, self);
             let converted =
-                converted.map_err(|it| Stop::Failed(row::unreadable(layout, key, &it)))?;
+                converted.map_err(|error| Stop::Failed(row::unreadable(layout, key, &error)))?;
             if !converted.changed.is_empty() {
                 return Err(Stop::Changed(layout, converted.changed));
             }
@@ -149,7 +149,7 @@ pub(crate) fn rebuild_changed(
         layout
             .stored_names(index.fields)
             .iter()
-            .any(|it| fields.contains(it))
+            .any(|name| fields.contains(name))
     };
     let indexes = layout.indexes.iter().filter(is_changed);
     indexes

@@ -181,7 +181,7 @@ pub(crate) fn entry(index: u32, values: &[u8], key: &[u8]) -> Vec<u8> {
 
 /// Whether the values of an index entry lack a field. Such an entry never violates a unique index.
 pub(crate) fn has_null(values: &[u8]) -> bool {
-    rkv_tuple::elements(values).any(|it| it == Element::Null)
+    rkv_tuple::elements(values).any(|element| element == Element::Null)
 }
 
 /// Formats a tuple for an error message.

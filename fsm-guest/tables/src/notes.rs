@@ -92,7 +92,7 @@ pub(crate) fn map_keys(parts: &[&Value]) -> MapKeys {
 
 /// The notes in the parts of a schema, without their prefix.
 fn all<'a>(parts: &[&'a Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
-    let keywords = parts.iter().flat_map(|it| entries(it));
+    let keywords = parts.iter().flat_map(|part| entries(part));
     keywords.filter_map(|(keyword, value)| Some((keyword.strip_prefix(PREFIX)?, value)))
 }
 

@@ -70,7 +70,7 @@ fn with_stored_names<'a>(layout: &Layout, row: Object<'a>) -> Object<'a> {
 /// The fields of a stored row that only other versions of the service know, and that a write must preserve.
 pub(crate) fn kept<'a>(layout: &Layout, names: &[String], old: Option<&'a [u8]>) -> Object<'a> {
     let old = old.filter(|old| !names.is_empty() && is_current(layout, old));
-    let mut fields = old.and_then(|it| object(it).ok()).unwrap_or_default();
+    let mut fields = old.and_then(|old| object(old).ok()).unwrap_or_default();
     fields.retain(|name, _| names.iter().any(|kept| kept == name));
     fields
 }

@@ -80,7 +80,7 @@ fn run(tx: &mut Tx<'_>, mut state: ScheduleState) -> Result<()> {
 /// The row that an import writes if it keeps the other rows. The effects of later runs stay, so a schedule must not go back.
 pub(crate) fn merged(table: &TableInfo, row: Row, old: Option<&[u8]>) -> Row {
     let old = old.filter(|_| (table.rows as &dyn Any).is::<Schedules>());
-    old.and_then(|it| table.rows.read(it).ok()).unwrap_or(row)
+    old.and_then(|old| table.rows.read(old).ok()).unwrap_or(row)
 }
 
 /// Gives each declared schedule a row and a next run, and deletes the other rows.
@@ -96,7 +96,7 @@ pub(crate) fn restart(tx: &mut Tx<'_>) {
         .collect();
     for schedule in all {
         let old = states.extract_if(.., |it| it.name == schedule.name).next();
-        let (now, last) = (tx.timestamp(), old.as_ref().and_then(|it| it.last));
+        let (now, last) = (tx.timestamp(), old.as_ref().and_then(|old| old.last));
         // A run that is due or failing still takes place under a new expression.
         let next = old.and_then(|old| {
             old.next

@@ -77,7 +77,7 @@ impl Generator {
             let reply = info
                 .reply
                 .as_ref()
-                .map(|it| ("ack", "arguments", "reply", it.describe));
+                .map(|reply| ("ack", "arguments", "reply", reply.describe));
             for (verb, side, field, describe) in [("take", "result", "data", info.data)]
                 .into_iter()
                 .chain(reply)

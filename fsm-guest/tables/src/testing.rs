@@ -148,7 +148,7 @@ impl<S: Service> Test<S> {
     pub fn messages(&self, outbox: &str) -> Vec<Value> {
         let all = self
             .read(|db| delivery::waiting(db, outbox))
-            .unwrap_or_else(|it| panic!("{}", it.message));
+            .unwrap_or_else(|error| panic!("{}", error.message));
         all.iter()
             .map(|it| serde_json::from_str(it.get()).unwrap_or_default())
             .collect()
@@ -244,7 +244,7 @@ impl<S: Service> Test<S> {
             for table in S::definition()
                 .tables
                 .iter()
-                .filter(|it| !it.layout.indexes.is_empty())
+                .filter(|table| !table.layout.indexes.is_empty())
             {
                 let place = db.place(table);
                 let mut faults: Vec<Fault> = pairs(place.id)
@@ -256,7 +256,7 @@ impl<S: Service> Test<S> {
                         entries.filter_map(|(key, _)| verify::index_entry(db, table, at, &key)),
                     );
                 }
-                if let Some(fault) = faults.iter().find(|it| !it.is_unreadable) {
+                if let Some(fault) = faults.iter().find(|fault| !fault.is_unreadable) {
                     panic!("{}", fault.message);
                 }
             }

@@ -165,7 +165,7 @@ impl Cron {
             let mut times = hours
                 .flat_map(minutes)
                 .map(|it| day * DAY_MS + it * MINUTE_MS);
-            times.find(|it| *it > ms)
+            times.find(|time| *time > ms)
         })
     }
 }

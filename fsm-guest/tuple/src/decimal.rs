@@ -15,7 +15,7 @@ const BIAS: usize = 128;
 pub(crate) fn encode(text: &str) -> Option<Vec<u8>> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
-    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     if text.len() > MAX_CHARACTERS || !is_digits(whole) || !is_digits(fraction) {
         return None;
     }

@@ -40,7 +40,7 @@ pub fn parse_uuid(text: &str) -> Option<u128> {
     if !text.split('-').map(str::len).eq(GROUPS) {
         return None;
     }
-    let mut digits = text.chars().filter(|it| *it != '-');
+    let mut digits = text.chars().filter(|char| *char != '-');
     digits.try_fold(0, |bits: u128, it| {
         Some(bits << 4 | u128::from(it.to_digit(16)?))
     })

@@ -71,7 +71,7 @@ pub fn format(ms: i64) -> String {
 }
 
 pub(crate) fn number(digits: &str) -> Option<u32> {
-    let is_plain = digits.bytes().all(|it| it.is_ascii_digit());
+    let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
     digits.parse().ok().filter(|_| is_plain)
 }
 
@@ -112,7 +112,7 @@ pub fn parse(text: &str) -> Option<i64> {
     let (fraction, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
     let fraction_ms = match fraction.strip_prefix('.') {
         None if fraction.is_empty() => 0,
-        Some(digits) if !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit()) => {
+        Some(digits) if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => {
             number(&format!("{digits:0<3.3}"))?
         }
         _ => return None,

@@ -174,7 +174,7 @@ impl Catalog {
     /// # Errors
     /// The other cluster.
     pub fn expect_family(&self, own: Origin) -> Result<(), NoMoment> {
-        let Some(other) = self.0.keys().find(|it| it.family != own.family) else {
+        let Some(other) = self.0.keys().find(|key| key.family != own.family) else {
             return Ok(());
         };
         Err(NoMoment(format!(
@@ -205,7 +205,7 @@ impl Catalog {
             let after = ways.iter().find(|way| !moment.includes(way.span.first));
             return Err(refusal(before, after));
         };
-        match found.iter().find(|it| it.origin != newest.origin) {
+        match found.iter().find(|other| other.origin != newest.origin) {
             None => Ok(newest),
             Some(other) => Err(NoMoment(format!(
                 "the clusters {} and {} both have this moment: name it as index:N instead of a time, or the reverse. `rkv archive \
@@ -262,7 +262,7 @@ mod tests {
         let mut catalog = Catalog::default();
         for (cluster, names) in (0..).zip(clusters) {
             let history = catalog.0.entry(origin(cluster)).or_default();
-            names.iter().for_each(|it| history.add(*it, 0));
+            names.iter().for_each(|name| history.add(*name, 0));
             history.settle(1_000_000);
         }
         catalog
@@ -321,7 +321,7 @@ mod tests {
             (Moment::Latest, ["is missing", "(index:9)"]),
         ] {
             let text = all.find(moment).unwrap_err().to_string();
-            assert!(parts.iter().all(|it| text.contains(it)), "{text}");
+            assert!(parts.iter().all(|part| text.contains(part)), "{text}");
         }
     }
 
@@ -330,7 +330,7 @@ mod tests {
         let all = catalog(&[&[base(1), segment(1, 4)], &[base(8), segment(8, 20)]]);
         assert_eq!(all.find(Moment::Time(3_000)).unwrap().origin, origin(0));
         assert_eq!(all.outdated(origin(1), 7_000), []);
-        let outdated = [base(1), segment(1, 4)].map(|it| (origin(0), it));
+        let outdated = [base(1), segment(1, 4)].map(|name| (origin(0), name));
         assert_eq!(all.outdated(origin(1), 99_000), outdated);
         let both = catalog(&[&[base(1), segment(1, 9)], &[base(8), segment(8, 20)]]);
         assert!(

@@ -136,7 +136,7 @@ impl History {
     /// A segment whose last entry has this index.
     pub fn ending_at(&self, index: u64) -> Option<Segment> {
         let mut segments = self.segments.iter().copied();
-        segments.rfind(|it| it.end.index == index && it.after < index)
+        segments.rfind(|segment| segment.end.index == index && segment.after < index)
     }
 
     /// The moments that can be restored, oldest first. Only the order of the log decides that, and no clock.
@@ -271,7 +271,7 @@ pub(crate) mod tests {
 
     fn history(names: &[Name]) -> History {
         let mut history = History::default();
-        names.iter().for_each(|it| history.add(*it, 0));
+        names.iter().for_each(|name| history.add(*name, 0));
         history.settle(1_000_000);
         history
     }
@@ -358,19 +358,19 @@ pub(crate) mod tests {
                 let all = spans
                     .iter()
                     .flat_map(|span| span.first.index..=span.last.index);
-                all.filter(|it| *it >= kept).collect::<Vec<_>>()
+                all.filter(|moment| *moment >= kept).collect::<Vec<_>>()
             };
             let before = moments(&names);
             for outdated in history(&names).outdated(1_000 * kept, false) {
-                names.retain(|it| *it != outdated);
+                names.retain(|name| *name != outdated);
                 assert_eq!(moments(&names), before, "seed {seed}");
             }
             let old_bases = history(&names)
                 .bases
                 .into_iter()
-                .filter(|it| it.at.index <= kept);
+                .filter(|base| base.at.index <= kept);
             assert!(
-                old_bases.map(|it| it.at).is_sorted_by(|a, b| a == b),
+                old_bases.map(|base| base.at).is_sorted_by(|a, b| a == b),
                 "seed {seed}"
             );
         }

@@ -88,7 +88,7 @@ pub(crate) fn decode(path: &str, object: &[u8]) -> Result<Vec<u8>, Damage> {
     }
     let end = rest
         .iter()
-        .position(|it| *it == b'\n')
+        .position(|byte| *byte == b'\n')
         .ok_or(Damage::Altered)?;
     let written = String::from_utf8_lossy(&rest[..end]);
     if written != path {
@@ -100,7 +100,7 @@ pub(crate) fn decode(path: &str, object: &[u8]) -> Result<Vec<u8>, Damage> {
     }
     let mut content = Vec::new();
     let frame = zstd::Decoder::with_buffer(&rest[end + 1..]);
-    match frame.and_then(|it| it.take(MAX_BYTES).read_to_end(&mut content)) {
+    match frame.and_then(|frame| frame.take(MAX_BYTES).read_to_end(&mut content)) {
         Ok(length) if (length as u64) < MAX_BYTES => Ok(content),
         _ => Err(Damage::Altered),
     }

@@ -76,8 +76,10 @@ fn clusters_in(folder: &str) -> io::Result<Vec<Option<Path>>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
         let name = entry?.file_name();
-        let name = name.to_str().filter(|it| Origin::parse(it).is_some());
-        found.extend(name.map(|it| Some(Path::from(it))));
+        let name = name
+            .to_str()
+            .filter(|folder| Origin::parse(folder).is_some());
+        found.extend(name.map(|folder| Some(Path::from(folder))));
     }
     Ok(found)
 }
@@ -85,7 +87,7 @@ fn clusters_in(folder: &str) -> io::Result<Vec<Option<Path>>> {
 impl Place {
     /// Whether `text` names a place, and not a file.
     pub fn is_named_by(text: &str) -> bool {
-        text.contains("://") || fs::metadata(text).is_ok_and(|it| it.is_dir())
+        text.contains("://") || fs::metadata(text).is_ok_and(|metadata| metadata.is_dir())
     }
 
     /// Opens a folder or `s3://BUCKET/PREFIX`. With `may_create`, a missing folder is created for its owner alone.
@@ -267,7 +269,7 @@ impl Place {
         let location = Path::from(&*path);
         let encoded = spawn_blocking(move || object::encode(&path, &content)).await;
         let encoded = encoded.unwrap_or_else(|panic| Err(panic.into()));
-        let encoded = encoded.map_err(|it| self.failed("write to", &it))?;
+        let encoded = encoded.map_err(|error| self.failed("write to", &error))?;
         let size = encoded.len() as u64;
         let written = self.store.put(&location, encoded.into()).await;
         written.map_err(|error| self.failed("write to", &error))?;

@@ -77,8 +77,8 @@ pub(crate) fn open(path: &str) -> Result<Arc<dyn ObjectStore>, String> {
     let store = builder
         .with_http_connector(Hyper)
         .build()
-        .map_err(|it| it.to_string())?;
-    let prefix = object_store::path::Path::parse(prefix).map_err(|it| it.to_string())?;
+        .map_err(|error| error.to_string())?;
+    let prefix = object_store::path::Path::parse(prefix).map_err(|error| error.to_string())?;
     Ok(Arc::new(PrefixStore::new(store, prefix)))
 }
 
@@ -162,7 +162,7 @@ impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let client = self.client_for(&request);
         let client =
-            client.map_err(|it| HttpError::new_boxed(HttpErrorKind::InvalidRequest, it))?;
+            client.map_err(|error| HttpError::new_boxed(HttpErrorKind::InvalidRequest, error))?;
         let size = request.body().content_length() as u64;
         let is_listing = request
             .uri()
@@ -172,7 +172,7 @@ impl HttpService for Transport {
         let size = head
             .headers
             .get("content-length")
-            .and_then(|it| it.to_str().ok()?.parse().ok());
+            .and_then(|header| header.to_str().ok()?.parse().ok());
         let body = Limited::new(body, 2 * MAX_BYTES as usize).collect();
         let mut body = within(size.unwrap_or(1 << 20), body).await?.to_bytes();
         if is_listing && head.status.is_success() {

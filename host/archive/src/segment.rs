@@ -9,7 +9,7 @@ const TAG: u8 = 0x0a;
 pub fn last_entry_hash(mut content: &[u8]) -> Option<u64> {
     loop {
         let rest = content.strip_prefix(&[TAG])?;
-        let digits = 1 + rest.iter().take(4).position(|it| it & 0x80 == 0)?;
+        let digits = 1 + rest.iter().take(4).position(|byte| byte & 0x80 == 0)?;
         let length = rest[..digits]
             .iter()
             .rfold(0, |length, it| length << 7 | usize::from(it & 0x7f));
@@ -17,7 +17,7 @@ pub fn last_entry_hash(mut content: &[u8]) -> Option<u64> {
             (last, []) => {
                 return Sha256::digest(last)
                     .first_chunk()
-                    .map(|it| u64::from_be_bytes(*it));
+                    .map(|start| u64::from_be_bytes(*start));
             }
             (_, later) => content = later,
         }

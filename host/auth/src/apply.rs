@@ -27,8 +27,9 @@ impl Role {
     fn forbid_calls(&mut self, machine: &str, only: &[String]) -> Result<(), AuthError> {
         let (prefix, mut next) = (format!("{machine}/"), self.clone());
         if only.is_empty() {
-            next.machines.retain(|it| it != machine);
-            next.commands.retain(|it| !it.starts_with(&prefix));
+            next.machines.retain(|other| other != machine);
+            next.commands
+                .retain(|command| !command.starts_with(&prefix));
         }
         for name in only {
             remove(&mut next.commands, &format!("{prefix}{name}"))?;
@@ -115,9 +116,9 @@ impl Auth {
             Kind::Revoke(RolePermission { role, permission }) => {
                 let wanted = permission.unwrap_or_default();
                 let permissions = &mut self.role(&role)?.permissions;
-                let place = permissions
-                    .iter()
-                    .position(|it| it.key == wanted.key && it.range_end == wanted.range_end);
+                let place = permissions.iter().position(|permission| {
+                    permission.key == wanted.key && permission.range_end == wanted.range_end
+                });
                 permissions.remove(place.ok_or(AuthError::PermissionNotGranted)?);
             }
             Kind::Allow(allowed) => {
@@ -280,9 +281,10 @@ impl Auth {
             return Err(AuthError::Invalid);
         }
         let permissions = &mut self.role(role)?.permissions;
-        permissions.retain(|it| it.key != permission.key || it.range_end != permission.range_end);
+        permissions
+            .retain(|other| other.key != permission.key || other.range_end != permission.range_end);
         let bounds = |it: &Permission| (it.key.clone(), it.range_end.clone());
-        let place = permissions.partition_point(|it| bounds(it) < bounds(&permission));
+        let place = permissions.partition_point(|other| bounds(other) < bounds(&permission));
         permissions.insert(place, permission);
         Ok(())
     }

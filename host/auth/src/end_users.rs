@@ -52,7 +52,7 @@ impl Issuer {
     /// The values of `aud` or `azp` that it accepts. Without any, it accepts only tokens that have no `aud`.
     pub fn audiences(&self) -> impl Iterator<Item = &str> {
         let all = [&self.audience].into_iter().chain(&self.other_audiences);
-        all.map(String::as_str).filter(|it| !it.is_empty())
+        all.map(String::as_str).filter(|name| !name.is_empty())
     }
 
     /// The claim that identifies an end user.
@@ -61,7 +61,7 @@ impl Issuer {
     }
 
     fn shares_audience(&self, other: &Self) -> bool {
-        let is_shared = |own: &str| other.audiences().any(|it| it == own);
+        let is_shared = |own: &str| other.audiences().any(|audience| audience == own);
         self.audience == other.audience || self.audiences().any(is_shared)
     }
 }
@@ -158,7 +158,7 @@ fn covers(allowed: &str, origin: &str) -> bool {
     let Some(start) = allowed.strip_suffix('*') else {
         return allowed == origin;
     };
-    let is_port = |port: &str| port.bytes().all(|it| it.is_ascii_digit()) && !port.is_empty();
+    let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit()) && !port.is_empty();
     origin.strip_prefix(start).is_some_and(is_port) || start.strip_suffix(':') == Some(origin)
 }
 
@@ -171,7 +171,7 @@ impl Auth {
     /// everything is open then.
     pub fn allows_origin(&self, machine: &str, origin: &str) -> bool {
         let mut allowed = self.origins_of(machine).iter();
-        self.enabled && allowed.any(|it| covers(it, origin))
+        self.enabled && allowed.any(|pattern| covers(pattern, origin))
     }
 
     /// The allowed origins of a machine.
@@ -230,7 +230,7 @@ impl Auth {
 
     pub(crate) fn set_keys(&mut self, new: IssuerKeys) -> Result<(), AuthError> {
         let issuer = self.issuers.get_mut(&new.name);
-        let issuer = issuer.filter(|it| it.since == new.since);
+        let issuer = issuer.filter(|known| known.since == new.since);
         issuer.ok_or(AuthError::UnknownIssuer)?.keys = new.keys;
         Ok(())
     }

@@ -237,7 +237,7 @@ impl Auth {
         machine: &'a str,
     ) -> impl Iterator<Item = &'a str> {
         let all = self.roles_of(user).flat_map(|role| &role.commands);
-        all.filter_map(move |it| it.strip_prefix(machine)?.strip_prefix('/'))
+        all.filter_map(move |name| name.strip_prefix(machine)?.strip_prefix('/'))
     }
 
     /// Whether the permissions of a user cover a range of keys.
@@ -260,7 +260,7 @@ impl Auth {
         let permissions = self.roles_of(user).flat_map(|role| &role.permissions);
         let granted = permissions.filter(|permission| permission.allows(access));
         granted
-            .map(|it| Range::of(&it.key, &it.range_end))
+            .map(|permission| Range::of(&permission.key, &permission.range_end))
             .collect()
     }
 }

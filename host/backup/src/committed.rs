@@ -136,7 +136,7 @@ fn read(node: &RaftNode, after: LogIndex, committed: LogIndex) -> Result<Vec<Ent
         entries.extend(more);
     }
     // The time of a page must not be earlier than its last entry, which may have no time of its own.
-    let timed = entries.iter().rposition(|it| time_of(it).is_some());
+    let timed = entries.iter().rposition(|entry| time_of(entry).is_some());
     if let Some(timed) = timed.filter(|_| last < committed) {
         entries.truncate(timed + 1);
     }

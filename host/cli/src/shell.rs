@@ -174,9 +174,13 @@ fn names(before: &str, word: &str) -> Vec<String> {
     for part in before.split_whitespace() {
         place = place.find_subcommand(part).unwrap_or(place);
     }
-    let commands = place.get_subcommands().filter(|it| !it.is_hide_set());
-    let commands = commands.map(|it| it.get_name().to_owned());
-    let flags = place.get_arguments().filter_map(|it| it.get_long());
+    let commands = place
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set());
+    let commands = commands.map(|command| command.get_name().to_owned());
+    let flags = place
+        .get_arguments()
+        .filter_map(|argument| argument.get_long());
     let flags = flags
         .filter(|_| word.starts_with('-'))
         .map(|name| format!("--{name}"));

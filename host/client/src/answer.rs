@@ -129,7 +129,7 @@ impl Answer {
         if let Some(data) = &data {
             problem.detail += &format!(" (data: {data})");
         }
-        problem.failure = problem.failure.map(|it| it.with_data(data));
+        problem.failure = problem.failure.map(|failure| failure.with_data(data));
         Some(problem)
     }
 }

@@ -223,8 +223,8 @@ impl Client {
         let asked = self.send(node, &call, limit.at_most(MEMBERS_TIMEOUT)).await;
         if let Ok(Ok(members)) = asked.map(|answer| answer.json::<Vec<Member>>()) {
             // A member that has not started yet has no address.
-            let started = members.iter().filter(|it| !it.http_addr.is_empty());
-            let addresses = started.filter_map(|it| node.peer(&it.http_addr));
+            let started = members.iter().filter(|member| !member.http_addr.is_empty());
+            let addresses = started.filter_map(|member| node.peer(&member.http_addr));
             self.shared.nodes.set_members(addresses.collect());
         }
     }

@@ -56,7 +56,7 @@ impl Backup {
     /// If the response lacks one of them.
     pub fn extent(&self) -> Result<(Position, u64), Error> {
         let length = self.answer.headers.get(http::header::CONTENT_LENGTH);
-        let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
+        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
         let length =
             length.ok_or_else(|| self.answer.broken("the backup", "it has no Content-Length"))?;
         Ok((Position::of(&self.answer)?, length))

@@ -323,11 +323,11 @@ impl Client {
         }
         let steps: Vec<_> = txns
             .iter()
-            .map(|it| serde_json::json!({ "txn": it }))
+            .map(|txn| serde_json::json!({ "txn": txn }))
             .collect();
         let call = Call::post("/txn", to_json(&serde_json::json!({ "then": steps }))).once();
         let done: Outer = self.call(call, Repeat::Safe).await?.json()?;
-        Ok(done.results.iter().map(|it| it.succeeded).collect())
+        Ok(done.results.iter().map(|result| result.succeeded).collect())
     }
 
     /// All keys with a prefix, in order and of one revision.

@@ -88,14 +88,14 @@ impl Client {
                     let before = answer
                         .headers
                         .get("rkv-before")
-                        .and_then(|it| it.to_str().ok());
+                        .and_then(|value| value.to_str().ok());
                     return Ok(LogPage {
-                        before: before.and_then(|it| u64::from_str_radix(it, 16).ok()),
+                        before: before.and_then(|before| u64::from_str_radix(before, 16).ok()),
                         end: Position::of(&answer)?,
                         has_more: answer
                             .headers
                             .get("rkv-more")
-                            .is_some_and(|it| it == "true"),
+                            .is_some_and(|value| value == "true"),
                         bytes: answer.body,
                     });
                 }

@@ -111,7 +111,7 @@ impl Trial {
     pub fn has_differences(&self) -> bool {
         let replay = self.dry_run.replay.as_ref();
         replay.is_some_and(|replay| replay.differences > 0)
-            || self.probes.iter().any(|it| it.differences > 0)
+            || self.probes.iter().any(|probe| probe.differences > 0)
             || self.state_changed
             || self.state_differs
             || self.refusals_change_state

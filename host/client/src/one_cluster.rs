@@ -128,14 +128,14 @@ impl Client {
             }
             state.cluster = Some(first);
         }
-        state.is_settled |= all.iter().any(|it| it.was_reached);
+        state.is_settled |= all.iter().any(|answer| answer.was_reached);
         let cluster = state.cluster;
         let ours = all
             .iter()
-            .filter(|it| it.cluster.is_none_or(|id| Some(id) == cluster));
+            .filter(|answer| answer.cluster.is_none_or(|id| Some(id) == cluster));
         state
             .connections
-            .extend(ours.filter_map(|it| it.connection));
+            .extend(ours.filter_map(|answer| answer.connection));
         Ok(())
     }
 
@@ -150,7 +150,7 @@ impl Client {
         let (mut all, mut end) = (Vec::<Told>::new(), limit.end + STRAGGLERS);
         while let Ok(Some(Ok(told))) = timeout_at(end.into(), asked.join_next()).await {
             all.push(told);
-            if all.iter().filter(|it| it.cluster.is_some()).count() >= majority {
+            if all.iter().filter(|answer| answer.cluster.is_some()).count() >= majority {
                 end = end.min(Instant::now() + STRAGGLERS);
             }
         }

@@ -81,11 +81,11 @@ impl Batch {
     fn target(&self, action: &str) -> String {
         let version = self
             .version
-            .map(|it| format!("version={it}"))
+            .map(|version| format!("version={version}"))
             .unwrap_or_default();
         let import = self
             .import
-            .map(|it| format!("&import={it}"))
+            .map(|import| format!("&import={import}"))
             .unwrap_or_default();
         format!("tables/{}{action}?{version}{import}", encoded(&self.table))
     }
@@ -170,8 +170,8 @@ impl Export {
             }
             line.extend_from_slice(&self.unread);
             let piece = self.answer.piece(self.timeout).await;
-            let piece =
-                piece.and_then(|it| it.ok_or_else(|| "the node's log has the reason".to_owned()));
+            let piece = piece
+                .and_then(|piece| piece.ok_or_else(|| "the node's log has the reason".to_owned()));
             self.unread = piece.map_err(|reason| self.answer.broken("the export", &reason))?;
         }
         Ok(None)
@@ -262,7 +262,7 @@ impl Client {
     /// [`tag`](Selection::with_tags).
     pub async fn delete_row(&self, table: &str, key: &str, tag: Option<&str>) -> Result<(), Error> {
         let tag = tag
-            .map(|it| format!("&tag={}", encoded(it)))
+            .map(|tag| format!("&tag={}", encoded(tag)))
             .unwrap_or_default();
         let target = format!("tables/{}?key={}{tag}", encoded(table), encoded(key));
         self.operate(Method::DELETE, &target, Bytes::new()).await
@@ -298,7 +298,7 @@ impl Client {
 
     async fn put_counter(&self, table: Option<&str>, parameters: &str) -> Result<(), Error> {
         let table = table
-            .map(|it| format!("&table={}", encoded(it)))
+            .map(|table| format!("&table={}", encoded(table)))
             .unwrap_or_default();
         let target = format!("counter?{parameters}{table}");
         self.operate(Method::PUT, &target, Bytes::new()).await

@@ -75,7 +75,9 @@ impl Renewal {
                 loop {
                     match self.renew(&brisk).await {
                         Ok(gone) => return gone,
-                        Err(error) => tenure.send_modify(|it| it.trouble = Some(error.to_string())),
+                        Err(error) => {
+                            tenure.send_modify(|tenure| tenure.trouble = Some(error.to_string()))
+                        }
                     }
                     sleep(RETRY_PAUSE).await;
                 }

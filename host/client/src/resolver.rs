@@ -98,10 +98,15 @@ impl Drop for Attempt {
 fn or_loopback(host: &str, found: io::Result<Vec<SocketAddr>>) -> io::Result<Vec<SocketAddr>> {
     let last_label = host.trim_end_matches('.').rsplit('.').next();
     match found {
-        Err(_) if last_label.is_some_and(|it| it.eq_ignore_ascii_case("localhost")) => Ok(vec![
-            SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            SocketAddr::from((Ipv6Addr::LOCALHOST, 0)),
-        ]),
+        Err(_)
+            if last_label
+                .is_some_and(|last_label| last_label.eq_ignore_ascii_case("localhost")) =>
+        {
+            Ok(vec![
+                SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+                SocketAddr::from((Ipv6Addr::LOCALHOST, 0)),
+            ])
+        }
         found => found,
     }
 }
@@ -132,7 +137,7 @@ mod tests {
         let unknown = |host: &str| or_loopback(host, Err(io::Error::other("not known")));
         for host in ["node-1.localhost", "a.b.LocalHost.", "localhost"] {
             let found = unknown(host).unwrap();
-            assert!(!found.is_empty() && found.iter().all(|it| it.ip().is_loopback()));
+            assert!(!found.is_empty() && found.iter().all(|address| address.ip().is_loopback()));
         }
         for host in ["node-1", "notlocalhost", "localhost.example"] {
             assert!(unknown(host).is_err(), "{host}");

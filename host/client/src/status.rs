@@ -134,7 +134,7 @@ impl Client {
         Ok(cluster
             .nodes
             .into_iter()
-            .map(|it| (it.id, it.stats))
+            .map(|node| (node.id, node.stats))
             .collect())
     }
 

@@ -48,7 +48,7 @@ fn samples(field: &FieldDescriptor) -> Vec<(Value, String)> {
             };
             let numbers = 0..NUMBERS as i32;
             numbers
-                .map(|it| (Value::EnumNumber(it), name(it)))
+                .map(|number| (Value::EnumNumber(number), name(number)))
                 .collect()
         }
         other => panic!("add a sample of {other:?}"),
@@ -76,7 +76,7 @@ fn compare<M: Message + Default + Debug>(descriptor: &MessageDescriptor) {
         }
     }
     // A field of Rust's would keep this number, or refuse its type.
-    for number in (1..NUMBERS).filter(|it| descriptor.get_field(*it).is_none()) {
+    for number in (1..NUMBERS).filter(|number| descriptor.get_field(*number).is_none()) {
         let mut bytes = Vec::new();
         encode_key(number, WireType::Varint, &mut bytes);
         bytes.push(1);
@@ -114,8 +114,10 @@ fn the_refusals_are_equal() {
         .expect("the enum");
     for code in 1..NUMBERS {
         assert_eq!(
-            refusals.get_value(code as i32).map(|it| plain(it.name())),
-            Refusal::from_code(code).map(|it| plain(&format!("Refusal{it:?}"))),
+            refusals
+                .get_value(code as i32)
+                .map(|value| plain(value.name())),
+            Refusal::from_code(code).map(|refusal| plain(&format!("Refusal{refusal:?}"))),
         );
     }
 }

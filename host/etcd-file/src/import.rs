@@ -144,7 +144,7 @@ impl Import {
             .sorted
             .set(&in_table(KEYS, &kv.key), current.as_deref())?;
         let before: Option<Version> = before.as_deref().map(read_back).transpose()?;
-        if !is_deletion && before.is_some_and(|it| it.revision == revision.main) {
+        if !is_deletion && before.is_some_and(|before| before.revision == revision.main) {
             let (key, main) = (shown(&kv.key), revision.main);
             return Err(Error::damaged(format!("revision {main} sets {key} twice")));
         }
@@ -257,8 +257,13 @@ impl Import {
         let (key, after) = self.read(change.version)?;
         let current = self.sorted.get(&in_table(KEYS, &key))?;
         let is_current = current.as_deref().map(read_back).transpose()? == Some(change.version);
-        let follows = change.before.is_some_and(|it| it.revision >= self.first);
-        let before = change.before.filter(|_| !follows).map(|it| self.read(it));
+        let follows = change
+            .before
+            .is_some_and(|before| before.revision >= self.first);
+        let before = change
+            .before
+            .filter(|_| !follows)
+            .map(|place| self.read(place));
         Ok(StoredChange {
             revision: change.version.revision,
             key,

@@ -76,7 +76,8 @@ impl Users {
             return Ok(());
         };
         let name = shown(&user.name);
-        let has_none = user.options.is_some_and(|it| it.no_password) || user.password.is_empty();
+        let has_none =
+            user.options.is_some_and(|options| options.no_password) || user.password.is_empty();
         let hash = String::from_utf8(user.password).ok();
         let password = hash.filter(|hash| !has_none && is_bcrypt(hash));
         if password.is_none() && !has_none {

@@ -69,12 +69,12 @@ request! {
 /// `applied` is damaged or belongs to another database, so all its entries count. If `folder` has other folders instead of a
 /// log, as after a link to the wrong level, the log counts as not found.
 pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>> {
-    let paths = folder.read_dir()?.map(|it| Ok(it?.path()));
+    let paths = folder.read_dir()?.map(|entry| Ok(entry?.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
     let has_folders = paths
         .iter()
-        .any(|it| it.is_dir() && !it.ends_with("lost+found"));
-    paths.retain(|it| it.extension() == Some("wal".as_ref()));
+        .any(|path| path.is_dir() && !path.ends_with("lost+found"));
+    paths.retain(|path| path.extension() == Some("wal".as_ref()));
     if paths.is_empty() && has_folders {
         return Err(io::ErrorKind::NotFound.into());
     }
@@ -91,7 +91,8 @@ pub fn first_write_after(folder: &Path, applied: u64) -> io::Result<Option<u64>>
             // A later leader has replaced the log from this index on.
             first.take_if(|first| *first >= entry.index);
             // A request of the v2 API, which etcd still uses internally, does not decode.
-            let is_write = || Request::decode(&entry.data[..]).is_ok_and(|it| it.is_write());
+            let is_write =
+                || Request::decode(&entry.data[..]).is_ok_and(|request| request.is_write());
             if first.is_none() && entry.index > applied && entry.kind == NORMAL_ENTRY && is_write()
             {
                 first = Some(entry.index);
@@ -110,7 +111,7 @@ fn next_record(file: &mut impl Read) -> io::Result<Option<Record>> {
         io::Result::Ok((count as u64 == length).then_some(bytes))
     };
     let head = read(8)?
-        .and_then(|it| it.try_into().ok())
+        .and_then(|bytes| bytes.try_into().ok())
         .map_or(0, u64::from_le_bytes);
     let (length, padding) = (
         head & ((1 << LENGTH_BITS) - 1),
@@ -119,7 +120,7 @@ fn next_record(file: &mut impl Read) -> io::Result<Option<Record>> {
     if !(1..=MAX_RECORD_BYTES).contains(&length) {
         return Ok(None);
     }
-    Ok(read(length + padding)?.and_then(|it| Record::decode(&it[..length as usize]).ok()))
+    Ok(read(length + padding)?.and_then(|bytes| Record::decode(&bytes[..length as usize]).ok()))
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ impl NodeFiles<'_> {
         if let Some(purged) = self
             .log
             .purged()
-            .filter(|it| Some(it.index) > index(covered))
+            .filter(|purged| Some(purged.index) > index(covered))
         {
             let purged = purged.index;
             return Err(Mismatch::Uncovered { purged });

@@ -81,7 +81,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         for (entry, responder) in entries {
             let entry = pages.fill(entry).await?;
             bytes += command_of(&entry).map_or(0, |command| command.bytes.len());
-            let responder = responder.map(|it| Box::new(|reply| it.send(reply)) as Responder);
+            let responder =
+                responder.map(|responder| Box::new(|reply| responder.send(reply)) as Responder);
             batch.push((entry, responder));
             if batch.len() >= APPLY_BATCH_ENTRIES || bytes >= APPLY_BATCH_BYTES {
                 self.0

@@ -172,7 +172,7 @@ impl Registry {
                     unready
                         .lock()
                         .entry(module)
-                        .and_modify(|it| *it = Some(error.to_string()));
+                        .and_modify(|reason| *reason = Some(error.to_string()));
                 }
             }
         };

@@ -333,7 +333,7 @@ impl Folder for SmallDisk {
             .folder
             .list()?
             .iter()
-            .filter(|it| it.ends_with(".copy"))
+            .filter(|name| name.ends_with(".copy"))
         {
             disk.free -= self.folder.allocated(copy)?;
         }

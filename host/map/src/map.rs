@@ -230,7 +230,7 @@ impl Map {
         let old = self.write(&live_key(key), value)?;
         self.replaced_bytes += old.as_ref().map_or(0, |old| old.len() as u64);
         let bytes = value.map_or(0, <[u8]>::len);
-        (self.watched).take_if(|it| it.bytes() + bytes > MAX_WATCHED_BYTES);
+        (self.watched).take_if(|watched| watched.bytes() + bytes > MAX_WATCHED_BYTES);
         if let Some(watched) = self.watched.as_mut().filter(|_| old.as_deref() != value) {
             let (old, new) = (old.clone(), value.map(Data::from));
             watched.add(key, Change { old, new });

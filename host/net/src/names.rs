@@ -88,7 +88,7 @@ impl Names {
                 Ok(addresses)
             }
             host => Err(io::Error::other(
-                host.and_then(|it| it.failure.as_deref())
+                host.and_then(|host| host.failure.as_deref())
                     .unwrap_or("it has no address"),
             )),
         }
@@ -154,7 +154,7 @@ impl Names {
         found.truncate(MAX_ADDRESSES);
         // Name servers rotate their answers.
         let is_same = found.len() == host.addresses.len()
-            && found.iter().all(|it| host.addresses.contains(it));
+            && found.iter().all(|address| host.addresses.contains(address));
         if !found.is_empty() && !is_same {
             host.addresses = found;
             self.changes.send_replace(());

@@ -169,7 +169,7 @@ impl Certificate {
         let present = self.present.borrow();
         present
             .as_ref()
-            .is_some_and(|it| it.authorities.as_ref() == Some(authorities))
+            .is_some_and(|present| present.authorities.as_ref() == Some(authorities))
     }
 
     /// Performs the handshake, if the client starts one. Failures are logged, because most clients hide the cause from
@@ -189,7 +189,7 @@ impl Certificate {
             .wait_for(Option::is_some)
             .await
             .ok()
-            .and_then(|it| it.clone());
+            .and_then(|value| value.clone());
         let present = present.ok_or(io::ErrorKind::NotConnected)?;
         let config = if is_lenient {
             &present.lenient
@@ -308,7 +308,7 @@ impl Certificate {
         self.settings.files.is_none()
             && present
                 .as_ref()
-                .is_some_and(|it| it.contents.needs_renewal(now()))
+                .is_some_and(|present| present.contents.needs_renewal(now()))
     }
 
     fn unusable(&self, source: rustls::Error) -> TlsError {

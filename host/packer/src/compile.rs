@@ -70,7 +70,7 @@ impl Compiled {
             self.bundle
                 .modules
                 .keys()
-                .filter(|it| *it != BUNDLE)
+                .filter(|key| *key != BUNDLE)
                 .cloned(),
         );
         Ok(if names.is_empty() {
@@ -85,7 +85,7 @@ impl Compiled {
         let missing = self
             .assumed
             .iter()
-            .filter(|it| !rkv_script::has_global(&it.name));
+            .filter(|global| !rkv_script::has_global(&global.name));
         missing.take(MAX_WARNINGS).map(Assumed::warning).collect()
     }
 
@@ -101,7 +101,7 @@ impl Compiled {
         } = Scan::of(javascript);
         for import in imports
             .into_iter()
-            .filter(|it| npm::is_package(&it.specifier))
+            .filter(|import| npm::is_package(&import.specifier))
         {
             self.packages
                 .add(place(name, javascript, import.offset), import);
@@ -192,7 +192,7 @@ impl Compiler {
                 compiled.files.extend(
                     folder
                         .ancestors()
-                        .flat_map(|it| MANIFESTS.map(|name| it.join(name))),
+                        .flat_map(|ancestor| MANIFESTS.map(|name| ancestor.join(name))),
                 );
                 vec![npm::module_of(specifier)]
             }

@@ -55,11 +55,11 @@ impl Assumed {
 pub(crate) fn assumed<'a>(all: &[&'a Global]) -> Vec<&'a Global> {
     let tested = all
         .iter()
-        .filter(|it| it.usage != Use::Plain && it.name != "Intl");
-    let mut seen: BTreeSet<&str> = tested.map(|it| it.name.as_str()).collect();
+        .filter(|global| global.usage != Use::Plain && global.name != "Intl");
+    let mut seen: BTreeSet<&str> = tested.map(|global| global.name.as_str()).collect();
     all.iter()
         .copied()
-        .filter(|it| seen.insert(&it.name))
+        .filter(|global| seen.insert(&global.name))
         .collect()
 }
 
@@ -69,8 +69,8 @@ pub(crate) fn need(all: &[&Global]) -> Option<String> {
     let node = || {
         assumed(all)
             .into_iter()
-            .find(|it| NODE.contains(&it.name.as_str()))
+            .find(|global| NODE.contains(&global.name.as_str()))
     };
-    let network = network.map(|it| format!("the network (`{}`)", it.name));
+    let network = network.map(|global| format!("the network (`{}`)", global.name));
     network.or_else(|| Some(format!("Node (`{}`)", node()?.name)))
 }

@@ -43,8 +43,11 @@ const STACK_BYTES: usize = 256 << 20;
 
 /// Whether a file is TypeScript or JavaScript, by its name.
 pub fn is_script(path: &Path) -> bool {
-    path.extension()
-        .is_some_and(|it| ["ts", "mts", "js", "mjs"].iter().any(|own| it == *own))
+    path.extension().is_some_and(|extension| {
+        ["ts", "mts", "js", "mjs"]
+            .iter()
+            .any(|own| extension == *own)
+    })
 }
 
 /// Builds the module for a script and the files that it imports.
@@ -69,7 +72,7 @@ pub fn pack_with_warnings(entry: &Path) -> Result<(Vec<u8>, Vec<String>), String
         let mut compiled = Compiled::of(entry).add_packages()?;
         let program = compiled.take_program()?;
         rkv_script::load_service(program, limits(Rc::new(Cell::new(Instant::now()))))
-            .map_err(|it| compiled.bundle.explain(name_limit(it)))?;
+            .map_err(|error| compiled.bundle.explain(name_limit(error)))?;
         Ok((program.encode(), compiled.warnings()))
     })?;
     if script.len() > MAX_PROGRAM_BYTES {
@@ -102,7 +105,7 @@ pub fn test(
                 started.set(Instant::now());
             },
         );
-        done.map_err(|it| compiled.bundle.explain(name_limit(it)))?;
+        done.map_err(|error| compiled.bundle.explain(name_limit(error)))?;
         Ok(compiled.warnings())
     })
 }

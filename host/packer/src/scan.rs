@@ -77,7 +77,7 @@ impl Scan {
                 let names = it
                     .specifiers
                     .iter()
-                    .map(|it| it.local.name().to_string())
+                    .map(|specifier| specifier.local.name().to_string())
                     .collect();
                 self.import(&it.source, Wanted { names, all: false });
             }
@@ -92,7 +92,7 @@ impl Scan {
                 self.exports.extend(
                     it.specifiers
                         .iter()
-                        .map(|it| it.exported.name().to_string()),
+                        .map(|specifier| specifier.exported.name().to_string()),
                 );
             }
             AstKind::IdentifierReference(it) if it.name != "arguments" => {

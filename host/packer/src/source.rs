@@ -34,7 +34,7 @@ pub(crate) fn candidates(base: &str, specifier: &str) -> Result<Vec<String>, Str
     }
     if !["./", "../"]
         .iter()
-        .any(|it| format!("{specifier}/").starts_with(it))
+        .any(|start| format!("{specifier}/").starts_with(start))
     {
         return Err(format!(
             "cannot import {specifier:?}: a service imports \"rkv\", npm packages, and files by a path that begins with ./ or ../"
@@ -83,7 +83,7 @@ pub(crate) fn read(folder: &Path, name: &str) -> Result<String, String> {
     }
     let text = String::from_utf8(bytes)
         .ok()
-        .filter(|it| !it.contains('\0'));
+        .filter(|text| !text.contains('\0'));
     let text =
         text.ok_or_else(|| format!("{name} is not text in UTF-8: save it in that encoding"))?;
     Ok(text

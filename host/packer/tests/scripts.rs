@@ -9,7 +9,7 @@ fn passes(name: &str, at_least: usize) {
         .join(name);
     let mut results = Vec::new();
     rkv_packer::test(&file, |name, failure| {
-        results.push(failure.map(|it| format!("{name}: {it}")))
+        results.push(failure.map(|failure| format!("{name}: {failure}")))
     })
     .unwrap();
     assert!(results.len() >= at_least, "{results:?}");
@@ -89,7 +89,7 @@ fn files_import_each_other_and_give_the_same_module_in_any_folder() {
     let module = pack(&files).unwrap();
     assert!(
         module.starts_with(rkv_packer::INTERPRETER)
-            && module.windows(9).any(|it| it == b"from-json")
+            && module.windows(9).any(|pair| pair == b"from-json")
     );
     assert!(pack(&files).unwrap() == module);
 }

@@ -73,9 +73,13 @@ impl Proxy {
             return Ok(Choice::Direct);
         }
         let intercept = Matcher::builder().all(value).build().intercept(url);
-        let intercept =
-            intercept.filter(|it| matches!(it.uri().scheme_str(), Some("http" | "https")));
-        if is_local(url) && !intercept.as_ref().is_some_and(|it| is_local(it.uri())) {
+        let intercept = intercept
+            .filter(|intercept| matches!(intercept.uri().scheme_str(), Some("http" | "https")));
+        if is_local(url)
+            && !intercept
+                .as_ref()
+                .is_some_and(|intercept| is_local(intercept.uri()))
+        {
             return Ok(Choice::Local(variable));
         }
         Ok(Choice::Through(Self {
@@ -147,7 +151,7 @@ impl Service<Uri> for Route {
             let direct = self
                 .tcp
                 .call(url)
-                .map_ok(|it| Stream::wrap(MaybeHttpsStream::Http(it), false));
+                .map_ok(|stream| Stream::wrap(MaybeHttpsStream::Http(stream), false));
             return Box::pin(direct.map_err(BoxError::from));
         };
         let mut to_proxy: HttpsConnector<HttpConnector> =
@@ -157,7 +161,7 @@ impl Service<Uri> for Route {
             return Box::pin(
                 to_proxy
                     .call(proxy.url().clone())
-                    .map_ok(|it| Stream::wrap(it, true)),
+                    .map_ok(|stream| Stream::wrap(stream, true)),
             );
         }
         let mut tunnel = Tunnel::new(proxy.url().clone(), to_proxy);

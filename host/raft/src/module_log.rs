@@ -34,7 +34,7 @@ impl Consensus {
     pub(crate) fn messages_for_peer(&self, machine: &MachineName, after: u64) -> Bytes {
         let messages = self
             .machine(machine)
-            .map(|it| it.handle.registry().messages().after(after));
+            .map(|handle| handle.handle.registry().messages().after(after));
         let mut messages = messages.unwrap_or_default();
         messages.truncate(PAGE);
         // Plain data: encoding it cannot fail.

@@ -34,16 +34,16 @@ pub(crate) fn around(file: &Path) -> io::Result<Option<PathBuf>> {
     // The file may be a link into a data directory, or a part of that directory may be a link.
     let (absolute, resolved) = (std::path::absolute(file)?, file.canonicalize()?);
     let above = || absolute.ancestors().chain(resolved.ancestors());
-    let named = above().map(|it| it.join(ETCD_FOLDER));
+    let named = above().map(|folder| folder.join(ETCD_FOLDER));
     // If `member` is a link, its target can have any name.
     let mut folders = named.chain(above().map(Path::to_owned));
-    Ok(folders.find(|it| has_database(it, file)))
+    Ok(folders.find(|folder| has_database(folder, file)))
 }
 
 /// The latest change of the database or the log in a folder of etcd, or `None` if the folder has neither.
 pub(crate) fn last_write(folder: &Path) -> Result<Option<SystemTime>, Unreadable> {
     let written = |path: &Path| read(path, |it| it.metadata()?.modified());
-    let files = |log: &Path| log.read_dir()?.map(|it| Ok(it?.path())).collect();
+    let files = |log: &Path| log.read_dir()?.map(|entry| Ok(entry?.path())).collect();
     let log: Option<Vec<PathBuf>> = read(&folder.join(ETCD_LOG), files)?;
     let mut last = written(&folder.join(ETCD_DATABASE))?;
     for file in log.unwrap_or_default() {

@@ -40,7 +40,8 @@ impl Type {
 
     fn of(schema: &Value) -> Self {
         let variants = schema["oneOf"].as_array();
-        let is_text = variants.is_some_and(|all| all.iter().all(|it| it["type"] == "string"));
+        let is_text =
+            variants.is_some_and(|all| all.iter().all(|variant| variant["type"] == "string"));
         match (schema["type"].as_str(), schema["format"].as_str()) {
             (_, Some("steady-ms")) => Self::Steady,
             (Some("number"), _) => Self::Float,
@@ -80,7 +81,8 @@ fn renamed_variants(schema: &Value) -> BTreeMap<String, &Value> {
     let mut names = BTreeMap::new();
     for variant in schema["oneOf"].as_array().into_iter().flatten() {
         let aliases = variant["x-aliases"].as_array().into_iter().flatten();
-        names.extend(aliases.filter_map(|it| Some((it.to_string(), variant["enum"].get(0)?))));
+        names
+            .extend(aliases.filter_map(|alias| Some((alias.to_string(), variant["enum"].get(0)?))));
     }
     names
 }

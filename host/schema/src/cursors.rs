@@ -77,18 +77,18 @@ impl Cursors {
         let has_tag = |at: usize| {
             let tag = digits
                 .get(at..at + TAG_DIGITS)
-                .and_then(|it| u32::from_str_radix(it, 16).ok());
-            tag.is_some_and(|it| self.tags.contains(&it))
+                .and_then(|hex| u32::from_str_radix(hex, 16).ok());
+            tag.is_some_and(|tag| self.tags.contains(&tag))
         };
         let is_joined = digits
             .get(..JOINED.len())
-            .is_some_and(|it| it.eq_ignore_ascii_case(JOINED));
+            .is_some_and(|start| start.eq_ignore_ascii_case(JOINED));
         has_tag(0) || is_joined && has_tag(JOINED.len() + 8)
     }
 
     /// Whether a module would take `text` for a cursor. That includes texts that no module has made.
     fn is_plain(&self, text: &str) -> bool {
-        self.has_tag(text) && text.bytes().all(|it| it.is_ascii_hexdigit())
+        self.has_tag(text) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 
     /// Whether hexadecimal digits are a cursor, and not a hash that happens to begin with a tag.
@@ -162,8 +162,8 @@ impl Schema {
         rewrite(json, |name, text| {
             let is_other = |it: char| !it.is_ascii_hexdigit();
             // A function that returns its argument would have a cursor within that text sealed.
-            if halves(text).any(|it| cursors.is_plain(it))
-                || text.split(is_other).any(|it| cursors.is_made(it))
+            if halves(text).any(|half| cursors.is_plain(half))
+                || text.split(is_other).any(|word| cursors.is_made(word))
             {
                 return Err(PlainCursor);
             }
@@ -186,7 +186,7 @@ fn tag(table: &str, index: &str) -> u32 {
 
 fn is_usual(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    USUAL_NAMES.iter().any(|it| name.contains(it))
+    USUAL_NAMES.iter().any(|usual| name.contains(usual))
 }
 
 fn contains(names: &BTreeSet<String>, name: &str) -> bool {
@@ -199,8 +199,8 @@ fn halves(text: &str) -> impl Iterator<Item = &str> {
 
 /// `None` if `replace` leaves both halves alone.
 fn replace_halves(text: &str, replace: impl Fn(&str) -> Option<String>) -> Option<String> {
-    let halves = halves(text).map(|it| replace(it).map_or(Cow::Borrowed(it), Cow::Owned));
-    Some(halves.collect::<Vec<_>>().join(".")).filter(|it| it != text)
+    let halves = halves(text).map(|half| replace(half).map_or(Cow::Borrowed(half), Cow::Owned));
+    Some(halves.collect::<Vec<_>>().join(".")).filter(|sealed| sealed != text)
 }
 
 /// The names of the members of a type that are cursors, or lists of cursors. The whole value has the empty name.
@@ -216,12 +216,12 @@ fn declared(schema: &Schema, whole: &Value) -> BTreeSet<String> {
         let lists = ["allOf", "anyOf", "oneOf", "prefixItems", "items"];
         let listed = lists.iter().filter_map(|it| part[it].as_array()).flatten();
         let same = listed.chain(part.get("items")).chain(referred);
-        waiting.extend(same.map(|it| (name, it)));
+        waiting.extend(same.map(|schema| (name, schema)));
         let members = |keyword: &str| part[keyword].as_object().into_iter().flatten();
         waiting.extend(members("properties").map(|(name, it)| (name.as_str(), it)));
         let values = members("patternProperties").map(|it| it.1);
         let values = values.chain(part.get("additionalProperties"));
-        waiting.extend(values.map(|it| (ANY_NAME, it)));
+        waiting.extend(values.map(|schema| (ANY_NAME, schema)));
     }
     names
 }

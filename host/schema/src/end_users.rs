@@ -42,7 +42,7 @@ impl Schema {
     pub(crate) fn openings(&self, new: &Self) -> Vec<String> {
         let mut lines = Vec::new();
         for (kind, noun) in [(Kind::Command, "command"), (Kind::Query, "query")] {
-            let removed = self.names(kind).filter(|it| !new.has(kind, it));
+            let removed = self.names(kind).filter(|name| !new.has(kind, name));
             for name in new.names(kind).chain(removed) {
                 let (verb, whom) = match (self.allow(kind, name), new.allow(kind, name)) {
                     (None, Some(Allow::Users)) => ("opens", "end users"),
@@ -67,11 +67,11 @@ impl Schema {
             let stays_open =
                 |name: &&str| self.allow(kind, name).and(new.allow(kind, name)).is_some();
             for name in self.names(kind).filter(stays_open) {
-                let [old, new] = [self, new].map(|it| &it.functions(kind)[name].arguments);
-                for added in required(new).filter(|it| required(old).all(|old| old != *it)) {
+                let [old, new] = [self, new].map(|schema| &schema.functions(kind)[name].arguments);
+                for added in required(new).filter(|name| required(old).all(|old| old != *name)) {
                     lines.push(format!("the {noun} {name} now needs the argument {added}"));
                 }
-                for removed in declared(old).filter(|it| declared(new).all(|new| new != *it)) {
+                for removed in declared(old).filter(|name| declared(new).all(|new| new != *name)) {
                     lines.push(format!(
                         "the {noun} {name} no longer takes the argument {removed}"
                     ));
@@ -144,7 +144,8 @@ mod tests {
             json!({ "allow": allow, "arguments": { "properties": properties, "required": required } })
         };
         let version = |names, required| {
-            let [open, closed] = [Some("users"), None].map(|it| function(it, names, required));
+            let [open, closed] =
+                [Some("users"), None].map(|allow| function(allow, names, required));
             schema(json!({ "open": open, "closed": closed }))
         };
         let old = version(["text", "tag"], &["text"]);

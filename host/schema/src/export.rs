@@ -60,7 +60,7 @@ impl<P: Pairs> Service<P> {
             columns: Columns,
         }
         let names = only.map_or_else(|| self.schema.table_names().collect(), |it| vec![it]);
-        let tables = names.into_iter().map(|it| self.table(it));
+        let tables = names.into_iter().map(|name| self.table(name));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
         let unused = || self.catalog.unused(&self.schema).filter(|_| only.is_none());
         let mut hidden = Vec::new();
@@ -77,14 +77,14 @@ impl<P: Pairs> Service<P> {
             rkv_export: 1,
             tables: tables
                 .iter()
-                .map(|it| (it.name, it.table))
+                .map(|table| (table.name, table.table))
                 .collect::<BTreeMap<_, _>>(),
             hidden,
             unfinished_import: self.catalog.import.is_some(),
             types: &self.schema.types,
             columns: tables
                 .iter()
-                .map(|it| (it.name, &it.columns))
+                .map(|table| (table.name, &table.columns))
                 .collect::<BTreeMap<_, _>>(),
         };
         write_line(out, &header)?;

@@ -71,7 +71,7 @@ impl Filter {
             wrong(format!(
                 "{} has the fields {}",
                 rows.name,
-                listed(rows.columns.iter().map(|it| it.name))
+                listed(rows.columns.iter().map(|column| column.name))
             ))
         })?;
         let (plain, is_equality) = (
@@ -85,7 +85,7 @@ impl Filter {
             (Some(kind), Operator::BeginsWith) => Some(Operand::Start(kind, plain.to_owned())),
             (Some(kind), _) => kind
                 .parse(plain)
-                .map(|it| Operand::Packed(kind, packed(it))),
+                .map(|element| Operand::Packed(kind, packed(element))),
             (None, Operator::Compares(_)) if column.r#type == Type::Float => {
                 plain.parse().ok().map(Operand::Float)
             }
@@ -127,21 +127,26 @@ impl Filter {
     /// Whether a field with this JSON matches. A null, or a value of another type, is unequal to the operand, and neither
     /// less nor greater.
     pub(crate) fn matches(&self, json: &str) -> bool {
-        let element = |kind: &Kind| kind.parse_json(json).filter(|it| *it != Element::Null);
+        let element = |kind: &Kind| {
+            kind.parse_json(json)
+                .filter(|element| *element != Element::Null)
+        };
         let equal = |is_equal: bool| is_equal.then_some(Ordering::Equal);
         let order = match &self.operand {
             Operand::Start(kind, start) => {
-                return element(kind).is_some_and(|it| it.to_text().starts_with(start));
+                return element(kind).is_some_and(|element| element.to_text().starts_with(start));
             }
             Operand::Null => equal(json == "null"),
-            Operand::Packed(kind, tuple) => element(kind).map(|it| packed(it).cmp(tuple)),
-            Operand::Item(kind, tuple) => equal(packed_items(*kind, json).any(|it| it == *tuple)),
+            Operand::Packed(kind, tuple) => element(kind).map(|element| packed(element).cmp(tuple)),
+            Operand::Item(kind, tuple) => {
+                equal(packed_items(*kind, json).any(|item| item == *tuple))
+            }
             Operand::Float(number) => json
                 .parse::<f64>()
                 .ok()
-                .and_then(|it| it.partial_cmp(number)),
+                .and_then(|parsed| parsed.partial_cmp(number)),
             Operand::Json(value) => {
-                equal(serde_json::from_str::<Value>(json).is_ok_and(|it| it == *value))
+                equal(serde_json::from_str::<Value>(json).is_ok_and(|parsed| parsed == *value))
             }
         };
         match (self.operator, order) {

@@ -82,7 +82,7 @@ pub fn reply_exception(answer: &[u8]) -> Option<String> {
     }
     let answer: serde_json::Value = serde_json::from_slice(answer).ok()?;
     let mut refused = answer["refused"].as_array()?.iter();
-    let thrown = refused.find(|it| it["code"] == EXCEPTION)?;
+    let thrown = refused.find(|refusal| refusal["code"] == EXCEPTION)?;
     thrown["error"].as_str().map(str::to_owned)
 }
 

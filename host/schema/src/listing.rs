@@ -81,7 +81,7 @@ impl<P: Pairs> Service<P> {
         ]
         .concat();
         for field in fields.iter().skip(rkv_tuple::elements(&prefix).count() - 1) {
-            let mut own = filters.iter().filter(|it| it.field == *field);
+            let mut own = filters.iter().filter(|filter| filter.field == *field);
             let Some(value) = own.find_map(Filter::only_value) else {
                 break;
             };
@@ -156,7 +156,7 @@ impl<P: Pairs> Service<P> {
                 if !is_repeated
                     && filters
                         .iter()
-                        .all(|it| it.matches(rows.field(&row, &it.field)))
+                        .all(|filter| filter.matches(rows.field(&row, &filter.field)))
                 {
                     match &mut page.count {
                         Some(count) => *count += 1,
@@ -196,7 +196,7 @@ impl<P: Pairs> Service<P> {
         let (table, indexes) = (rows.name, &rows.table.indexes);
         let found = indexes
             .get(name)
-            .filter(|it| !it.fields.is_empty())
+            .filter(|index| !index.fields.is_empty())
             .and_then(|index| {
                 let stored = index.stored.as_deref().unwrap_or(name);
                 Some((stored, *rows.place.indexes.get(stored)?, index))

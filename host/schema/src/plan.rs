@@ -129,7 +129,7 @@ impl Outlook {
                 .catalog
                 .tables
                 .get(stored)
-                .is_none_or(|it| it.id != place.id)
+                .is_none_or(|other| other.id != place.id)
             {
                 table.restate(
                     &format!("the table {stored} is deleted"),
@@ -152,7 +152,7 @@ impl Outlook {
                 let lost = after.schema.lost_fields.get(stored);
                 table.fields(old.as_ref(), new, &place.kept, lost)?;
                 table.indexes(old.as_ref(), new)?;
-                if old.as_ref().map(|it| before.row_types(it)) != Some(after.row_types(new)) {
+                if old.as_ref().map(|old| before.row_types(old)) != Some(after.row_types(new)) {
                     before.scan_all(place.id, &mut |_, _| {
                         table.outlook.types_changed = true;
                         false
@@ -190,8 +190,11 @@ impl Outlook {
 
     /// The effects that delete data or run overdue timers.
     pub fn hazards(&self) -> impl Iterator<Item = &str> {
-        let effects = self.effects.iter().filter(|it| it.needs_confirmation);
-        effects.map(|it| it.text.as_str())
+        let effects = self
+            .effects
+            .iter()
+            .filter(|effect| effect.needs_confirmation);
+        effects.map(|effect| effect.text.as_str())
     }
 }
 
@@ -199,7 +202,7 @@ impl<P: Pairs> Service<P> {
     /// The table of the active module whose rows are stored under this name.
     fn stored_as(&self, stored: &str) -> Result<Option<Rows<'_>>, Error> {
         let name = self.declared_name(stored);
-        name.map(|it| self.table(it)).transpose()
+        name.map(|name| self.table(name)).transpose()
     }
 
     /// The version of a table, the schema of its rows, and the types that this schema refers to, without documentation.
@@ -245,7 +248,9 @@ struct TablePlan<'a, P> {
 type Affects<'a> = Option<&'a dyn Fn(&Row) -> bool>;
 
 fn value<'a>(row: &'a Row, field: &str) -> Option<&'a str> {
-    row.get(field).map(|it| it.get()).filter(|it| *it != "null")
+    row.get(field)
+        .map(|value| value.get())
+        .filter(|value| *value != "null")
 }
 
 /// The declared and the stored names of the fields that have timers.
@@ -253,8 +258,8 @@ fn timer_fields<'a>(rows: Option<&Rows<'a>>) -> Vec<(&'a str, &'a str)> {
     let Some(&Rows { table, .. }) = rows else {
         return Vec::new();
     };
-    let timers = table.indexes.values().filter(|it| it.timer);
-    let names = timers.filter_map(|it| it.fields.first());
+    let timers = table.indexes.values().filter(|index| index.timer);
+    let names = timers.filter_map(|timer| timer.fields.first());
     names
         .map(|name| (name.as_str(), table.stored_field(name)))
         .collect()
@@ -272,7 +277,7 @@ impl<P: Pairs> TablePlan<'_, P> {
         );
         service.scan_all(self.id, &mut |_, stored| {
             count.is_exact = rows < MAX_COUNTED_ROWS && bytes < MAX_COUNTED_BYTES;
-            count.rows += u64::from(affects.is_none_or(|it| it(&rows::parse(stored))));
+            count.rows += u64::from(affects.is_none_or(|affects| affects(&rows::parse(stored))));
             (rows, bytes) = (rows + 1, bytes + stored.len());
             count.is_exact
         })?;
@@ -306,7 +311,7 @@ impl<P: Pairs> TablePlan<'_, P> {
         let effects = self.outlook.effects.len();
         self.note(text, None, needs_confirmation)?;
         if self.outlook.effects.len() > effects {
-            self.outlook.changes.retain(|it| it != change);
+            self.outlook.changes.retain(|other| other != change);
         }
         Ok(())
     }
@@ -321,7 +326,7 @@ impl<P: Pairs> TablePlan<'_, P> {
         let stored_names = |rows: &Rows<'_>| -> Vec<String> {
             rows.columns
                 .iter()
-                .map(|it| rows.table.stored_field(it.name).to_owned())
+                .map(|column| rows.table.stored_field(column.name).to_owned())
                 .collect()
         };
         let (old_fields, new_fields) =
@@ -341,7 +346,7 @@ impl<P: Pairs> TablePlan<'_, P> {
             let missing = old_fields
                 .iter()
                 .chain(kept)
-                .filter(|it| !new_fields.contains(it));
+                .filter(|field| !new_fields.contains(field));
             let (verb, fields): (_, Vec<_>) = match lost {
                 Some(lost) => ("deletes", lost.iter().collect()),
                 None => ("may delete", missing.collect()),
@@ -356,7 +361,7 @@ impl<P: Pairs> TablePlan<'_, P> {
             let text = format!("hides the field {{}}.{field}, and keeps its values");
             self.note(&text, Some(&|row| value(row, field).is_some()), false)?;
         }
-        for field in kept.iter().filter(|it| new_fields.contains(it)) {
+        for field in kept.iter().filter(|field| new_fields.contains(field)) {
             let text = format!("the field {{}}.{field} comes back with its old values");
             self.note(&text, Some(&|row| value(row, field).is_some()), false)?;
         }
@@ -364,7 +369,8 @@ impl<P: Pairs> TablePlan<'_, P> {
     }
 
     fn indexes(&mut self, old: Option<&Rows<'_>>, new: &Rows<'_>) -> Result<(), Error> {
-        let is_old = |id: &u32| old.is_none_or(|old| old.place.indexes.values().any(|it| it == id));
+        let is_old =
+            |id: &u32| old.is_none_or(|old| old.place.indexes.values().any(|index| index == id));
         for (index, _) in new.place.indexes.iter().filter(|(_, id)| !is_old(id)) {
             self.note(&format!("builds the index {{}}.{index}"), None, false)?;
         }
@@ -387,7 +393,7 @@ impl<P: Pairs> TablePlan<'_, P> {
             .zip(new)
             .is_some_and(|(old, new)| old.table.version != new.table.version);
         let is_converting =
-            new.is_some_and(|it| self.after.catalog.is_converting(it.table.stored(it.name)));
+            new.is_some_and(|new| self.after.catalog.is_converting(new.table.stored(new.name)));
         for (name, stored) in &new_timers {
             let is_new = lacks(&old_timers, stored);
             if is_converting && (is_new || is_converted) {
@@ -402,9 +408,12 @@ impl<P: Pairs> TablePlan<'_, P> {
             if !is_new && !is_converted {
                 continue;
             }
-            let column = new.and_then(|it| it.column(name));
-            let default = column.map(|it| it.default.to_string()).unwrap_or_default();
-            let is_steady = column.is_none_or(|it| it.r#type != Type::Scalar(Kind::Timestamp));
+            let column = new.and_then(|new| new.column(name));
+            let default = column
+                .map(|column| column.default.to_string())
+                .unwrap_or_default();
+            let is_steady =
+                column.is_none_or(|column| column.r#type != Type::Scalar(Kind::Timestamp));
             let is_overdue = |row: &Row| {
                 let json = row.get(*stored).map_or(&*default, |it| it.get());
                 match is_steady {

@@ -23,7 +23,7 @@ pub(crate) type Row = BTreeMap<String, Box<RawValue>>;
 pub(crate) fn packed_items(kind: Kind, json: &str) -> impl Iterator<Item = Vec<u8>> {
     let items: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
     let items = items.into_iter();
-    items.filter_map(move |it| kind.parse_json(it.get()).map(packed))
+    items.filter_map(move |item| kind.parse_json(item.get()).map(packed))
 }
 
 pub(crate) fn packed(element: Element) -> Vec<u8> {
@@ -60,19 +60,19 @@ pub(crate) fn with_version(stored: &[u8]) -> Row {
 
 impl Rows<'_> {
     pub(crate) fn column(&self, name: &str) -> Option<&Column<'_>> {
-        self.columns.iter().find(|it| it.name == name)
+        self.columns.iter().find(|column| column.name == name)
     }
 
     fn kind_of(&self, field: &str) -> Kind {
         self.column(field)
-            .and_then(|it| it.r#type.kind().or(it.item))
+            .and_then(|column| column.r#type.kind().or(column.item))
             .unwrap_or(Kind::Text)
     }
 
     pub(crate) fn bad_key(&self, what: &str, fields: &[String], reason: &str) -> Error {
         let typed: Vec<String> = fields
             .iter()
-            .map(|it| format!("{it}: {}", self.kind_of(it).name()))
+            .map(|field| format!("{field}: {}", self.kind_of(field).name()))
             .collect();
         Error::Request(format!(
             "{what}: {reason}: expected [{}], as a JSON array",
@@ -110,8 +110,8 @@ impl Rows<'_> {
     pub(crate) fn present(&self, key: &[u8], stored: &[u8]) -> Row {
         let mut row = parse(stored);
         if row.contains_key(DAMAGED) {
-            let parts =
-                rkv_tuple::elements(key).filter_map(|it| RawValue::from_string(it.to_json()).ok());
+            let parts = rkv_tuple::elements(key)
+                .filter_map(|element| RawValue::from_string(element.to_json()).ok());
             row.extend(self.table.key.iter().cloned().zip(parts));
             return row;
         }

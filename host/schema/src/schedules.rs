@@ -48,12 +48,12 @@ impl Catalog {
     /// An older module may have a table of its own with that name.
     pub(crate) fn schedules(&self) -> Option<&Place> {
         let place = self.tables.get(TABLE);
-        place.filter(|it| it.indexes.contains_key("next"))
+        place.filter(|place| place.indexes.contains_key("next"))
     }
 
     /// The prefix of the pairs whose values [`Schema::schedules`] takes.
     pub fn schedules_prefix(&self) -> Option<Vec<u8>> {
-        self.schedules().map(|it| numbered(it.id))
+        self.schedules().map(|place| numbered(place.id))
     }
 }
 
@@ -64,8 +64,10 @@ impl Schema {
         rows: impl Iterator<Item = &'a [u8]>,
         timers: &Timers,
     ) -> BTreeMap<String, Schedule> {
-        let rows = rows.filter_map(|it| serde_json::from_slice::<Schedule>(it).ok());
-        let mut rows: BTreeMap<_, _> = rows.map(|it| (it.name.clone(), it)).collect();
+        let rows = rows.filter_map(|row| serde_json::from_slice::<Schedule>(row).ok());
+        let mut rows: BTreeMap<_, _> = rows
+            .map(|schedule| (schedule.name.clone(), schedule))
+            .collect();
         let failing: Vec<[String; 1]> = (timers.failed_rows(TABLE))
             .filter_map(|key| serde_json::from_str(key).ok())
             .collect();
@@ -84,14 +86,15 @@ impl Schema {
     pub(crate) fn rescheduled<'a>(&'a self, new: &'a Self) -> BTreeMap<&'a str, String> {
         let names = self.schedules.keys().chain(new.schedules.keys());
         let change = |name: &'a String| {
-            let line = match [self, new].map(|it| it.schedules.get(name).map(|it| &it.cron)) {
-                [None, Some(new)] => format!("new schedule {name}: `{new}`, in UTC"),
-                [Some(_), None] => format!("the schedule {name} is removed"),
-                [Some(old), Some(new)] if old != new => {
-                    format!("the schedule {name} changes from `{old}` to `{new}`")
-                }
-                _ => return None,
-            };
+            let line =
+                match [self, new].map(|it| it.schedules.get(name).map(|schedule| &schedule.cron)) {
+                    [None, Some(new)] => format!("new schedule {name}: `{new}`, in UTC"),
+                    [Some(_), None] => format!("the schedule {name} is removed"),
+                    [Some(old), Some(new)] if old != new => {
+                        format!("the schedule {name} changes from `{old}` to `{new}`")
+                    }
+                    _ => return None,
+                };
             Some((name.as_str(), line))
         };
         names.filter_map(change).collect()

@@ -144,14 +144,15 @@ impl Schema {
         schema.check_references(&parse("its schema", json)?)?;
         let functions = schema.commands.keys().chain(schema.queries.keys());
         let mut names = functions.chain(schema.tables.keys());
-        if let Some(name) = names.find(|it| !is_name(it)) {
+        if let Some(name) = names.find(|name| !is_name(name)) {
             let rule = "which is not made of letters, digits, _ and -";
             return Err(Broken(format!(
                 "its schema has the name {name:.100?}, {rule}"
             )));
         }
         // Rights identify a function by its name alone, so names must be unique.
-        if let Some(name) = (schema.commands.keys()).find(|it| schema.queries.contains_key(*it)) {
+        if let Some(name) = (schema.commands.keys()).find(|name| schema.queries.contains_key(*name))
+        {
             return Err(Broken(format!("`{name}` is a command and a query")));
         }
         Ok(schema)

@@ -44,12 +44,14 @@ impl Setback {
             skipped: 0,
             setback: Self::default(),
         };
-        let names = states.into_iter().flat_map(|it| it.catalog.tables.keys());
-        let names = names.filter(|it| !present.schema.is_schedules(&kept.schema, it));
+        let names = states
+            .into_iter()
+            .flat_map(|state| state.catalog.tables.keys());
+        let names = names.filter(|name| !present.schema.is_schedules(&kept.schema, name));
         let names: BTreeSet<&str> = names.map(String::as_str).collect();
         let (outboxes, tables): (Vec<&str>, Vec<&str>) = names
             .into_iter()
-            .partition(|stored| states.iter().any(|it| it.is_outbox(stored)));
+            .partition(|stored| states.iter().any(|state| state.is_outbox(stored)));
         // Messages and timers come first, because large tables can use up the budget.
         for stored in outboxes {
             plan.outbox(stored)?;
@@ -69,7 +71,7 @@ impl Setback {
                  first, and check the outboxes before you start them again"
                     .to_owned(),
             );
-        } else if overdue > 0 && states.iter().all(|it| !it.schema.outboxes.is_empty()) {
+        } else if overdue > 0 && states.iter().all(|state| !state.schema.outboxes.is_empty()) {
             setback.effects.push(
                 "a timer that runs again repeats the ids of its messages only if both versions send these in the same order, and \
                  choose the same ids. Otherwise stop the relays first"
@@ -91,24 +93,24 @@ impl Setback {
 pub(crate) fn can_change_ids<P>(states: [&Service<P>; 2]) -> bool {
     let mut outboxes = states
         .into_iter()
-        .flat_map(|it| it.schema.outboxes.values());
-    states.iter().all(|it| !it.schema.outboxes.is_empty())
-        && outboxes.any(|it| it["stable_ids"] != true)
+        .flat_map(|state| state.schema.outboxes.values());
+    states.iter().all(|state| !state.schema.outboxes.is_empty())
+        && outboxes.any(|outbox| outbox["stable_ids"] != true)
 }
 
 impl<P: Pairs> Service<P> {
     fn is_outbox(&self, stored: &str) -> bool {
         let name = self.declared_name(stored);
-        name.is_some_and(|it| self.schema.outboxes.contains_key(it))
+        name.is_some_and(|name| self.schema.outboxes.contains_key(name))
     }
 
     fn table_id(&self, stored: &str) -> Option<u32> {
-        self.catalog.tables.get(stored).map(|it| it.id)
+        self.catalog.tables.get(stored).map(|place| place.id)
     }
 
     fn timers_of(&self, stored: &str) -> Vec<(&str, &str, u32)> {
         let name = self.declared_name(stored);
-        let table = name.and_then(|it| self.schema.tables.get(it));
+        let table = name.and_then(|name| self.schema.tables.get(name));
         let found = table.zip(self.catalog.tables.get(stored));
         found.map_or_else(Vec::new, |(table, place)| timers_of(table, place))
     }
@@ -158,7 +160,7 @@ impl<P: Pairs> Plan<'_, P> {
 
     fn table(&mut self, stored: &str) -> Result<(), Error> {
         let (mut deleted, mut restored, mut changed) = (0, 0, 0);
-        let ids = self.states.map(|it| it.table_id(stored));
+        let ids = self.states.map(|state| state.table_id(stored));
         self.compare(ids, &mut |_, rows| match rows {
             [Some(_), None] => deleted += 1,
             [None, _] => restored += 1,
@@ -180,7 +182,7 @@ impl<P: Pairs> Plan<'_, P> {
         self.setback.effects.extend(changes.into_values());
         let (runs, mut overdue) = (present.schedules()?, 0);
         for (name, schedule) in kept.schedules()?.iter().filter(|it| it.1.is_due(now)) {
-            let text = match runs.get(name).is_some_and(|it| it.last > schedule.last) {
+            let text = match runs.get(name).is_some_and(|run| run.last > schedule.last) {
                 true => "runs AGAIN at once, although it has run since",
                 false => "runs at once",
             };
@@ -194,7 +196,7 @@ impl<P: Pairs> Plan<'_, P> {
 
     /// Returns the number of rows whose timers run at once.
     fn timers(&mut self, stored: &str, now: Time) -> Result<u64, Error> {
-        let timers = self.states.map(|it| it.timers_of(stored));
+        let timers = self.states.map(|state| state.timers_of(stored));
         let names: BTreeSet<&str> = timers.iter().flatten().map(|it| it.0).collect();
         let mut all_overdue = 0;
         for timer in names {
@@ -231,8 +233,8 @@ impl<P: Pairs> Plan<'_, P> {
 
     fn outbox(&mut self, stored: &str) -> Result<(), Error> {
         let (mut discarded, mut repeated) = (0, 0);
-        let id_of = |row: &[u8]| rows::parse(row).get("id").map(|it| it.get().to_owned());
-        let ids = self.states.map(|it| it.table_id(stored));
+        let id_of = |row: &[u8]| rows::parse(row).get("id").map(|id| id.get().to_owned());
+        let ids = self.states.map(|state| state.table_id(stored));
         let is_complete = self.compare(ids, &mut |_, messages| {
             // An attempt changes the row of a message. Unrelated states can give one number to different messages.
             let [present, kept] = messages.map(|it| it.map(id_of));
@@ -242,7 +244,7 @@ impl<P: Pairs> Plan<'_, P> {
             }
         })?;
         // An acknowledged message leaves no row, so only the counter shows that it existed.
-        let [present, kept] = self.states.map(|it| it.last_number(stored));
+        let [present, kept] = self.states.map(|state| state.last_number(stored));
         let sent = present?.saturating_sub(kept?);
         let delivered = match self.is_ancestor && is_complete {
             true => sent.saturating_sub(discarded),

@@ -59,7 +59,8 @@ impl Catalog {
     /// The author's tables that have rows, and that the active module does not use.
     pub fn unused<'a>(&'a self, schema: &'a Schema) -> impl Iterator<Item = &'a str> {
         let names = self.tables.keys().map(String::as_str);
-        let names = names.filter(move |it| *it != schedules::TABLE || self.schedules().is_none());
+        let names =
+            names.filter(move |name| *name != schedules::TABLE || self.schedules().is_none());
         names.filter(|stored| {
             schema
                 .tables
@@ -159,8 +160,12 @@ impl Timers {
 
     /// The keys, as JSON, of the listed rows of a table on which a timer has trapped or failed.
     pub(crate) fn failed_rows<'a>(&'a self, table: &'a str) -> impl Iterator<Item = &'a str> {
-        let aside = self.aside.iter().map(|it| (&it.table, &it.key));
-        let retries = self.retries.next.iter().map(|it| (&it.table, &it.key));
+        let aside = self.aside.iter().map(|timer| (&timer.table, &timer.key));
+        let retries = self
+            .retries
+            .next
+            .iter()
+            .map(|retry| (&retry.table, &retry.key));
         let own = aside.chain(retries).filter(move |it| it.0 == table);
         own.filter_map(|it| it.1.as_deref().map(RawValue::get))
     }
@@ -210,7 +215,7 @@ impl Status {
             .filter_map(|(name, it)| Some((name.clone(), *by_id.get(&it.id)?)))
             .collect();
         let mut warnings = warnings(&catalog, &timers);
-        if backlogs.values().any(|it| it.dead > 0) {
+        if backlogs.values().any(|backlog| backlog.dead > 0) {
             let warning = "outbox: there are dead letters, which also hold back the later messages of their keys: see \
                            `rkv machine describe`";
             warnings.push(warning.to_owned());

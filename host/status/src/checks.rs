@@ -26,7 +26,7 @@ impl Status {
         Condition {
             failures: Check::READY.iter().filter_map(failure).collect(),
             refuses_puts: self.is_full() || !self.node.cluster().alarms.is_empty(),
-            awaits_promotion: member.is_some_and(|it| it.awaits_promotion)
+            awaits_promotion: member.is_some_and(|member| member.awaits_promotion)
                 && !view.voters().contains(&id)
                 && self.node.removal().is_none(),
         }

@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn the_commands_name_the_silent_nodes_and_the_longest_log() {
         let steps = outage(&[1, 2], 0).unwrap().steps;
-        let commands: Vec<String> = steps.into_iter().filter_map(|it| it.command).collect();
+        let commands: Vec<String> = steps.into_iter().filter_map(|step| step.command).collect();
         let expected = [
             "rkv --endpoints h3:1,h4:1,h5:1 status",
             r"rkvd recover --data-dir '/it'\''s/2' --yes",

@@ -68,8 +68,12 @@ pub(crate) fn write(node: &RaftNode, page: &mut Page) {
 fn write_functions(node: &RaftNode, page: &mut Page) {
     let machines = node.machines.all().into_iter();
     let machines = machines.filter(|it| it.view().has_tables());
-    let totals =
-        machines.filter_map(|it| Some((it.name().to_string(), it.view().calls.as_ref()?.totals())));
+    let totals = machines.filter_map(|machine| {
+        Some((
+            machine.name().to_string(),
+            machine.view().calls.as_ref()?.totals(),
+        ))
+    });
     let totals: Vec<_> = totals.collect();
     let mut functions = Vec::new();
     for (machine, totals) in &totals {

@@ -109,7 +109,7 @@ impl Status {
                     "members: node {own} makes no progress with node {id}, because {cause}"
                 ));
             }
-            if peer.reach.cause != Cause::Dns && addr.is_some_and(|it| NAMES.has_trouble(it)) {
+            if peer.reach.cause != Cause::Dns && addr.is_some_and(|addr| NAMES.has_trouble(addr)) {
                 warnings.push(format!(
                     "members: DNS is slow or fails on node {own} for the name of node {id}, so node {own} uses the last known \
                      address: check the name servers"

@@ -43,7 +43,7 @@ impl TryFrom<HostAddressesMessage> for HostAddresses {
     fn try_from(message: HostAddressesMessage) -> Result<Self, WireError> {
         let mut all = BTreeMap::new();
         for HostMessage { name, addresses } in message.hosts {
-            let parsed: Result<_, _> = addresses.iter().map(|it| it.parse()).collect();
+            let parsed: Result<_, _> = addresses.iter().map(|address| address.parse()).collect();
             let malformed = |_| WireError::Malformed("the address of a host");
             all.insert(name, parsed.map_err(malformed)?);
         }

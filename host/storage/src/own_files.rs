@@ -79,7 +79,7 @@ impl Place {
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
             return false;
         };
-        let is_among = |patterns: &[&str]| patterns.iter().any(|it| matches(it, name));
+        let is_among = |patterns: &[&str]| patterns.iter().any(|pattern| matches(pattern, name));
         if path.is_dir() {
             return is_among(self.folder_patterns());
         }

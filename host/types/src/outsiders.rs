@@ -13,7 +13,7 @@ const LEAST_FUEL: u64 = 500_000_000;
 /// Whether a caller is an end user or a visitor.
 #[must_use]
 pub fn is_outsider(caller: Option<&str>) -> bool {
-    caller.is_some_and(|it| it.starts_with(END_USER) || it.starts_with(VISITOR))
+    caller.is_some_and(|caller| caller.starts_with(END_USER) || caller.starts_with(VISITOR))
 }
 
 /// The fuel for one call of a caller. An endless loop blocks its machine, and anybody can be an outsider.

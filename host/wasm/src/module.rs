@@ -211,12 +211,13 @@ fn describe(pre: &Pre, (around, wasi): (&Surroundings, Need)) -> Result<Descript
     let described = with_guest_stack(|| match pre {
         Pre::Memory(pre) => {
             let instance = Instance::new(pre, (around, wasi), &Limits::DEFAULT);
-            let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongTypes))?;
+            let mut instance = instance.map_err(|error| failed(error, ModuleError::WrongTypes))?;
             Ok(instance.describe()?)
         }
         Pre::Stored(pre, script) => {
             let instance = StoredInstance::new((pre, script), around, &Limits::DEFAULT);
-            let mut instance = instance.map_err(|it| failed(it, ModuleError::WrongStoredTypes))?;
+            let mut instance =
+                instance.map_err(|error| failed(error, ModuleError::WrongStoredTypes))?;
             instance.describe().map_err(|halt| match halt {
                 Halt::Trap(kind) => ModuleError::Describe(Fault::Trap(kind)),
                 Halt::Map(error) => ModuleError::Node(error.to_string()),

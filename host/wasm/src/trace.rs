@@ -37,7 +37,7 @@ impl Reads {
         self.0.sort_unstable();
         let mut ranges = self.0;
         ranges.dedup_by(|(start, end), (_, last_end)| {
-            let overlaps = last_end.as_ref().is_none_or(|it| it >= start);
+            let overlaps = last_end.as_ref().is_none_or(|last_end| last_end >= start);
             if overlaps {
                 *last_end = last_end
                     .take()
@@ -65,7 +65,7 @@ impl Reads {
         firsts.sort_unstable();
         let joined = firsts
             .windows(2)
-            .map(|it| (ranges[it[0]].0.clone(), ranges[it[1] - 1].1.clone()));
+            .map(|pair| (ranges[pair[0]].0.clone(), ranges[pair[1] - 1].1.clone()));
         joined.collect()
     }
 }

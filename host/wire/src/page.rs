@@ -13,7 +13,7 @@ struct PageMessage {
 
 /// Encodes entries. No entries give no bytes.
 pub fn write_page(entries: &[Entry]) -> Vec<u8> {
-    let entries = entries.iter().map(|it| it.to_wire().into()).collect();
+    let entries = entries.iter().map(|entry| entry.to_wire().into()).collect();
     PageMessage { entries }.encode_to_vec()
 }
 

@@ -141,7 +141,7 @@ async fn a_repair_adds_and_deletes_rows_and_stops_at_shifted_counters() {
     let rows = said(&nodes, &["machine", "rows", "ledger", "accounts"], 0).await;
     let rows: Vec<Value> = rows
         .lines()
-        .map(|it| serde_json::from_str(it).expect("JSON"))
+        .map(|line| serde_json::from_str(line).expect("JSON"))
         .collect();
     assert_eq!(
         rows,

@@ -18,7 +18,7 @@ async fn follow(heading: &str, nodes: &[SocketAddr], folder: &Path) {
 fn the_guide_shows_the_code_of_the_rule_and_of_the_map() {
     let code = |language: &str| {
         let mut blocks = GUIDE.split("```");
-        let block = blocks.find_map(|it| it.strip_prefix(language));
+        let block = blocks.find_map(|block| block.strip_prefix(language));
         block.expect("a block")
     };
     let template = include_str!("../../../host/cli/template/store/lib.rs");

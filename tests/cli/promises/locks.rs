@@ -162,7 +162,7 @@ async fn who_waits_for_a_lock_whose_key_is_deleted_waits_for_its_owner() {
     let reads = async || {
         let metrics = cluster.client(1).get("/metrics").await;
         let mut lines = metrics.text().lines();
-        let line = lines.find(|it| it.contains(r#"route="/keys",method="GET",code="200""#));
+        let line = lines.find(|line| line.contains(r#"route="/keys",method="GET",code="200""#));
         line.map(str::to_owned)
     };
     let before = reads().await;

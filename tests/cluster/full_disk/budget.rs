@@ -76,13 +76,13 @@ pub(super) async fn stats(client: &Client) -> Value {
 }
 
 pub(super) async fn fill(writers: &mut [Writer], client: &Client) {
-    join_all(writers.iter_mut().map(|it| it.fill(client))).await;
+    join_all(writers.iter_mut().map(|writer| writer.fill(client))).await;
 }
 
 /// Writes until the log of `client` no longer has the entry after `index`.
 pub(super) async fn churn_past(writers: &mut [Writer], client: &Client, index: Option<u64>) {
     until("the log is purged", 8 * TIMEOUT, async || {
-        join_all(writers.iter_mut().map(|it| it.churn(client))).await;
+        join_all(writers.iter_mut().map(|writer| writer.churn(client))).await;
         let stats = client.stats().await;
         check(stats.purged_index > index, || format!("{stats:?}"))
     })
@@ -90,7 +90,7 @@ pub(super) async fn churn_past(writers: &mut [Writer], client: &Client, index: O
 }
 
 pub(super) async fn expect_keys(writers: &[Writer], client: &Client) {
-    let expected: BTreeMap<_, _> = writers.iter().flat_map(|it| &it.keys).collect();
+    let expected: BTreeMap<_, _> = writers.iter().flat_map(|writer| &writer.keys).collect();
     assert!(client.keys().await.iter().eq(expected.keys().copied()));
     for (key, value) in expected {
         assert!(client.value(key).await.expect("a value") == *value, "{key}");
@@ -134,7 +134,7 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
         cluster.node_mut(away).kill9();
         let reached = client.stats().await.last_log_index;
         churn_past(&mut writers, &client, reached).await;
-        let churn = join_all(writers.iter_mut().map(|it| it.churn(&client)));
+        let churn = join_all(writers.iter_mut().map(|writer| writer.churn(&client)));
         futures::join!(cluster.restart(away), churn);
         expect_keys(&writers, &cluster.client(away)).await;
     }
@@ -142,7 +142,7 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
     let received = log.matches("receiving a snapshot").count();
     assert!(received >= 2, "{received} snapshots were received");
 
-    let churn = join_all(writers.iter_mut().map(|it| it.churn(&client)));
+    let churn = join_all(writers.iter_mut().map(|writer| writer.churn(&client)));
     futures::join!(cluster.grow_to(4), churn);
     for id in cluster.ids() {
         expect_keys(&writers, &cluster.client(id)).await;
@@ -156,7 +156,7 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
 
     let nodes = command_line::addresses(&cluster);
     command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
-    writers.iter_mut().for_each(|it| it.keys.clear());
+    writers.iter_mut().for_each(|writer| writer.keys.clear());
     fill(&mut writers, &client).await;
     let written: usize = writers.iter().map(|it| it.keys.len() * VALUE_BYTES).sum();
     assert!(written as u64 > quota / 10 * 7, "{written} bytes fit again");
@@ -245,7 +245,7 @@ async fn a_follower_without_room_for_a_snapshot_says_so_and_goes_on_when_it_has_
             .log()
             .contains("wrote a snapshot for another node")
     );
-    join_all(writers.iter_mut().map(|it| it.churn(&client))).await;
+    join_all(writers.iter_mut().map(|writer| writer.churn(&client))).await;
 
     fs::remove_file(filler).expect("it is there");
     cluster.ready().await;

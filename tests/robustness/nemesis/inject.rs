@@ -409,7 +409,7 @@ impl Nemesis {
             if !self.down.contains(&id) && !self.cluster.node_mut(id).is_running() {
                 self.down.insert(id);
                 let log = self.cluster.node(id).log();
-                let panic = log.lines().skip_while(|it| !it.contains("panicked at"));
+                let panic = log.lines().skip_while(|line| !line.contains("panicked at"));
                 let why = panic.skip(1).take(1).chain(log.lines().last()).next();
                 let why = why.unwrap_or_default();
                 self.run

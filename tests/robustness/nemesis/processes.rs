@@ -16,8 +16,8 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Whether the process has installed a handler for signal 15.
 fn handles_sigterm(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let caught = status.lines().find_map(|it| it.strip_prefix("SigCgt:"));
-    let caught = caught.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+    let caught = caught.and_then(|caught| u64::from_str_radix(caught.trim(), 16).ok());
     caught.is_some_and(|mask| mask & (1 << 14) != 0)
 }
 

@@ -181,7 +181,11 @@ fn validate(
     revoked: &[Range<Timestamp>],
     count: usize,
 ) -> Result<(), String> {
-    let with = |outcome| additions.iter().filter(move |it| it.outcome == outcome);
+    let with = |outcome| {
+        additions
+            .iter()
+            .filter(move |addition| addition.outcome == outcome)
+    };
     for Addition { during, .. } in with(Outcome::Acknowledged) {
         let covers = |time: &&Range<_>| time.start < during.start && during.end < time.end;
         if let Some(time) = revoked.iter().find(covers) {

@@ -35,7 +35,7 @@ async fn a_receiver_that_takes_one_message_a_second_gets_all_of_them() {
     let accepted = Mutex::new(None::<Instant>);
     let receiver = Receiver::start(move |_| {
         let mut accepted = accepted.lock().ok()?;
-        if accepted.is_some_and(|it| it.elapsed() < Duration::from_secs(1)) {
+        if accepted.is_some_and(|accepted| accepted.elapsed() < Duration::from_secs(1)) {
             return Some(("429 Too Many Requests\r\nretry-after: 1", String::new()));
         }
         *accepted = Some(Instant::now());

@@ -88,7 +88,9 @@ async fn deliver_with_faults(count: u64) {
     })
     .await;
     let mut relays = [0, 1].map(|it| relay(&cluster, "mail", &receiver, &format!("relay-{it}")));
-    let nodes = addresses(&cluster).into_iter().map(|it| it.to_string());
+    let nodes = addresses(&cluster)
+        .into_iter()
+        .map(|address| address.to_string());
     let client = rkv_client::Client::new(nodes, TIMEOUT)
         .expect("addresses")
         .machine("post");

@@ -40,7 +40,7 @@ async fn the_plan_of_previous_lists_commands_and_messages() {
         "outbox asked: discards 1 message"
     );
     let rows = |export: &str| -> Vec<String> {
-        let rows = export.lines().filter(|it| it.starts_with("{\"table\""));
+        let rows = export.lines().filter(|line| line.starts_with("{\"table\""));
         rows.map(str::to_owned).collect()
     };
     assert_eq!(rows(&earlier).len(), 1, "{earlier}");

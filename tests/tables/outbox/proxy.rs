@@ -22,7 +22,7 @@ async fn a_live_query_and_a_relay_work_behind_nginx() {
     let [certificate, key] = rkv_tests::node_files(&folder).map(|it| it.display().to_string());
     let servers: String = addresses(&cluster)
         .iter()
-        .map(|it| format!("server {it};"))
+        .map(|address| format!("server {address};"))
         .collect();
     let (place, hook) = (folder.display(), &receiver.url);
     let settings = format!(

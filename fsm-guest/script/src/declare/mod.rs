@@ -115,7 +115,7 @@ fn name_of(name: String) -> Result<&'static str, Thrown> {
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name
             .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || it == b'_');
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     match is_valid {
         true => Ok(kept(name)),
         false => mistake(format!(
@@ -178,7 +178,7 @@ fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
     let options: ServiceOptions = options(&mut arguments)?;
     let (commands, queries) = (functions(options.commands)?, functions(options.queries)?);
     let functions = [&commands[..], &queries].concat();
-    expect_distinct("functions", functions.iter().map(|it| it.name))?;
+    expect_distinct("functions", functions.iter().map(|function| function.name))?;
     let events = options
         .events
         .into_iter()
@@ -203,8 +203,8 @@ fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         protocols: all_kept(options.protocols.into_iter().chain([PROTOCOL.to_owned()])),
         tables: tables.collect::<Result<Vec<_>, _>>()?.leak(),
         dropped: all_kept(options.drop),
-        commands: Vec::from_iter(commands.iter().map(|it| it.command())).leak(),
-        queries: Vec::from_iter(queries.iter().map(|it| it.query())).leak(),
+        commands: Vec::from_iter(commands.iter().map(|command| command.command())).leak(),
+        queries: Vec::from_iter(queries.iter().map(|query| query.query())).leak(),
         events: Vec::from_iter(events.iter().map(|&(name, data)| (name, describing(data)))).leak(),
     };
     register(

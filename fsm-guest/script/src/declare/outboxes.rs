@@ -53,7 +53,7 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
     let changes = options
         .changes
         .into_iter()
-        .map(|it| Ok(table(it)?.layout.name));
+        .map(|change| Ok(table(change)?.layout.name));
     let info = OutboxInfo {
         data: data.map_or(OutboxInfo::CHANGE, describing),
         reply,

@@ -86,8 +86,11 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
         nulls.push(false);
         timers.push(Some(callback));
     }
-    expect_distinct("indexes or timers", indexes.iter().map(|it| it.name))?;
-    expect_distinct("indexes or timers", indexes.iter().map(|it| it.stored))?;
+    expect_distinct("indexes or timers", indexes.iter().map(|index| index.name))?;
+    expect_distinct(
+        "indexes or timers",
+        indexes.iter().map(|index| index.stored),
+    )?;
     let version = match (options.version.unwrap_or(1), options.from) {
         (0, _) => return mistake("versions begin at 1"),
         (1, Some(_)) => return mistake("`from` converts the version before: add `version: 2`"),

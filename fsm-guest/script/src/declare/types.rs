@@ -80,7 +80,7 @@ pub(super) fn declare(mut arguments: Arguments) -> Result<Data, Thrown> {
             let of = type_at(of)?;
             let default = of
                 .accept(arguments.data()?, Origin::Input)
-                .map_err(|it| it.within("the default"))?;
+                .map_err(|error| error.within("the default"))?;
             if serde_json::to_value(&default).is_err() {
                 return mistake("a schema cannot hold a default of more than 64 bits");
             }
@@ -134,7 +134,7 @@ fn fields(all: Vec<(String, usize)>) -> Result<Fields, Thrown> {
     let all = all.collect::<Result<Vec<_>, Thrown>>()?;
     let names = || all.iter().flat_map(|it| [Some(it.0), it.1.alias]).flatten();
     expect_distinct("fields or aliases", names())?;
-    match names().any(|it| it == VERSION) {
+    match names().any(|name| name == VERSION) {
         true => mistake(format!("the name {VERSION} is reserved: choose another")),
         false => Ok(all.leak()),
     }

@@ -48,7 +48,7 @@ impl Adoption<'_> {
                     && layout.stored_names(new.fields).iter().all(packs_alike)
             })
         };
-        let gone = stored.indexes.iter().filter(|it| !is_kept(it));
+        let gone = stored.indexes.iter().filter(|index| !is_kept(index));
         for index in gone.map(|it| it.0.clone()).collect::<Vec<_>>() {
             stored.indexes.remove(&index);
             self.changes
@@ -95,12 +95,12 @@ impl Adoption<'_> {
 
     /// Refuses the module if an index that becomes unique has duplicates.
     pub(super) fn expect_unique(&mut self, layout: &Layout, before: &Stored) {
-        for index in layout.indexes.iter().filter(|it| it.unique) {
+        for index in layout.indexes.iter().filter(|index| index.unique) {
             let fields = layout.stored_names(index.fields);
             let is_same = |old: &StoredIndex| {
                 old.fields
                     .iter()
-                    .filter(|it| ![WITH_NULLS, FROM_NULL].contains(&it.as_str()))
+                    .filter(|field| ![WITH_NULLS, FROM_NULL].contains(&field.as_str()))
                     .eq(&fields)
             };
             if !before

@@ -130,7 +130,7 @@ impl Adoption<'_> {
     /// Deletes the tables in the module's `drop(..)`, and marks other tables that the module does not list as unused.
     fn leave_tables(&mut self, shapes: &mut Shapes, described: &Described) {
         let (definition, mut names) = (self.definition, BTreeSet::new());
-        let layouts = || definition.tables.iter().map(|it| it.layout);
+        let layouts = || definition.tables.iter().map(|table| table.layout);
         let former_names = layouts()
             .filter(|it| it.stored != it.name)
             .map(|it| &it.stored);
@@ -252,7 +252,7 @@ impl Adoption<'_> {
             .catalog
             .jobs
             .iter_mut()
-            .filter(|it| it.table == layout.stored)
+            .filter(|job| job.table == layout.stored)
         {
             job.carried
                 .retain(|name, _| stored.carried().any(|it| it == name));

@@ -176,7 +176,7 @@ impl Adoption<'_> {
             for check in &mut checks {
                 let name = check.name;
                 let value = check.visit(key, members.get(name).map(|it| it.get()));
-                let value = value.and_then(|it| RawValue::from_string(it).ok());
+                let value = value.and_then(|value| RawValue::from_string(value).ok());
                 trimmed.extend(value.map(|it| (name, it)));
             }
             if trimmed.is_empty() {
@@ -216,7 +216,7 @@ impl Adoption<'_> {
                  `import`) or delete {rows}, and switch again"
             ));
         }
-        let renamed = checks.iter().filter(|it| is_renamed(it));
+        let renamed = checks.iter().filter(|check| is_renamed(check));
         renamed.map(|it| it.name.to_owned()).collect()
     }
 
@@ -228,7 +228,7 @@ impl Adoption<'_> {
         columns: &mut Columns,
     ) -> Option<String> {
         let mut checks = Check::all(columns, fields);
-        checks.retain(|it| it.is_narrower);
+        checks.retain(|check| check.is_narrower);
         let mut has_unknown_fields = false;
         if checks.is_empty() {
             return None;
@@ -246,7 +246,7 @@ impl Adoption<'_> {
             }
             None
         });
-        let misfit = checks.iter().find_map(|it| it.first_misfit.as_ref());
+        let misfit = checks.iter().find_map(|check| check.first_misfit.as_ref());
         // The receiver may have seen a message already, so its data is never rewritten.
         if visited.is_ok() && misfit.is_none() && !has_unknown_fields {
             for check in &checks {

@@ -35,8 +35,11 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
     let commands = calls::of(definition, calls::COMMANDS).map(|it| it.0);
     let generated = commands.chain(calls::of(definition, calls::QUERIES).map(|it| it.0));
     let is_taken = |name: &String| {
-        definition.commands.iter().any(|it| it.name == name)
-            || definition.queries.iter().any(|it| it.name == name)
+        definition
+            .commands
+            .iter()
+            .any(|command| command.name == name)
+            || definition.queries.iter().any(|query| query.name == name)
     };
     let taken = generated.filter(is_taken);
     let mut reasons: Vec<String> = taken
@@ -51,9 +54,9 @@ pub(super) fn refusals(definition: &Definition) -> Vec<String> {
             definition
                 .tables
                 .iter()
-                .any(|it| it.layout.name == **own && OutboxInfo::of(it).is_none())
+                .any(|table| table.layout.name == **own && OutboxInfo::of(table).is_none())
         };
-        let unlisted = info.changes.iter().filter(|it| !is_listed(it));
+        let unlisted = info.changes.iter().filter(|change| !is_listed(change));
         reasons.extend(unlisted.map(|it| {
             format!("the outbox {name} receives the changes of {it}: add that table to the service")
         }));

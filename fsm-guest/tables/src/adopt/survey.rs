@@ -39,7 +39,7 @@ impl Adoption<'_> {
             layout
                 .fields
                 .iter()
-                .filter_map(|it| Some((it, before.retyping(it, fields)?)))
+                .filter_map(|field| Some((field, before.retyping(field, fields)?)))
         };
         let imported = &mut self.place(layout).unchecked;
         let imported: Vec<_> = imported
@@ -66,7 +66,7 @@ impl Adoption<'_> {
         for index in layout
             .indexes
             .iter()
-            .filter(|it| found.stale_indexes.contains(it.name))
+            .filter(|index| found.stale_indexes.contains(index.name))
         {
             self.catalog.rebuild(layout.stored, index.stored);
             rebuilt.push(index.name);

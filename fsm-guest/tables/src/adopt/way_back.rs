@@ -71,8 +71,8 @@ impl Adoption<'_> {
             ));
         }
         let [values, mut lines] = self.widenings(layout, &before.columns, fields);
-        lines.extend(values.iter().map(|it| {
-            format!("once a row has {it}, a rollback is refused until that row is changed")
+        lines.extend(values.iter().map(|value| {
+            format!("once a row has {value}, a rollback is refused until that row is changed")
         }));
         // A small table is far from the limits.
         if !values.is_empty() && self.rows(layout.stored, AT_ONCE + 1) > AT_ONCE {
@@ -87,7 +87,7 @@ impl Adoption<'_> {
         }
         for name in before.columns.removed(fields) {
             let old = before.columns.get(name);
-            if old.is_some_and(|it| it.default.is_none()) {
+            if old.is_some_and(|old| old.default.is_none()) {
                 lines.push(match self.obstacle(layout) {
                     Some(it) => format!("the removal of {table}.{name} blocks a rollback at once, because {it}"),
                     None => format!(
@@ -115,7 +115,7 @@ impl Adoption<'_> {
             }
         }
         for (name, _) in before.indexes.iter().filter(|it| it.1.unique) {
-            let limit = match layout.indexes.iter().find(|it| it.stored == *name) {
+            let limit = match layout.indexes.iter().find(|index| index.stored == *name) {
                 Some(index) if index.unique => continue,
                 Some(_) => String::new(),
                 None => format!(", or the table has more than {AT_ONCE} rows"),
@@ -146,9 +146,9 @@ impl Adoption<'_> {
                 outbox.name
             ));
         }
-        self.way_back.extend(values.iter().map(|it| {
+        self.way_back.extend(values.iter().map(|value| {
             format!(
-                "once a message has {it}, a rollback is refused until that message is delivered"
+                "once a message has {value}, a rollback is refused until that message is delivered"
             )
         }));
     }

@@ -74,7 +74,7 @@ impl<'de, Fields: JsonSchema> Deserialize<'de> for Partial<Fields> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let given = BTreeMap::<String, Box<RawValue>>::deserialize(from)?;
         let names = field_names::<Fields>();
-        if let Some(name) = given.keys().find(|it| !names.contains(*it)) {
+        if let Some(name) = given.keys().find(|key| !names.contains(*key)) {
             let (name, names) = (brief(name), list(names.iter().map(String::as_str)));
             return Err(D::Error::custom(format!(
                 "unknown field `{name}`, expected one of: {names}"
@@ -106,7 +106,7 @@ impl<Fields: JsonSchema> JsonSchema for Partial<Fields> {
         let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
         for property in properties
             .into_iter()
-            .flat_map(|it| it.values_mut())
+            .flat_map(|property| property.values_mut())
             .filter_map(Value::as_object_mut)
         {
             property.remove("default");

@@ -137,7 +137,7 @@ impl Batch<'_> {
                 layout
                     .fields
                     .iter()
-                    .any(|it| it.name == name || it.stored == name)
+                    .any(|field| field.name == name || field.stored == name)
             };
             if let Some(name) = fields.keys().find(|name| !is_known(name)) {
                 return Err(format!(

@@ -91,7 +91,7 @@ fn parse<'a, T: Deserialize<'a>>(message: &'a [u8]) -> Result<T> {
 
 fn table(definition: &Definition, name: &str) -> Result<&'static TableInfo> {
     let tables = definition.tables;
-    let found = tables.iter().find(|it| it.layout.name == name);
+    let found = tables.iter().find(|table| table.layout.name == name);
     // A dry run repeats the commands from before a rename.
     found.or_else(|| definition.table(name)).ok_or_else(|| {
         let (name, names) = (brief(name), list(tables.iter().map(|it| it.layout.name)));
@@ -310,7 +310,7 @@ fn entries(
         };
         let exists = |values: &[u8]| {
             let mut tuples = table.tuples(at, Some(values));
-            tuples.all(|it| db.map().get(&entry(id, it, key)).is_some())
+            tuples.all(|tuple| db.map().get(&entry(id, tuple, key)).is_some())
         };
         match values {
             Some(None) => return None,

@@ -47,7 +47,7 @@ pub(super) fn update(
         return;
     }
     let (mut all, id): (Backlogs, _) = (layout::read(tx.map(), OUTBOXES), tx.place(table).id);
-    all.retain(|id, _| tx.catalog.tables.values().any(|it| it.id == *id));
+    all.retain(|id, _| tx.catalog.tables.values().any(|table| table.id == *id));
     let own = all.entry(id).or_default();
     own.messages = (own.messages + after.0).saturating_sub(before.0);
     own.dead = (own.dead + after.1)

@@ -52,7 +52,7 @@ pub(crate) fn of<Run>(
     all(definition).flat_map(move |(table, _)| {
         calls
             .iter()
-            .map(move |it| (format!("{}_{}", table.layout.name, it.name), table, it))
+            .map(move |call| (format!("{}_{}", table.layout.name, call.name), table, call))
     })
 }
 

@@ -327,7 +327,7 @@ pub(super) fn dead(
     let (rows, next) = db
         .scan(table, Some(DEAD), &[])?
         .page(asked.after, DEFAULT_MESSAGES as usize)?;
-    let items = rows.iter().map(|it| decode(table, &it.key, &it.json));
+    let items = rows.iter().map(|row| decode(table, &row.key, &row.json));
     Ok(Page {
         items: items.collect(),
         next,

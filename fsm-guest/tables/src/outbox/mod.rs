@@ -147,7 +147,7 @@ pub(crate) fn all(
     definition
         .tables
         .iter()
-        .filter_map(|it| Some((it, OutboxInfo::of(it)?)))
+        .filter_map(|table| Some((table, OutboxInfo::of(table)?)))
 }
 
 /// The outboxes that receive the writes of a table.
@@ -253,8 +253,8 @@ impl Tx<'_> {
         }
         backlog::update(self, table, number_of(key), [before, after]);
         let left = before.get(ORDER).filter(|it| Some(*it) != after.get(ORDER));
-        let first = left.and_then(|it| self.first_of(table, it.as_ref()?));
-        if let Some(mut next) = first.and_then(|it| self.message(table, it))
+        let first = left.and_then(|left| self.first_of(table, left.as_ref()?));
+        if let Some(mut next) = first.and_then(|first| self.message(table, first))
             && (next.ready, next.dead) == (None, None)
         {
             next.ready = Some(self.now());
@@ -283,8 +283,9 @@ impl Db<'_> {
 
     /// Fails if a row is too large for an outbox that receives the writes of its table.
     pub(crate) fn check_feeds(&self, layout: &Layout, row: &Row) -> Result<()> {
-        self.feeds(layout)
-            .try_for_each(|it| check_size(it.layout.name, "data", row.json.len(), MAX_DATA_BYTES))
+        self.feeds(layout).try_for_each(|feed| {
+            check_size(feed.layout.name, "data", row.json.len(), MAX_DATA_BYTES)
+        })
     }
 
     pub(crate) fn outbox(&self, name: &str) -> Result<&'static TableInfo> {

@@ -28,8 +28,11 @@ pub(crate) fn accept(
 ) -> Result<(Row, Option<u64>)> {
     let (name, mut message) = (table.layout.name, decode(table, &row.key, &row.json));
     // A damaged row can be overwritten.
-    let waiting = old.and_then(|it| parse::<OutboxMessage>(it).ok());
-    let is_other = old.is_none() || waiting.as_ref().is_some_and(|it| it.id != message.id);
+    let waiting = old.and_then(|old| parse::<OutboxMessage>(old).ok());
+    let is_other = old.is_none()
+        || waiting
+            .as_ref()
+            .is_some_and(|waiting| waiting.id != message.id);
     if import != Some(Import::Replace) {
         expect_order(db, table)?;
         if is_other {
@@ -67,7 +70,7 @@ pub(crate) fn accept(
 fn check_data(table: &TableInfo, shapes: &Shapes, data: &str) -> Result<()> {
     let stored = shapes.tables.get(table.layout.stored);
     let both = stored
-        .and_then(|it| it.messages.as_ref())
+        .and_then(|stored| stored.messages.as_ref())
         .zip(Reply::of(table));
     match both.and_then(|(columns, reply)| misreading(columns, Some(reply), data)) {
         Some(difference) => refuse(
@@ -166,7 +169,8 @@ pub(crate) fn check_replacement(
 ) -> Result<()> {
     let name = table.layout.name;
     let is_left_out = |stored: &str| all.iter().all(|it| it.layout.stored != stored);
-    if let Some(feed) = feeds(db.definition, table.layout).find(|it| is_left_out(it.layout.stored))
+    if let Some(feed) =
+        feeds(db.definition, table.layout).find(|feed| is_left_out(feed.layout.stored))
     {
         let message = format!(
             "emptying {name} would send no messages to the outbox {}: import without --replace, replace both, or import under a \

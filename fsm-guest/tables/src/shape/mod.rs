@@ -229,7 +229,7 @@ impl Shape {
     /// Removes the aliases that no stored value can have, such as a second spelling for clients.
     pub(crate) fn retain_stored_aliases(&mut self, stored: Option<&Self>) {
         self.0.retain(|form| {
-            form.alias_of.is_none() || stored.is_some_and(|it| it.has_form_read_by(form))
+            form.alias_of.is_none() || stored.is_some_and(|stored| stored.has_form_read_by(form))
         });
         for Form {
             parts, alias_of, ..
@@ -243,7 +243,7 @@ impl Shape {
 
     fn has_form_read_by(&self, new: &Form) -> bool {
         let mut forms = self.0.iter();
-        forms.any(|old| new.reads(old) || old.parts.values().any(|it| it.has_form_read_by(new)))
+        forms.any(|old| new.reads(old) || old.parts.values().any(|part| part.has_form_read_by(new)))
     }
 
     /// The former names of variants without fields.
@@ -264,7 +264,7 @@ impl Shape {
         let is_any = |form: &Form| {
             let kind = form.rules.get("type");
             form.parts.is_empty()
-                && kind.is_some_and(|it| it.is_null() || it == "array" || it == "object")
+                && kind.is_some_and(|kind| kind.is_null() || kind == "array" || kind == "object")
         };
         self.0
             .iter()
@@ -365,7 +365,7 @@ impl Form {
         let is_kept = |(rule, value): (&String, &Value)| {
             self.rules.get(rule) == Some(value) || skipped::is_same_default(self, old, rule)
         };
-        let rules = self.rules.keys().filter(|it| !added.contains(it));
+        let rules = self.rules.keys().filter(|key| !added.contains(key));
         rules.eq(old.rules.keys()) && old.rules.iter().all(is_kept) && old.parts.iter().all(is_read)
     }
 

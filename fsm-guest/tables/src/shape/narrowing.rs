@@ -47,7 +47,7 @@ impl Shape {
     /// False for recursive types, and for serde's attributes whose effect a shape does not show in full.
     fn is_plain(&self) -> bool {
         self.0.iter().all(|form| {
-            let has = |prefix: &str| form.parts.keys().any(|it| it.starts_with(prefix));
+            let has = |prefix: &str| form.parts.keys().any(|key| key.starts_with(prefix));
             let has_entries = has("additionalProperties") || has("patternProperties/");
             let is_flattened = has_entries && has("properties/");
             !is_flattened
@@ -96,7 +96,7 @@ impl Shape {
             if let Some((part, wider)) = wide.part_of(name.as_deref(), at) {
                 let Some(shape) = own.parts.get(part) else {
                     let default = wide.default_rule(part).and_then(|it| wide.rules.get(it));
-                    if !default.is_some_and(|it| is_json_of(it, value)) {
+                    if !default.is_some_and(|default| is_json_of(default, value)) {
                         return Err(Misfit::of(value).within(&step()));
                     }
                     is_changed = true;

@@ -84,7 +84,7 @@ impl Form {
                 integer.is_some()
             }
             (_, Some((min, max))) => {
-                integer.is_some_and(|it| (min.into()..=max.into()).contains(&it))
+                integer.is_some_and(|integer| (min.into()..=max.into()).contains(&integer))
             }
             (Some("integer"), _) => match (text("format"), value.as_f64()) {
                 (Some("steady-ms"), _) => value.is_u64(),
@@ -127,7 +127,7 @@ impl Form {
         };
         let is_missing = |part: &String| {
             let name = part.strip_prefix("properties/");
-            name.is_some_and(|it| value.get(it).is_none()) && self.default_rule(part).is_none()
+            name.is_some_and(|name| value.get(name).is_none()) && self.default_rule(part).is_none()
         };
         items(value).enumerate().all(admits_item)
             && entries(value).all(admits_member)

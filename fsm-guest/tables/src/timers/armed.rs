@@ -49,8 +49,12 @@ fn has_outbox(db: &Db<'_>) -> bool {
 
 /// Stores the salt, unless the service has one or needs none.
 pub(super) fn ensure_salt(tx: &mut Tx<'_>) {
-    let mut indexes = tx.definition.tables.iter().flat_map(|it| it.layout.indexes);
-    if indexes.any(|it| it.timer) && has_outbox(tx) && tx.map().get(SALT).is_none() {
+    let mut indexes = tx
+        .definition
+        .tables
+        .iter()
+        .flat_map(|table| table.layout.indexes);
+    if indexes.any(|index| index.timer) && has_outbox(tx) && tx.map().get(SALT).is_none() {
         let salt = Uuid::random(tx.now.seed, tx.now.index, SALT_NUMBER);
         tx.write(SALT.to_vec(), Some(&json(&salt)));
     }

@@ -22,7 +22,7 @@ impl DueTime {
         let time = match Element::take(&mut skip(entry, 1)) {
             Some(Element::Text(text)) => text.parse().ok().map(Self::Wall),
             other => other
-                .and_then(|it| it.as_u64())
+                .and_then(|other| other.as_u64())
                 .map(Steady)
                 .map(Self::Steady),
         };
@@ -110,7 +110,7 @@ impl Due {
     fn new(entry: Vec<u8>, timers: &[Timer], retry: Option<Retry>) -> Self {
         let id = Element::take(&mut &entry[..]).and_then(|it| it.as_u64());
         let id = id.unwrap_or_default() as u32;
-        let timer = timers.iter().find(|it| it.id == id).copied();
+        let timer = timers.iter().find(|timer| timer.id == id).copied();
         Self {
             entry,
             id,
@@ -143,7 +143,7 @@ impl Timers {
             return Vec::new();
         }
         let mut all = Vec::new();
-        for &timer in timers.iter().filter(|it| !self.is_stopped(**it)) {
+        for &timer in timers.iter().filter(|timer| !self.is_stopped(**timer)) {
             let entries = timer.entries(db).take(most);
             let entries = entries.map(|entry| (DueTime::of(&entry).steady_ms(now), entry));
             for (ms, entry) in entries.take_while(|it| it.0 <= now.steady_ms) {

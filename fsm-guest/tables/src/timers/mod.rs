@@ -300,7 +300,7 @@ fn fire(tx: &mut Tx<'_>, due: &Due, timer: due::Timer) -> Result<Option<Late>> {
     };
     let read = row::current(table, tx.catalog, stored).and_then(|it| table.rows.read(&it));
     let row = read
-        .and_then(|it| row::with_key(it, key))
+        .and_then(|read| row::with_key(read, key))
         .map_err(unreadable)?;
     // A conversion may have changed the time. Storing the converted row moves its entry.
     let own = row.values[timer.position]

@@ -100,7 +100,7 @@ impl Marks {
         let Self(others) = Self::of(other);
         let mut others = others.iter();
         let mut own = self.0.iter();
-        Some(match own.find(|mark| !others.any(|it| it == *mark))? {
+        Some(match own.find(|mark| !others.any(|other| other == *mark))? {
             Mark::Value(value) => format!("{value} has the JSON of another value: use an enum with tags"),
             Mark::Flattened { members: None, .. } => "a flattened `None` would be read as `Some`: give the content of the `Option` a \
                 required field whose name no other flattened type has, or remove `flatten`".to_owned(),

@@ -57,7 +57,7 @@ fn difference(written: &[u8], read: &[u8]) -> Option<String> {
     let value =
         |row: &Object<'_>, name: &str| row.get(name).map(|it| without_order(it.get().as_bytes()));
     let mut names = after.keys().chain(before.keys());
-    let name = names.find(|it| value(&before, it) != value(&after, it))?;
+    let name = names.find(|name| value(&before, name) != value(&after, name))?;
     Some(match after.get(name) {
         Some(read) => format!("{name} would be read as {}", brief(read.get())),
         None => format!("{name} would be lost"),

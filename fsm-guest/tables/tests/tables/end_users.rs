@@ -38,7 +38,7 @@ fn call(caller: &str, message: &str) -> Result<Value, u32> {
     let response = Test::<Notes>::new().host().apply(now, message).response;
     response
         .map(|it| serde_json::from_slice(&it).unwrap())
-        .map_err(|it| it.code)
+        .map_err(|error| error.code)
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_page_keeps_its_end_until_it_has_doubled() {
             test.run(|tx| {
                 places
                     .iter()
-                    .try_for_each(|it| tx.insert(&Note { id: id(*it) }))
+                    .try_for_each(|place| tx.insert(&Note { id: id(*place) }))
             })
             .unwrap();
         };
@@ -104,7 +104,7 @@ fn a_page_keeps_its_end_until_it_has_doubled() {
             });
             let Page { items, next } = page.unwrap();
             (
-                Vec::from_iter(items.iter().map(|it| id(it.id))),
+                Vec::from_iter(items.iter().map(|item| id(item.id))),
                 next.map(String::from).unwrap_or_default(),
             )
         };

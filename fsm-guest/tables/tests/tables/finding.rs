@@ -59,7 +59,7 @@ fn filtered_pages_are_full_and_have_no_gaps() {
                 rows.filter(keep).page(after.take(), limit).unwrap()
             });
             assert_eq!(page.items.len(), limit.min(expected.len() - found.len()));
-            found.extend(page.items.iter().map(|it| it.id));
+            found.extend(page.items.iter().map(|item| item.id));
             after = page.next;
             if after.is_none() {
                 break;

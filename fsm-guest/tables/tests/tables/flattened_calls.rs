@@ -284,7 +284,7 @@ fn a_write_is_refused_if_a_flattened_field_is_read_back_as_another_value() {
                 all: vec![it],
             })
         })
-        .map_err(|it| it.message)
+        .map_err(|error| error.message)
     };
     let two = |first, second| Outer::Two {
         two: (),

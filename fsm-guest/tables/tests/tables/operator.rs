@@ -53,7 +53,7 @@ fn faults(test: &mut Test<Club>) -> Vec<String> {
         inquire(test, json!({"verify": {"table": "users", "index": index}}))["faults"].take()
     };
     let faults = [None, Some("name"), Some("until")].map(of);
-    let messages = faults.iter().flat_map(|it| it.as_array().unwrap());
+    let messages = faults.iter().flat_map(|fault| fault.as_array().unwrap());
     messages
         .map(|it| it["message"].as_str().unwrap().to_owned())
         .collect()
@@ -208,7 +208,7 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
     let names = |test: &mut Test<Club>| {
         test.host()
             .query(&context(1), r#""names""#)
-            .map_err(|it| it.code)
+            .map_err(|error| error.code)
     };
     test.operate(json!({"counter": {"table": "users", "last": 50, "lowers": false}}))
         .unwrap();

@@ -197,7 +197,8 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
         let mut test = Test::<Asking>::new();
         assert_eq!(test.schema()["warnings"], json!([]));
         test.run(|tx| tx.send(Asking::FIND, &1)).unwrap();
-        test.acknowledge("find", &reply).map_err(|it| it.message)
+        test.acknowledge("find", &reply)
+            .map_err(|error| error.message)
     };
     reply(json!({"id": 1, "at": {"town": "a", "zip": null, "more": 1}, "error": ""})).unwrap();
     reply(json!({"id": "", "at": {}, "error": "unknown"})).unwrap();

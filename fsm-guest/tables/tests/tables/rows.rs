@@ -138,7 +138,7 @@ fn pages_have_each_row_once_and_a_cursor_cannot_leave_its_range() {
                 of_ab().backwards().page(cursor(), 9),
             ];
             assert_eq!(
-                numbers(pages.into_iter().flat_map(|it| it.unwrap().items)),
+                numbers(pages.into_iter().flat_map(|page| page.unwrap().items)),
                 [4]
             );
         }
@@ -273,7 +273,7 @@ fn an_index_has_the_rows_that_lack_a_later_field() {
     let mut test = Test::<numbered::V>::new();
     let rows = [(1, None), (2, None), (3, Some(0)), (4, Some(5))];
     let put = |tx: &mut Tx, (id, row)| tx.put(&Item { id, hall: 1, row });
-    test.run(|tx| rows.into_iter().try_for_each(|it| put(tx, it)))
+    test.run(|tx| rows.into_iter().try_for_each(|row| put(tx, row)))
         .unwrap();
     assert_eq!(
         test.run(|tx| put(tx, (5, Some(5)))).unwrap_err().code,

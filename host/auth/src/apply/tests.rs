@@ -180,7 +180,7 @@ fn certificates_end_with_their_user_or_are_revoked() {
     }))
     .unwrap();
     assert_eq!(
-        [7, 5, MEMBER].map(|it| auth.has_revoked("a", it)),
+        [7, 5, MEMBER].map(|serial| auth.has_revoked("a", serial)),
         [true, false, false]
     );
     assert!(

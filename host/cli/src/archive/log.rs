@@ -71,7 +71,7 @@ pub(super) async fn print(
     let newest = ways
         .iter()
         .map(|way| way.span.last)
-        .max_by_key(|it| it.time_ms)
+        .max_by_key(|point| point.time_ms)
         .unwrap_or_default();
     ways.retain(|way| !since.is_after(way.span.last) && until.includes(way.span.first));
     if ways.is_empty() {

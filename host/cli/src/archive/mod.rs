@@ -147,16 +147,21 @@ fn tell(reached: &Reached) {
             "warning: the module was also active from entry {index} on. That is before the archive, so it stays as it was"
         );
     }
-    let differing = || correction.functions.iter().filter(|it| it.differences > 0);
+    let differing = || {
+        correction
+            .functions
+            .iter()
+            .filter(|function| function.differences > 0)
+    };
     eprintln!(
         "activations replaced: {}. Commands since the first: {}, of which {} get another answer than their clients got",
         correction.activations.values().sum::<u64>(),
         correction
             .functions
             .iter()
-            .map(|it| it.commands)
+            .map(|function| function.commands)
             .sum::<u64>(),
-        differing().map(|it| it.differences).sum::<u64>(),
+        differing().map(|machine| machine.differences).sum::<u64>(),
     );
     for it in differing() {
         let name = shown(format!("{} {}", it.machine, it.function).as_bytes());
@@ -165,7 +170,7 @@ fn tell(reached: &Reached) {
     if let reversals @ 1.. = correction
         .functions
         .iter()
-        .map(|it| it.reversals)
+        .map(|function| function.reversals)
         .sum::<u64>()
     {
         eprintln!(
@@ -214,7 +219,7 @@ async fn verify(
         .elapsed()
         .unwrap_or_default()
         .saturating_sub(Duration::from_millis(way.span.last.time_ms));
-    if max_lag.is_some_and(|it| lag > it) {
+    if max_lag.is_some_and(|max_lag| lag > max_lag) {
         bail!(
             "the archive ends at {}, {} s ago: check that `rkv archive run` is running",
             way.span.last,

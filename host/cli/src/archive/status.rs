@@ -21,12 +21,12 @@ pub(super) async fn print(place: &Place, output: Output) -> anyhow::Result<()> {
     let ways = catalog.ways().map_err(|error| with_cause(error, &faults))?;
     let newest_ms = ways
         .iter()
-        .map(|it| it.span.last.time_ms)
+        .map(|way| way.span.last.time_ms)
         .max()
         .unwrap_or_default();
     let lag =
         (UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()).saturating_sub(newest_ms / 1_000);
-    let bytes: u64 = catalog.0.values().map(|it| it.bytes).sum();
+    let bytes: u64 = catalog.0.values().map(|history| history.bytes).sum();
     let faults = &faults[..faults.len().min(SHOWN_FAULTS)];
     let spans: Vec<Value> = ways.iter().map(json_of).collect();
     let status = json!({ "spans": spans, "bytes": bytes, "lag_seconds": lag, "faults": faults });
@@ -74,7 +74,7 @@ fn lines_of(way: &Way<'_>) -> Vec<String> {
             earlier.len()
         )
     }));
-    lines.extend(shown.iter().map(|it| format!("  base      {}", it.at)));
+    lines.extend(shown.iter().map(|base| format!("  base      {}", base.at)));
     match span.end {
         End::Open => {}
         End::Gap => lines.push(format!("gap         {}", way.ending())),

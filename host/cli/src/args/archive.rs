@@ -88,7 +88,7 @@ pub(crate) struct Instead {
 
 fn instead(text: &str) -> Result<Instead, String> {
     let is_id = |id: &str| {
-        (MIN_ID_DIGITS..=64).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_hexdigit())
+        (MIN_ID_DIGITS..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_hexdigit())
     };
     match text.split_once('=') {
         Some((bad, source)) if bad.split(',').all(is_id) && !source.is_empty() => Ok(Instead {

@@ -34,7 +34,8 @@ mod tests {
     /// The command and all its subcommands, each with its full name such as `rkv node ls`.
     fn all(command: &Command, call: String) -> Vec<(String, &Command)> {
         let below = command.get_subcommands();
-        let below = below.flat_map(|it| all(it, format!("{call} {}", it.get_name())));
+        let below = below
+            .flat_map(|subcommand| all(subcommand, format!("{call} {}", subcommand.get_name())));
         let mut all: Vec<_> = below.collect();
         all.push((call, command));
         all
@@ -67,8 +68,10 @@ mod tests {
     fn every_argument_is_described() {
         let (program, mut bare) = (Args::definition(), Vec::new());
         for (call, command) in all(&program, "rkv".to_owned()) {
-            let arguments = command.get_arguments().filter(|it| it.get_help().is_none());
-            bare.extend(arguments.map(|it| format!("{call}: {}", it.get_id())));
+            let arguments = command
+                .get_arguments()
+                .filter(|argument| argument.get_help().is_none());
+            bare.extend(arguments.map(|argument| format!("{call}: {}", argument.get_id())));
         }
         assert!(bare.is_empty(), "{bare:#?}");
     }

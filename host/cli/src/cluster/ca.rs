@@ -74,7 +74,7 @@ fn describe(rotation: &Rotation) -> String {
         _ => "nothing. `rkv ca prepare` begins a rotation",
     };
     let [stage, fingerprint] =
-        [&rotation.stage, &rotation.fingerprint].map(|it| shown(it.as_bytes()));
+        [&rotation.stage, &rotation.fingerprint].map(|text| shown(text.as_bytes()));
     let behind = match &rotation.behind[..] {
         [] => String::new(),
         nodes => format!("behind  nodes {nodes:?} are not at this stage yet, or do not answer\n"),

@@ -13,7 +13,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Outco
     // A node that is loading its state has no overview, and its checks say so.
     let compiled = overview.unwrap_or_default().nodes;
     for (id, health) in nodes? {
-        let modules = compiled.iter().find(|it| it.id == id);
+        let modules = compiled.iter().find(|module| module.id == id);
         output.print(
             &json!({ "id": id, "health": health, "modules": modules }),
             |_| {
@@ -39,13 +39,13 @@ fn describe(health: &NodeHealth, modules: Option<&Compiled>) -> Vec<String> {
     if lines.is_empty() {
         lines.push("all checks pass".to_owned());
     }
-    let of_server = health.server.iter().flat_map(|it| &it.warnings);
+    let of_server = health.server.iter().flat_map(|server| &server.warnings);
     lines.extend(
         health
             .warnings
             .iter()
             .chain(of_server)
-            .map(|it| format!("warning: {it}")),
+            .map(|warning| format!("warning: {warning}")),
     );
     if let Some(modules) = modules {
         lines.extend(modules.compiling.iter().map(|it| format!("compiles {it}")));

@@ -118,29 +118,30 @@ pub(crate) async fn node(client: &Client, output: Output, node: Node) -> anyhow:
 
 async fn keep(client: &Client, output: Output, names: &[String], yes: bool) -> anyhow::Result<()> {
     let members = list(client).await?;
-    let (kept, mut others): (Vec<_>, Vec<_>) =
-        members.into_iter().partition(|it| names.contains(&it.name));
-    others.retain(|it| !it.name.is_empty());
+    let (kept, mut others): (Vec<_>, Vec<_>) = members
+        .into_iter()
+        .partition(|member| names.contains(&member.name));
+    others.retain(|other| !other.name.is_empty());
     if others.is_empty() {
         return Ok(());
     }
     let unknown = names
         .iter()
-        .find(|name| kept.iter().all(|it| it.name != **name));
+        .find(|name| kept.iter().all(|member| member.name != **name));
     if let Some(name) = unknown {
         bail!(
             "no member has the name {name:?}, so nothing was removed: `rkv node ls` lists the names"
         );
     }
-    if !kept.iter().any(|it| it.node.role == "voter") {
+    if !kept.iter().any(|member| member.node.role == "voter") {
         bail!("none of these nodes votes, so nothing was removed: name a voter, too");
     }
-    let leaving: Vec<&str> = others.iter().map(|it| &*it.name).collect();
+    let leaving: Vec<&str> = others.iter().map(|other| &*other.name).collect();
     ask_on_terminal(&format!("Remove {}?", leaving.join(", ")), yes)?;
     // Silent nodes first, so that every step keeps a majority. `/servers` still counts a node that has just failed.
     let stats = Cluster::ask(client).await?;
     let answers = |id: u64| stats.answering().any(|(other, _)| other == id);
-    others.sort_by_key(|it| (answers(it.node.id), it.node.leader));
+    others.sort_by_key(|other| (answers(other.node.id), other.node.leader));
     for Member { node, name } in &others {
         client.remove_node(node.id, &node.addr).await?;
         output.print(&json!({ "removed": name }), |_| format!("removed {name}"))?;

@@ -53,14 +53,15 @@ impl View {
         let (mut first, endpoints) = (Self::ask(client.clone()).await?, client.each_node());
         let mut others = Vec::new();
         if !first.is_led() && endpoints.len() > 1 {
-            let asked = (endpoints.iter()).map(|it| Self::ask(it.with_timeout(VIEW_TIMEOUT)));
+            let asked =
+                (endpoints.iter()).map(|endpoint| Self::ask(endpoint.with_timeout(VIEW_TIMEOUT)));
             others.extend(join_all(asked).await.into_iter().flatten());
-            others.retain(|it| it.addresses() == first.addresses());
+            others.retain(|other| other.addresses() == first.addresses());
         }
         if let Some(led) = others.iter().position(Self::is_led) {
             return Ok(others.swap_remove(led));
         }
-        let stats = others.iter().chain([&first]).flat_map(|it| &it.stats);
+        let stats = others.iter().chain([&first]).flat_map(|other| &other.stats);
         let answering = stats.flat_map(Cluster::answering).map(|(id, _)| id);
         let answering: BTreeSet<u64> = answering.collect();
         if let Ok(Cluster {
@@ -75,8 +76,11 @@ impl View {
     }
 
     fn is_led(&self) -> bool {
-        self.members.iter().any(|it| it.node.leader)
-            && !self.stats.as_ref().is_ok_and(|it| it.no_majority.is_some())
+        self.members.iter().any(|member| member.node.leader)
+            && !self
+                .stats
+                .as_ref()
+                .is_ok_and(|stats| stats.no_majority.is_some())
     }
 
     /// Tells clusters apart.
@@ -153,24 +157,27 @@ fn without_status(members: &[Member], stats: &Cluster) -> impl Iterator<Item = S
     let is_reachable = |id: u64| {
         members
             .iter()
-            .any(|it| it.node.id == id && it.node.reachable)
+            .any(|member| member.node.id == id && member.node.reachable)
     };
     let nodes = stats
         .nodes
         .iter()
-        .filter(move |it| it.stats.is_none() && is_reachable(it.id));
+        .filter(move |node| node.stats.is_none() && is_reachable(node.id));
     nodes.map(|it| format!("node {} does not report its status: it has just stopped, or its disk or its network hangs", it.id))
 }
 
 /// Whether a majority of the voters answers this program, which may reach nodes that cannot reach each other. Any answer
 /// counts, also a refusal, so the request needs neither TLS nor credentials. `answering` are known to run.
 async fn is_majority_running(members: &[Member], answering: &BTreeSet<u64>) -> bool {
-    let voters = || members.iter().filter(|it| it.node.role == "voter");
+    let voters = || members.iter().filter(|member| member.node.role == "voter");
     let (known, silent): (Vec<_>, Vec<_>) =
-        voters().partition(|it| answering.contains(&it.node.id));
+        voters().partition(|voter| answering.contains(&voter.node.id));
     // Nodes on different hosts can have the same address.
-    let mut addrs: BTreeSet<&str> = silent.iter().map(|it| &*it.node.http_addr).collect();
-    addrs.retain(|addr| known.iter().all(|it| it.node.http_addr != *addr));
+    let mut addrs: BTreeSet<&str> = silent
+        .iter()
+        .map(|member| &*member.node.http_addr)
+        .collect();
+    addrs.retain(|addr| known.iter().all(|member| member.node.http_addr != *addr));
     let knocks = addrs.into_iter().map(async |addr| {
         let answer = async {
             let mut stream = TcpStream::connect(addr).await?;

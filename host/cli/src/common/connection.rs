@@ -49,7 +49,7 @@ impl Settings {
     fn of_environment() -> Self {
         let path = |name| {
             env::var_os(name)
-                .filter(|it| !it.is_empty())
+                .filter(|value| !value.is_empty())
                 .map(PathBuf::from)
         };
         Self {

@@ -18,8 +18,8 @@ pub(crate) struct Step(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl Step {
     pub(crate) fn begin(name: &'static str) -> Self {
-        let is_terminal =
-            io::stderr().is_terminal() && env::var_os("TERM").is_none_or(|it| it != "dumb");
+        let is_terminal = io::stderr().is_terminal()
+            && env::var_os("TERM").is_none_or(|terminal| terminal != "dumb");
         let (running, ended) = mpsc::channel::<()>();
         let began = Instant::now();
         let wait = move |time| {

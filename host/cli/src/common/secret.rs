@@ -27,7 +27,8 @@ pub(crate) struct SecretFile {
 impl SecretFile {
     pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
         let path = &followed(path).with_context(|| cannot_write(path))?;
-        let is_stream = is_stdout(path) || fs::metadata(path).is_ok_and(|it| !it.is_file());
+        let is_stream =
+            is_stdout(path) || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file());
         let file = match is_stream {
             true if is_stdout(path) => io::stdout().as_fd().try_clone_to_owned().map(File::from),
             // With `create`, Linux refuses a named pipe that another user has placed in /tmp.
@@ -41,7 +42,7 @@ impl SecretFile {
         let file = file.with_context(|| cannot_write(path))?;
         // Also restrict a file that the shell has created for `>`. Only warn on failure, because some file systems have
         // no modes.
-        if file.metadata().is_ok_and(|it| it.is_file())
+        if file.metadata().is_ok_and(|metadata| metadata.is_file())
             && let Err(error) = restrict(&file)
         {
             eprintln!(

@@ -40,7 +40,7 @@ impl Outage {
         let recovers = |step: &&mut Step| {
             step.command
                 .as_ref()
-                .is_some_and(|it| it.starts_with("rkvd recover"))
+                .is_some_and(|command| command.starts_with("rkvd recover"))
         };
         for step in self.steps.iter_mut().filter(recovers) {
             step.command = None;
@@ -57,7 +57,7 @@ impl Outage {
         for Step { text, command } in &self.steps {
             let end = if command.is_some() { ':' } else { '.' };
             lines.push(format!("  {}{end}", safe(text)));
-            lines.extend(command.iter().map(|it| format!("    {}", safe(it))));
+            lines.extend(command.iter().map(|line| format!("    {}", safe(line))));
         }
         lines
     }
@@ -183,7 +183,12 @@ impl Stats {
         };
         let checks = self.checks.iter().filter(move |(name, _)| !is_shown(name));
         let reasons = checks.filter_map(|(_, reason)| reason.as_ref());
-        reasons.filter(move |reason| !self.warnings.iter().any(|it| it.ends_with(reason.as_str())))
+        reasons.filter(move |reason| {
+            !self
+                .warnings
+                .iter()
+                .any(|warning| warning.ends_with(reason.as_str()))
+        })
     }
 
     fn machines(&self) -> impl Iterator<Item = (&str, &Fsm)> {
@@ -262,11 +267,11 @@ impl Cluster {
             all.extend(
                 stats
                     .failures()
-                    .map(|it| format!("node {id} is not ready: {it}")),
+                    .map(|failure| format!("node {id} is not ready: {failure}")),
             );
             // `rkv status` has its own warning for an open cluster.
-            let of_server = stats.server.iter().flat_map(|it| &it.warnings);
-            let of_server = of_server.filter(|it| !it.starts_with("open: "));
+            let of_server = stats.server.iter().flat_map(|server| &server.warnings);
+            let of_server = of_server.filter(|warning| !warning.starts_with("open: "));
             for warning in stats.warnings.iter().chain(of_server) {
                 // The text names the member, and several nodes may report it, so omit the reporting node.
                 if warning.starts_with("members: ") {
@@ -282,8 +287,11 @@ impl Cluster {
     /// Whether every member could use a newer log version than the cluster does.
     pub(crate) fn awaits_finish(&self) -> bool {
         let stats = || self.answering().map(|(_, stats)| stats);
-        let used = stats().map(|it| it.log_version).max().unwrap_or_default();
-        let newest = stats().map(|it| it.newest_log_version).min();
+        let used = stats()
+            .map(|node| node.log_version)
+            .max()
+            .unwrap_or_default();
+        let newest = stats().map(|node| node.newest_log_version).min();
         stats().count() == self.nodes.len() && newest.is_some_and(|newest| used < newest)
     }
 }

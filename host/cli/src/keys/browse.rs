@@ -82,7 +82,7 @@ async fn print_all(
         let folders = page
             .folders
             .iter()
-            .map(|it| (it, json!({ "folder": shown(it) }), shown(it)));
+            .map(|folder| (folder, json!({ "folder": shown(folder) }), shown(folder)));
         let keys = page
             .items
             .iter()

@@ -155,7 +155,7 @@ pub(crate) async fn compact(
     if client
         .overview()
         .await
-        .is_ok_and(|it| it.previous.is_some())
+        .is_ok_and(|overview| overview.previous.is_some())
     {
         eprintln!(
             "note: the state from before the last activation is kept for a rollback, with its values. If the disk is \

@@ -41,7 +41,7 @@ pub(crate) fn main() -> Option<ExitCode> {
     let served = runtime
         .enable_all()
         .build()
-        .and_then(|it| it.block_on(serve));
+        .and_then(|runtime| runtime.block_on(serve));
     Some(served.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 

@@ -82,7 +82,7 @@ async fn watch(
                 (Ok(json), false) => print_json(&json)?,
                 (Ok(json), true) => print_json(&format!(r#"{{"index":{index},"result":{json}}}"#))?,
                 (Err(failure), false) => {
-                    let data = failure.data().map(|it| format!(" (data: {it})"));
+                    let data = failure.data().map(|data| format!(" (data: {data})"));
                     let (text, code) = (failure.text(), failure.code);
                     let text = format!("{text} (code {code}){}", data.unwrap_or_default());
                     eprintln!("rkv: refused: {}", shown(text.as_bytes()));

@@ -28,8 +28,10 @@ fn text(schema: &Schema) -> String {
     lines.extend(schema.schedules.iter().map(schedule_line));
     for (kind, functions) in [("command", &schema.commands), ("query", &schema.queries)] {
         for (name, function) in functions {
-            let result = Some(type_of(&function.result)).filter(|it| it != "null");
-            let result = result.map(|it| format!(" -> {it}")).unwrap_or_default();
+            let result = Some(type_of(&function.result)).filter(|result| result != "null");
+            let result = result
+                .map(|result| format!(" -> {result}"))
+                .unwrap_or_default();
             let arguments = fields(&function.arguments).join(", ");
             let allow = function.allow.as_ref().map(|it| format!(" [allows {it}]"));
             let allow = allow.unwrap_or_default();
@@ -66,9 +68,9 @@ fn text(schema: &Schema) -> String {
     for retry in &schema.retries.next {
         let (table, timer, attempts) = (&retry.table, &retry.timer, retry.attempts);
         let row = Some(&retry.key)
-            .filter(|it| !it.is_null())
+            .filter(|key| !key.is_null())
             .map(|key| format!(" on the row {key}"));
-        let message = retry.message.as_ref().map(|it| format!(": {it}"));
+        let message = retry.message.as_ref().map(|message| format!(": {message}"));
         let (row, message) = (row.unwrap_or_default(), message.unwrap_or_default());
         lines.push(format!(
             "retrying: the timer {table}.{timer} has failed{row}, attempt {attempts}{message}"
@@ -91,7 +93,8 @@ fn text(schema: &Schema) -> String {
 }
 
 fn schedule_line((name, schedule): (&String, &Schedule)) -> String {
-    let [last, next] = [&schedule.last, &schedule.next].map(|it| it.as_deref().unwrap_or("never"));
+    let [last, next] =
+        [&schedule.last, &schedule.next].map(|time| time.as_deref().unwrap_or("never"));
     let failing = if schedule.failing { ", failing" } else { "" };
     format!(
         "schedule {name}: `{}` in UTC, last run {last}, next run {next}{failing}",
@@ -152,7 +155,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 /// Lists the required fields first, in declaration order. An optional field shows its default, or a question mark.
 fn fields(object: &Value) -> Vec<String> {
     let properties = object["properties"].as_object().into_iter().flatten();
-    let place = |name: &str| items(&object["required"]).position(|it| it == name);
+    let place = |name: &str| items(&object["required"]).position(|required| required == name);
     let mut properties: Vec<_> = properties
         .map(|(name, it)| (place(name), name, it))
         .collect();
@@ -172,7 +175,7 @@ fn type_of(schema: &Value) -> String {
     }
     let variants = ["oneOf", "anyOf", "allOf"]
         .into_iter()
-        .flat_map(|it| items(&schema[it]));
+        .flat_map(|keyword| items(&schema[keyword]));
     let constants = items(&schema["enum"]).map(Value::to_string);
     let forms: Vec<String> = variants.map(type_of).chain(constants).collect();
     let own = match schema["format"].as_str().or(schema["type"].as_str()) {

@@ -80,7 +80,7 @@ pub(super) async fn find_faults(
     for (name, table) in &schema.tables {
         for index in [None]
             .into_iter()
-            .chain(table.indexes.keys().map(|it| Some(it.as_str())))
+            .chain(table.indexes.keys().map(|key| Some(key.as_str())))
         {
             let mut after = None;
             loop {
@@ -91,7 +91,7 @@ pub(super) async fn find_faults(
                     on_fault(&fault)?;
                     found
                         .indexes
-                        .extend(fault.index.map(|it| (name.clone(), it)));
+                        .extend(fault.index.map(|index| (name.clone(), index)));
                 }
                 progress.tell(|| format!("{} rows so far", found.rows));
                 after = step.after;
@@ -132,11 +132,11 @@ pub(super) async fn stuck_job(
         let Schema { jobs, .. } = client.schema().await?;
         let Some(job) = jobs
             .iter()
-            .find(|it| is_awaited(it) && it.state != "unused")
+            .find(|job| is_awaited(job) && job.state != "unused")
         else {
             return Ok(None);
         };
-        if jobs.iter().all(|it| it.state != "running") {
+        if jobs.iter().all(|job| job.state != "running") {
             return Ok(Some(job.clone()));
         }
         progress.tell(|| tables::job(job));

@@ -43,7 +43,7 @@ impl Component {
         }
         if source
             .extension()
-            .is_some_and(|it| OTHER_SOURCES.map(OsStr::new).contains(&it))
+            .is_some_and(|extension| OTHER_SOURCES.map(OsStr::new).contains(&extension))
         {
             bail!(
                 "{} is source code that rkv cannot build: pass the .wasm file from the tool of its language (see \

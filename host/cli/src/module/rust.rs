@@ -293,7 +293,7 @@ mod tests {
             assert!(cargo.current_dir(&folder).status().unwrap().success());
             let resolved = lock();
             assert!(resolved.contains("name = \"wit-bindgen\"") && !resolved.contains("openraft"));
-            for checksum in resolved.lines().filter(|it| it.starts_with("checksum")) {
+            for checksum in resolved.lines().filter(|line| line.starts_with("checksum")) {
                 assert!(given.contains(checksum), "{checksum} in {resolved}");
             }
         }

@@ -75,10 +75,11 @@ impl Package {
     fn standalone_manifest(&self) -> String {
         const NEEDED: [&str; 4] = ["[package]", "[lib]", "[features]", "[dependencies]"];
         let sections = self.manifest.split_inclusive("\n\n");
-        let sections = sections.filter(|it| NEEDED.iter().any(|name| it.starts_with(name)));
+        let sections =
+            sections.filter(|section| NEEDED.iter().any(|name| section.starts_with(name)));
         let lines = sections.flat_map(str::lines);
         let mut text = "# A copy of a part of rkv's SDK, written by `rkv module new`.\n".to_owned();
-        for line in lines.filter(|it| !it.starts_with("rust-version")) {
+        for line in lines.filter(|line| !line.starts_with("rust-version")) {
             let key = line.split(['.', ' ']).next().unwrap_or_default();
             let inherited = |it: &'static str| it.strip_prefix(key)?.strip_prefix(" = ");
             text += &match WORKSPACE.lines().find_map(inherited) {
@@ -127,7 +128,7 @@ pub(crate) fn write(folder: &Path) -> io::Result<()> {
             unread.extend(entry.children());
             let is_source = entry.path().extension().is_some_and(|it| it == "rs");
             let file = entry.as_file().filter(|_| is_source);
-            if let Some(text) = file.and_then(|it| it.contents_utf8()) {
+            if let Some(text) = file.and_then(|file| file.contents_utf8()) {
                 let name = own.join("src").join(entry.path());
                 write(&name, &text.replace(checkout, copy))?;
             }
@@ -165,7 +166,7 @@ mod tests {
     fn the_copy_has_the_dependencies_of_the_workspace() {
         let dependencies = |manifest: &str| {
             let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
-            rest.lines().take_while(|it| !it.is_empty()).count()
+            rest.lines().take_while(|line| !line.is_empty()).count()
         };
         for it in &PACKAGES {
             assert_eq!(

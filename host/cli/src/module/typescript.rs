@@ -41,10 +41,10 @@ const NAME: &str = "todo";
 /// The files of a folder that can be its script, in the order of preference.
 pub(crate) fn entry_names(folder: &Path) -> Vec<String> {
     let place = fs::canonicalize(folder).unwrap_or_default();
-    let own = place.file_name().and_then(|it| it.to_str());
+    let own = place.file_name().and_then(|name| name.to_str());
     let stems = own.into_iter().chain(["index", "src/index"]);
     stems
-        .flat_map(|stem| ["ts", "js"].map(|it| format!("{stem}.{it}")))
+        .flat_map(|stem| ["ts", "js"].map(|extension| format!("{stem}.{extension}")))
         .collect()
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn entry_of(source: &Path) -> Option<PathBuf> {
     }
     let mut files = entry_names(source).into_iter().map(|it| source.join(it));
     files
-        .find(|it| it.is_file())
+        .find(|file| file.is_file())
         .filter(|_| !source.join("Cargo.toml").exists())
 }
 
@@ -106,7 +106,7 @@ fn is_test(path: &Path) -> bool {
         && path
             .with_extension("")
             .extension()
-            .is_some_and(|it| it == "test")
+            .is_some_and(|extension| extension == "test")
 }
 
 /// The subfolders that are searched for tests, at any depth.
@@ -121,7 +121,7 @@ fn files_in(top: &Path) -> anyhow::Result<Vec<PathBuf>> {
             let entry = entry?;
             let name = entry.file_name();
             let is_searched = match folder == top {
-                true => TEST_FOLDERS.iter().any(|it| name == *it),
+                true => TEST_FOLDERS.iter().any(|folder| name == *folder),
                 false => name != "node_modules",
             };
             if !entry.file_type()?.is_dir() {
@@ -145,7 +145,7 @@ fn test_files(source: &Path) -> anyhow::Result<Vec<PathBuf>> {
             source.with_extension("test.js"),
         ],
     };
-    files.retain(|it| is_test(it) && it.is_file());
+    files.retain(|file| is_test(file) && file.is_file());
     files.sort();
     Ok(files)
 }
@@ -194,7 +194,7 @@ pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
         return test_crate(source);
     }
     // On a node, local time is UTC. The C library takes the zone from the environment, which a process cannot safely change.
-    if env::var_os("TZ").is_none_or(|it| it != "UTC0") {
+    if env::var_os("TZ").is_none_or(|zone| zone != "UTC0") {
         return ended(
             Command::new(env::current_exe()?)
                 .args(["module", "test", "--"])
@@ -277,7 +277,7 @@ mod tests {
             "test/c.test.js",
             "tests/d.test.ts",
         ];
-        let found = found.map(|it| touch(folder.path(), it));
+        let found = found.map(|file| touch(folder.path(), file));
         for other in [
             "node_modules/e.test.ts",
             "src/node_modules/f.test.ts",

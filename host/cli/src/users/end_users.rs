@@ -77,7 +77,7 @@ async fn warn_of_mistakes(client: &Client, issuer: &end_users::Issuer) {
         return;
     };
     for name in &issuer.machines {
-        if !machines.iter().any(|it| it.machine == *name) {
+        if !machines.iter().any(|machine| machine.machine == *name) {
             let name = shown(name.as_bytes());
             eprintln!("warning: there is no machine {name} yet: `rkv machine ls` lists the names");
         }
@@ -91,22 +91,22 @@ pub(crate) async fn note_prefix(client: &Client, machine: &str, subject: Option<
     };
     let client = client.single_round();
     let me = client.whoami().await.ok();
-    let me = me.filter(|it| it.root && !it.acts.contains_key(machine));
-    let Some(user) = me.and_then(|it| it.user) else {
+    let me = me.filter(|me| me.root && !me.acts.contains_key(machine));
+    let Some(user) = me.and_then(|me| me.user) else {
         return;
     };
     let mut issuers = client.issuers().await.unwrap_or_default();
-    issuers.retain(|it| it.machines.iter().any(|it| it == machine));
+    issuers.retain(|it| it.machines.iter().any(|name| name == machine));
     if let Some(end_users::Issuer { name, .. }) = issuers.first()
-        && issuers.iter().all(|it| it.name != "user")
+        && issuers.iter().all(|issuer| issuer.name != "user")
     {
         if let Some(bare) = subject.strip_prefix(&format!("{name}:")) {
-            let [whole, bare] = [subject, bare].map(|it| shown(it.as_bytes()));
+            let [whole, bare] = [subject, bare].map(|text| shown(text.as_bytes()));
             return eprintln!(
                 "note: this acts as user:{whole}. --as takes only the subject, {bare}"
             );
         }
-        let [subject, user, machine] = [subject, &user, machine].map(|it| shown(it.as_bytes()));
+        let [subject, user, machine] = [subject, &user, machine].map(|text| shown(text.as_bytes()));
         eprintln!(
             "note: this acts as user:{subject}, not as {name}:{subject} of the issuer {name}. For that: `rkv role add support`, \
              `rkv role grant support act --machine {machine} --prefix {name}`, `rkv user grant {user} support`"
@@ -117,7 +117,7 @@ pub(crate) async fn note_prefix(client: &Client, machine: &str, subject: Option<
 /// Names the issuers that list a removed machine. Silent if the caller may not list issuers.
 pub(crate) async fn warn_of_issuers(client: &Client, machine: &str) {
     for issuer in client.issuers().await.unwrap_or_default() {
-        if issuer.machines.iter().any(|it| it == machine) {
+        if issuer.machines.iter().any(|name| name == machine) {
             let (name, machine) = (shown(issuer.name.as_bytes()), shown(machine.as_bytes()));
             eprintln!(
                 "warning: the issuer {name} still lists {machine}, so its end users can call a new machine of that name. Repeat `rkv issuer add` without it, or run `rkv issuer rm {name}`"
@@ -132,8 +132,8 @@ fn line(issuer: &end_users::Issuer) -> String {
         false => "fixed",
     };
     let subject = Some(&issuer.subject_claim).filter(|claim| *claim != "sub");
-    let unusual = subject.map(|it| format!(", subject claim: {it}"));
-    let unusual: String = (issuer.jwks_url.iter().map(|it| format!(" from {it}")))
+    let unusual = subject.map(|claim| format!(", subject claim: {claim}"));
+    let unusual: String = (issuer.jwks_url.iter().map(|url| format!(" from {url}")))
         .chain(unusual)
         .collect();
     let fields = [
@@ -144,7 +144,7 @@ fn line(issuer: &end_users::Issuer) -> String {
         issuer.claims.join(","),
         format!("{source} keys: {}{unusual}", issuer.keys.len()),
     ];
-    fields.map(|it| shown(it.as_bytes())).join("\t")
+    fields.map(|field| shown(field.as_bytes())).join("\t")
 }
 
 pub(crate) async fn origins(client: &Client, output: Output, new: &Origins) -> anyhow::Result<()> {

@@ -96,22 +96,24 @@ pub(crate) async fn whoami(client: &Client, output: Output) -> anyhow::Result<Ou
     lines.extend(
         me.roles
             .iter()
-            .map(|it| format!("role\t{}", shown(it.as_bytes()))),
+            .map(|role| format!("role\t{}", shown(role.as_bytes()))),
     );
     if me.root {
         lines.push("may do everything".to_owned());
     } else {
-        lines.extend(
-            me.keys
-                .iter()
-                .map(|it| format!("{}\t{}", it.access, roles::keys_of(&it.key, &it.range_end))),
-        );
-        lines.extend(me.rights.iter().map(|it| shown(it.as_bytes())));
+        lines.extend(me.keys.iter().map(|key| {
+            format!(
+                "{}\t{}",
+                key.access,
+                roles::keys_of(&key.key, &key.range_end)
+            )
+        }));
+        lines.extend(me.rights.iter().map(|right| shown(right.as_bytes())));
         lines.extend(
             me.machines
                 .iter()
                 .chain(&me.commands)
-                .map(|it| format!("call\t{}", shown(it.as_bytes()))),
+                .map(|machine| format!("call\t{}", shown(machine.as_bytes()))),
         );
         lines.extend(
             me.outboxes

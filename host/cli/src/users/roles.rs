@@ -176,7 +176,7 @@ impl Grant {
             let machine = machine.map(|name| format!("?machine={}", encoded(name)));
             let only = self.only.iter().map(|it| format!("&only={}", encoded(it)));
             let prefix = self.prefix.iter();
-            let prefix = prefix.map(|it| format!("&prefix={}", encoded(it)));
+            let prefix = prefix.map(|prefix| format!("&prefix={}", encoded(prefix)));
             let right = encoded(right);
             return Ok(format!(
                 "/roles/{role}/rights/{right}{}",
@@ -218,8 +218,12 @@ pub(crate) async fn run(client: &Client, output: Output, role: Role) -> anyhow::
                     let keys = role.keys.iter().map(Range::text);
                     let calls = role.machines.iter();
                     let calls = calls.map(|name| format!("call --machine {name}"));
-                    let single = role.commands.iter().map(|it| it.replace('/', " --only "));
-                    let calls = calls.chain(single.map(|it| format!("call --machine {it}")));
+                    let single = role
+                        .commands
+                        .iter()
+                        .map(|command| command.replace('/', " --only "));
+                    let calls =
+                        calls.chain(single.map(|machine| format!("call --machine {machine}")));
                     let calls = calls.chain(
                         role.outboxes
                             .iter()

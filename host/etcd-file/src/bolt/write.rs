@@ -140,7 +140,7 @@ impl<W: Write + Seek> Writer<W> {
         let mut data_start = HEAD_BYTES + elements.len() * ELEMENT_BYTES;
         for element in elements {
             let (key, value) = (element.key.len(), element.value().len());
-            let place = [data_start - page.len(), key].map(|it| (it as u32).to_le_bytes());
+            let place = [data_start - page.len(), key].map(|offset| (offset as u32).to_le_bytes());
             match element.content {
                 Content::Value(flags, _) => {
                     page.extend(flags.to_le_bytes());

@@ -170,7 +170,7 @@ pub(crate) fn left_out_after(
             let key = || {
                 entry
                     .command()
-                    .map(|it| (it.caller.clone(), it.idempotency_key.clone()))
+                    .map(|command| (command.caller.clone(), command.idempotency_key.clone()))
             };
             let is_listed = match reply {
                 Reply::RightsChanged => !failpoint::is_armed("refused-commands-replayed"),

@@ -263,8 +263,11 @@ impl Machine {
             return Ok(());
         }
         self.follow_map();
-        let is_due =
-            |state: &mut Box<dyn State>| state.stored().is_some_and(|it| it.is_flush_point_due());
+        let is_due = |state: &mut Box<dyn State>| {
+            state
+                .stored()
+                .is_some_and(|stored| stored.is_flush_point_due())
+        };
         if first.is_flush_point() || self.state.as_mut().is_some_and(is_due) {
             self.add_flush_point_after(first)?;
         }
@@ -309,7 +312,7 @@ impl Machine {
             let trap = || self.traps.get(since, entry.index()).map(Reply::Trapped);
             entry.cluster_reply.clone().or_else(trap)
         };
-        let executor = self.state.as_mut().map(|it| it as &mut dyn Executor);
+        let executor = self.state.as_mut().map(|state| state as &mut dyn Executor);
         let handled = self.meta.admit(run, run[0].rules(), executor, left_out)?;
         applied.fuel += self.usage().fuel_burnt - fuel;
         for (entry, one) in run.iter().zip(handled) {

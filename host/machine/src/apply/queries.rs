@@ -108,8 +108,8 @@ impl Machine {
         };
         let answers = state.query(now, caller, queries)?;
         // A service records its own calls, and the queries of a store are known.
-        let is_plain = self.meta.active.as_ref().is_some_and(|it| {
-            !it.description.speaks(rkv_kv_api::PROTOCOL) && !self.meta.has_tables()
+        let is_plain = self.meta.active.as_ref().is_some_and(|active| {
+            !active.description.speaks(rkv_kv_api::PROTOCOL) && !self.meta.has_tables()
         });
         for (query, answer) in queries.iter().zip(&answers) {
             if is_plain && answer.is_ok() {

@@ -33,7 +33,7 @@ pub(crate) struct RecentQueries(VecDeque<RecentQuery>);
 
 impl RecentQueries {
     pub(super) fn add(&mut self, caller: Option<&str>, bytes: &[u8]) {
-        if bytes.len() > MAX_QUERY_BYTES || self.0.iter().any(|it| it.bytes == bytes) {
+        if bytes.len() > MAX_QUERY_BYTES || self.0.iter().any(|query| query.bytes == bytes) {
             return;
         }
         self.0.truncate(MAX_QUERIES - 1);

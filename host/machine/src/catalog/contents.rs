@@ -134,10 +134,11 @@ impl Contents {
     }
 
     pub(crate) fn modules(&self) -> impl Iterator<Item = (ModuleId, Section)> {
-        self.sections().filter_map(|it| match it.label.kind {
-            Kind::Module(module) => Some((module, it)),
-            _ => None,
-        })
+        self.sections()
+            .filter_map(|section| match section.label.kind {
+                Kind::Module(module) => Some((module, section)),
+                _ => None,
+            })
     }
 
     /// The modules of the cluster at the snapshot's last entry. Empty if the header is damaged.
@@ -145,7 +146,7 @@ impl Contents {
         self.listed_modules.get_or_init(|| {
             let modules = self
                 .header()
-                .map(|it| it.cluster.modules)
+                .map(|header| header.cluster.modules)
                 .unwrap_or_default();
             modules.keys().copied().collect()
         })

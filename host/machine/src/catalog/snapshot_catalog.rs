@@ -158,7 +158,7 @@ impl SnapshotCatalog {
     /// The log indexes at which the snapshots have a state of the machine, oldest first.
     pub(crate) fn parts_of(&self, since: LogIndex) -> Vec<LogIndex> {
         let part_at = |contents: Contents| Some(contents.part_at(since).ok()??.index);
-        let bases = self.unverified().filter(|it| self.is_base(it));
+        let bases = self.unverified().filter(|snapshot| self.is_base(snapshot));
         let mut indexes: Vec<LogIndex> = bases.filter_map(part_at).collect();
         indexes.sort_unstable();
         indexes.dedup();
@@ -180,7 +180,7 @@ impl SnapshotCatalog {
         for contents in self.unverified() {
             for suffix_start in contents
                 .sections()
-                .filter(|it| it.label.kind == Kind::SuffixStart)
+                .filter(|section| section.label.kind == Kind::SuffixStart)
             {
                 lowest = lowest.min(contents.part_at(suffix_start.label.machine?).ok()??.index);
             }
@@ -215,9 +215,9 @@ impl SnapshotCatalog {
     /// modules, which a machine still needs for a replay.
     pub(crate) fn listed_modules(&self, upto: Option<LogIndex>) -> BTreeSet<ModuleId> {
         let snapshots = self.unverified();
-        let snapshots = snapshots.filter(|it| it.covered().map(|id| id.index) <= upto);
+        let snapshots = snapshots.filter(|snapshot| snapshot.covered().map(|id| id.index) <= upto);
         snapshots
-            .flat_map(|it| it.listed_modules().to_vec())
+            .flat_map(|snapshot| snapshot.listed_modules().to_vec())
             .collect()
     }
 
@@ -242,7 +242,7 @@ impl SnapshotCatalog {
     /// The size of the largest copy of a machine's state in the snapshots, in bytes.
     pub(crate) fn state_bytes(&self, since: LogIndex) -> u64 {
         let states = self.unverified();
-        let states = states.filter_map(|it| it.section(since, Kind::State));
+        let states = states.filter_map(|state| state.section(since, Kind::State));
         states.map(|state| state.bytes).max().unwrap_or_default()
     }
 
@@ -265,7 +265,10 @@ impl SnapshotCatalog {
 
     /// Whether the newest snapshot refers to the map `id`, and no snapshot has a full copy of the machine's state.
     pub(crate) fn is_named(&self, since: LogIndex, id: MapId) -> bool {
-        let names = |it: &Contents| it.maps().is_ok_and(|all| all.iter().any(|it| it.id == id));
+        let names = |it: &Contents| {
+            it.maps()
+                .is_ok_and(|all| all.iter().any(|map| map.id == id))
+        };
         let snapshots: Vec<Contents> = self.unverified().collect();
         let has_state = |it: &Contents| it.section(since, Kind::State).is_some();
         snapshots.last().is_some_and(names) && !snapshots.iter().any(has_state)

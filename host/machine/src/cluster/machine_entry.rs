@@ -97,7 +97,7 @@ pub(crate) fn secret_bytes(secret: &Secret) -> Bytes {
 }
 
 pub(crate) fn read_secret(bytes: Option<Bytes>) -> Result<Option<Secret>, WireError> {
-    let secret = bytes.map(|it| array(&it, "a secret").map(Secret));
+    let secret = bytes.map(|bytes| array(&bytes, "a secret").map(Secret));
     secret.transpose()
 }
 

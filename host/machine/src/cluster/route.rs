@@ -205,7 +205,7 @@ impl Router {
                     .seeds
                     .of_entry(cluster, id.index, activation.time_ms)?
                     .own;
-                machine_entry.secret = secret.map(|it| Box::new(machine_secret(it, since)));
+                machine_entry.secret = secret.map(|secret| Box::new(machine_secret(secret, since)));
             }
             // In tests, this build can pose as the next release, which knows the entry.
             Proposal::Unknown if !versions::is_next() => {

@@ -89,7 +89,7 @@ impl Machines {
         if let Some(reply) = routed.reply.take() {
             unsent
                 .replies
-                .extend(responder.take().map(|it| (it, reply)));
+                .extend(responder.take().map(|responder| (responder, reply)));
         }
         let asks_for_snapshot = routed.asks_for_snapshot();
         let mut push = |since, machine_entry, responder| {

@@ -34,7 +34,7 @@ impl KeyRange {
 
     /// Whether the range is one key.
     pub(super) fn is_single(&self) -> bool {
-        self.end.as_ref().and_then(|it| it.strip_suffix(&[0])) == Some(&self.start)
+        self.end.as_ref().and_then(|end| end.strip_suffix(&[0])) == Some(&self.start)
     }
 
     /// A prefix that all keys of the range have.

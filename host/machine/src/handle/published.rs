@@ -35,8 +35,8 @@ impl Published {
                 // This node has not seen the events before the snapshot.
                 self.events.jump(applied.index);
             }
-            view.active.as_ref().map(|it| it.since)
-                != machine.meta.active.as_ref().map(|it| it.since)
+            view.active.as_ref().map(|active| active.since)
+                != machine.meta.active.as_ref().map(|active| active.since)
         };
         if is_new_module {
             check_memory(machine);
@@ -78,7 +78,7 @@ fn check_memory(machine: &Machine) {
         .meta
         .active
         .as_ref()
-        .map(|it| it.limits.memory_bytes);
+        .map(|active| active.limits.memory_bytes);
     if let Some(limit) = limit.filter(|limit| *limit > available) {
         tracing::warn!(
             limit,

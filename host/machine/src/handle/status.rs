@@ -150,7 +150,7 @@ impl MachineStatus {
             batches: count(&counters.batches),
             traps: count(&counters.traps),
             queries: count(&counters.queries),
-            active_calls: view.calls.as_ref().map(|it| it.of_active()),
+            active_calls: view.calls.as_ref().map(|calls| calls.of_active()),
             digest: completed.max(view.applied).map(|index| Mark {
                 index,
                 digest: view.digest,

@@ -228,7 +228,7 @@ impl View {
         let needed = [
             way.active,
             way.earlier_module(),
-            way.previous.map(|it| &it.active),
+            way.previous.map(|previous| &previous.active),
         ];
         needed.into_iter().flatten().any(|it| it.module == module)
     }

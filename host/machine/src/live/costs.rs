@@ -42,7 +42,7 @@ impl Costs {
             self.warned.clear();
         }
         let name = str::from_utf8(message.split(|byte| *byte == b'"').nth(1)?).ok();
-        let name = name.filter(|it| rkv_schema::is_name(it))?;
+        let name = name.filter(|name| rkv_schema::is_name(name))?;
         let is_first = self.warned.len() < MAX_WARNED && self.warned.insert(name.to_owned());
         is_first.then(|| format!("the live query {name} {cost}: {advice}"))
     }

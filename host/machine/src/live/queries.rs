@@ -69,7 +69,7 @@ impl Queries {
         let (now, since) = (Instant::now(), machine.meta.active_since());
         let is_same_module = std::mem::replace(&mut self.active_since, since) == since;
         // A state that was loaded from a snapshot has no record yet, and a halted machine has no state.
-        let written = machine.stored().and_then(|it| it.written().take());
+        let written = machine.stored().and_then(|stored| stored.written().take());
         let mut mark = |id: u64, query: &mut Query| {
             if query.stale_since.is_none() {
                 query.stale_since = Some(now);
@@ -153,7 +153,7 @@ impl Queries {
             stale_since: None,
             due_at: None,
         });
-        query.payer.take_if(|it| payer.as_ref() != Some(it));
+        query.payer.take_if(|former| payer.as_ref() != Some(former));
         query.subscribers += 1;
         let outcomes = query.outcomes.subscribe();
         self.finish(id, run);
@@ -180,7 +180,7 @@ impl Queries {
             query.reads.extend(run.reads.into_iter().map(register));
         }
         query.outcomes.send_if_modified(|last| {
-            let differs = !last.as_ref().is_ok_and(|it| it.answer == result.answer);
+            let differs = !last.as_ref().is_ok_and(|last| last.answer == result.answer);
             // An equal result still gets the newer index, for the next subscriber.
             *last = Ok(result);
             differs
@@ -315,7 +315,7 @@ mod tests {
         let (own, _) = subscribe_for(&mut queries, Some("ann"), "own", 0);
         let (costly, outcomes) = subscribe_for(&mut queries, Some("ann"), "costly", 0);
         let [shared, _] =
-            ["ann", "bob"].map(|it| subscribe_for(&mut queries, Some(it), "all", 0).0);
+            ["ann", "bob"].map(|user| subscribe_for(&mut queries, Some(user), "all", 0).0);
         for (id, since) in [(own, since), (costly, since), (shared, Instant::now())] {
             make_stale(&mut queries, id, since);
         }

@@ -24,7 +24,8 @@ const POISON: &[u8] = b" poison";
 
 impl Executor for Box<dyn State> {
     fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
-        if cfg!(feature = "failpoints") && run.iter().any(|it| it.bytes.ends_with(POISON)) {
+        if cfg!(feature = "failpoints") && run.iter().any(|command| command.bytes.ends_with(POISON))
+        {
             failpoint::crash_at("poisoned-command");
         }
         self.apply(run, rules)
@@ -94,7 +95,7 @@ impl MachineMeta {
             self.time = planned.time;
             self.count(entry);
             self.kept_replies
-                .take_if(|it| it.until_ms <= planned.key_ms);
+                .take_if(|kept| kept.until_ms <= planned.key_ms);
             let context = planned.context;
             if let Some(key) = &planned.key {
                 let (bytes, at) = (&planned.command.bytes, (context.index, planned.key_ms));

@@ -51,7 +51,7 @@ impl<'a> WayBack<'a> {
             !kept.was_empty
                 && self
                     .earlier_module()
-                    .is_some_and(|it| it.since >= kept.until)
+                    .is_some_and(|earlier| earlier.since >= kept.until)
         };
         self.is_set_aside() || self.previous.is_some_and(is_before_abandoned)
     }

@@ -38,8 +38,8 @@ impl super::Backup {
                 .filter(|(_, meta)| meta.has_tables())
                 .map(|it| it.0)
         };
-        let Some(name) = services().find(|it| it.as_str() == name) else {
-            let names = rkv_schema::listed(services().map(|it| it.as_str()));
+        let Some(name) = services().find(|service| service.as_str() == name) else {
+            let names = rkv_schema::listed(services().map(|name| name.as_str()));
             return Err(format!(
                 "the backup has no service `{name}`. Its services: {names}"
             ));

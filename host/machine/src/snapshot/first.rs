@@ -122,7 +122,7 @@ impl FirstSnapshot<'_> {
 fn flush(stored: &mut Stored, meta: &MachineMeta) -> Result<MapId, MachineError> {
     let encoded = meta_for_map(meta, Default::default());
     stored.add_flush_point(Some(Box::new(|| Ok(encoded))))?;
-    let flushed = stored.map().last_flush_point().map(|it| it.flushed());
+    let flushed = stored.map().last_flush_point().map(|point| point.flushed());
     let id = flushed.transpose()?.flatten();
     id.ok_or_else(|| MachineError::Fault("a map has no file".to_owned()))
 }

@@ -105,7 +105,8 @@ impl LaggingPart<'_> {
         let at = meta.applied.map(|id| id.to_wire()).unwrap_or_default();
         self.label(Kind::SuffixStart).write(writer, &at)?;
 
-        let mut modules: BTreeSet<ModuleId> = meta.active.iter().map(|it| it.module).collect();
+        let mut modules: BTreeSet<ModuleId> =
+            meta.active.iter().map(|active| active.module).collect();
         let mut reader = EntryReader::open(catalog, since, base.as_ref(), end)?.after(meta.applied);
         let mut log_suffix = LogSuffixWriter::new(writer, since);
         while let Some(entries) = reader.next()? {

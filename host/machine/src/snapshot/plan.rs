@@ -140,7 +140,7 @@ mod tests {
         let (alone, first, last) = (with(Suffix::None), with(Suffix::First), with(Suffix::Last));
         let [by_ref, copied, unusable] =
             [LastGoodMap::Ref, LastGoodMap::Pairs, LastGoodMap::Unusable]
-                .map(|it| last(LastGood(it)));
+                .map(|outcome| last(LastGood(outcome)));
         let purposes = [Purpose::Keep, Purpose::Copy(None), Purpose::Transfer];
         #[rustfmt::skip]
         let table = [

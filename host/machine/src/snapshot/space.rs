@@ -107,7 +107,7 @@ impl Machines {
     /// The disk space of the maps and snapshots that a snapshot from the leader replaces, in bytes.
     pub fn replaceable_bytes(&self) -> u64 {
         let open = self.all().into_iter();
-        let open = open.filter_map(|it| it.view().file.as_ref()?.id());
+        let open = open.filter_map(|machine| machine.view().file.as_ref()?.id());
         let mut maps: BTreeSet<MapId> = self.catalog().named_maps().unwrap_or_default();
         maps.extend(open);
         let maps = maps.into_iter().map(|id| self.budget().allocated(id));

@@ -40,7 +40,7 @@ impl Machines {
     ) -> Result<Observed, StorageError> {
         let (stores, all) = (&self.catalog().stores, self.all());
         let older = self.older_snapshot();
-        let maps = all.iter().filter_map(|it| it.view().usage.map);
+        let maps = all.iter().filter_map(|machine| machine.view().usage.map);
         let map_bytes = maps.map(|map| map.used_bytes).sum();
         let log_bytes = stores.log.bytes_after(None)?;
         let requested = *self.snapshots_due().borrow();

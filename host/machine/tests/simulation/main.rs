@@ -101,7 +101,7 @@ fn reach(seeds: Range<u64>, mut spare: Range<u64>, kinds: &[&str]) {
             .next()
             .unwrap_or_else(|| panic!("never happened: {missing:?}"));
         let history = passing(seed, &modules);
-        missing.retain(|kind| history.kinds().all(|it| it != **kind));
+        missing.retain(|kind| history.kinds().all(|seen| seen != **kind));
     }
 }
 
@@ -165,7 +165,7 @@ fn a_node_starts_from_a_mixed_copy_whose_files_fit_together() {
         FIRST_WITH_MAPS,
         &Modules::new(),
     );
-    assert!(history.kinds().any(|it| it == "mixed copy"));
+    assert!(history.kinds().any(|kind| kind == "mixed copy"));
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl ReadAhead {
         if left > SHORT_PAIRS {
             return Ok(recent.window.clone());
         }
-        let slides = (recent.previous.as_ref()).is_some_and(|it| it.contains(start));
+        let slides = (recent.previous.as_ref()).is_some_and(|previous| previous.contains(start));
         recent.streak = if slides { recent.streak + 1 } else { 0 };
         if left == 0 && recent.streak < MIN_STREAK {
             return Ok(None);

@@ -192,7 +192,7 @@ mod tests {
 
         write(folder.path(), [300; 4]);
         join.reload().unwrap();
-        let ends: Vec<i64> = join.expiries().iter().map(|it| it.ends).collect();
+        let ends: Vec<i64> = join.expiries().iter().map(|expiry| expiry.ends).collect();
         assert_eq!(ends, [300 * DAY; 2]);
     }
 }

@@ -31,8 +31,8 @@ const OUTBOX: &str = "Choose a package that also runs in a browser and needs no 
 fn program(folder: &Path) -> PathBuf {
     let mut own = folder
         .ancestors()
-        .map(|it| it.join("node_modules/.bin/esbuild"));
-    own.find(|it| it.is_file())
+        .map(|folder| folder.join("node_modules/.bin/esbuild"));
+    own.find(|path| path.is_file())
         .unwrap_or_else(|| "esbuild".into())
 }
 
@@ -83,7 +83,7 @@ pub(super) fn name_of(specifier: &str) -> &str {
 
 /// Rewrites the first error, whose advice would be about flags of esbuild.
 fn explain(log: &str) -> String {
-    let mut lines = log.lines().map(str::trim).filter(|it| !it.is_empty());
+    let mut lines = log.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.next().unwrap_or("no message");
     let Some((_, message)) = first.split_once("[ERROR] ") else {
         return format!("esbuild has failed ({first}): run `npm install` again");
@@ -92,13 +92,13 @@ fn explain(log: &str) -> String {
     let package = place
         .split(':')
         .next()
-        .filter(|it| *it != "<stdin>")
+        .filter(|file| *file != "<stdin>")
         .map(package_of);
     let missing = message
         .strip_prefix("Could not resolve ")
-        .map(|it| it.trim_matches('"'));
-    let is_nodes =
-        log.contains("built into node") || missing.is_some_and(|it| it.starts_with("node:"));
+        .map(|specifier| specifier.trim_matches('"'));
+    let is_nodes = log.contains("built into node")
+        || missing.is_some_and(|missing| missing.starts_with("node:"));
     match (missing, package) {
         (Some(_), None) if is_nodes => "a service has no modules of Node".to_owned(),
         (Some(module), Some(package)) if is_nodes => {

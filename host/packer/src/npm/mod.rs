@@ -130,7 +130,7 @@ impl Packages {
             // The helpers of esbuild come before the first file.
             if let Some(file) = bundle.files[..bundle
                 .files
-                .partition_point(|it| it.offset <= global.offset)]
+                .partition_point(|file| file.offset <= global.offset)]
                 .last()
             {
                 by_package.entry(&file.package).or_default().push(global);
@@ -161,7 +161,7 @@ fn files_in(code: &str) -> Vec<File> {
         let is_path = |it: &&str| it.contains('/') && it.contains('.');
         if let Some(path) = text
             .strip_prefix("// ")
-            .filter(|it| follows_gap && is_path(it))
+            .filter(|comment| follows_gap && is_path(comment))
         {
             let package = esbuild::package_of(path).to_owned();
             files.push(File {
@@ -182,7 +182,7 @@ impl Bundle {
         let explained = || {
             let (place, reason) = message.strip_prefix(BUNDLE)?.split_once(": ")?;
             let line: usize = place.split(':').nth(1)?.parse().ok()?;
-            let package = &self.files.iter().rfind(|it| it.line <= line)?.package;
+            let package = &self.files.iter().rfind(|file| file.line <= line)?.package;
             let import = self.places.iter().find(|it| it.0 == *package);
             // No line of the author is certain to have brought in a package that another package needs.
             let place = import.map(|it| format!("{}: ", it.1)).unwrap_or_default();

@@ -32,7 +32,7 @@ pub(super) fn without_types(program: &Program<'_>, scoping: &Scoping) -> Result<
     program
         .comments
         .iter()
-        .for_each(|it| blanker.blank(it.span));
+        .for_each(|comment| blanker.blank(comment.span));
     blanker.visit_program(program);
     let text = String::from_utf8(blanker.text).expect("only whole characters are replaced");
     blanker.error.map_or(Ok(text), Err)
@@ -75,7 +75,10 @@ impl Blanker<'_> {
         let is_between = |byte: u8| {
             byte.is_ascii_whitespace() || !byte.is_ascii() || (token != b',' && byte == b']')
         };
-        if let Some(next) = rest.find(|it| !is_between(**it)).filter(|it| **it == token) {
+        if let Some(next) = rest
+            .find(|byte| !is_between(**byte))
+            .filter(|byte| **byte == token)
+        {
             *next = b' ';
         }
     }
@@ -89,9 +92,9 @@ impl Blanker<'_> {
     fn blank_modifiers(&mut self, start: u32, name: Span) {
         for word in self
             .part(Span::new(start, name.start))
-            .split_mut(|it| !it.is_ascii_alphabetic())
+            .split_mut(|byte| !byte.is_ascii_alphabetic())
         {
-            if MODIFIERS.iter().any(|it| it.as_bytes() == word) {
+            if MODIFIERS.iter().any(|modifier| modifier.as_bytes() == word) {
                 word.fill(b' ');
             }
         }
@@ -139,7 +142,7 @@ impl Blanker<'_> {
             && self
                 .scoping
                 .get_resolved_references(import.local().symbol_id())
-                .any(|it| it.is_value())
+                .any(|reference| reference.is_value())
     }
 
     /// Whether a name stands for a type only.
@@ -147,20 +150,19 @@ impl Blanker<'_> {
         let symbol = name
             .reference_id
             .get()
-            .and_then(|it| self.scoping.get_reference(it).symbol_id());
+            .and_then(|reference| self.scoping.get_reference(reference).symbol_id());
         symbol
-            .map(|it| self.scoping.symbol_flags(it))
-            .is_some_and(|it| it.is_type_import() || !it.is_value() && !it.is_import())
+            .map(|symbol| self.scoping.symbol_flags(symbol))
+            .is_some_and(|flags| flags.is_type_import() || !flags.is_value() && !flags.is_import())
     }
 
     fn is_only_types(&mut self, statement: &Statement<'_>) -> bool {
         match statement {
             Statement::ImportDeclaration(it) => {
                 it.import_kind.is_type()
-                    || it
-                        .specifiers
-                        .as_ref()
-                        .is_some_and(|all| !all.iter().any(|it| self.is_used_as_value(it)))
+                    || it.specifiers.as_ref().is_some_and(|all| {
+                        !all.iter().any(|specifier| self.is_used_as_value(specifier))
+                    })
             }
             Statement::ExportDeclaration(it) => self.is_type(&it.declaration),
             Statement::ExportNamedDeclaration(it) => it.export_kind.is_type(),

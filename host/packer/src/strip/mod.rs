@@ -61,12 +61,12 @@ fn convert(name: &str, source: &str) -> Result<String, Located> {
         .program
         .comments
         .iter()
-        .any(|it| it.span.source_text(source).contains(ALLOW_STATE));
+        .any(|comment| comment.span.source_text(source).contains(ALLOW_STATE));
     if allows_state {
         javascript += &format!("\n;import \"{SDK_PREFIX}bundle.ts\";");
     } else if !name.contains(".test.") {
         expect_no_state(semantic)?;
-        javascript += &keeping(variables(scoping).map(|it| scoping.symbol_name(it)));
+        javascript += &keeping(variables(scoping).map(|symbol| scoping.symbol_name(symbol)));
     }
     Ok(javascript)
 }
@@ -78,7 +78,7 @@ fn expect_none(found: &Diagnostics) -> Result<(), Located> {
     let offset = error
         .labels
         .iter()
-        .map(|it| it.offset())
+        .map(|label| label.offset())
         .max()
         .unwrap_or_default();
     Err((offset, format!("SyntaxError: {}", error.message)))
@@ -109,15 +109,15 @@ fn expect_no_state(semantic: &Semantic<'_>) -> Result<(), Located> {
     for symbol in variables(scoping) {
         let mut writes = scoping
             .get_resolved_references(symbol)
-            .filter(|it| it.is_write());
+            .filter(|reference| reference.is_write());
         let runs_later = |kind: AstKind<'_>| {
             kind.is_function_like()
                 || matches!(kind, AstKind::PropertyDefinition(field) if !field.r#static)
         };
-        if let Some(write) = writes.find(|it| {
+        if let Some(write) = writes.find(|write| {
             semantic
                 .nodes()
-                .ancestor_kinds(it.node_id())
+                .ancestor_kinds(write.node_id())
                 .any(runs_later)
         }) {
             let message = format!(

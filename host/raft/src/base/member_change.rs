@@ -77,7 +77,8 @@ impl Newcomer {
 
     /// Whether the node's list may have a member with this name.
     pub(crate) fn lists(&self, name: &str) -> bool {
-        !name.is_empty() && (self.listed.is_empty() || self.listed.iter().any(|it| it == name))
+        !name.is_empty()
+            && (self.listed.is_empty() || self.listed.iter().any(|listed| listed == name))
     }
 }
 

@@ -54,7 +54,7 @@ struct World {
 impl World {
     fn rule(&self, node: usize, process: u128) -> Rule {
         let entries: Vec<_> = (0..self.nodes.len())
-            .map(|it| format!("{it}=host:{}", it + 1))
+            .map(|number| format!("{number}=host:{}", number + 1))
             .collect();
         let listed = InitialCluster::parse(node.to_string(), &entries, false).unwrap();
         Rule::new(listed, InstanceId(process.to_be_bytes()))
@@ -139,7 +139,7 @@ impl World {
     /// Every new cluster has its own id, so this also finds an empty cluster beside a node with data.
     fn store(&mut self, node: usize, cluster: ClusterId) -> Result<(), String> {
         let mut disks = self.nodes.iter().map(|node| node.disk);
-        if let Some(other) = disks.position(|disk| disk.is_some_and(|it| it != cluster)) {
+        if let Some(other) = disks.position(|disk| disk.is_some_and(|disk| disk != cluster)) {
             return Err(format!(
                 "nodes {node} and {other} are in different clusters"
             ));

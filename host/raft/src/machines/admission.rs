@@ -121,7 +121,7 @@ mod tests {
 
     /// A command with so many bytes, and a room. Each word sets one of their properties.
     fn case(bytes: usize, words: &str) -> (Class, Room) {
-        let has = |word| words.split(' ').any(|it| it == word);
+        let has = |word| words.split(' ').any(|other| other == word);
         let command = ClientCommand {
             bytes: vec![0; bytes].into(),
             protocol: has("kv").then(String::new),

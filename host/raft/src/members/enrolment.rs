@@ -25,7 +25,7 @@ impl Members {
         let former: Vec<&Seen<'_>> = seen.iter().filter(|it| ids.contains(&it.id)).collect();
         if let Some(it) = former
             .iter()
-            .find(|it| self.node.view().is_reachable(it.id))
+            .find(|member| self.node.view().is_reachable(member.id))
         {
             let reason = format!("node {} has answered a moment ago", it.id);
             return Err(Declined::Later.because(reason));
@@ -41,11 +41,11 @@ impl Members {
         }
         let awaits_promotion = former
             .iter()
-            .any(|it| it.node.awaits_promotion && !it.is_voter);
+            .any(|member| member.node.awaits_promotion && !member.is_voter);
         let reserved = seen
             .iter()
-            .find(|it| it.node.is_unstarted() && it.has_address);
-        let reserved = reserved.map(|it| it.id);
+            .find(|member| member.node.is_unstarted() && member.has_address);
+        let reserved = reserved.map(|member| member.id);
         self.add_newcomer(newcomer, reserved, awaits_promotion)
             .await
     }
@@ -117,7 +117,7 @@ impl Members {
         let Some(id) = reserved else {
             return self.add_with_new_id(&before, node).await;
         };
-        let place = before.get_node(&id).filter(|it| it.is_unstarted());
+        let place = before.get_node(&id).filter(|node| node.is_unstarted());
         node.awaits_promotion = place.ok_or(MembershipError::Busy)?.awaits_promotion;
         let nodes = BTreeMap::from([(id, node)]);
         self.change(&before, ChangeMembers::SetNodes(nodes)).await?;

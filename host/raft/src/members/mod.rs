@@ -119,7 +119,7 @@ impl Members {
             return Ok(None);
         };
         let reported = self.probe(other, known.raft_addr.clone()).await;
-        if reported.ok().is_none_or(|it| has_name(&it)) {
+        if reported.ok().is_none_or(|reported| has_name(&reported)) {
             return Err(MembershipError::Conflict(format!(
                 "node {other} has the name {name}: restart node {id} or node {other} with another --name, and with \
                  its present --data-dir. If node {other} is gone for good, run `rkv node rm {other}`"

@@ -34,7 +34,7 @@ pub(crate) enum Placement {
 pub(crate) fn place(newcomer: &Newcomer, members: &[Seen<'_>]) -> Placement {
     if members
         .iter()
-        .any(|it| it.node.instance == newcomer.instance)
+        .any(|member| member.node.instance == newcomer.instance)
     {
         return Placement::Replace(Vec::new());
     }
@@ -47,17 +47,21 @@ pub(crate) fn place(newcomer: &Newcomer, members: &[Seen<'_>]) -> Placement {
     let is_former = |it: &Seen<'_>| has_name(it) || (it.has_address && !is_listed(it));
     let silent = members
         .iter()
-        .filter(|it| it.is_silent && !it.node.is_unstarted());
-    let (former, others): (Vec<&Seen<'_>>, Vec<&Seen<'_>>) = silent.partition(|it| is_former(it));
-    if !former.iter().any(|it| it.is_voter) {
-        if let Some(other) = others.iter().find(|it| it.has_address && it.is_voter) {
+        .filter(|member| member.is_silent && !member.node.is_unstarted());
+    let (former, others): (Vec<&Seen<'_>>, Vec<&Seen<'_>>) =
+        silent.partition(|member| is_former(member));
+    if !former.iter().any(|member| member.is_voter) {
+        if let Some(other) = others
+            .iter()
+            .find(|other| other.has_address && other.is_voter)
+        {
             return Placement::AddressInUse(other.id);
         }
         if let Some(other) = others.iter().find(|it| it.is_voter && !is_listed(it)) {
             return Placement::Unlisted(other.id);
         }
     }
-    Placement::Replace(former.iter().map(|it| it.id).collect())
+    Placement::Replace(former.iter().map(|member| member.id).collect())
 }
 
 #[cfg(test)]
@@ -80,7 +84,7 @@ mod tests {
             instance: InstanceId([1; 16]),
             ..NodeInfo::default()
         };
-        let nodes: Vec<_> = members.split(' ').map(|it| (it, node(it))).collect();
+        let nodes: Vec<_> = members.split(' ').map(|name| (name, node(name))).collect();
         let seen = nodes.iter().zip(1..).map(|((word, node), id)| Seen {
             id,
             node,

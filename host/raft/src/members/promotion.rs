@@ -86,7 +86,7 @@ impl Promotion {
         let is_behind = |machine: &MachineStatus| {
             machine
                 .digest
-                .is_some_and(|it| Some(it.index) < self.target)
+                .is_some_and(|digest| Some(digest.index) < self.target)
         };
         if learner.applied_index < self.target
             || machines.iter().any(|(_, machine)| is_behind(machine))

@@ -57,7 +57,12 @@ async fn ask(node: &RaftNode) -> Option<bool> {
 /// Whether so many voters refused this node that the rest are not a majority. `None` if too few
 /// refused it and none accepted it.
 fn judge(refused: &[Option<bool>], voters: usize) -> Option<bool> {
-    let count = |answer| refused.iter().filter(|it| **it == Some(answer)).count();
+    let count = |answer| {
+        refused
+            .iter()
+            .filter(|refusal| **refusal == Some(answer))
+            .count()
+    };
     let (refusals, acceptances) = (count(true), count(false));
     if refusals > 0 && refusals * 2 >= voters {
         return Some(true);

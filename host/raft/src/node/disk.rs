@@ -26,7 +26,7 @@ impl Disk {
     pub(crate) fn of(status: &NodeStatus) -> Option<Self> {
         let space = status.disk()?;
         let machines = status.machines.values().chain([&status.fsm]);
-        let rollback_states = machines.filter_map(|it| it.map.as_ref()?.previous_bytes);
+        let rollback_states = machines.filter_map(|machine| machine.map.as_ref()?.previous_bytes);
         Some(Self {
             id: status.id,
             space,
@@ -63,7 +63,7 @@ impl RaftNode {
     /// The size of the rollback states in this node's maps, in bytes. `None` if no map has a rollback state.
     pub(super) fn rollback_bytes(&self) -> Option<u64> {
         let machines = self.machines.all().into_iter();
-        let sizes = machines.filter_map(|it| it.view().usage.map?.rollback_bytes);
+        let sizes = machines.filter_map(|machine| machine.view().usage.map?.rollback_bytes);
         sizes.reduce(u64::saturating_add)
     }
 
@@ -104,7 +104,7 @@ impl RaftNode {
                 self.local.id
             )
         });
-        let kept: u64 = self.kept.list().iter().map(|it| it.bytes).sum();
+        let kept: u64 = self.kept.list().iter().map(|kept| kept.bytes).sum();
         let kept = (kept > 0 && self.disk().and_then(Disk::shortage).is_some()).then(|| {
             format!(
                 "node {} has {} MiB of backups in the folder `kept` of its data directory, which you may move or delete",

@@ -364,8 +364,10 @@ impl RaftNode {
     /// Whether another snapshot may free disk space.
     fn may_shrink(&self, shrinking: &mut Shrinking) -> bool {
         let machines = &self.machines;
-        let views = machines.all().into_iter().map(|it| it.view());
-        let commands = views.filter(|it| !it.is_stored()).map(|it| it.commands);
+        let views = machines.all().into_iter().map(|machine| machine.view());
+        let commands = views
+            .filter(|view| !view.is_stored())
+            .map(|view| view.commands);
         let (commands, applied) = (commands.sum(), machines.dispatched());
         shrinking.needs_snapshot(commands, applied, machines.older_snapshot(), Instant::now())
     }

@@ -266,7 +266,7 @@ impl ReadIndex {
         };
         let lane = |id: NodeId| Some(self.node.network.control(id, membership.get_node(&id)?));
         let remembers_votes =
-            |id: &NodeId| lane(*id).is_some_and(|it| it.witness.set_back().is_none());
+            |id: &NodeId| lane(*id).is_some_and(|lane| lane.witness.set_back().is_none());
         let supporter = supporter.filter(remembers_votes);
         let missing =
             missing_for_majority(voters, self.node.local.id, supporter, |id| view.acked(id))?;

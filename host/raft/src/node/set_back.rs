@@ -49,8 +49,10 @@ impl RaftNode {
     /// Waits until the other members have been asked once, and returns whether this node may vote and accept entries.
     pub async fn may_take_part(&self) -> bool {
         let mut directory = self.directory.subscribe();
-        let checked = directory.wait_for(|it| *it != Directory::Unchecked).await;
-        checked.is_ok_and(|it| *it == Directory::Current)
+        let checked = directory
+            .wait_for(|state| *state != Directory::Unchecked)
+            .await;
+        checked.is_ok_and(|checked| *checked == Directory::Current)
     }
 
     /// Waits until this node finds that a data directory was set back.

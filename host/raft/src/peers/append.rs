@@ -202,7 +202,7 @@ where
             return Ok(None);
         }
         let request = self.inflight.pop_front();
-        let Some(InFlight { term, .. }) = request.filter(|it| it.id == answer.id) else {
+        let Some(InFlight { term, .. }) = request.filter(|request| request.id == answer.id) else {
             let error = invalid_data(format!("answer {} out of order", answer.id));
             return Err(network(&error));
         };

@@ -31,7 +31,7 @@ pub(super) async fn answer(
                 cluster: own,
                 // The cluster may have got its CAs since the check above.
                 authorities: (authorities.filter(|_| *proof == Proof::Joiner))
-                    .map(|it| it.encode_to_vec()),
+                    .map(|proof| proof.encode_to_vec()),
             })
         }
         Inquiry::Announce {

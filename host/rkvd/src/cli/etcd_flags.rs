@@ -32,7 +32,7 @@ fn refuse<T>(flag: &str, reason: impl ToString) -> Result<T, EtcdFlagError> {
 
 /// Whether a word is in a list that is separated by spaces.
 fn has(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|it| it == word)
+    list.split_whitespace().any(|listed| listed == word)
 }
 
 /// The meaning of a command line of etcd.
@@ -71,9 +71,13 @@ impl Translation {
                 continue;
             };
             let prefix = format!("--{}=", name.to_lowercase().replace('_', "-"));
-            let differs = |flag: &String| flag.strip_prefix(&prefix).is_some_and(|it| it != value);
-            self.flags.retain(|it| !(differs(it) && has(DEFAULTS, it)));
-            if let Some(flag) = self.flags.iter().find(|it| differs(it)) {
+            let differs = |flag: &String| {
+                flag.strip_prefix(&prefix)
+                    .is_some_and(|other| other != value)
+            };
+            self.flags
+                .retain(|flag| !(differs(flag) && has(DEFAULTS, flag)));
+            if let Some(flag) = self.flags.iter().find(|flag| differs(flag)) {
                 let warning =
                     format!("{variable} is ignored, because the settings of etcd mean {flag}");
                 self.warnings.push(warning);

@@ -14,7 +14,7 @@ pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
     if name.len() > MAX_NAME_BYTES {
         return None;
     }
-    let distances = known.map(|it| (strsim::osa_distance(name, it), it));
+    let distances = known.map(|known| (strsim::osa_distance(name, known), known));
     let (distance, found) = distances.min()?;
     (distance <= (name.len() / 4).min(2)).then_some(found)
 }

@@ -40,7 +40,7 @@ async fn watch(local: Arc<Local>, certificate: Option<Arc<Certificate>>, ca: Opt
         expiries.extend(local.tls.join().map(JoinTls::expiries).unwrap_or_default());
         let warnings: Vec<String> = expiries.iter().filter_map(|it| it.warning(now())).collect();
         *local.expiries.lock() = expiries;
-        for warning in warnings.iter().filter(|it| !logged.contains(*it)) {
+        for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
             tracing::warn!("{warning}");
         }
         logged = warnings;

@@ -55,12 +55,16 @@ pub(super) fn directory(config: &Config, dir: &DataDir) -> Result<Facts, Storage
         listed: config
             .initial_cluster
             .iter()
-            .flat_map(|it| it.nodes.keys().cloned())
+            .flat_map(|listed| listed.nodes.keys().cloned())
             .collect(),
         joins: config.joins(),
         recorded: dir.markers().read()?,
-        etcd: etcd_folder::find(dir.path()).map(|it| etcd_folder::last_write(&it)),
-        log: dir.log().metadata().and_then(|it| it.modified()).ok(),
+        etcd: etcd_folder::find(dir.path()).map(|folder| etcd_folder::last_write(&folder)),
+        log: dir
+            .log()
+            .metadata()
+            .and_then(|metadata| metadata.modified())
+            .ok(),
         member: None,
     })
 }
@@ -85,7 +89,7 @@ pub(super) fn member(node: &RaftNode) -> Member {
         cluster: local.cluster(),
         name: own
             .map(|it| it.name.to_string())
-            .filter(|it| !it.is_empty()),
+            .filter(|name| !name.is_empty()),
         has_moved: own.is_some_and(|it| it.raft_addr != local.raft_addr),
         standing,
     }

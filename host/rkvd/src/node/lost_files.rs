@@ -37,7 +37,7 @@ pub(super) fn watch(consensus: Arc<Consensus>, paths: [PathBuf; 2]) -> impl Futu
             let lost = missing.iter().filter(|path| suspects.contains(*path));
             let warnings: Vec<String> = lost.map(|path| warning(path)).collect();
             let known = std::mem::replace(&mut *node.local.lost_files.lock(), warnings.clone());
-            for warning in warnings.iter().filter(|it| !known.contains(it)) {
+            for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
                 tracing::warn!("{warning}");
             }
             suspects = missing;

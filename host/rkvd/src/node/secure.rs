@@ -313,12 +313,15 @@ impl Keeper {
     fn report(&mut self, warnings: Vec<(String, String)>) {
         for (warning, details) in warnings.iter().filter(|it| !self.logged.contains(it)) {
             tracing::warn!(
-                details = Some(details).filter(|it| !it.is_empty()),
+                details = Some(details).filter(|details| !details.is_empty()),
                 "{warning}"
             );
         }
-        let is_served =
-            |used: &&Authorities| self.certificate.as_ref().is_none_or(|it| it.uses(used));
+        let is_served = |used: &&Authorities| {
+            self.certificate
+                .as_ref()
+                .is_none_or(|certificate| certificate.uses(used))
+        };
         *self.consensus.node.local.security.lock() = Security {
             steps: self.used.as_ref().filter(is_served).map(|used| used.steps),
             warnings: warnings

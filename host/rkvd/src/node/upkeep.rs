@@ -70,7 +70,9 @@ fn log_leadership(own: NodeId, before: Option<Leadership>, now: Option<Leadershi
     if before == now {
         return;
     }
-    let leads = |leadership: Option<Leadership>| leadership.is_some_and(|it| it.leader == own);
+    let leads = |leadership: Option<Leadership>| {
+        leadership.is_some_and(|leadership| leadership.leader == own)
+    };
     if let Some(Leadership { leader, term }) = before {
         if leader == own && !leads(now) {
             tracing::info!(term, "this node has stepped down");

@@ -39,7 +39,7 @@ pub fn export(options: &ExportOptions, out: &mut impl Write) -> Result<Outcome, 
         .service(&options.machine)
         .map_err(RecoveryError::NotExported)?;
     let exported = Service::open(pairs)
-        .and_then(|it| it.export(options.table.as_deref(), &mut BufWriter::new(out)));
+        .and_then(|service| service.export(options.table.as_deref(), &mut BufWriter::new(out)));
     match exported {
         Err(rkv_schema::Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
         exported => exported.map_err(|error| RecoveryError::NotExported(error.to_string()))?,

@@ -69,7 +69,7 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
 ) -> Result<bool, RecoveryError> {
     let folders = [etcd_folder::around(snapshot)?, etcd_folder::find(data_dir)];
     let mut folders = Vec::from_iter(folders.into_iter().flatten());
-    folders.dedup_by_key(|it| std::path::absolute(it).ok());
+    folders.dedup_by_key(|folder| std::path::absolute(folder).ok());
     if folders.is_empty() {
         return Ok(false);
     }
@@ -84,7 +84,7 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
             false => compare(own.borrow(), &folder, data_dir)?,
         };
         expect_nothing_in_log(folder.join(ETCD_LOG), applied)?;
-        is_compared |= applied.is_some_and(|it| it > 0);
+        is_compared |= applied.is_some_and(|applied| applied > 0);
     }
     Ok(is_compared)
 }
@@ -121,7 +121,9 @@ fn compare(own: &Checked, folder: &Path, scratch: &Path) -> Result<Option<u64>, 
 fn expect_nothing_in_log(path: PathBuf, applied: Option<u64>) -> Result<(), RecoveryError> {
     match rkv_etcd_file::first_write_after(&path, applied.unwrap_or_default()) {
         Ok(None) => Ok(()),
-        Ok(Some(_)) if applied.is_none_or(|it| it == 0) => Err(RecoveryError::OnlyEtcdLog(path)),
+        Ok(Some(_)) if applied.is_none_or(|applied| applied == 0) => {
+            Err(RecoveryError::OnlyEtcdLog(path))
+        }
         Ok(Some(index)) => Err(RecoveryError::OlderThanEtcdLog { path, index }),
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(RecoveryError::UnreadableEtcd { path, source })
@@ -141,7 +143,7 @@ fn read_database(path: &Path) -> Result<Option<Checked>, RecoveryError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(source) => return Err(RecoveryError::UnreadableEtcd { path, source }),
     };
-    Ok(file.and_then(|it| it.check(|_| {}).ok()))
+    Ok(file.and_then(|file| file.check(|_| {}).ok()))
 }
 
 /// How far the changes in a file go.

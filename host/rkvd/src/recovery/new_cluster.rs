@@ -59,7 +59,7 @@ fn expect_room(dir: &Path, size: u64) -> Result<(), RecoveryError> {
     let dir = absolute(dir)?;
     let disk = dir
         .ancestors()
-        .find_map(|it| OsFolder(it.into()).space().ok());
+        .find_map(|ancestor| OsFolder(ancestor.into()).space().ok());
     match disk.filter(|disk| disk.total > 0) {
         Some(disk) => Ok(disk.with_own(0).check(Operation::Restore { size })?),
         None => Ok(()),

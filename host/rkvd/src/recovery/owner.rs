@@ -53,7 +53,7 @@ pub fn for_owner<T>(
 /// Changes the owner of root's files below `path`, and returns whether there were any. Follows no
 /// links, because the owner could have planted them.
 fn hand_over(path: &Path, (uid, gid): (u32, u32), foreign: &[PathBuf]) -> io::Result<bool> {
-    if foreign.iter().any(|it| it == path) {
+    if foreign.iter().any(|other| other == path) {
         return Ok(false);
     }
     let found = fs::symlink_metadata(path)?;

@@ -113,7 +113,7 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
     if identity != Some(None) || inspection.log_bytes() > 0 {
         let entries = inspection.log(|_| ()).map_err(Fault::from);
         let entries = entries.and_then(|summary| describe_log(log.insert(summary)));
-        if entries.is_ok() && log.as_ref().is_some_and(|it| it.has_lost_commit) {
+        if entries.is_ok() && log.as_ref().is_some_and(|log| log.has_lost_commit) {
             let fault = Fault::Damaged("its last write does not read back".to_owned());
             findings.add("log.wal", Err(fault), LOST_COMMIT)?;
             // The other files may be ahead of the remaining log, which has the same remedy.
@@ -174,8 +174,13 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
 
 /// Why an earlier process has marked the directory as unusable, if it has.
 fn refusal(recorded: Recorded, identity: Option<Identity>) -> Option<String> {
-    let set_back =
-        identity.and_then(|it| Some(recorded.set_back_in(it.cluster)?.reason(it.node_id)));
+    let set_back = identity.and_then(|identity| {
+        Some(
+            recorded
+                .set_back_in(identity.cluster)?
+                .reason(identity.node_id),
+        )
+    });
     recorded.second_cluster.or(set_back)
 }
 

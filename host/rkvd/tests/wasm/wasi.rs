@@ -90,7 +90,8 @@ impl Machine {
 
     fn logged(&self) -> Vec<String> {
         let all = self.messages.after(0).into_iter();
-        all.map(|it| format!("{}: {}", it.level, it.text)).collect()
+        all.map(|message| format!("{}: {}", message.level, message.text))
+            .collect()
     }
 }
 
@@ -222,7 +223,7 @@ fn printed_lines_reach_the_log() {
         machine.apply(&[3], "exit");
         machine.apply(&[4], "print");
         let logged = machine.logged();
-        assert_eq!(logged.iter().filter(|it| *it == "info: one").count(), 2);
+        assert_eq!(logged.iter().filter(|line| *line == "info: one").count(), 2);
     });
 }
 

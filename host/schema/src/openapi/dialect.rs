@@ -91,13 +91,13 @@ impl<'a> Dialect<'a> {
             ("required", Value::Array(all)) => {
                 let mut seen = BTreeSet::new();
                 let names = all.iter().filter_map(Value::as_str);
-                let names: Vec<&str> = names.filter(|it| seen.insert(*it)).collect();
+                let names: Vec<&str> = names.filter(|name| seen.insert(*name)).collect();
                 return (!names.is_empty()).then(|| json!(names));
             }
             ("enum", Value::Array(all)) => !all.is_empty(),
             ("title" | "description" | "format" | "pattern", _) => value.is_string(),
             ("minimum" | "maximum", _) => value.is_number(),
-            ("multipleOf", _) => value.as_f64().is_some_and(|it| it > 0.0),
+            ("multipleOf", _) => value.as_f64().is_some_and(|number| number > 0.0),
             ("minLength" | "maxLength" | "minItems" | "maxItems", _) => value.is_u64(),
             ("minProperties" | "maxProperties", _) => value.is_u64(),
             ("nullable" | "readOnly" | "writeOnly" | "deprecated", _) => value.is_boolean(),
@@ -112,7 +112,7 @@ impl<'a> Dialect<'a> {
     /// Converts the items of arrays and tuples, and the values of maps whose keys have a pattern.
     fn convert_collections(&self, old: &Keywords, new: &mut Keywords) {
         let items = ["prefixItems", "items", "additionalItems"].into_iter();
-        let items = items.filter_map(|it| old.get(it)).flat_map(one_or_all);
+        let items = items.filter_map(|item| old.get(item)).flat_map(one_or_all);
         if let Some(items) = self.any_of(items) {
             new.insert("items".to_owned(), items);
         }
@@ -120,14 +120,14 @@ impl<'a> Dialect<'a> {
             let values = patterns.values().chain(old.get("additionalProperties"));
             new.extend(
                 self.any_of(values)
-                    .map(|it| ("additionalProperties".to_owned(), it)),
+                    .map(|schema| ("additionalProperties".to_owned(), schema)),
             );
         }
     }
 
     fn any_of<'v>(&self, schemas: impl Iterator<Item = &'v Value>) -> Option<Value> {
-        let possible = schemas.filter(|it| it.as_bool() != Some(false));
-        let mut all: Vec<Value> = possible.map(|it| self.schema(it)).collect();
+        let possible = schemas.filter(|schema| schema.as_bool() != Some(false));
+        let mut all: Vec<Value> = possible.map(|choice| self.schema(choice)).collect();
         all.dedup();
         match all.len() {
             0 | 1 => all.pop(),
@@ -155,7 +155,7 @@ fn convert_values(old: &Keywords, new: &mut Keywords) {
     if let Some(value) = old.get("const") {
         new.insert("enum".to_owned(), json!([value]));
     }
-    if let Some(first) = old.get("examples").and_then(|it| it.get(0)) {
+    if let Some(first) = old.get("examples").and_then(|examples| examples.get(0)) {
         new.entry("example").or_insert_with(|| first.clone());
     }
     for (exclusive, bound) in [
@@ -182,7 +182,7 @@ fn convert_type(old: &Keywords, new: &mut Keywords) {
         new.insert("nullable".to_owned(), json!(true));
     }
     let mut choices = Vec::new();
-    for name in TYPES.into_iter().filter(|it| declared.contains(it)) {
+    for name in TYPES.into_iter().filter(|name| declared.contains(name)) {
         let mut choice = Keywords::new();
         choice.insert("type".to_owned(), json!(name));
         if name == "array" {
@@ -190,7 +190,7 @@ fn convert_type(old: &Keywords, new: &mut Keywords) {
         }
         choice.extend(
             new.get("nullable")
-                .map(|it| ("nullable".to_owned(), it.clone())),
+                .map(|nullable| ("nullable".to_owned(), nullable.clone())),
         );
         choices.push(choice);
     }
@@ -209,12 +209,14 @@ fn fits(default: &Value, schema: &Keywords) -> bool {
     let is_set = |keyword: &str| schema.get(keyword).and_then(Value::as_bool) == Some(true);
     let within = |value: f64, least: &str, most: &str| {
         let bound = |keyword: &str| schema.get(keyword).and_then(Value::as_f64);
-        bound(least).is_none_or(|it| value > it || (value == it && !is_set("exclusiveMinimum")))
-            && bound(most)
-                .is_none_or(|it| value < it || (value == it && !is_set("exclusiveMaximum")))
+        bound(least)
+            .is_none_or(|limit| value > limit || (value == limit && !is_set("exclusiveMinimum")))
+            && bound(most).is_none_or(|limit| {
+                value < limit || (value == limit && !is_set("exclusiveMaximum"))
+            })
     };
     let declared = schema.get("type").and_then(Value::as_str);
-    let is = |name: &str| declared.is_none_or(|it| it == name);
+    let is = |name: &str| declared.is_none_or(|declared| declared == name);
     let choices = schema.get("enum").and_then(Value::as_array);
     let has_shape = match default {
         Value::Null if is_set("nullable") => return true,
@@ -224,7 +226,7 @@ fn fits(default: &Value, schema: &Keywords) -> bool {
             (is("number") || (is("integer") && !number.is_f64()))
                 && number
                     .as_f64()
-                    .is_some_and(|it| within(it, "minimum", "maximum"))
+                    .is_some_and(|value| within(value, "minimum", "maximum"))
         }
         Value::String(text) => {
             // Few patterns and formats allow an empty string.
@@ -238,7 +240,7 @@ fn fits(default: &Value, schema: &Keywords) -> bool {
             is("object") && within(all.len() as f64, "minProperties", "maxProperties")
         }
     };
-    has_shape && choices.is_none_or(|it| it.contains(default))
+    has_shape && choices.is_none_or(|choices| choices.contains(default))
 }
 
 #[cfg(test)]

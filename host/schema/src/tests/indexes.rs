@@ -27,7 +27,7 @@ fn ids(nulls: bool, prefix: &str, filters: &[&str]) -> Result<Vec<u64>, String> 
     let mut selection = Selection {
         index: Some("tags".to_owned()),
         prefix: prefix.to_owned(),
-        filters: filters.iter().map(|it| (*it).to_owned()).collect(),
+        filters: filters.iter().map(|filter| (*filter).to_owned()).collect(),
         ..Selection::default()
     };
     let counted = json!(service.page("t", &selection).map_err(|it| it.to_string())?);

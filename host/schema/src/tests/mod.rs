@@ -44,7 +44,7 @@ fn service(schema: &Value, catalog: &str, pairs: &[(u32, &str, &str)]) -> Servic
             let kinds = [rkv_tuple::Kind::Integer, rkv_tuple::Kind::Text];
             kinds
                 .iter()
-                .find_map(|it| it.parse_json(part.get()))
+                .find_map(|kind| kind.parse_json(part.get()))
                 .unwrap()
                 .pack(&mut key);
         }

@@ -12,14 +12,14 @@ const ROWS: [(u32, &str, &str); 3] = [
 
 /// A version of the table `t`. It has `fields`, and the rows may have the others too.
 fn version(fields: &[&str], has_timer: bool) -> (Value, Value) {
-    let properties: Value = fields.iter().map(|it| (*it, json!({}))).collect();
+    let properties: Value = fields.iter().map(|field| (*field, json!({}))).collect();
     let mut table = json!({ "key": ["id"], "row": { "properties": properties } });
     if has_timer {
         table["indexes"] = json!({ "until": { "fields": ["until"], "timer": true } });
     }
     let kept: Vec<_> = ["note", "until"]
         .into_iter()
-        .filter(|it| !fields.contains(it))
+        .filter(|name| !fields.contains(name))
         .collect();
     (
         json!({ "tables": { "t": table } }),

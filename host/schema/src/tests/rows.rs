@@ -43,14 +43,14 @@ fn items(index: Option<&str>, prefix: &str, filters: &[&str]) -> Result<Vec<Stri
     let mut selection = Selection {
         index: index.map(Into::into),
         prefix: prefix.to_owned(),
-        filters: filters.iter().map(|it| (*it).to_owned()).collect(),
+        filters: filters.iter().map(|filter| (*filter).to_owned()).collect(),
         ..Selection::default()
     };
     let (service, mut items) = (stock(), Vec::new());
     let count = json!(
         service
             .page("stock", &selection)
-            .map_err(|it| it.to_string())?
+            .map_err(|error| error.to_string())?
     )["count"]
         .clone();
     selection.limit = Some(1);

@@ -66,7 +66,7 @@ fn a_return_to_the_rollback_state_names_the_schedules_that_run_again() {
 #[test]
 fn a_replay_leaves_out_only_the_schedules_that_change() {
     for (cron, keys) in [(Some("a"), 0), (Some("b"), 2), (None, 2)] {
-        let [old, new] = [Some("a"), cron].map(|it| version(it, None, FUTURE).pairs);
+        let [old, new] = [Some("a"), cron].map(|cron| version(cron, None, FUTURE).pairs);
         let versions = Versions::new(old.clone(), new).unwrap();
         assert_eq!(versions.rescheduled().keys(&old).unwrap().len(), keys);
     }

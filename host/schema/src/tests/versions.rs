@@ -38,7 +38,7 @@ fn versions() -> Versions {
         (1, r#"[4,"nut"]"#, r#"{"shelf":4,"item":"nut"}"#),
         (2, r#"[900,4,"nut"]"#, ""),
     ];
-    let [old, new] = [first(), second()].map(|it| service(&it, CATALOG, &pairs).pairs);
+    let [old, new] = [first(), second()].map(|schema| service(&schema, CATALOG, &pairs).pairs);
     Versions::new(old, new).unwrap()
 }
 
@@ -52,7 +52,12 @@ fn written(id: u32, number: u32, old: Option<&str>, new: Option<&str>) -> Change
 }
 
 fn line(found: Option<Mismatch>) -> String {
-    let line = found.map(|it| format!("{}: {} instead of {}", it.place, it.new, it.old));
+    let line = found.map(|difference| {
+        format!(
+            "{}: {} instead of {}",
+            difference.place, difference.new, difference.old
+        )
+    });
     line.unwrap_or_default()
 }
 

@@ -30,9 +30,9 @@ impl Conversion {
         })?;
         let mut samples: Vec<(String, Row, Row)> = Vec::new();
         for (key, row) in first {
-            let converted = get(&new.pairs, &key)?.map(|it| after.present(skip(&key, 1), &it));
+            let converted = get(&new.pairs, &key)?.map(|row| after.present(skip(&key, 1), &row));
             // A large table is converted only after the activation.
-            if let Some(converted) = converted.filter(|it| !it.contains_key(VERSION)) {
+            if let Some(converted) = converted.filter(|row| !row.contains_key(VERSION)) {
                 samples.push((rkv_tuple::to_json(skip(&key, 1)), row, converted));
             }
         }
@@ -43,7 +43,7 @@ impl Conversion {
             ));
             return Ok(Self { kept, warnings });
         }
-        for name in after.columns.iter().map(|it| it.name) {
+        for name in after.columns.iter().map(|column| column.name) {
             let mut values = (samples.iter())
                 .map(|(key, old, new)| (key, before.field(old, name), after.field(new, name)));
             match values.find(|it| it.1 != it.2) {

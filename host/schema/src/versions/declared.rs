@@ -60,7 +60,8 @@ impl Declared {
             let columns = new.columns_of(new_table);
             for column in old.columns_of(table) {
                 let stored = table.stored_field(column.name);
-                match (columns.iter()).find(|it| new_table.stored_field(it.name) == stored) {
+                match (columns.iter()).find(|column| new_table.stored_field(column.name) == stored)
+                {
                     Some(same) => declared.rename(column.name, same.name),
                     None => drop(declared.removed.insert(column.name.to_owned())),
                 }
@@ -136,7 +137,7 @@ impl Declared {
         for (name, value) in old {
             let renamed = self.renamed.get(name).into_iter().flatten();
             let mut names = std::iter::once(name).chain(renamed);
-            let same = names.find_map(|it| new.get_key_value(it));
+            let same = names.find_map(|name| new.get_key_value(name));
             match same {
                 Some((name, _)) => drop(unmatched.remove(name)),
                 None if self.removed.contains(name) => continue,

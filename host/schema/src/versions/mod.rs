@@ -72,8 +72,8 @@ pub struct Versions {
 
 /// The id of the table or index to which a key belongs. 0 for the library's own keys.
 fn id_of(mut key: &[u8]) -> u32 {
-    let id = Element::take(&mut key).and_then(|it| it.as_u64());
-    id.and_then(|it| it.try_into().ok()).unwrap_or_default()
+    let id = Element::take(&mut key).and_then(|element| element.as_u64());
+    id.and_then(|id| id.try_into().ok()).unwrap_or_default()
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -90,12 +90,18 @@ impl Versions {
         let (mut tables, mut reshaped) = (BTreeMap::new(), BTreeSet::new());
         let before = old.all_tables()?;
         for after in new.all_tables()? {
-            let Some(before) = before.iter().find(|it| it.place.id == after.place.id) else {
+            let Some(before) = before.iter().find(|table| table.place.id == after.place.id) else {
                 continue;
             };
             let is_converted = before.table.version != after.table.version;
-            let [old_ids, new_ids] = [before, &after]
-                .map(|it| it.place.indexes.values().copied().collect::<BTreeSet<_>>());
+            let [old_ids, new_ids] = [before, &after].map(|table| {
+                table
+                    .place
+                    .indexes
+                    .values()
+                    .copied()
+                    .collect::<BTreeSet<_>>()
+            });
             if is_converted || old_ids != new_ids {
                 reshaped.extend(old_ids.union(&new_ids).chain([&after.place.id]));
             }
@@ -140,13 +146,13 @@ impl Versions {
             _ => false,
         };
         (self.new.schema.outboxes.get(outbox))
-            .is_some_and(|it| OUTBOX_VERBS.contains(&verb) && !runs_own_code(it))
+            .is_some_and(|described| OUTBOX_VERBS.contains(&verb) && !runs_own_code(described))
     }
 
     /// Says which fields are not compared, because the new version converts them.
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
-        let conversions = self.tables.values().flat_map(|it| &it.conversion);
-        conversions.flat_map(|it| &it.warnings)
+        let conversions = self.tables.values().flat_map(|table| &table.conversion);
+        conversions.flat_map(|conversion| &conversion.warnings)
     }
 
     /// The schedules that do not run at the same times in both versions.

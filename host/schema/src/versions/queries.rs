@@ -60,7 +60,8 @@ impl Versions {
             for (caller, source) in &sources {
                 let arguments =
                     arguments_from(source, declared).filter(|_| calls.len() < MAX_CALLS);
-                let query = arguments.and_then(|it| message(name, it.to_string().as_bytes()).ok());
+                let query = arguments
+                    .and_then(|arguments| message(name, arguments.to_string().as_bytes()).ok());
                 calls.extend(query.map(|query| (*caller, query)));
             }
             queries.extend(calls);
@@ -77,6 +78,9 @@ fn arguments_from(source: &Value, declared: &Value) -> Option<Value> {
         .collect();
     let mut required = declared["required"].as_array().into_iter().flatten();
     required
-        .all(|name| name.as_str().is_some_and(|it| arguments.contains_key(it)))
+        .all(|name| {
+            name.as_str()
+                .is_some_and(|name| arguments.contains_key(name))
+        })
         .then_some(arguments.into())
 }

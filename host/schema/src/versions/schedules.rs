@@ -26,8 +26,8 @@ impl Rescheduled {
         if !names.is_empty() {
             let places = [old, new]
                 .into_iter()
-                .filter_map(|it| it.catalog.schedules());
-            let ids = places.flat_map(|it| it.indexes.values().chain([&it.id]));
+                .filter_map(|service| service.catalog.schedules());
+            let ids = places.flat_map(|place| place.indexes.values().chain([&place.id]));
             prefixes.extend(ids.map(|id| numbered(*id)).chain([RETRY.to_vec()]));
         }
         Self { names, prefixes }
@@ -35,7 +35,7 @@ impl Rescheduled {
 
     /// Whether a key belongs to one of these schedules.
     pub fn has(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|it| key.starts_with(it))
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
             && matches!(rkv_tuple::elements(key).last(), Some(Element::Text(name)) if self.names.contains(&name))
     }
 

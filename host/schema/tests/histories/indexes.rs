@@ -15,7 +15,7 @@ impl World {
         let Some(table) = next.tables.get_mut(name) else {
             return;
         };
-        let fields = Vec::from_iter(table.fields.keys().copied().filter(|it| *it != "at"));
+        let fields = Vec::from_iter(table.fields.keys().copied().filter(|key| *key != "at"));
         let Some(field) = self.aside.choice(fields).filter(|_| self.aside.bool()) else {
             return;
         };
@@ -41,10 +41,10 @@ impl World {
                     let own = table.options(index);
                     let kept = other
                         .indexes()
-                        .find(|it| *it == index)
-                        .map(|it| other.options(it));
+                        .find(|other| *other == index)
+                        .map(|index| other.options(index));
                     let differs = [
-                        own.nulls && kept.is_some_and(|it| !it.nulls),
+                        own.nulls && kept.is_some_and(|kept| !kept.nulls),
                         own.has_list && kept.is_none(),
                     ];
                     for (what, is_seen) in what.into_iter().zip(differs) {
@@ -75,7 +75,7 @@ impl World {
                         *self.seen.entry("found null").or_default() += 1;
                     }
                     *self.seen.entry("found items").or_default() += u32::from(values.len() > 1);
-                    entries.extend(values.into_iter().map(|it| (it, *id)));
+                    entries.extend(values.into_iter().map(|value| (value, *id)));
                 }
                 entries.sort();
                 let wanted = Vec::from_iter(entries.iter().map(|it| numbered(it.1)));
@@ -85,7 +85,7 @@ impl World {
                     .read(|db| db.scan(info, Some(at), NULL).map(Iterator::count));
                 let wanted = entries.iter().filter(|it| it.0 == NULL).count();
                 assert_eq!(
-                    nulls.map_err(|it| it.code),
+                    nulls.map_err(|error| error.code),
                     has_nulls.then_some(wanted).ok_or(MALFORMED)
                 );
             }

@@ -56,7 +56,7 @@ fn rows(count: usize) -> String {
 }
 
 fn is_overdue(row: &Fields, now_ms: u64) -> bool {
-    let at = row.get("at").and_then(|it| it.parse::<u64>().ok());
+    let at = row.get("at").and_then(|value| value.parse::<u64>().ok());
     at.is_some_and(|at| at <= now_ms)
 }
 
@@ -66,7 +66,7 @@ fn read_all(test: &Test<Random>, info: &'static TableInfo, table: &Table) -> Vec
     let all = |db: &Db<'_>| {
         db.scan(info, None, &[])
             .unwrap()
-            .map(|it| read(&it.json))
+            .map(|found| read(&found.json))
             .collect()
     };
     test.read(all)
@@ -110,7 +110,7 @@ impl World {
         if self.aside.u8(..6) == 0 {
             new.of = Type::named("List");
         }
-        next.dropped.retain(|it| *it != name);
+        next.dropped.retain(|dropped| *dropped != name);
         let Some(table) = next.tables.get_mut(name) else {
             let fields = [("at", Field::optional("Steady")), (field, new)];
             next.tables.insert(name, Table::new(fields));
@@ -169,7 +169,7 @@ impl World {
         let hazards: Vec<&str> = outlook.hazards().collect();
         for (what, expected) in self.follow(&next, now_ms) {
             assert!(
-                hazards.iter().any(|it| it.contains(&expected)),
+                hazards.iter().any(|hazard| hazard.contains(&expected)),
                 "{expected} is not in {hazards:?}"
             );
             self.see(what);
@@ -199,7 +199,7 @@ impl World {
                 for field in FIELDS.iter().filter(|it| !table.former.contains_key(*it)) {
                     let count = stored
                         .values()
-                        .filter(|row| row.get(field).is_some_and(|it| it != "null"))
+                        .filter(|row| row.get(field).is_some_and(|value| value != "null"))
                         .count();
                     hazards.extend((count > 0).then(|| {
                         (
@@ -320,7 +320,7 @@ impl World {
                 .iter()
                 .map(|(id, row)| (*id, expected(&table.fields, row)));
             let mut read = read_all(&self.test, info, table).into_iter();
-            visible.for_each(|it| assert_eq!(read.next(), Some(it), "{name}: {table:?}"));
+            visible.for_each(|row| assert_eq!(read.next(), Some(row), "{name}: {table:?}"));
             assert_eq!(read.next(), None, "{name}: {table:?}");
             pending += stored
                 .values()

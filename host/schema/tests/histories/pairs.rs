@@ -43,13 +43,13 @@ fn change_types(is_from_typescript: bool) {
             Random::select(reader);
             match test.activate() {
                 Ok(test) => {
-                    let rows = stored.iter().map(|it| expected(&table.fields, it));
+                    let rows = stored.iter().map(|row| expected(&table.fields, row));
                     let read = read_all(&test, &reader.tables[0], table);
                     assert_eq!(read, Vec::from_iter((0..).zip(rows)), "{}", change());
-                    if old.wider().is_some_and(|it| it.name == new.name) {
+                    if old.wider().is_some_and(|wider| wider.name == new.name) {
                         Random::select(writer);
                         let back = test.activate::<Random>();
-                        let back = back.unwrap_or_else(|it| panic!("{}: {it:?}", change()));
+                        let back = back.unwrap_or_else(|error| panic!("{}: {error:?}", change()));
                         let read = read_all(&back, info, &written);
                         assert_eq!(
                             read,
@@ -62,7 +62,7 @@ fn change_types(is_from_typescript: bool) {
                 Err(refusal) => {
                     let mut readable = old.wider().into_iter().chain([old]);
                     assert!(
-                        readable.all(|it| it.name != new.name),
+                        readable.all(|other| other.name != new.name),
                         "{}: {refusal:?}",
                         change()
                     );

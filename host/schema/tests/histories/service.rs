@@ -78,7 +78,7 @@ pub(crate) type Declared = BTreeMap<Name, Field>;
 /// The values that a version with these fields must read from a stored row.
 pub(crate) fn expected(fields: &Declared, row: &Fields) -> Fields {
     let read = |(name, field): (&Name, &Field)| {
-        let value = row.get(name).map(|it| field.of.expected(it));
+        let value = row.get(name).map(|value| field.of.expected(value));
         let value = value
             .or(field.if_missing())
             .expect("no row lacks a required field");
@@ -122,7 +122,7 @@ impl Table {
         let indexed = indexed.filter(|it| {
             self.fields
                 .get(it)
-                .is_some_and(|it| it.of.kind.is_some() || it.of.is_list())
+                .is_some_and(|field| field.of.kind.is_some() || field.of.is_list())
         });
         indexed.chain(self.has_timer.then_some("at"))
     }
@@ -133,7 +133,7 @@ impl Table {
         self.former = self.fields.clone();
         self.former
             .values_mut()
-            .for_each(|it| it.is_renamed = false);
+            .for_each(|field| field.is_renamed = false);
         let scalar = self.fields.get_mut(field).filter(|it| it.of.kind.is_some());
         self.to_text = scalar.map(|it| {
             (it.of, it.presence) = (Type::named("Text"), Presence::Optional);
@@ -142,8 +142,8 @@ impl Table {
     }
 
     pub(crate) fn converted(&self, mut old: Fields) -> Fields {
-        let value = self.to_text.and_then(|it| old.get_mut(it));
-        if let Some(value) = value.filter(|it| *it != "null") {
+        let value = self.to_text.and_then(|to_text| old.get_mut(to_text));
+        if let Some(value) = value.filter(|value| *value != "null") {
             *value = json!(value).to_string();
         }
         old
@@ -281,8 +281,8 @@ impl Version {
         };
         let table = |(name, it): (&Name, &Table)| {
             let [fields, former] =
-                [&it.fields, &it.former].map(|it| Value::from_iter(it.iter().map(field)));
-            let indexed = it.indexes().filter(|it| *it != "at");
+                [&it.fields, &it.former].map(|fields| Value::from_iter(fields.iter().map(field)));
+            let indexed = it.indexes().filter(|name| *name != "at");
             let indexed: Vec<_> = indexed
                 .map(|name| (it.fields[name].name(name), it.options(name).nulls))
                 .collect();

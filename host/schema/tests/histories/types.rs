@@ -207,13 +207,13 @@ impl Type {
 
     /// The type that must read this one.
     pub(crate) fn wider(&self) -> Option<&'static Self> {
-        let mut later = TYPES.iter().skip_while(|it| it.name != self.name);
-        later.nth(1).filter(|it| it.name.starts_with("Wider"))
+        let mut later = TYPES.iter().skip_while(|other| other.name != self.name);
+        later.nth(1).filter(|other| other.name.starts_with("Wider"))
     }
 
     /// The JSON as which this type must read a stored value.
     pub(crate) fn expected<'a>(&self, stored: &'a str) -> &'a str {
-        let changed = READ_AS.iter().find(|it| it[..2] == [self.name, stored]);
+        let changed = READ_AS.iter().find(|pair| pair[..2] == [self.name, stored]);
         changed.map_or(stored, |it| it[2])
     }
 }
@@ -229,15 +229,16 @@ fn the_list_has_all_that_t_can_express() {
     let declarations = include_str!("../../../../fsm-guest/script/sdk/rkv.d.ts");
     for start in ["export const t: {", "export interface Type<"] {
         let (_, rest) = declarations.split_once(start).unwrap();
-        let lines = rest.lines().take_while(|it| !it.starts_with("  }"));
-        let members = lines.filter_map(|it| it.strip_prefix("    ")?.split([':', '<', '(']).next());
-        let names = members.map(|it| it.trim_start_matches("readonly "));
+        let lines = rest.lines().take_while(|line| !line.starts_with("  }"));
+        let members =
+            lines.filter_map(|line| line.strip_prefix("    ")?.split([':', '<', '(']).next());
+        let names = members.map(|member| member.trim_start_matches("readonly "));
         let names: Vec<_> = names
-            .filter(|it| it.starts_with(char::is_alphabetic))
+            .filter(|name| name.starts_with(char::is_alphabetic))
             .collect();
         assert!(names.len() >= 4, "{start}");
         // A row cannot have a `t.partial`.
-        for name in names.into_iter().filter(|it| *it != "partial") {
+        for name in names.into_iter().filter(|name| *name != "partial") {
             let is_used = |end| include_str!("service.ts").contains(&format!(".{name}{end}"));
             assert!([',', '('].into_iter().any(is_used), "add {name}");
         }

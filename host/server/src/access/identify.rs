@@ -147,5 +147,5 @@ impl Access {
 
 /// Whether a token has the form of those that `accounts` makes.
 fn is_token_of_rkv(token: &str) -> bool {
-    token.len() == 64 && token.bytes().all(|it| it.is_ascii_hexdigit())
+    token.len() == 64 && token.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

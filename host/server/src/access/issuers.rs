@@ -84,7 +84,7 @@ impl Issuers {
         }
         // Boxed to keep the future of the common path small.
         let verified = Box::pin(self.verify(token, machine)).await;
-        let end_user = Arc::new(verified.map_err(|it| it.reason())?);
+        let end_user = Arc::new(verified.map_err(|error| error.reason())?);
         self.verified.lock().insert(digest, Arc::clone(&end_user));
         Ok(end_user)
     }
@@ -125,7 +125,7 @@ impl Issuers {
     async fn refresh(&self, name: String) {
         let fetch = Arc::clone(self.fetches.lock().entry(name.clone()).or_default());
         let mut last = Arc::clone(&fetch).lock_owned().await;
-        if last.is_some_and(|it| it.elapsed() < PAUSE) {
+        if last.is_some_and(|last| last.elapsed() < PAUSE) {
             return;
         }
         let consensus = Arc::clone(&self.consensus);

@@ -114,7 +114,7 @@ fn key_of(jwk: &Value) -> Option<PublicKey> {
         ("EC", Some("P-256")) => ("ES256", point(32)?),
         ("EC", Some("P-384")) => ("ES384", point(48)?),
         ("EC", Some("P-521")) => ("ES512", point(66)?),
-        ("OKP", Some("Ed25519")) => ("EdDSA", vec![bytes("x").filter(|it| it.len() == 32)?]),
+        ("OKP", Some("Ed25519")) => ("EdDSA", vec![bytes("x").filter(|byte| byte.len() == 32)?]),
         _ => return None,
     };
     let named = jwk.get("alg").map_or(Some(usual), Value::as_str)?;

@@ -176,7 +176,7 @@ fn is_from(issuer: &Issuer, claims: &Value) -> bool {
     let mut named = aud.iter().chain(client).chain([&claims["azp"]]);
     let is_for_it = match issuer.audience.is_empty() {
         true => aud.is_empty(),
-        false => named.any(|named| issuer.audiences().any(|it| named == it)),
+        false => named.any(|named| issuer.audiences().any(|audience| named == audience)),
     };
     (iss == Some(&issuer.url) || is_alias) && is_for_it
 }

@@ -47,7 +47,8 @@ impl Logins {
     /// Records that a request used the token with this digest.
     pub(super) fn note_use(&self, auth: &Auth, digest: &str, now_ms: u64) {
         let token = auth.tokens.get(digest);
-        if token.is_some_and(|it| it.name.is_empty() && it.expires_ms < now_ms + LOGIN_MS) {
+        if token.is_some_and(|token| token.name.is_empty() && token.expires_ms < now_ms + LOGIN_MS)
+        {
             self.used_ms.store(now_ms, Ordering::Relaxed);
             self.used.lock().insert(digest.to_owned());
             self.news.notify_one();

@@ -122,7 +122,7 @@ impl Outsider {
             return Err(Refused::Token("it has expired"));
         }
         let issuer = auth.issuers.get(issuer).filter(|_| auth.enabled);
-        match issuer.is_some_and(|it| it.since == *since && it.keys.contains(key)) {
+        match issuer.is_some_and(|issuer| issuer.since == *since && issuer.keys.contains(key)) {
             true => Ok(()),
             false => Err(Refused::Token(
                 "its issuer or its key was removed or changed",

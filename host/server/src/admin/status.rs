@@ -73,7 +73,7 @@ impl Service {
         let is_outdated = members.len() == 1 || self.consensus.node.has_outdated_entry(&view);
         if let Some(Member { node, .. }) = members
             .iter_mut()
-            .find(|it| is_outdated && it.id == local.id)
+            .find(|member| is_outdated && member.id == local.id)
         {
             node.name = local.name().into();
             node.raft_addr.clone_from(&local.raft_addr);

@@ -114,7 +114,7 @@ impl Cluster for Etcd {
             .await?;
         let mut members = self.members(&request);
         // A node may never receive the entry that removes it.
-        members.retain(|it| it.id != id);
+        members.retain(|member| member.id != id);
         Ok(Response::new(MemberRemoveResponse {
             header: self.header(0),
             members,

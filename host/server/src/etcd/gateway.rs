@@ -338,7 +338,8 @@ mod tests {
     fn frames(service: &str, method: &str, body: &str) -> Result<usize, String> {
         let service = SERVICES.get_service_by_name(service).unwrap();
         let method = service.methods().find(|it| it.name() == method).unwrap();
-        let mut frames = decode(&method, body.as_bytes()).map_err(|it| it.message().to_owned())?;
+        let mut frames =
+            decode(&method, body.as_bytes()).map_err(|error| error.message().to_owned())?;
         let mut count = 0;
         while !frames.is_empty() {
             frames.advance(1);

@@ -152,7 +152,7 @@ impl Service {
         catch_up(machine).await?;
         let allow = match self.schema_of(machine).await {
             Err(problem) if problem.is_retryable() => return Err(problem.not_applied()),
-            schema => schema.ok().and_then(|it| it.allow(kind, name)),
+            schema => schema.ok().and_then(|schema| schema.allow(kind, name)),
         };
         allow.ok_or_else(|| outsider.closed().into())
     }

@@ -60,7 +60,7 @@ impl Piece {
     /// Reads the store's answer.
     pub(super) fn of(answer: Bytes) -> Result<Self, Error> {
         let answer = RangeAnswer::decode(answer).ok();
-        let piece = answer.and_then(|it| Self::split(it.revision, &it.range?).ok());
+        let piece = answer.and_then(|answer| Self::split(answer.revision, &answer.range?).ok());
         piece.ok_or(Error::BrokenModule)
     }
 

@@ -11,7 +11,7 @@ pub(crate) fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[Netwo
     let lines = headers.get_all("x-forwarded-for").iter().rev();
     let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
     let mut client = peer;
-    while proxies.iter().any(|it| it.contains(client))
+    while proxies.iter().any(|proxy| proxy.contains(client))
         && let Some(earlier) = hops.next().and_then(parse)
     {
         client = earlier;

@@ -137,7 +137,8 @@ impl BodyReader {
                 break;
             }
             if received > UNCOUNTED_BYTES && received <= limit {
-                memory = memory.and_then(|it| self.reserve(it, data.len(), budget.as_ref()));
+                memory =
+                    memory.and_then(|memory| self.reserve(memory, data.len(), budget.as_ref()));
             }
             if received > limit || memory.is_err() {
                 content = Vec::new();

@@ -229,7 +229,7 @@ impl State for Memory {
         queries: &[&[u8]],
     ) -> Result<Vec<Response>, StateError> {
         let answers = self.answer(now, caller, queries)?;
-        let failures = answers.iter().map(|it| it.as_ref().err());
+        let failures = answers.iter().map(|answer| answer.as_ref().err());
         self.calls.count(Some(Kind::Query), failures);
         Ok(answers)
     }

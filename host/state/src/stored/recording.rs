@@ -201,7 +201,7 @@ mod tests {
         let steps = recording.steps();
         assert_eq!(steps[0].call.function(), "refund");
         assert!((1_001..=2_001).contains(&steps.len()), "{}", steps.len());
-        for (key, change) in steps.iter().rev().flat_map(|it| it.changes.iter()) {
+        for (key, change) in steps.iter().rev().flat_map(|step| step.changes.iter()) {
             assert_eq!(map.set(key, change.old.as_deref()).unwrap(), change.new);
         }
         assert_eq!(map.stats().live, before);

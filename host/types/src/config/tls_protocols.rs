@@ -90,7 +90,7 @@ impl TlsProtocols {
     pub fn suites_of_1_2(&self) -> Vec<&'static str> {
         let mut suites = OFFERED.to_vec();
         suites.retain(|name| {
-            let is_listed = self.suites.is_empty() || self.suites.iter().any(|it| it == name);
+            let is_listed = self.suites.is_empty() || self.suites.iter().any(|suite| suite == name);
             is_listed && self.min == TlsVersion::V1_2
         });
         suites
@@ -108,7 +108,7 @@ impl TlsProtocols {
                 MAX,
                 "a suite that rkv has in --tls-cipher-suites, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
             )),
-            _ if issues_certificates && !suites.iter().any(|it| it.contains("ECDSA")) => {
+            _ if issues_certificates && !suites.iter().any(|suite| suite.contains("ECDSA")) => {
                 Err(ConfigError::Needs(
                     MAX,
                     "a suite for the certificates that rkv issues in --tls-cipher-suites, such as \

@@ -371,7 +371,7 @@ impl StoredInstance {
         self.fuel_burnt = self
             .fuel_burnt
             .saturating_add(fuel - left.unwrap_or_default());
-        result.map_err(|fault| match map.as_mut().and_then(|it| it.stop.take()) {
+        result.map_err(|fault| match map.as_mut().and_then(|map| map.stop.take()) {
             Some(Stop::Map(error)) => Halt::Map(error),
             _ => fault.into(),
         })

@@ -111,12 +111,12 @@ fn refusal(ty: &ResultType) -> Option<Val> {
     let error = match ty.err() {
         None => return Some(Val::Result(Err(None))),
         Some(Type::Enum(codes)) => {
-            let code = codes.names().find(|it| REFUSALS.contains(it))?;
+            let code = codes.names().find(|name| REFUSALS.contains(name))?;
             Val::Enum(code.to_owned())
         }
         Some(Type::Variant(codes)) => {
             let mut codes = codes.cases().filter(|it| it.ty.is_none());
-            let code = codes.find(|it| REFUSALS.contains(&it.name))?;
+            let code = codes.find(|code| REFUSALS.contains(&code.name))?;
             Val::Variant(code.name.to_owned(), None)
         }
         Some(Type::String) => Val::String("a replicated module has no such access".to_owned()),

@@ -41,7 +41,9 @@ impl Post {
     }
 
     pub fn ask(tx: &mut Tx, numbers: Vec<u64>) -> Result<()> {
-        numbers.iter().try_for_each(|it| tx.send(Self::ASKED, it))
+        numbers
+            .iter()
+            .try_for_each(|number| tx.send(Self::ASKED, number))
     }
 
     /// A result of `bytes` for each reply so far.

@@ -86,13 +86,13 @@ fn a_conversion_keeps_a_long_list_from_the_fallback_under_another_name() {
 #[test]
 fn a_fallback_does_not_hide_a_wrong_key() {
     let notes = notes_of_column!(|email| {email: {"name": "n"}},
-        |old| match old { Contact::Mails(all) => all.keys().next().map(|it| json!(it)), Contact::Other(_) => None },
+        |old| match old { Contact::Mails(all) => all.keys().next().map(|key| json!(key)), Contact::Other(_) => None },
         #[serde(untagged)] pub enum Contact { Mails(BTreeMap<Email, Person>), Other(BTreeMap<String, Person>) }
         pub struct Person { name: String }
     );
     assert_eq!(wrong_outcomes(notes, "contact.a.name"), None);
     let notes = notes_of_column!(|email| {email: [null]},
-        |old| match old { Contact::Mails(all) => all.keys().next().map(|it| json!(it)), Contact::Other(_) => None },
+        |old| match old { Contact::Mails(all) => all.keys().next().map(|key| json!(key)), Contact::Other(_) => None },
         #[serde(untagged)] pub enum Contact { Mails(BTreeMap<Email, Vec<Option<u8>>>), Other(Value) }
     );
     assert_eq!(wrong_outcomes(notes, "contact.a.0"), None);
@@ -166,12 +166,12 @@ fn a_fallback_does_not_hide_a_wrong_number_that_is_stored_as_a_string() {
 #[test]
 fn a_fallback_does_not_hide_a_wrong_key_in_a_field() {
     let notes = notes_of_column!(|email| {"all": {email: "x"}},
-        |old| match old { Contact::Mails { all } => all.keys().next().map(|it| json!(it)), Contact::Other { .. } => None },
+        |old| match old { Contact::Mails { all } => all.keys().next().map(|key| json!(key)), Contact::Other { .. } => None },
         #[serde(untagged)] pub enum Contact { Mails { all: BTreeMap<Email, String> }, Other { all: BTreeMap<String, String> } }
     );
     assert_eq!(wrong_outcomes(notes, "contact.all.a"), None);
     let notes = notes_of_column!(|email| {"all": {email: []}},
-        |old| match old { Contact::Mails { all } => all.keys().next().map(|it| json!(it)), Contact::Other(_) => None },
+        |old| match old { Contact::Mails { all } => all.keys().next().map(|key| json!(key)), Contact::Other(_) => None },
         #[serde(untagged)] pub enum Contact { Mails { all: BTreeMap<Email, Vec<u8>> }, Other(Value) }
     );
     assert_eq!(wrong_outcomes(notes, "contact.all.a"), None);

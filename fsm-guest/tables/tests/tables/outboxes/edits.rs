@@ -104,7 +104,7 @@ fn edit(test: &mut Test<impl rkv_tables::Service>, number: u32, data: Value) -> 
     let mut rows = pairs
         .iter()
         .filter_map(|it| serde_json::from_slice::<Value>(&it.1).ok());
-    let mut row = rows.find(|it| it["number"] == number).unwrap();
+    let mut row = rows.find(|row| row["number"] == number).unwrap();
     row["data"] = data;
     test.operate(json!({"put": {"table": "pay", "rows": [row]}}))
 }

@@ -63,7 +63,7 @@ fn take(test: &mut Test<impl rkv_tables::Service>, outbox: &str) -> Vec<Value> {
 fn data(messages: &[Value]) -> Vec<u64> {
     messages
         .iter()
-        .map(|it| it["data"].as_u64().unwrap())
+        .map(|message| message["data"].as_u64().unwrap())
         .collect()
 }
 

@@ -30,7 +30,7 @@ impl Followed {
         place: &Place,
         keep_for: Option<Duration>,
     ) -> anyhow::Result<()> {
-        match self.upload.try_join_next().map(|it| it?) {
+        match self.upload.try_join_next().map(|joined| joined?) {
             Some(Ok(base)) => self.uploaded = Some(base),
             Some(Err(error)) => eprintln!(
                 "warning: a base has failed, and is taken again: {}",

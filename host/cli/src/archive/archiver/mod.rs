@@ -203,15 +203,15 @@ impl Followed {
         let (origin, catalog) = (origin_of(&end), place.checked_catalog().await?);
         catalog.expect_family(origin)?;
         let history = catalog.0.get(&origin);
-        let span = history.and_then(|it| it.spans().pop());
-        let base = span.as_ref().and_then(|it| it.bases.last().copied());
+        let span = history.and_then(|history| history.spans().pop());
+        let base = span.as_ref().and_then(|span| span.bases.last().copied());
         let chain = history
             .zip(base)
             .into_iter()
             .flat_map(|(history, base)| history.chain(base.at));
         let grown = chain
-            .filter(|it| it.bytes > 0)
-            .map(|it| it.bytes.max(MIN_SEGMENT_BYTES))
+            .filter(|segment| segment.bytes > 0)
+            .map(|segment| segment.bytes.max(MIN_SEGMENT_BYTES))
             .sum();
         let last = history
             .zip(span.as_ref())
@@ -259,7 +259,7 @@ impl Followed {
         let client = client.with_timeout(CLUSTER_TIMEOUT);
         let archived_ms = self.base.map_or(0, |_| self.complete_ms);
         let page = match client
-            .log_after(self.reached.map(|it| it.index), archived_ms)
+            .log_after(self.reached.map(|point| point.index), archived_ms)
             .await
         {
             Err(error) if matches!(error.code(), Some("log_purged" | "log_shorter")) => {

@@ -98,7 +98,7 @@ impl Text {
 }
 
 fn line_feeds(bytes: &[u8]) -> usize {
-    bytes.iter().filter(|it| **it == b'\n').count()
+    bytes.iter().filter(|byte| **byte == b'\n').count()
 }
 
 /// The error's message without its position, which is relative to the value and not to the file.

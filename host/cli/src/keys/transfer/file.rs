@@ -106,7 +106,7 @@ impl Reader {
             for name in ["namespace", "partition"] {
                 if fields
                     .take::<String>(name)?
-                    .is_some_and(|it| it != "default")
+                    .is_some_and(|value| value != "default")
                 {
                     bail!("rkv has no {name}s: make it a part of the key, or remove the field");
                 }
@@ -296,7 +296,7 @@ mod tests {
                 let expected: [(&[u8], &[u8]); 3] =
                     [(b"a", b"1"), (b"empty", b""), ("ü".as_bytes(), b"\xff\0")];
                 assert_eq!(pairs.collect::<Vec<_>>(), expected, "{file}");
-                assert!(records.iter().all(|it| it.life == Life::Permanent));
+                assert!(records.iter().all(|record| record.life == Life::Permanent));
             }
         }
         for nothing in [r#"{"complete":true}"#, "[]", r#"{"header":{"revision":1}}"#] {
@@ -409,7 +409,7 @@ mod tests {
                 }
             }
             match parse(&file) {
-                Ok(records) => assert!(records.iter().all(|it| !it.key.is_empty())),
+                Ok(records) => assert!(records.iter().all(|record| !record.key.is_empty())),
                 Err(error) => {
                     let told = error.to_string();
                     let line = told.split([' ', ':']).nth(1).expect(&told);

@@ -30,8 +30,9 @@ pub(super) async fn all(
         records.iter().rev().partition(|it| seen.insert(&it.key));
     last.reverse();
     replaced.reverse();
-    let (skipped, kept): (Vec<&Record>, Vec<&Record>) =
-        last.into_iter().partition(|it| it.life == Life::Unknown);
+    let (skipped, kept): (Vec<&Record>, Vec<&Record>) = last
+        .into_iter()
+        .partition(|pair| pair.life == Life::Unknown);
 
     rehearse(client, &kept).await.context(UNCHANGED)?;
     let (mut written, mut spared) = (0, Vec::new());
@@ -52,7 +53,7 @@ pub(super) async fn all(
         "keys that were skipped, since the time of their lease is unknown",
         &skipped,
     );
-    let flagged: Vec<&Record> = kept.iter().copied().filter(|it| it.has_flags).collect();
+    let flagged: Vec<&Record> = kept.iter().copied().filter(|pair| pair.has_flags).collect();
     tell("keys that were written without Consul's flags", &flagged);
     let mut result = json!({ "keys": written });
     if !skipped.is_empty() {
@@ -87,7 +88,7 @@ async fn write<'a>(
     }
     let txns: Vec<Txn> = batch
         .iter()
-        .map(|it| txn(vec![Condition::exists(&it.key, false)], &[it]))
+        .map(|pair| txn(vec![Condition::exists(&pair.key, false)], &[pair]))
         .collect();
     let Some(were_missing) = applied(client.txn_each(&txns).await)? else {
         eprintln!(
@@ -130,8 +131,8 @@ fn batches<'a>(records: &'a [&'a Record]) -> impl Iterator<Item = &'a [&'a Recor
 /// Fails if a key exceeds the user's rights or the node's limits. Writes nothing: a node also validates the branch of a
 /// transaction that is not taken. Only the longest value needs to be sent.
 async fn rehearse(client: &Client, records: &[&Record]) -> anyhow::Result<()> {
-    let longest = records.iter().rev().max_by_key(|it| it.value.len());
-    let step = |record: &&Record| match longest.is_some_and(|it| ptr::eq(*it, *record)) {
+    let longest = records.iter().rev().max_by_key(|record| record.value.len());
+    let step = |record: &&Record| match longest.is_some_and(|longest| ptr::eq(*longest, *record)) {
         true => put(record, &record.value),
         false => put(record, &[]),
     };

@@ -85,8 +85,11 @@ fn shape(schema: &Value) -> Value {
         .map(|(name, it)| (name.clone(), it.clone()))
         .collect();
     let mut add =
-        |name: &str, value: Option<Value>| own.extend(value.map(|it| (name.to_owned(), it)));
-    let all = |list: &Value| list.as_array().map(|it| it.iter().map(shape).collect());
+        |name: &str, value: Option<Value>| own.extend(value.map(|value| (name.to_owned(), value)));
+    let all = |list: &Value| {
+        list.as_array()
+            .map(|items| items.iter().map(shape).collect())
+    };
     add("big", is_big(schema).then_some(true.into()));
     add(
         "properties",
@@ -104,7 +107,7 @@ fn shape(schema: &Value) -> Value {
     );
     add(
         "tuple",
-        tuple_of(schema).map(|it| it.iter().map(shape).collect()),
+        tuple_of(schema).map(|items| items.iter().map(shape).collect()),
     );
     add(
         "any",
@@ -139,7 +142,7 @@ fn is_big(schema: &Value) -> bool {
     let is_within = |bound: &str| {
         schema[bound]
             .as_i64()
-            .is_some_and(|it| (-MAX_SAFE..=MAX_SAFE).contains(&it))
+            .is_some_and(|limit| (-MAX_SAFE..=MAX_SAFE).contains(&limit))
     };
     ["int64", "uint64", "int128", "uint128"].contains(&format)
         && !(is_within("minimum") && is_within("maximum"))
@@ -148,7 +151,8 @@ fn is_big(schema: &Value) -> bool {
 /// The schema of the values of a map.
 fn values_of(schema: &Value) -> Option<&Value> {
     let of_numbers = entries(&schema["patternProperties"]).next().map(|it| it.1);
-    of_numbers.or(Some(&schema["additionalProperties"]).filter(|it| it.is_object() || **it == true))
+    of_numbers.or(Some(&schema["additionalProperties"])
+        .filter(|values| values.is_object() || **values == true))
 }
 
 /// The schemas of the items of a tuple.
@@ -162,7 +166,7 @@ fn doc(text: Option<&str>, indent: &str) -> String {
     let words: Vec<&str> = text
         .unwrap_or_default()
         .split(|it: char| it.is_whitespace() || it.is_control())
-        .filter(|it| !it.is_empty())
+        .filter(|word| !word.is_empty())
         .collect();
     match words.is_empty() {
         true => String::new(),
@@ -175,7 +179,7 @@ fn key(name: &str) -> String {
     let is_word = name.starts_with(|it: char| !it.is_ascii_digit())
         && name
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || it == '_');
+            .all(|char| char.is_ascii_alphanumeric() || char == '_');
     match is_word && name != "new" {
         true => name.to_owned(),
         false => Value::from(name).to_string(),
@@ -196,8 +200,10 @@ impl Writer {
         let mut taken = runtime::taken_names(schema);
         let mut names = BTreeMap::new();
         for original in schema.types.keys() {
-            let words = original.split(is_separator).filter(|it| !it.is_empty());
-            let mut name: String = words.map(|it| it[..1].to_uppercase() + &it[1..]).collect();
+            let words = original.split(is_separator).filter(|word| !word.is_empty());
+            let mut name: String = words
+                .map(|word| word[..1].to_uppercase() + &word[1..])
+                .collect();
             if !name.starts_with(|it: char| it.is_ascii_alphabetic()) {
                 name.insert(0, 'T');
             }
@@ -232,7 +238,7 @@ impl Writer {
         let declare = |(name, function): (&String, &Function)| {
             let is_plain = ["required", "oneOf", "anyOf", "allOf", "$ref"]
                 .iter()
-                .all(|it| function.arguments.get(it).is_none());
+                .all(|keyword| function.arguments.get(keyword).is_none());
             let (mark, arguments, result) = (
                 if is_plain { "?" } else { "" },
                 input.type_of(&function.arguments),
@@ -255,8 +261,16 @@ impl Writer {
         };
         let declare = |name: &String| {
             let command = |verb: &str| schema.commands.get(&format!("{name}_{verb}"));
-            let data = field(self, command("take").map(|it| &it.result), "data");
-            let reply = field(input, command("ack").map(|it| &it.arguments), "reply");
+            let data = field(
+                self,
+                command("take").map(|function| &function.result),
+                "data",
+            );
+            let reply = field(
+                input,
+                command("ack").map(|function| &function.arguments),
+                "reply",
+            );
             format!("  {}: OutboxConsumer<{data}, {reply}>;\n", key(name))
         };
         schema.outboxes.keys().map(declare).collect()
@@ -267,7 +281,7 @@ impl Writer {
             let types: Vec<String> = schema[keyword]
                 .as_array()?
                 .iter()
-                .map(|it| self.type_of(it))
+                .map(|variant| self.type_of(variant))
                 .collect();
             Some(format!(
                 "({})",
@@ -280,7 +294,7 @@ impl Writer {
         };
         let referred = schema["$ref"]
             .as_str()
-            .and_then(|it| self.names.get(it.rsplit('/').next()?))
+            .and_then(|reference| self.names.get(reference.rsplit('/').next()?))
             .cloned();
         let parts = [
             referred,
@@ -316,7 +330,7 @@ impl Writer {
             "array" => match tuple_of(schema) {
                 Some(items) => format!(
                     "[{}]",
-                    Vec::from_iter(items.iter().map(|it| self.type_of(it))).join(", ")
+                    Vec::from_iter(items.iter().map(|item| self.type_of(item))).join(", ")
                 ),
                 None => format!("Array<{}>", self.type_of(&schema["items"])),
             },
@@ -329,7 +343,7 @@ impl Writer {
             let is_required = !self.is_input && absent(property).is_some()
                 || schema["required"]
                     .as_array()
-                    .is_some_and(|all| all.iter().any(|it| it == name));
+                    .is_some_and(|all| all.iter().any(|required| required == name));
             let doc = doc(property["description"].as_str(), "").replace('\n', " ");
             format!(
                 "{doc}{}{}: {}",

@@ -33,8 +33,8 @@ pub(super) fn code(schema: &Schema, has_hooks: bool) -> String {
         .into_iter()
         .chain(outbox(schema))
         .chain(has_hooks.then_some(HOOKS))
-        .flat_map(|it| it.trim_end().split("\n\n"))
-        .filter(|it| !it.starts_with("import ") && !it.starts_with("export {"))
+        .flat_map(|text| text.trim_end().split("\n\n"))
+        .filter(|block| !block.starts_with("import ") && !block.starts_with("export {"))
         .chain(has_hooks.then_some("import * as react from \"react\";"))
         .collect();
     format!("{}\n", paragraphs.join("\n\n"))
@@ -43,7 +43,7 @@ pub(super) fn code(schema: &Schema, has_hooks: bool) -> String {
 /// The names that a type of the service cannot have.
 pub(super) fn taken_names(schema: &Schema) -> Vec<String> {
     let own = ALWAYS.into_iter().chain([HOOKS]).flat_map(words);
-    own.filter(|it| it.starts_with("Rkv"))
+    own.filter(|word| word.starts_with("Rkv"))
         .chain(words(TAKEN))
         .chain(outbox(schema).into_iter().flat_map(words))
         .map(str::to_owned)
@@ -52,6 +52,6 @@ pub(super) fn taken_names(schema: &Schema) -> Vec<String> {
 
 fn words(code: &str) -> impl Iterator<Item = &str> {
     code.lines()
-        .filter(|it| !it.trim_start().starts_with(['/', '*']))
+        .filter(|line| !line.trim_start().starts_with(['/', '*']))
         .flat_map(|it| it.split(|it: char| !it.is_ascii_alphanumeric()))
 }

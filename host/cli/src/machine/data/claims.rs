@@ -32,13 +32,13 @@ impl Claims {
     /// `claim` is the name of an index, a space, and a value.
     pub(super) fn add(&mut self, line: u64, table: &str, claim: &str) -> io::Result<()> {
         let label = format!("{} of {table}", claim.split(' ').next().unwrap_or_default());
-        let known = self.labels.iter().position(|it| *it == label);
+        let known = self.labels.iter().position(|known| *known == label);
         let position = known.unwrap_or(self.labels.len());
         self.labels.extend(known.is_none().then_some(label));
         let [first, second] = self
             .hashers
             .each_ref()
-            .map(|it| it.hash_one((table, claim)));
+            .map(|hasher| hasher.hash_one((table, claim)));
         let record: Record = [first, second, line, position as u64].map(u64::to_le_bytes);
         let file = match self.files.entry(first as usize % FILES) {
             Entry::Occupied(it) => it.into_mut(),
@@ -91,7 +91,7 @@ mod tests {
             claims
                 .first_duplicate()
                 .unwrap()
-                .map(|it| (it.earlier_line, it.line, it.label))
+                .map(|duplicate| (duplicate.earlier_line, duplicate.line, duplicate.label))
         };
         assert_eq!(of(2_000), None);
         assert_eq!(of(3_000), Some((0, 2_000, "key of a".to_owned())));

@@ -74,16 +74,16 @@ pub(super) fn cell(json: &str, column: &Column, is_first: bool) -> String {
 fn normalized(name: &str) -> String {
     name.to_lowercase()
         .chars()
-        .filter(|it| it.is_alphanumeric())
+        .filter(|char| char.is_alphanumeric())
         .collect()
 }
 
 fn find<'a>(columns: &'a [Column], header: &str) -> Option<&'a Column> {
-    let exact = columns.iter().find(|it| it.name == header.trim());
+    let exact = columns.iter().find(|column| column.name == header.trim());
     exact.or_else(|| {
         columns
             .iter()
-            .find(|it| normalized(&it.name) == normalized(header))
+            .find(|column| normalized(&column.name) == normalized(header))
     })
 }
 
@@ -132,9 +132,9 @@ impl Reader {
                 let names: Vec<_> = splitter
                     .cells
                     .iter()
-                    .filter_map(|it| Some(&find(columns, &it.text)?.name))
+                    .filter_map(|cell| Some(&find(columns, &cell.text)?.name))
                     .collect();
-                key.iter().all(|it| names.contains(&it)).then_some((
+                key.iter().all(|field| names.contains(&field)).then_some((
                     names.len(),
                     separator,
                     splitter.cells,
@@ -148,8 +148,8 @@ impl Reader {
             }
         };
         let (number, mut fields) = (lines.number, Vec::<Option<Column>>::new());
-        let quotes_all = header.iter().all(|it| it.is_quoted);
-        let header: Vec<String> = header.into_iter().map(|it| it.text).collect();
+        let quotes_all = header.iter().all(|cell| cell.is_quoted);
+        let header: Vec<String> = header.into_iter().map(|cell| cell.text).collect();
         // pandas writes its index without a name, and calls such a column `Unnamed: 0` when it reads the file again.
         let is_index = |name: &&String| {
             name.is_empty() || name.starts_with("Unnamed: ") && find(columns, name).is_none()
@@ -161,7 +161,7 @@ impl Reader {
                 || ignored.iter().any(|it| normalized(it) == normalized(name));
             let field = find(columns, name).filter(|_| !is_skipped).cloned();
             if field.is_none() && !is_skipped {
-                let names: Vec<&str> = columns.iter().map(|it| &*it.name).collect();
+                let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
                 bail!(
                     "line {number}: the column `{name:.100}` is none of {}: rename it, or pass it to --ignore",
                     names.join(", ")
@@ -173,10 +173,11 @@ impl Reader {
             fields.push(field);
         }
 
-        if let Some(name) = ignored
-            .iter()
-            .find(|it| header.iter().all(|name| normalized(it) != normalized(name)))
-        {
+        if let Some(name) = ignored.iter().find(|field| {
+            header
+                .iter()
+                .all(|name| normalized(field) != normalized(name))
+        }) {
             bail!("line {number}: the header has no column `{name}` for --ignore");
         }
         let mut signs = Signs::default();
@@ -188,7 +189,7 @@ impl Reader {
             index_columns,
             signs,
             separator,
-            is_padded: line.split(separator).any(|it| it.starts_with(' ')),
+            is_padded: line.split(separator).any(|cell| cell.starts_with(' ')),
             header,
             fields,
             first_of_key: key.first().cloned(),
@@ -262,7 +263,7 @@ impl Reader {
             }
             let cells = splitter.cells;
             let has_key = |cell: &Cell| cell.is_quoted && !self.quotes_all;
-            if cells.iter().any(|it| !it.is_blank())
+            if cells.iter().any(|cell| !cell.is_blank())
                 || self.text_key(&cells).is_some_and(|it| has_key(it.1))
             {
                 let (row, signs) = self
@@ -286,7 +287,7 @@ impl Reader {
         let at = self
             .fields
             .iter()
-            .position(|it| it.as_ref().is_some_and(is_key))?;
+            .position(|field| field.as_ref().is_some_and(is_key))?;
         (cells.len() >= self.fields.len()).then(|| (at, &cells[at]))
     }
 
@@ -310,11 +311,11 @@ impl Reader {
             .header
             .iter()
             .skip(cells.len())
-            .find(|it| !it.is_empty())
+            .find(|name| !name.is_empty())
         {
             return Err(format!("the line ends before the column `{name}`"));
         }
-        if cells.iter().map(|it| &it.text).eq(&self.header) && cells.len() > 1 {
+        if cells.iter().map(|cell| &cell.text).eq(&self.header) && cells.len() > 1 {
             return Err("the header is repeated: delete this line".to_owned());
         }
         let (mut row, mut all_signs) = (BTreeMap::new(), Vec::new());
@@ -327,7 +328,7 @@ impl Reader {
                 (Some(&column.name) == self.first_of_key.as_ref(), Vec::new());
             let json = json_of(cell, column, is_first, self.quotes_all, &mut signs)
                 .map_err(|reason| format!("{}: {reason}", column.name))?;
-            all_signs.extend(signs.into_iter().map(|it| (it, at)));
+            all_signs.extend(signs.into_iter().map(|sign| (sign, at)));
             row.extend(json.map(|json| (&column.name, json)));
         }
         let members: Vec<String> = row

@@ -64,8 +64,12 @@ fn key_of(header: &Header, table: &str, row: &str) -> anyhow::Result<(String, St
     let Fields(fields) = serde_json::from_str(row)?;
     let is_plain = !fields.contains_key("$v") && !fields.contains_key("$damaged");
     let names = header.key(table).filter(|_| is_plain);
-    let values: Option<Vec<&str>> =
-        names.and_then(|names| names.iter().map(|it| Some(fields.get(it)?.get())).collect());
+    let values: Option<Vec<&str>> = names.and_then(|names| {
+        names
+            .iter()
+            .map(|name| Some(fields.get(name)?.get()))
+            .collect()
+    });
     let values = values.with_context(|| {
         format!("a row of `{table:.200}` is hidden, damaged or not converted yet: export a later moment, or other tables with --table")
     })?;
@@ -76,7 +80,7 @@ impl Differences {
     /// Needs about 40 bytes of memory for each row that is the same in both.
     pub(super) fn between(wrong: &Path, right: &Path) -> anyhow::Result<Self> {
         let hashers = [RandomState::new(), RandomState::new()];
-        let hash = |row: (&str, &str)| hashers.each_ref().map(|it| it.hash_one(row));
+        let hash = |row: (&str, &str)| hashers.each_ref().map(|hasher| hasher.hash_one(row));
         let mut unmatched = HashSet::new();
         let (first, counters) = read(wrong, |_, table, row| {
             unmatched.insert(hash((table, row)));
@@ -129,7 +133,7 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             let rows: Vec<String> = rows
                 .iter()
-                .map(|it| format!("{{\"table\":\"t\",\"row\":{it}}}\n"))
+                .map(|row| format!("{{\"table\":\"t\",\"row\":{row}}}\n"))
                 .collect();
             std::fs::write(&file, format!("{header}\n{}{end}", rows.concat())).unwrap();
             file

@@ -59,7 +59,9 @@ impl Printer {
         let columns = self.columns.as_deref().unwrap_or_default();
         let text = match self.format {
             Format::Ndjson => line.to_owned(),
-            Format::Csv if is_first => csv::record(columns.iter().map(|it| it.name.clone())),
+            Format::Csv if is_first => {
+                csv::record(columns.iter().map(|column| column.name.clone()))
+            }
             Format::Csv => {
                 let Some(row) = serde_json::from_str::<Line<'_>>(line)?.row else {
                     return Ok(());

@@ -66,11 +66,11 @@ impl Header {
 
     /// The fields of a table's key. `None` for a hidden table.
     pub(super) fn key(&self, table: &str) -> Option<&[String]> {
-        self.tables.get(table).map(|it| &it.key[..])
+        self.tables.get(table).map(|described| &described.key[..])
     }
 
     pub(super) fn version(&self, table: &str) -> Option<u32> {
-        self.tables.get(table).map(|it| it.version)
+        self.tables.get(table).map(|described| described.version)
     }
 
     /// The table of the service that has the same stored name. If the service has no such table, not even a hidden one,
@@ -89,7 +89,7 @@ impl Header {
             let is_hidden = schema
                 .unused_tables
                 .iter()
-                .any(|it| it == self.stored(table));
+                .any(|unused| unused == self.stored(table));
             let found = schema.tables.get_key_value(table);
             Some(found.filter(|_| is_free && !is_hidden)?.0)
         })
@@ -120,7 +120,7 @@ impl Header {
             let is_free =
                 |it: &(&str, &str)| it.0 == name && fields.clone().all(|own| own.1 != it.1);
             let found = targets.clone().find(|it| it.1 == stored);
-            let is_hidden = hidden.clone().any(|it| it == stored);
+            let is_hidden = hidden.clone().any(|field| field == stored);
             let found = found.or_else(|| targets.clone().find(is_free).filter(|_| !is_hidden));
             let found = found.filter(|_| own.version == theirs.version);
             (name, found.map_or(stored, |it| it.0))
@@ -135,7 +135,7 @@ fn stored_names<'a>(
     columns: Option<&'a Vec<Column>>,
     renamed: &'a BTreeMap<String, String>,
 ) -> impl Iterator<Item = (&'a str, &'a str)> + Clone {
-    let names = columns.into_iter().flatten().map(|it| &it.name);
+    let names = columns.into_iter().flatten().map(|column| &column.name);
     names.map(|name| (&**name, &**renamed.get(name).unwrap_or(name)))
 }
 
@@ -176,10 +176,10 @@ mod tests {
             (service("old", "items", "memo"), [None, Some("old")], 0),
         ] {
             assert_eq!(
-                ["copy", "items"].map(|it| header.target(&schema, it)),
+                ["copy", "items"].map(|table| header.target(&schema, table)),
                 targets
             );
-            let fields = targets[0].map(|it| header.renamed_fields(&schema, "copy", it));
+            let fields = targets[0].map(|target| header.renamed_fields(&schema, "copy", target));
             assert_eq!(fields.unwrap_or_default().len(), renamed);
         }
     }

@@ -24,7 +24,7 @@ impl IgnoredFields {
         columns: &Columns,
         is_read: impl Fn(&str) -> bool,
     ) -> Self {
-        let fields = names.iter().filter_map(|it| it.split_once('.'));
+        let fields = names.iter().filter_map(|name| name.split_once('.'));
         Self::new(fields.filter(|(table, _)| is_read(table)), columns)
     }
 
@@ -33,7 +33,7 @@ impl IgnoredFields {
         let prefix = format!("{table}.");
         let fields = names
             .iter()
-            .map(|it| it.strip_prefix(&prefix).unwrap_or(it));
+            .map(|name| name.strip_prefix(&prefix).unwrap_or(name));
         Self::new(fields.map(|field| (table, field)), columns)
     }
 
@@ -45,7 +45,7 @@ impl IgnoredFields {
                 .get(table)
                 .into_iter()
                 .flatten()
-                .any(|it| it.name == field),
+                .any(|column| column.name == field),
         };
         Self(fields.map(ignored).collect())
     }
@@ -56,7 +56,7 @@ impl IgnoredFields {
         for it in self
             .0
             .iter_mut()
-            .filter(|it| it.table == table && it.field == field)
+            .filter(|remark| remark.table == table && remark.field == field)
         {
             (it.is_known, is_ignored) = (true, true);
         }
@@ -65,7 +65,7 @@ impl IgnoredFields {
 
     /// Call this after the last row. With a typo, the field that the user meant would be imported.
     pub(super) fn expect_all_known(&self) -> anyhow::Result<()> {
-        match self.0.iter().find(|it| !it.is_known) {
+        match self.0.iter().find(|remark| !remark.is_known) {
             Some(Ignored { table, field, .. }) => {
                 bail!("--ignore: no row of {table} has a field `{field}`")
             }

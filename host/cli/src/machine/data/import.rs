@@ -305,7 +305,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     source
         .warnings()
         .chain(reply_warnings)
-        .for_each(|it| eprintln!("warning: {}", shown(it.as_bytes())));
+        .for_each(|warning| eprintln!("warning: {}", shown(warning.as_bytes())));
     if rows == 0 && args.replace && !source.is_export() && args.file.as_os_str() == "-" {
         bail!(
             "{UNCHANGED}: the input has no rows, so its writer has probably failed. To empty the table, import a file"

@@ -65,7 +65,7 @@ impl Lines {
             }
             let length = buffer
                 .iter()
-                .position(|it| b"\r\n".contains(it))
+                .position(|byte| b"\r\n".contains(byte))
                 .map_or(buffer.len(), |at| at + 1);
             line.extend_from_slice(&buffer[..length]);
             self.input.consume(length);
@@ -81,7 +81,7 @@ impl Lines {
         let line = String::from_utf8(line).ok().with_context(|| {
             format!("line {} is not UTF-8, perhaps Windows-1252: save the file as UTF-8, or convert it with `iconv`", self.number)
         })?;
-        Ok(Some(line).filter(|it| !it.is_empty()))
+        Ok(Some(line).filter(|line| !line.is_empty()))
     }
 
     /// Fails if too many lines were read after the line `start`, all of which the caller has found blank.

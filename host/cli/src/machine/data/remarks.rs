@@ -38,12 +38,19 @@ impl Remarks {
             .get("$v")
             .map_or(row.version, |it| it.get().parse().ok());
         // A conversion fills the fields that an older row lacks.
-        let is_current = version.is_none_or(|it| it == table.version);
+        let is_current = version.is_none_or(|version| version == table.version);
         for column in schema.columns.get(&row.table).into_iter().flatten() {
             let name = || format!("{}.{}", row.table, column.name);
             let stored = || fields.get(table.stored_fields.get(&column.name)?);
-            let is_timer = table.indexes.get(&column.name).is_some_and(|it| it.timer);
-            match fields.get(&column.name).or_else(stored).map(|it| it.get()) {
+            let is_timer = table
+                .indexes
+                .get(&column.name)
+                .is_some_and(|index| index.timer);
+            match fields
+                .get(&column.name)
+                .or_else(stored)
+                .map(|value| value.get())
+            {
                 None => self
                     .missing
                     .extend((is_current && !column.required).then(name)),
@@ -98,14 +105,17 @@ pub(super) fn kept_outboxes(
     let with_replies = schema.outboxes.iter().filter(|it| it.1.ever_replies);
     // The schema does not tell whether an outbox of another version takes replies.
     let unused = schema.backlogs.keys();
-    let unused = unused.filter(|it| schema.unused_tables.contains(it));
+    let unused = unused.filter(|table| schema.unused_tables.contains(table));
     let mut warnings = Vec::new();
     for name in with_replies.map(|it| it.0).chain(unused) {
         if replace && tables.contains(name) {
             continue;
         }
         let backlog = schema.backlogs.get(schema.stored_name(name));
-        if let Some(messages) = backlog.map(|it| it.messages).filter(|it| *it > 0) {
+        if let Some(messages) = backlog
+            .map(|backlog| backlog.messages)
+            .filter(|count| *count > 0)
+        {
             warnings.push(format!(
                 "{messages} messages wait in the outbox {name}. If the rows of the file already have the effect of a reply, that \
                  reply takes effect twice. A whole export with --replace avoids that"

@@ -31,7 +31,8 @@ pub(crate) async fn run(client: &Client, args: &Repair) -> anyhow::Result<Outcom
     let schema: Schema = client.schema().await?;
     for (table, _) in found.rows.keys() {
         ensure!(
-            schema.tables.get(table).map(|it| it.version) == found.header.version(table),
+            schema.tables.get(table).map(|described| described.version)
+                == found.header.version(table),
             "the service has no table `{table:.200}` in the version of the exports: check the machine's name, or export a later moment"
         );
     }
@@ -60,14 +61,14 @@ pub(crate) async fn run(client: &Client, args: &Repair) -> anyhow::Result<Outcom
             .await
             {
                 Err(Error::Refused { problem, .. }) if problem.failure.is_some() => {
-                    (result, reason) = ("by hand", problem.failure.map(|it| it.message));
+                    (result, reason) = ("by hand", problem.failure.map(|failure| failure.message));
                 }
                 written => written?,
             }
         }
         *counts.entry(result).or_default() += 1;
         let [wrong, right, now] = [&difference.wrong, &difference.right, &present.row]
-            .map(|it| it.as_deref().unwrap_or("null"));
+            .map(|row| row.as_deref().unwrap_or("null"));
         let table = serde_json::to_string(table)?;
         let reason = reason
             .map(|it| format!(r#","reason":{},"now":{now}"#, serde_json::Value::from(it)))
@@ -111,7 +112,7 @@ async fn read(client: &Client, table: &str, key: &str) -> anyhow::Result<Present
     let Fields(mut fields) = serde_json::from_str(row.get())?;
     let tag = fields
         .remove("$tag")
-        .map(|it| serde_json::from_str(it.get()))
+        .map(|tag| serde_json::from_str(tag.get()))
         .transpose()?;
     Ok(Present {
         row: Some(serde_json::to_string(&fields)?),

@@ -76,7 +76,7 @@ fn expect_table(schema: &Schema, name: &str, advice: &str) -> anyhow::Result<()>
 /// Whether `--table` and `--ignore` select a table of an export, which belongs to the service's table `target`.
 fn is_chosen(args: &Import, table: &str, target: Option<&str>) -> bool {
     args.table.as_deref().is_none_or(|it| Some(it) == target)
-        && args.ignore.iter().all(|it| it != table)
+        && args.ignore.iter().all(|ignored| ignored != table)
 }
 
 impl<'a> Source<'a> {
@@ -90,11 +90,11 @@ impl<'a> Source<'a> {
         }?;
         args.table
             .iter()
-            .try_for_each(|it| expect_table(schema, it, ""))?;
+            .try_for_each(|table| expect_table(schema, table, ""))?;
         let first = lines.peek_text()?.context("the file is empty")?;
-        let is_named_csv = path
-            .extension()
-            .is_some_and(|it| it.eq_ignore_ascii_case("csv") || it.eq_ignore_ascii_case("tsv"));
+        let is_named_csv = path.extension().is_some_and(|extension| {
+            extension.eq_ignore_ascii_case("csv") || extension.eq_ignore_ascii_case("tsv")
+        });
         let looks_like_json = first.starts_with(['{', '[']) && !is_named_csv;
         let table = || {
             args.table
@@ -157,7 +157,7 @@ impl<'a> Source<'a> {
             Layout::Export(header) => {
                 let targets = header
                     .names()
-                    .filter_map(|it| self.target(header, it).ok().flatten());
+                    .filter_map(|name| self.target(header, name).ok().flatten());
                 targets.map(str::to_owned).collect()
             }
             Layout::Plain(table) | Layout::Csv(table, _) => vec![table.clone()],
@@ -172,7 +172,7 @@ impl<'a> Source<'a> {
     fn target(&self, header: &Header, table: &str) -> anyhow::Result<Option<&'a str>> {
         const ADVICE: &str = ": leave it out with --ignore, or activate a version that has it and import the whole file (with --replace for an outbox)";
         let target = header.target(self.schema, table);
-        if target.is_none() && header.names().all(|it| it != table) {
+        if target.is_none() && header.names().all(|name| name != table) {
             let advice = ", and the export has none either: correct the name, or delete the line";
             expect_table(self.schema, table, advice)?;
         }
@@ -233,7 +233,7 @@ impl<'a> Source<'a> {
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Row>> {
         let row = self.read()?;
         row.iter()
-            .try_for_each(|it| self.remarks.take(self.schema, it))?;
+            .try_for_each(|row| self.remarks.take(self.schema, row))?;
         Ok(row)
     }
 
@@ -329,7 +329,7 @@ impl<'a> Source<'a> {
                 } => {
                     let target = self.target(header, &table)?;
                     self.counters
-                        .extend(target.map(|it| (Some(it.to_owned()), last)));
+                        .extend(target.map(|table| (Some(table.to_owned()), last)));
                     return Ok(None);
                 }
                 Line { end: true, .. } => {
@@ -435,8 +435,9 @@ mod tests {
             let row = json!({"table": table, "row": {"id": 1}});
             std::fs::write(&file, format!("{header}\n{row}\n{{\"end\":true}}\n")).unwrap();
             let error = Source::open(&args, &schema).unwrap().next().err();
-            let told = error.map(|it| format!("{it:#}"));
-            let is_named = told.map(|it| it.starts_with("line 2: the service has no table `tt`"));
+            let told = error.map(|error| format!("{error:#}"));
+            let is_named =
+                told.map(|message| message.starts_with("line 2: the service has no table `tt`"));
             assert_eq!(is_named, (!is_known).then_some(true));
         }
     }

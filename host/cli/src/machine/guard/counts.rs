@@ -77,7 +77,7 @@ impl Counts {
     pub(super) fn add(&mut self, node: u64, new: &Calls) -> Option<Excess> {
         self.calls = self.calls.max(new.calls);
         self.wakes = self.wakes.max(new.wakes);
-        let failures: u64 = new.failing.values().map(|it| it.failures).sum();
+        let failures: u64 = new.failing.values().map(|failing| failing.failures).sum();
         self.failures = self.failures.max(failures);
         new.failing.iter().find_map(|(function, rate)| {
             let old = self.old.get(function).copied().unwrap_or_default();

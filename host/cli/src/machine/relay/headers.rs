@@ -24,7 +24,7 @@ const RESERVED: [&str; 8] = [
 pub(super) fn read(path: &Path) -> anyhow::Result<HeaderMap> {
     let mut text = String::new();
     File::open(path)
-        .and_then(|it| it.take(MAX_BYTES as u64 + 1).read_to_string(&mut text))
+        .and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_string(&mut text))
         .with_context(|| format!("cannot read {}", path.display()))?;
     parse(&text).with_context(|| format!("cannot use {} as --header-file", path.display()))
 }

@@ -91,7 +91,7 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let is_idle = AtomicBool::new(false);
     let lease = receiver.timeout + LEASE_MARGIN;
     let leases_end = async {
-        let _ = stop.subscribe().wait_for(|it| *it).await;
+        let _ = stop.subscribe().wait_for(|is_stopped| *is_stopped).await;
         sleep(lease).await;
     };
     tokio::select! {
@@ -137,7 +137,11 @@ async fn relay(
         }
         if !ended.is_empty() {
             // A receiver that rejects a message is not down.
-            let is_settled = |it: &Attempt| it.1.as_ref().err().is_none_or(|it| it.is_rejected);
+            let is_settled = |it: &Attempt| {
+                it.1.as_ref()
+                    .err()
+                    .is_none_or(|failure| failure.is_rejected)
+            };
             let succeeded = Vec::from_iter(ended.iter().map(is_settled));
             fatal = fatal.or(outcomes
                 .report(outbox, std::mem::take(&mut ended))
@@ -145,7 +149,7 @@ async fn relay(
                 .err());
             pace.after_requests(&succeeded, Instant::now());
         }
-        if outcomes.due().is_some_and(|it| it <= Instant::now()) {
+        if outcomes.due().is_some_and(|due| due <= Instant::now()) {
             has_lost |= outcomes.expire() && *stop.borrow();
             fatal = fatal.or(outcomes.repeat(outbox).await.err());
         }

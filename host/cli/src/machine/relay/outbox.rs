@@ -24,7 +24,7 @@ pub(super) fn say(text: &str) {
 }
 
 pub(super) fn is_held(error: &Error) -> bool {
-    matches!(error, Error::Refused { problem, .. } if problem.failure.as_ref().is_some_and(|it| it.code == BUILDING))
+    matches!(error, Error::Refused { problem, .. } if problem.failure.as_ref().is_some_and(|failure| failure.code == BUILDING))
 }
 
 /// Reports an error that can pass by itself. Returns any other error, such as a missing right.
@@ -136,7 +136,7 @@ impl Outbox<'_> {
         let result: Option<Acknowledged> = self.command(verb, &Messages { messages }).await?;
         result
             .iter()
-            .flat_map(|it| &it.refused)
+            .flat_map(|answer| &answer.refused)
             .for_each(Failed::say);
         Ok(())
     }

@@ -121,8 +121,8 @@ impl Outcomes {
     /// Drops the postponed outcomes whose time is over. Returns whether there were any.
     pub(super) fn expire(&mut self) -> bool {
         let (now, before) = (Instant::now(), self.postponed());
-        self.delivered.retain(|it| !it.is_expired(now));
-        self.failed.retain(|it| !it.is_expired(now));
+        self.delivered.retain(|message| !message.is_expired(now));
+        self.failed.retain(|message| !message.is_expired(now));
         let dropped = before - self.postponed();
         if dropped > 0 {
             say(&format!(
@@ -157,9 +157,11 @@ impl Outcomes {
     ) -> Result<(), Error> {
         let size =
             |it: &Delivered| it.receipt.len() + it.reply.as_ref().map_or(0, |it| it.get().len());
-        let largest = delivered.iter().map(|it| size(&it.outcome)).max();
-        let has_replies = delivered.iter().any(|it| it.outcome.reply.is_some());
-        let most = match has_replies && delivered.iter().any(|it| it.was_stalled) {
+        let largest = delivered.iter().map(|message| size(&message.outcome)).max();
+        let has_replies = delivered
+            .iter()
+            .any(|message| message.outcome.reply.is_some());
+        let most = match has_replies && delivered.iter().any(|message| message.was_stalled) {
             true => 1,
             false => (MAX_ACK_BYTES / largest.unwrap_or(1)).max(1),
         };
@@ -199,7 +201,7 @@ fn announced(failed: Failed) -> Pending<Failed> {
 
 fn batches<T>(all: Vec<T>, size: usize) -> VecDeque<Vec<T>> {
     let mut all = all.into_iter();
-    let next = || Some(Vec::from_iter(all.by_ref().take(size))).filter(|it| !it.is_empty());
+    let next = || Some(Vec::from_iter(all.by_ref().take(size))).filter(|batch| !batch.is_empty());
     std::iter::from_fn(next).collect()
 }
 
@@ -228,7 +230,7 @@ async fn send_or_split<T: Serialize>(
             continue;
         };
         let [is_trap, is_full, is_too_large] =
-            ["trapped", "full", "too_large"].map(|it| error.code() == Some(it));
+            ["trapped", "full", "too_large"].map(|code| error.code() == Some(code));
         let is_unknown = matches!(error, Error::Unknown { .. });
         // An empty command shows whether the outcomes or the cluster are the cause.
         let is_slow = is_unknown && outbox.send::<()>(verb, &[]).await.is_ok();
@@ -252,7 +254,7 @@ async fn send_or_split<T: Serialize>(
             unsent
                 .iter_mut()
                 .flatten()
-                .for_each(|it| it.can_expire = false);
+                .for_each(|message| message.can_expire = false);
             // This batch goes last, in case it is the cause.
             postponed.extend(unsent.drain(..).flatten().chain(batch));
             (refusal, is_stalled) = (Some(error), true);

@@ -94,9 +94,12 @@ pub(super) struct Receiver {
 impl Receiver {
     pub(super) fn new(args: &Relay) -> anyhow::Result<Self> {
         let url = args.url.parse::<Uri>().ok();
-        let is_plain = |it: &Uri| it.authority().is_some_and(|it| !it.as_str().contains('@'));
+        let is_plain = |it: &Uri| {
+            it.authority()
+                .is_some_and(|authority| !authority.as_str().contains('@'))
+        };
         let url =
-            url.filter(|it| matches!(it.scheme_str(), Some("http" | "https")) && is_plain(it));
+            url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && is_plain(url));
         let url = url.context(Misuse(
             "--url begins with http:// or https://, and has no user or password",
         ))?;
@@ -107,7 +110,7 @@ impl Receiver {
         let has_tls = [Some(&url), proxy.as_ref().map(Proxy::url)]
             .into_iter()
             .flatten()
-            .any(|it| it.scheme_str() == Some("https"));
+            .any(|url| url.scheme_str() == Some("https"));
         let tls = trust::config(args.receiver_cacert.as_deref(), has_tls)?;
         let mut headers = match &args.header_file {
             Some(path) => headers::read(path)?,
@@ -142,7 +145,7 @@ impl Receiver {
         let through = || {
             self.proxy
                 .as_ref()
-                .map(|it| format!(" (through {it})"))
+                .map(|proxy| format!(" (through {proxy})"))
                 .unwrap_or_default()
         };
         let late = |_| format!("no answer within {:?}{}", self.timeout, through());
@@ -172,7 +175,7 @@ impl Receiver {
         let wait = retry_after::wait(&head.headers, SystemTime::now());
         Err(Undelivered {
             error: describe(head.status, &bytes) + through().as_str(),
-            after_ms: wait.and_then(|it| retry_after::after_ms(it, message.attempt)),
+            after_ms: wait.and_then(|wait| retry_after::after_ms(wait, message.attempt)),
             pause: retry_after::pause(head.status, wait),
             is_rejected: self.can_reject && REJECTIONS.contains(&head.status),
         })
@@ -328,7 +331,7 @@ mod tests {
             }
             .reply()
             .ok()
-            .map(|it| it.to_string())
+            .map(|reply| reply.to_string())
         };
         for (body, expected) in [
             ("", "null"),

@@ -14,12 +14,12 @@ const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The time that a response asks for. A date counts from the response's `Date`, because the two clocks can differ.
 pub(super) fn wait(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let text = |name: HeaderName| headers.get(name).and_then(|it| it.to_str().ok());
+    let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let asked = text(header::RETRY_AFTER)?.trim();
     let wait = match asked.parse::<f64>() {
         Ok(seconds) if seconds >= 0.0 => Duration::try_from_secs_f64(seconds).unwrap_or(MAX_WAIT),
         _ => {
-            let sent = text(header::DATE).and_then(|it| parse_http_date(it).ok());
+            let sent = text(header::DATE).and_then(|date| parse_http_date(date).ok());
             let until = parse_http_date(asked).ok()?;
             until
                 .duration_since(sent.unwrap_or(now))

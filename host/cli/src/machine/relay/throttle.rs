@@ -78,7 +78,7 @@ impl Throttle {
     pub(super) fn after_requests(&mut self, ended: Vec<Attempt>, now: Instant) -> Vec<Attempt> {
         let mut over = Vec::new();
         for attempt in ended {
-            let Some(pause) = attempt.1.as_ref().err().and_then(|it| it.pause) else {
+            let Some(pause) = attempt.1.as_ref().err().and_then(|failure| failure.pause) else {
                 self.responses = self.responses.saturating_add(1);
                 over.push(attempt);
                 continue;
@@ -128,7 +128,7 @@ impl Throttle {
 }
 
 fn can_repeat(attempt: &Attempt, at: Instant) -> bool {
-    attempt.0.repeat_by.is_some_and(|it| at < it)
+    attempt.0.repeat_by.is_some_and(|repeat_by| at < repeat_by)
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ fn provider() -> Arc<CryptoProvider> {
 fn read(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let mut pem = Vec::new();
     File::open(path)
-        .and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut pem))
+        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut pem))
         .with_context(|| format!("cannot read {}", path.display()))?;
     let all: Result<Vec<CertificateDer<'static>>, _> =
         CertificateDer::pem_slice_iter(&pem).collect();
@@ -111,10 +111,10 @@ fn verify_trusted(
         return Err(CertificateError::Expired.into());
     }
     let host = name.to_str();
-    let is_common_name = certificate
-        .subject()
-        .iter_common_name()
-        .any(|it| it.as_str().is_ok_and(|it| it.eq_ignore_ascii_case(&host)));
+    let is_common_name = certificate.subject().iter_common_name().any(|it| {
+        it.as_str()
+            .is_ok_and(|name| name.eq_ignore_ascii_case(&host))
+    });
     if is_common_name && matches!(certificate.subject_alternative_name(), Ok(None)) {
         return Ok(());
     }
@@ -171,7 +171,7 @@ mod tests {
 
     /// A certificate like that of `openssl req -x509 -subj /CN=common.test`.
     fn self_signed(names: &[&str], last_year: i32) -> CertificateDer<'static> {
-        let names: Vec<String> = names.iter().map(|it| (*it).to_owned()).collect();
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();
         params
             .distinguished_name

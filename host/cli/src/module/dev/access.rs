@@ -61,7 +61,7 @@ impl Access {
         let schema: Schema = self.client.schema().await?;
         let has_allow = (schema.commands.values())
             .chain(schema.queries.values())
-            .any(|it| it.allow.is_some());
+            .any(|function| function.allow.is_some());
         if has_allow {
             let token = self.open().await.context(
                 "the service was not opened to end users. It tries again when a file is saved",
@@ -75,7 +75,7 @@ impl Access {
     async fn open(&self) -> anyhow::Result<String> {
         let client = &self.client;
         let users: Vec<Value> = client.get_json("/users").await?;
-        let method = match users.iter().any(|it| it["name"] == "root") {
+        let method = match users.iter().any(|user| user["name"] == "root") {
             true => "PUT",
             false => "POST",
         };

@@ -300,7 +300,7 @@ fn stamp(file: &Path) -> Option<(u64, SystemTime)> {
 /// Collects the source files below `path`. Ignores errors, because a file can be missing briefly while an editor saves
 /// it.
 fn find(path: &Path, files: &mut Files) {
-    files.extend(stamp(path).map(|it| (path.to_owned(), Some(it))));
+    files.extend(stamp(path).map(|stamp| (path.to_owned(), Some(stamp))));
     for entry in fs::read_dir(path).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();

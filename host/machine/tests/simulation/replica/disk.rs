@@ -155,7 +155,7 @@ impl Replica {
                 if node
                     .status(&name)?
                     .quarantine
-                    .is_some_and(|it| it.contains("no memory left"))
+                    .is_some_and(|quarantine| quarantine.contains("no memory left"))
                 {
                     record.history.count("halt for memory");
                 }

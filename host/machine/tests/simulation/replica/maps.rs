@@ -123,7 +123,7 @@ fn damage(folder: &dyn Folder, name: &str, rng: &mut Rng) -> io::Result<&'static
             let mut bytes = vec![0; at(size)];
             file.read(0, &mut bytes)?;
             for piece in bytes.split_mut(|byte| *byte == 0) {
-                if let Some(at) = piece.windows(text.len()).position(|it| it == text) {
+                if let Some(at) = piece.windows(text.len()).position(|pair| pair == text) {
                     piece[at] ^= 1;
                 }
             }

@@ -89,11 +89,11 @@ impl World {
     }
 
     fn host_of(&self, id: NodeId) -> Option<&Host> {
-        self.hosts.iter().find(|it| it.disk == Some(id))
+        self.hosts.iter().find(|host| host.disk == Some(id))
     }
 
     fn answers(&self, id: NodeId) -> bool {
-        self.host_of(id).is_some_and(|it| it.is_running)
+        self.host_of(id).is_some_and(|host| host.is_running)
     }
 
     fn is_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {

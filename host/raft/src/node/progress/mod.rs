@@ -237,7 +237,7 @@ impl RaftNode {
             .view()
             .file
             .as_ref()
-            .and_then(|it| it.stalled_for());
+            .and_then(|file| file.stalled_for());
         self.log.running().max(of_main).unwrap_or_default()
     }
 
@@ -287,7 +287,8 @@ impl RaftNode {
         loop {
             // Sleep first, so that a command that is still unsent is withdrawn instead.
             sleep(SAMPLE_INTERVAL).await;
-            if (self.progress().peers.get(&leader)).is_some_and(|it| it.stall(limit).0 > limit) {
+            if (self.progress().peers.get(&leader)).is_some_and(|peer| peer.stall(limit).0 > limit)
+            {
                 return;
             }
         }

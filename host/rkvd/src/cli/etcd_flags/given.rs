@@ -39,7 +39,7 @@ impl Given {
 
     /// Warns about each of these flags that is set. The flags are separated by spaces.
     pub(super) fn warn(&self, flags: &str, warning: &str, out: &mut Translation) {
-        let set = flags.split_whitespace().filter_map(|it| self.0.get(it));
+        let set = flags.split_whitespace().filter_map(|word| self.0.get(word));
         let labels: Vec<String> = set.map(Setting::label).collect();
         if !labels.is_empty() {
             out.warnings
@@ -74,7 +74,12 @@ fn is_translated(setting: &Setting, out: &mut Translation) -> Result<bool, EtcdF
         return Ok(false);
     }
     let is_off = kind == Kind::Switch && value::switch(text) == Some(false);
-    let is_among = |list: &str| is_off || text.split_terminator(',').all(|it| has(list, it.trim()));
+    let is_among = |list: &str| {
+        is_off
+            || text
+                .split_terminator(',')
+                .all(|word| has(list, word.trim()))
+    };
     match effect {
         Effect::Honoured | Effect::Tuning => return Ok(!is_off),
         Effect::Refused(harmless, advice) if !is_among(harmless) => return setting.refuse(advice),

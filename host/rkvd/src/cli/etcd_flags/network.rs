@@ -99,7 +99,8 @@ fn add_peers(given: &Given, name: &str, out: &mut Translation) -> Result<bool, E
     let listen = urls(given, LISTEN_PEERS, DEFAULT_PEER_URL)?;
     let advertise = urls(given, ADVERTISE_PEERS, "")?;
     let advertised = advertise.iter().min_by_key(|url| is_local(url.addr));
-    let is_advertised = |url: &Url| advertised.is_some_and(|it| it.addr == url.addr);
+    let is_advertised =
+        |url: &Url| advertised.is_some_and(|advertised| advertised.addr == url.addr);
     let rank = |url: &&Url| (!is_advertised(url), is_loopback(url.addr));
     let Some(bound) = listen.iter().min_by_key(rank) else {
         return given.refuse(LISTEN_PEERS, "it has no URL. Use http://HOST:PORT");

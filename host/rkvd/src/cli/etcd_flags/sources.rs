@@ -48,8 +48,8 @@ impl Setting {
         // The messages of a node name its own flags.
         let own = Flags::command();
         let mut own = own.get_arguments();
-        let own = own.find(|it| it.get_long() == Some(self.flag()));
-        if let Some(variable) = own.and_then(|it| it.get_env()?.to_str()) {
+        let own = own.find(|argument| argument.get_long() == Some(self.flag()));
+        if let Some(variable) = own.and_then(|argument| argument.get_env()?.to_str()) {
             return format!(
                 "it is a setting of plain rkvd. Use the setting of etcd with that meaning (`rkvd etcd --help`), or set {variable}"
             );
@@ -126,7 +126,7 @@ pub(super) fn merge(
     // Files that were written for etcd 3.3 or earlier often name the CA twice.
     for prefix in ["", "peer-"] {
         let old = format!("{prefix}ca-file");
-        let value = |flag: &str| outside.get(flag).map(|it| &it.value);
+        let value = |flag: &str| outside.get(flag).map(|setting| &setting.value);
         if value(&old) == value(&format!("{prefix}trusted-ca-file")) {
             outside.remove(&old);
         }

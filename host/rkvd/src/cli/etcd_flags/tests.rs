@@ -41,7 +41,7 @@ fn config(translation: &Translation) -> Result<Config, String> {
 
 fn published(name: &str) -> Translation {
     let text = fs::read_to_string(format!("{CONFIGS}/{name}")).unwrap();
-    let lines: Vec<&str> = text.lines().filter(|it| !it.starts_with('#')).collect();
+    let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let translation = match name.ends_with(".yml") {
         true => with_file(&text, ""),
         false => translated(&lines.join(" ")),
@@ -54,7 +54,7 @@ fn published(name: &str) -> Translation {
 fn assert_flags(translation: &Translation, expected: &str) {
     config(translation).unwrap();
     for flag in expected.split_whitespace() {
-        let is_there = translation.flags.iter().any(|it| it == flag);
+        let is_there = translation.flags.iter().any(|given| given == flag);
         assert!(is_there, "{flag}: {translation:?}");
     }
 }
@@ -280,7 +280,7 @@ fn random_settings_mean_the_same_as_flags_as_variables_and_in_a_file() {
         for _ in 0..random.usize(1..5) {
             let name = names[random.usize(..names.len())];
             let (kind, _) = table::rule(name).unwrap();
-            let valid = values.iter().copied().filter(|it| kind.accepts(it));
+            let valid = values.iter().copied().filter(|value| kind.accepts(value));
             let valid: Vec<&str> = valid.collect();
             settings.insert(name, random.choice(valid).unwrap_or("x"));
         }
@@ -290,7 +290,8 @@ fn random_settings_mean_the_same_as_flags_as_variables_and_in_a_file() {
             variables += &format!("ETCD_{}={value} ", name.to_uppercase().replace('-', "_"));
             file += &format!("{name}: '{value}'\n");
         }
-        let meaning = |result: Result<Translation, String>| result.ok().map(|it| it.flags);
+        let meaning =
+            |result: Result<Translation, String>| result.ok().map(|translation| translation.flags);
         let expected = meaning(translated(&flags));
         assert_eq!(meaning(translated(&variables)), expected, "seed {seed}");
         assert_eq!(meaning(with_file(&file, "")), expected, "seed {seed}");

@@ -103,7 +103,11 @@ fn check_authentication(given: &Given, out: &mut Translation) -> Result<(), Etcd
         return given.refuse("bcrypt-cost", reason);
     }
     let token = given.get(TOKEN).unwrap_or("simple");
-    let option = |name: &str| token.split(',').find_map(|it| it.strip_prefix(name));
+    let option = |name: &str| {
+        token
+            .split(',')
+            .find_map(|option| option.strip_prefix(name))
+    };
     let ttl = option("ttl=").and_then(milliseconds);
     match token.split(',').next() {
         Some("simple") => Ok(()),

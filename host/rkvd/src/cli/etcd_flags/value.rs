@@ -56,7 +56,7 @@ impl Kind {
     pub(super) fn flag_value(self, text: String) -> String {
         // Templates write large numbers with an exponent.
         let number = text.parse::<f64>().ok();
-        let number = number.filter(|it| it.fract() == 0.0 && (0.0..9e15).contains(it));
+        let number = number.filter(|number| number.fract() == 0.0 && (0.0..9e15).contains(number));
         match (self, number) {
             (Self::Number, Some(number)) => number.to_string(),
             (Self::Time, Some(number)) => format!("{number}ns"),

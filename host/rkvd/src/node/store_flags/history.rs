@@ -172,7 +172,7 @@ impl History {
         let Some(seen) = seen else {
             return;
         };
-        let has_flag = retentions.is_some_and(|it| !it.is_empty())
+        let has_flag = retentions.is_some_and(|retentions| !retentions.is_empty())
             || consensus.node.store_flags.keep_history.is_some();
         if !has_flag && !is_managed(seen) {
             return;
@@ -220,7 +220,7 @@ impl History {
         }
 
         let first = view.history.first().or(view.active.as_deref());
-        let founded_ms = first.and_then(|it| it.time_ms);
+        let founded_ms = first.and_then(|first| first.time_ms);
         let is_new = founded_ms.is_some_and(|ms| ms >= self.started_ms);
         let limits = match applies {
             true if is_new && seen.limits == DEFAULT_LIMITS => lifted(HistoryLimits::default()),

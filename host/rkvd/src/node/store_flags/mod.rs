@@ -86,10 +86,11 @@ pub(super) async fn apply(switches: Switches, started_ms: u64) {
         let mut answers: Vec<Option<NodeStatus>> = Vec::new();
         if is_leader || round.is_multiple_of(FOLLOWER_ROUNDS) || lacks_voter(&consensus, &known) {
             let members = consensus.node.member_statuses().await;
-            known.retain(|id, _| members.iter().any(|it| it.id == *id));
-            answers.extend(members.into_iter().map(|it| it.stats));
+            known.retain(|id, _| members.iter().any(|member| member.id == *id));
+            answers.extend(members.into_iter().map(|member| member.stats));
             let reported = answers.iter().flatten();
-            known.extend(reported.map(|it| (it.id, it.store_flags.unwrap_or_default())));
+            known
+                .extend(reported.map(|status| (status.id, status.store_flags.unwrap_or_default())));
         }
         round += 1;
         let retentions: Vec<_> = known.values().filter_map(|it| it.keep_history).collect();

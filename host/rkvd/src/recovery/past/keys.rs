@@ -82,7 +82,7 @@ pub(super) async fn print(
             .kvs
             .last()
             .filter(|_| page.more)
-            .map(|it| [&it.key[..], &[0]].concat());
+            .map(|kv| [&kv.key[..], &[0]].concat());
         let mut leases = BTreeMap::from([(0, None)]);
         for kv in page.kvs {
             if !leases.contains_key(&kv.lease) {

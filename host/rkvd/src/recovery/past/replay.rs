@@ -116,7 +116,7 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
     let needed = survey.snapshots.first().copied().filter(|it| *it < first);
     let needed = needed
         .into_iter()
-        .chain(activated.map(|it| it.saturating_sub(1)))
+        .chain(activated.map(|index| index.saturating_sub(1)))
         .min();
     if let Some(index) = needed.filter(|_| !options.is_oldest) {
         return Ok(json!({ "needs_base": index }));
@@ -293,7 +293,7 @@ impl Survey {
             for (entry, time_ms) in entries {
                 let index = entry.log_id.index;
                 has_ended |= index > options.until_index || time_ms > options.until_ms;
-                match proposal_of(&entry).map(|it| it.addressed().1) {
+                match proposal_of(&entry).map(|proposal| proposal.addressed().1) {
                     Some(Proposal::LeaveOut { index }) => survey.left_out.push(*index),
                     _ if has_ended => {}
                     Some(Proposal::Activate(activation)) => {
@@ -324,14 +324,14 @@ impl Survey {
         let runs = entries.chunk_by(move |left, right| {
             is_command(left) && is_command(right) && !self.snapshots.contains(&left.0.log_id.index)
         });
-        runs.flat_map(|it| it.chunks(BATCH_ENTRIES))
+        runs.flat_map(|run| run.chunks(BATCH_ENTRIES))
     }
 
     async fn take_snapshot(&self, scratch: &Scratch, after: &Entry) -> Result<(), RecoveryError> {
         let index = after.log_id.index;
         // A module that breaks before its first snapshot starts again at its activation, from an empty state.
         let is_activation = matches!(
-            proposal_of(after).map(|it| it.addressed().1),
+            proposal_of(after).map(|proposal| proposal.addressed().1),
             Some(Proposal::Activate(_))
         );
         if self.snapshots.contains(&index) && !is_activation {

@@ -240,7 +240,7 @@ pub(crate) async fn set_origins(
     body: Body,
 ) -> Result<(), Problem> {
     let mut origins: Vec<String> = read(&api, body, "a JSON list of origins").await?;
-    if let Some(wrong) = origins.iter().find(|it| !is_origin(it)) {
+    if let Some(wrong) = origins.iter().find(|origin| !is_origin(origin)) {
         return Err(Problem::bad_request(format!(
             "`{wrong:.300}` is not an origin. Write it as https://notes.example.com or capacitor://localhost: in small letters, without a path or \
              a default port. Only http://localhost:* and http://127.0.0.1:* have a wildcard"

@@ -106,7 +106,7 @@ fn write(
     let expiries = api.consensus.node.local.expiries.lock().clone();
     let labels: Vec<_> = expiries
         .iter()
-        .map(|it| [("certificate", it.usage.label())])
+        .map(|expiry| [("certificate", expiry.usage.label())])
         .collect();
     page.gauges(
         "rkv_tls_expiry_timestamp_seconds",

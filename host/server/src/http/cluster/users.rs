@@ -328,7 +328,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
     let lists = parameters.texts("only")?;
     let only: Vec<String> = lists
         .iter()
-        .flat_map(|it| it.split(','))
+        .flat_map(|list| list.split(','))
         .map(Into::into)
         .collect();
     if let Some(wrong) = only.iter().find(|it| !rkv_schema::is_name(it)) {

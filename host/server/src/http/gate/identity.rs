@@ -81,7 +81,7 @@ async fn caller_of(
     let (headers, extensions) = (request.headers(), request.extensions());
     let subject = headers
         .find(&ACT_AS)
-        .map(|it| percent_decode(it.as_bytes()));
+        .map(|header| percent_decode(header.as_bytes()));
     let subject = subject.map(|it| it.decode_utf8().unwrap_or_default());
     match vouched {
         Some(_) if subject.is_some() => Err(Refused::Closed.into()),

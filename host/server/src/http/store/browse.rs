@@ -103,7 +103,7 @@ pub(crate) async fn answer(
             found
                 .folders
                 .iter()
-                .map(|it| it.as_slice().into())
+                .map(|folder| folder.as_slice().into())
                 .collect()
         }),
         items: found.kvs.iter().map(|kv| Item::of(kv, values)).collect(),

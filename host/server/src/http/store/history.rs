@@ -92,7 +92,7 @@ pub(crate) async fn changes(api: Api, parameters: Parameters) -> Result<Response
         changes: found
             .events
             .iter()
-            .filter_map(|it| Version::of(it, values))
+            .filter_map(|event| Version::of(event, values))
             .collect(),
         more: found.has_more,
     };

@@ -238,7 +238,7 @@ fn change(changes: &Revision, values: Values, id: String) -> Option<Event> {
     }
     let revision = changes.revision;
     let event = Event::default().event("change").id(id);
-    let decoded: Option<Vec<_>> = changes.events.iter().map(|it| it.decode()).collect();
+    let decoded: Option<Vec<_>> = changes.events.iter().map(|event| event.decode()).collect();
     let decoded = decoded?;
     let changes = decoded
         .iter()

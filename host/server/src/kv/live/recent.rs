@@ -106,7 +106,8 @@ impl Group {
     fn needs_oldest(&self) -> bool {
         self.queue.front().is_some_and(|part| {
             let mut positions = self.inboxes.values().map(|inbox| inbox.position);
-            positions.any(|it| matches!(it, Position::Queued(next) if next <= part.last))
+            positions
+                .any(|position| matches!(position, Position::Queued(next) if next <= part.last))
         })
     }
 

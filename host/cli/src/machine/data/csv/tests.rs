@@ -14,7 +14,7 @@ fn columns() -> Vec<Column> {
 
 fn read(file: impl Into<Vec<u8>>) -> Result<Vec<Value>, String> {
     let file = file.into();
-    let has_extra = file.windows(5).any(|it| it == b"Extra");
+    let has_extra = file.windows(5).any(|pair| pair == b"Extra");
     let ignored = Vec::from_iter(has_extra.then(|| "extra".to_owned()));
     let rows = || {
         let mut lines = Lines::new(std::io::Cursor::new(file))?;

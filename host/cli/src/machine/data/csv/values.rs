@@ -64,7 +64,7 @@ pub(super) fn json_of(
         _ if is_quoted_in_json(column) => {
             let unescaped = plain
                 .strip_prefix('\'')
-                .filter(|it| needs_apostrophe(it, column, is_first));
+                .filter(|rest| needs_apostrophe(rest, column, is_first));
             signs.extend((unescaped.is_some() && kind == "string").then_some(Sign::Apostrophe));
             Value::from(string(unescaped.unwrap_or(plain), kind, signs)).to_string()
         }
@@ -154,10 +154,10 @@ fn without_exponent(plain: &str) -> Option<String> {
     let exponent = exponent
         .parse::<i32>()
         .ok()
-        .filter(|it| it.unsigned_abs() <= MAX_EXPONENT)?;
+        .filter(|exponent| exponent.unsigned_abs() <= MAX_EXPONENT)?;
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits = [whole, fraction].concat();
-    if digits.is_empty() || !digits.bytes().all(|it| it.is_ascii_digit()) {
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let point = whole.len() as i64 + i64::from(exponent);
@@ -179,7 +179,7 @@ fn integer(plain: &str, signs: &mut Vec<Sign>) -> Option<String> {
     let number = without_exponent(plain)?;
     let (whole, fraction) = number.split_once('.').unwrap_or((number.as_str(), ""));
     // In many countries, 1.000 is a thousand.
-    if fraction.len() == 3 || fraction.bytes().any(|it| it != b'0') {
+    if fraction.len() == 3 || fraction.bytes().any(|byte| byte != b'0') {
         return None;
     }
     let is_long = whole.trim_start_matches('-').len() > FLOAT_DIGITS;
@@ -213,7 +213,7 @@ fn timestamp(plain: &str, signs: &mut Vec<Sign>) -> Option<String> {
 }
 
 fn is_hexadecimal(digits: &str) -> bool {
-    digits.len().is_multiple_of(2) && digits.bytes().all(|it| it.is_ascii_hexdigit())
+    digits.len().is_multiple_of(2) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// PostgreSQL writes `\x00ff`. Its `encode` and MySQL's `TO_BASE64` break base64 into lines.

@@ -24,7 +24,8 @@ async fn with_node(
     let answer = move |Path(command): Path<String>, body: String| {
         let sent: Value = serde_json::from_str(&body).unwrap();
         let receipts = sent["messages"].as_array().unwrap().iter();
-        let receipts = String::from_iter(receipts.filter_map(|it| it["receipt"].as_str()));
+        let receipts =
+            String::from_iter(receipts.filter_map(|receipt| receipt["receipt"].as_str()));
         let mut commands = noted.lock().unwrap();
         commands.push(format!("{command} {receipts}"));
         std::future::ready(
@@ -94,7 +95,7 @@ fn timeout_then_trap(commands: &[String]) -> (StatusCode, &'static str) {
     let repetitions = commands
         .iter()
         .rev()
-        .take_while(|it| Some(*it) == commands.last());
+        .take_while(|command| Some(*command) == commands.last());
     match repetitions.count() % 2 {
         1 => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
         _ => (StatusCode::UNPROCESSABLE_ENTITY, "trapped"),
@@ -113,9 +114,12 @@ async fn slow_replies_fail_and_do_not_hold_back_the_others() {
         let outcomes = sent(outbox, "xya", Vec::new()).await;
         let mut commands = commands.lock().unwrap();
         commands.dedup();
-        assert!(commands.iter().any(|it| it == "mail_ack "), "{commands:?}");
-        commands.retain(|it| it != "mail_ack ");
-        let acks = ["xya", "x", "y", "a", "x", "y"].map(|it| format!("mail_ack {it}"));
+        assert!(
+            commands.iter().any(|command| command == "mail_ack "),
+            "{commands:?}"
+        );
+        commands.retain(|command| command != "mail_ack ");
+        let acks = ["xya", "x", "y", "a", "x", "y"].map(|receipts| format!("mail_ack {receipts}"));
         assert_eq!(
             *commands,
             [&acks[..], &["mail_fail xy".to_owned()]].concat()
@@ -157,7 +161,7 @@ fn after_a_minute(outcomes: &mut Outcomes) -> String {
 async fn a_reply_that_blocks_the_service_does_not_use_up_the_time_of_the_others() {
     // The client sends a command twice. `x` blocks its own command and the next one.
     let refusal = |all: &[String]| {
-        let is_blocked = all.iter().rev().take(3).any(|it| it.contains('x'));
+        let is_blocked = all.iter().rev().take(3).any(|call| call.contains('x'));
         is_blocked.then(|| timeout_then_trap(all))
     };
     with_node(refusal, async |outbox, commands| {
