@@ -146,8 +146,7 @@ impl MapFile {
 
     /// How long the writer has been waiting for a flush, if that is too long although the disk has room.
     pub fn stalled_for(&self) -> Option<Duration> {
-        Some(self.blocked_for())
-            .filter(|blocked| *blocked > STALLED_AFTER && !self.waits_for_room())
+        Some(self.blocked_for()).filter(|it| *it > STALLED_AFTER && !self.waits_for_room())
     }
 
     pub(crate) fn blocked_for(&self) -> Duration {
@@ -337,7 +336,7 @@ impl MapFile {
         let room = self
             .home
             .as_ref()
-            .map(|home| home.budget.disk().room_for_pages());
+            .map(|it| it.budget.disk().room_for_pages());
         let (mut keys, data) = (0, writing.stats.data_bytes());
         let fitting = view.layers.iter().take_while(|layer| {
             keys += layer.keys();

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use rkv_tests::SmallDisk;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::s3::Server;
@@ -76,7 +77,8 @@ async fn a_shorter_retention_frees_a_full_disk() {
 async fn relay(client: TcpStream, server: SocketAddr, has_stalled: Arc<AtomicBool>) -> Option<()> {
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = TcpStream::connect(server).await.ok()?.into_split();
-    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+    let mut responses = JoinSet::new();
+    responses.spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
     let mut buffer = vec![0; 64 << 10];
     loop {
         let length = from_client.read(&mut buffer).await.ok()?;
@@ -105,9 +107,11 @@ async fn a_slow_and_strict_server_of_s3_works_with_the_rights_of_the_manual() {
     let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
     let (address, has_stalled) = (server.address, Arc::new(AtomicBool::new(false)));
     let stalled = Arc::clone(&has_stalled);
-    tokio::spawn(async move {
+    let mut front = JoinSet::new();
+    front.spawn(async move {
+        let mut relays = JoinSet::new();
         while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(relay(client, address, Arc::clone(&stalled)));
+            relays.spawn(relay(client, address, Arc::clone(&stalled)));
         }
     });
     let mut archive = server.archive();
