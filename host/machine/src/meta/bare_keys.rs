@@ -33,11 +33,20 @@ enum Ending {
 }
 
 /// The keys without replies. Cheap to clone.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, Eq)]
 pub(super) struct BareKeys {
-    by_key: OrdMap<KeyHash, Bare>,
-    /// Oldest first.
-    order: Vector<KeyHash>,
+    /// Oldest first. Each flush encodes all of these, so the values are here and need no lookup.
+    order: Vector<(KeyHash, Bare)>,
+    /// The position of each key in `order`, plus `removed`.
+    positions: OrdMap<KeyHash, u64>,
+    removed: u64,
+}
+
+/// `removed` starts at 0 after a restart.
+impl PartialEq for BareKeys {
+    fn eq(&self, other: &Self) -> bool {
+        self.order == other.order
+    }
 }
 
 impl BareKeys {
@@ -50,7 +59,8 @@ impl BareKeys {
         if self.order.is_empty() {
             return None;
         }
-        let bare = self.by_key.get(&beginning(&Sha256::digest(key)))?;
+        let position = self.positions.get(&beginning(&Sha256::digest(key)))?;
+        let (_, bare) = self.order.get((position - self.removed) as usize)?;
         if bare.steady_ms.saturating_add(KEPT_MS) <= steady_ms {
             return None;
         }
@@ -83,36 +93,43 @@ impl BareKeys {
     }
 
     fn push(&mut self, key: KeyHash, bare: Bare) {
-        if self.by_key.insert(key, bare).is_none() {
-            self.order.push_back(key);
+        let position = self.removed + self.order.len() as u64;
+        match self.positions.insert(key, position) {
+            None => self.order.push_back((key, bare)),
+            // The key keeps its place, and gets the new value.
+            Some(earlier) => {
+                self.positions.insert(key, earlier);
+                self.order
+                    .set((earlier - self.removed) as usize, (key, bare));
+            }
         }
     }
 
     /// The steady time of the oldest key.
     pub(super) fn oldest_ms(&self) -> Option<u64> {
-        Some(self.by_key.get(self.order.front()?)?.steady_ms)
+        self.order.front().map(|(_, bare)| bare.steady_ms)
     }
 
     pub(super) fn remove_oldest(&mut self) {
-        if let Some(key) = self.order.pop_front() {
-            self.by_key.remove(&key);
+        if let Some((key, _)) = self.order.pop_front() {
+            self.positions.remove(&key);
+            self.removed += 1;
         }
     }
 
     /// Removes the keys of the commands from `index` on.
     pub(super) fn truncate(&mut self, index: LogIndex) {
-        while let Some(key) = self.order.back().copied()
-            && self.by_key.get(&key).is_none_or(|bare| bare.index >= index)
+        while let Some((key, bare)) = self.order.back().copied()
+            && bare.index >= index
         {
             self.order.pop_back();
-            self.by_key.remove(&key);
+            self.positions.remove(&key);
         }
     }
 
     pub(super) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(self.len() * ENCODED_BYTES);
-        let all = self.order.iter();
-        for (key, bare) in all.filter_map(|key| Some((key, self.by_key.get(key)?))) {
+        for (key, bare) in &self.order {
             let (kind, code) = match bare.ending {
                 Ending::Applied => (0, 0),
                 Ending::Refused(code) => (1, code),
@@ -160,4 +177,39 @@ impl BareKeys {
 
 fn beginning<const BYTES: usize>(bytes: &[u8]) -> [u8; BYTES] {
     std::array::from_fn(|at| bytes[at])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_keeps_its_command_while_others_come_and_go() {
+        let add = |keys: &mut BareKeys, index: LogIndex| {
+            let bare = Bare {
+                command: beginning(&Sha256::digest("command")),
+                index,
+                steady_ms: 0,
+                ending: Ending::Applied,
+            };
+            keys.push(beginning(&Sha256::digest(index.to_string())), bare);
+        };
+        let mut keys = BareKeys::default();
+        (1..=5).for_each(|index| add(&mut keys, index));
+        keys.remove_oldest();
+        keys.truncate(5);
+        add(&mut keys, 3);
+        add(&mut keys, 6);
+        let decoded = BareKeys::decode(&keys.encode()).unwrap();
+        assert_eq!(decoded, keys);
+        for (keys, index) in [&keys, &decoded]
+            .into_iter()
+            .flat_map(|keys| (1..=6).map(move |index| (keys, index)))
+        {
+            let expected = [2, 3, 4, 6]
+                .contains(&index)
+                .then_some(Reply::AlreadyApplied { index });
+            assert_eq!(keys.find(&index.to_string(), b"command", 0), expected);
+        }
+    }
 }
