@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::{env, fs, thread};
 
 use sha2::{Digest, Sha256};
 
@@ -55,7 +55,11 @@ pub(super) fn pass(wasm: &[u8], cache_dir: Option<&Path>) -> Result<(), ModuleEr
         return Ok(());
     };
     let of_node = |error| ModuleError::Node(format!("cannot run the compiler: {error}"));
-    let mut command = Command::new(PROGRAM);
+    // A chroot may lack `/proc`.
+    let name = env::args_os()
+        .next()
+        .filter(|_| !Path::new(PROGRAM).exists());
+    let mut command = Command::new(name.unwrap_or_else(|| PROGRAM.into()));
     command.args(*arguments).args(cache_dir).env_clear();
     command
         .stdin(Stdio::piped())
