@@ -16,19 +16,18 @@ class Ways:
     def __init__(self, way, console, cluster):
         self.way, self.console, self.cluster = way, console, cluster
 
-    def line(self, scope):
-        return self.cluster.shell(
-            scope.locator(f"[data-what='the {self.way} command'] pre").last.text_content(),
-            RKV_NEW_PASSWORD="new secret",
-        )
+    def line(self, scope, closes=False):
+        command = scope.locator(f"[data-what='the {self.way} command'] pre").last.text_content()
+        if closes:
+            # First, because a command that turns authentication on replaces the screen.
+            self.console.click("Cancel")
+        return self.cluster.shell(command, RKV_NEW_PASSWORD="new secret")
 
     def finish(self, has_curl=True, **fields):
         self.console.fill(**fields)
         if self.way == "page" or (self.way == "curl" and not has_curl):
             return self.console.submit()
-        printed = self.line(self.console.dialog)
-        self.console.click("Cancel")
-        return printed
+        return self.line(self.console.dialog, closes=True)
 
     def do(self, button, **fields):
         self.console.click(button)

@@ -159,8 +159,9 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
 async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
+    // The last attempt of a command gets ten times this fuel.
     client
-        .add_machine("slow", faulty(), "&fuel=3000000000")
+        .add_machine("slow", faulty(), "&fuel=300000000")
         .await;
     // More than one batch, so that the machine shows its module before it gets to the slow command.
     for _ in 0..22 {

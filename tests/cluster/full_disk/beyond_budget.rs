@@ -348,7 +348,7 @@ async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
     let mut writers = Writer::all();
     fill(&mut writers, &client).await;
     assert!(writers[0].keys.len() > 30, "{}", writers[0].keys.len());
-    let refused = client.post_until_final(&activate, "").await.expect(507);
+    let refused = client.post_until_final(&activate, "").await.expect(409);
     assert!(refused.text().contains("for a rollback"), "{refused}");
     cluster.node_mut(1).kill9();
     cluster.restart(1).await;
