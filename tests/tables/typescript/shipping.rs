@@ -34,7 +34,7 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
 
     assert_contains!(
         ship(&undefined, &[], 1).await,
-        "FAILED  half",
+        "WARNING half threw",
         "ReferenceError"
     );
     let source = fs::read_to_string(&undefined).unwrap();
@@ -42,7 +42,7 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
         .replace("commands", "queries")
         .replace("command", "query");
     fs::write(&undefined, as_query).unwrap();
-    assert_contains!(ship(&undefined, &[], 1).await, "FAILED  half");
+    assert_contains!(ship(&undefined, &[], 1).await, "WARNING half threw");
     ship(&good, &["--unchecked"], 0).await;
     assert_contains!(
         ship(&picky, &["--unchecked", "--strict"], 1).await,
