@@ -55,16 +55,17 @@ pub(super) fn pass(wasm: &[u8], cache_dir: Option<&Path>) -> Result<(), ModuleEr
         return Ok(());
     };
     let of_node = |error| ModuleError::Node(format!("cannot run the compiler: {error}"));
-    // A chroot may lack `/proc`.
+    // A chroot may lack `/proc` and `/dev/null`.
     let name = env::args_os()
         .next()
         .filter(|_| !Path::new(PROGRAM).exists());
     let mut command = Command::new(name.unwrap_or_else(|| PROGRAM.into()));
     command.args(*arguments).args(cache_dir).env_clear();
+    // The child prints a few lines at most, so nobody has to read these pipes.
     command
         .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().map_err(of_node)?;
     let excess = supervise(&mut child, wasm);
     let ended = child.kill().and_then(|()| child.wait());
