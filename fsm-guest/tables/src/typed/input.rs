@@ -108,7 +108,7 @@ fn unknown_field(path: &str) -> String {
     format!("unknown field `{}`", brief(path))
 }
 
-/// What the schema of a type tells, at any depth.
+/// The names and notes in the schema of a type, at any depth.
 struct Declared {
     /// The names of fields and variants.
     names: BTreeSet<String>,
