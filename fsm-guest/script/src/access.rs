@@ -340,7 +340,7 @@ fn set_last_id(mut arguments: Arguments) -> Result<Data, Thrown> {
 
 fn due(_: Arguments) -> Result<Data, Thrown> {
     with_view(|_, tx| {
-        let steady = tx.and_then(|tx| tx.due()).map(|it| Data::of_count(it.0));
+        let steady = tx.and_then(|tx| tx.due()).map(|due| Data::of_count(due.0));
         Ok(steady
             .or(tx.and_then(|tx| tx.due_timestamp()).map(Data::Time))
             .unwrap_or_default())

@@ -218,9 +218,10 @@ pub(crate) fn call(
             .export("call")?
             .call((callback, values.to_js(argument)?))?;
         // A promise would run after the transaction, and swallow a refusal.
-        match HAS_PROMISE.get() {
-            true => mistake("a function cannot wait: remove `async`, `await` and promises"),
-            false => accept(&result).map_err(|error| error.within("the result")),
+        if HAS_PROMISE.get() {
+            mistake("a function cannot wait: remove `async`, `await` and promises")
+        } else {
+            accept(&result).map_err(|error| error.within("the result"))
         }
     });
     let result = result.map_err(|thrown| failure(thrown, name));

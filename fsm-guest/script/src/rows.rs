@@ -116,7 +116,7 @@ impl RowType for Rows {
         let new = engine::call((callback, name), Access::None, &old, |new| {
             Ok(self.row.accept(values().to_data(new)?, Origin::Converted)?)
         });
-        new.map(|it| it.json()).map_err(|error| error.message)
+        new.map(|row| row.json()).map_err(|error| error.message)
     }
 
     fn check_former(&self, json: &str) -> Result<(), String> {

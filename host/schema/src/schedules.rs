@@ -86,15 +86,16 @@ impl Schema {
     pub(crate) fn rescheduled<'a>(&'a self, new: &'a Self) -> BTreeMap<&'a str, String> {
         let names = self.schedules.keys().chain(new.schedules.keys());
         let change = |name: &'a String| {
-            let line =
-                match [self, new].map(|it| it.schedules.get(name).map(|schedule| &schedule.cron)) {
-                    [None, Some(new)] => format!("new schedule {name}: `{new}`, in UTC"),
-                    [Some(_), None] => format!("the schedule {name} is removed"),
-                    [Some(old), Some(new)] if old != new => {
-                        format!("the schedule {name} changes from `{old}` to `{new}`")
-                    }
-                    _ => return None,
-                };
+            let line = match [self, new]
+                .map(|schema| schema.schedules.get(name).map(|schedule| &schedule.cron))
+            {
+                [None, Some(new)] => format!("new schedule {name}: `{new}`, in UTC"),
+                [Some(_), None] => format!("the schedule {name} is removed"),
+                [Some(old), Some(new)] if old != new => {
+                    format!("the schedule {name} changes from `{old}` to `{new}`")
+                }
+                _ => return None,
+            };
             Some((name.as_str(), line))
         };
         names.filter_map(change).collect()

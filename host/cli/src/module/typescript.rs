@@ -120,9 +120,10 @@ fn files_in(top: &Path) -> anyhow::Result<Vec<PathBuf>> {
         for entry in fs::read_dir(&folder).with_context(unreadable)? {
             let entry = entry?;
             let name = entry.file_name();
-            let is_searched = match folder == top {
-                true => TEST_FOLDERS.iter().any(|folder| name == *folder),
-                false => name != "node_modules",
+            let is_searched = if folder == top {
+                TEST_FOLDERS.iter().any(|searched| name == *searched)
+            } else {
+                name != "node_modules"
             };
             if !entry.file_type()?.is_dir() {
                 files.push(entry.path());

@@ -96,7 +96,7 @@ pub(crate) async fn note_prefix(client: &Client, machine: &str, subject: Option<
         return;
     };
     let mut issuers = client.issuers().await.unwrap_or_default();
-    issuers.retain(|it| it.machines.iter().any(|name| name == machine));
+    issuers.retain(|issuer| issuer.machines.iter().any(|name| name == machine));
     if let Some(end_users::Issuer { name, .. }) = issuers.first()
         && issuers.iter().all(|issuer| issuer.name != "user")
     {

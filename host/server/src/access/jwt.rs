@@ -174,9 +174,10 @@ fn is_from(issuer: &Issuer, claims: &Value) -> bool {
     // Cognito's access tokens have no `aud`.
     let client = aud.is_empty().then_some(&claims["client_id"]);
     let mut named = aud.iter().chain(client).chain([&claims["azp"]]);
-    let is_for_it = match issuer.audience.is_empty() {
-        true => aud.is_empty(),
-        false => named.any(|named| issuer.audiences().any(|audience| named == audience)),
+    let is_for_it = if issuer.audience.is_empty() {
+        aud.is_empty()
+    } else {
+        named.any(|named| issuer.audiences().any(|audience| named == audience))
     };
     (iss == Some(&issuer.url) || is_alias) && is_for_it
 }

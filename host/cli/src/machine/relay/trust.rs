@@ -111,8 +111,9 @@ fn verify_trusted(
         return Err(CertificateError::Expired.into());
     }
     let host = name.to_str();
-    let is_common_name = certificate.subject().iter_common_name().any(|it| {
-        it.as_str()
+    let is_common_name = certificate.subject().iter_common_name().any(|attribute| {
+        attribute
+            .as_str()
             .is_ok_and(|name| name.eq_ignore_ascii_case(&host))
     });
     if is_common_name && matches!(certificate.subject_alternative_name(), Ok(None)) {
