@@ -12,10 +12,10 @@ source hack/lib/web.sh
 
 case ${1:-} in
 lint)
-    tsc --project host/console
-    cd host/console && with_biome ci --error-on-warnings --colors=off
+    tsc --project host/tools/console
+    cd host/tools/console && with_biome ci --error-on-warnings --colors=off
     ;;
-format) cd host/console && biome check --write ;;
+format) cd host/tools/console && biome check --write ;;
 test) "$tools/console/bin/python" -B -m pytest tests/console "${@:2}" ;;
 measure)
     RKVD=$(realpath "${2:?measure needs the folder with rkvd}")/rkvd "$tools/console/bin/python" -B -m pytest -q -s \

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source hack/lib/web.sh
 
 # contract.ts is kept as an author has written it.
-mapfile -t sources < <(git ls-files --cached --others --exclude-standard '*.ts' '*.mts' '*.tsx' 'host/cli/tests/*.mjs' 'fsm-guest/examples/*js' ':!host/console' ':!*/contract.ts')
+mapfile -t sources < <(git ls-files --cached --others --exclude-standard '*.ts' '*.mts' '*.tsx' 'host/cli/tests/*.mjs' 'fsm-guest/examples/*js' ':!host/tools/console' ':!*/contract.ts')
 sources+=(--config-path hack/typescript/style.json)
 
 case ${1:-} in

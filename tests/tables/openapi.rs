@@ -19,7 +19,7 @@ const SERVICES: [&str; 8] = [
 ];
 
 /// Pairs of a JSON Schema and the result of its conversion, which a unit test compares.
-const CASES: &str = include_str!("../../host/schema/src/openapi/cases.json");
+const CASES: &str = include_str!("../../host/services/schema/src/openapi/cases.json");
 
 #[tokio::test]
 #[ignore = "needs a validator from PyPI"]

@@ -1,4 +1,4 @@
-//! Builds a state machine of this workspace as a component: the bundled store for `host/bundled`,
+//! Builds a state machine of this workspace as a component: the bundled store for `host/core/bundled`,
 //! others for tests and benchmarks.
 
 mod wrap;

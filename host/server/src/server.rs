@@ -27,8 +27,8 @@ use crate::authority_header;
 use crate::etcd::Etcd;
 use crate::gathered_writes::Gathered;
 use crate::http;
+use crate::parts::Parts;
 use crate::request::{Headers, Monitoring, Relayed, tls};
-use crate::services::Services;
 use crate::settings::Settings;
 use crate::sockets::{ACCEPT_PAUSE, Entrance, Sockets};
 use rkv_metrics::HttpMetrics;
@@ -77,10 +77,10 @@ impl Server {
         let (head_timeout, body_timeout) = (limits.head_timeout, limits.body_timeout);
         let max_connections = settings.max_connections;
         let certificate = settings.certificate.clone();
-        let services = Services::start(switches, &settings, stop_streams.clone());
-        let access = Arc::clone(&services.access);
+        let parts = Parts::start(switches, &settings, stop_streams.clone());
+        let access = Arc::clone(&parts.access);
         let etcd = Etcd::new(
-            services.clone(),
+            parts.clone(),
             settings.limits.clone(),
             Arc::clone(&metrics.grpc),
         );
@@ -88,7 +88,7 @@ impl Server {
             access,
             router: http::router(
                 consensus,
-                services,
+                parts,
                 settings,
                 metrics.clone(),
                 etcd.routes(),

@@ -1,4 +1,4 @@
-//! Services in TypeScript on nodes. `host/packer/tests` has the tests that need no node.
+//! Services in TypeScript on nodes. `host/services/packer/tests` has the tests that need no node.
 
 mod author;
 mod determinism;

@@ -32,8 +32,8 @@ use tonic::metadata::MetadataMap;
 
 use crate::access::Access;
 use crate::machines::Consistency;
+use crate::parts::Parts;
 use crate::request::{BodyReader, Headers, client_command};
-use crate::services::Services;
 use crate::streams::{BRIEF, End, Streams};
 use crate::{admin, kv as store};
 use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
@@ -72,12 +72,8 @@ struct Parts {
 }
 
 impl Etcd {
-    pub(crate) fn new(
-        services: Services,
-        limits: RequestLimits,
-        metrics: Arc<GrpcMetrics>,
-    ) -> Self {
-        let Services {
+    pub(crate) fn new(parts: Parts, limits: RequestLimits, metrics: Arc<GrpcMetrics>) -> Self {
+        let Parts {
             kv,
             access,
             admin,

@@ -1,12 +1,13 @@
-//! REST: translates between HTTP and the services.
+//! REST: translates between HTTP and the layers below.
 //!
 //! Each row imports only from the rows below it:
 //!
 //! | module | job |
 //! | --- | --- |
-//! | [`routes`] | lists every route with its right and its handler |
+//! | [`routes`] | collects the routes, which each folder of handlers lists in its `routes.rs` |
 //! | [`openapi`] | describes these routes |
-//! | [`store`], [`services`], [`cluster`] | the handlers |
+//! | [`services`], [`cluster`] | the handlers of services, and of members, health and users |
+//! | [`store`], [`machines`] | the handlers of keys, and of state machines and switches |
 //! | [`gate`] | the middleware that every request passes through |
 //! | [`common`] | the handlers' context, extractors and formats |
 
@@ -15,6 +16,7 @@ mod common;
 #[doc(hidden)]
 pub(crate) mod fuzz;
 mod gate;
+mod machines;
 mod openapi;
 mod routes;
 mod services;
@@ -28,8 +30,8 @@ use rkv_metrics::HttpMetrics;
 use rkv_raft::Consensus;
 
 use crate::audit;
+use crate::parts::Parts;
 use crate::request::GrpcService;
-use crate::services::Services;
 use crate::settings::Settings;
 use common::Api;
 use gate::Gate;
@@ -38,7 +40,7 @@ use gate::browser::BrowserGuard;
 /// The REST routes, the gRPC services and the routes of etcd's gateway, behind the gate.
 pub(crate) fn router(
     consensus: Arc<Consensus>,
-    services: Services,
+    parts: Parts,
     settings: Settings,
     metrics: HttpMetrics,
     (grpc, gateway): (Vec<GrpcService>, Router),
@@ -49,13 +51,13 @@ pub(crate) fn router(
         metrics: metrics.clone(),
         browsers: BrowserGuard::new(settings.hosts.clone()),
         node: Some(Arc::clone(&consensus.node)),
-        access: Some(Arc::clone(&services.access)),
+        access: Some(Arc::clone(&parts.access)),
         table: Arc::clone(&table),
         refuses_other_hosts: settings.refuses_other_hosts,
     };
     let gate = Arc::new(gate);
     let audit = settings.audit.clone();
-    let api = Api::new(consensus, services, settings, metrics, table);
+    let api = Api::new(consensus, parts, settings, metrics, table);
     let mut router = handlers.behind(&gate, &api).merge(gate.before_all(gateway));
     for (path, handler) in grpc {
         router = router.route_service(&path, gate.before(move |request| handler(request)));

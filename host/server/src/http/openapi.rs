@@ -12,7 +12,7 @@ use super::cluster::users::right_names;
 use super::common::Api;
 use super::common::problem_schema::{problem, remedy};
 use super::common::route::{Route, RouteTable};
-use super::services::activation::MAX_REPLAYED_COMMANDS;
+use super::machines::activation::MAX_REPLAYED_COMMANDS;
 use super::store::browse::WITHIN;
 
 pub(super) async fn describe(api: Api) -> impl IntoResponse {
@@ -64,6 +64,7 @@ fn operation(route: &Route) -> Value {
     }
     let problem = json!({ "schema": { "$ref": "#/components/schemas/Problem" } });
     let mut operation = json!({
+        "operationId": route.id,
         "summary": route.summary,
         "parameters": parameters,
         "responses": {
@@ -77,7 +78,8 @@ fn operation(route: &Route) -> Value {
     if route.is_socket {
         operation["responses"]["101"] = json!({ "description": "The WebSocket is open" });
     }
-    if let Some(media_type) = route.body {
+    if let Some(body) = route.body {
+        let media_type = body.media_type;
         let content = body_schema(route).map_or(json!({}), |schema| json!({ "schema": schema }));
         operation["requestBody"] = json!({ "content": { media_type: content } });
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::admin::{self, Download};
-use crate::http::services::kept::find_state;
+use crate::http::machines::kept::find_state;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

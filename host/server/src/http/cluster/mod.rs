@@ -3,12 +3,12 @@
 pub(super) mod backup;
 pub(super) mod certificates;
 pub(super) mod console;
-pub(super) mod end_users;
 mod etcd_health;
 pub(super) mod health;
 pub(super) mod join;
 pub(super) mod members;
 pub(super) mod metrics;
+pub(super) mod routes;
 pub(super) mod status;
 pub(super) mod tokens;
 pub(super) mod users;

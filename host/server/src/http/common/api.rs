@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
+use axum::http::request;
 use bytes::Bytes;
 use rkv_metrics::HttpMetrics;
 use rkv_net::tls::Certificate;
@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 use super::route::RouteTable;
 use crate::access::{Access, Caller};
 use crate::audit::Audit;
+use crate::parts::Parts;
 use crate::request::{BodyReader, Listeners};
-use crate::services::Services;
 use crate::settings::{Files, Settings};
 use crate::streams::Streams;
 use crate::{admin, kv};
@@ -46,8 +46,8 @@ impl Deref for Api {
 impl FromRequestParts<Self> for Api {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Self) -> Result<Self, Infallible> {
-        let caller: Option<&Caller> = parts.extensions.get();
+    async fn from_request_parts(head: &mut request::Parts, api: &Self) -> Result<Self, Infallible> {
+        let caller: Option<&Caller> = head.extensions.get();
         Ok(Self {
             kv: api.kv.of(caller.cloned().unwrap_or_default()),
             shared: Arc::clone(&api.shared),
@@ -86,7 +86,7 @@ pub(crate) struct Shared {
 impl Api {
     pub(crate) fn new(
         consensus: Arc<Consensus>,
-        services: Services,
+        parts: Parts,
         settings: Settings,
         metrics: HttpMetrics,
         routes: Arc<RouteTable>,
@@ -103,19 +103,19 @@ impl Api {
             metrics: metrics.clone(),
             audit: audit.clone(),
         };
-        services
+        parts
             .admin
             .switches
             .status
             .include(Box::new(report.clone()));
         let shared = Shared {
-            machines: services.machines,
-            functions: services.functions,
-            access: services.access,
-            admin: services.admin,
-            bodies: services.bodies,
-            listeners: services.listeners,
-            streams: services.streams,
+            machines: parts.machines,
+            functions: parts.functions,
+            access: parts.access,
+            admin: parts.admin,
+            bodies: parts.bodies,
+            listeners: parts.listeners,
+            streams: parts.streams,
             consensus,
             limits,
             metrics,
@@ -129,7 +129,7 @@ impl Api {
             routes,
         };
         Self {
-            kv: services.kv,
+            kv: parts.kv,
             shared: Arc::new(shared),
         }
     }

@@ -11,6 +11,7 @@ use axum::http::{HeaderName, Method, StatusCode, header};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 
+use super::bodies::Content;
 use super::parameters::pairs;
 use crate::access::Needs;
 use crate::request::{Headers, Problem};
@@ -62,15 +63,18 @@ pub(crate) fn nothing_at(path: &str) -> Problem {
 pub(crate) struct Route {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
-    /// The summary in the OpenAPI document.
+    /// The operation id and the summary in the OpenAPI document.
+    pub(crate) id: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) parameters: Names,
     /// The right that a caller needs while authentication is on.
     pub(crate) needs: Needs,
     /// The preconditions that its handler checks.
     pub(crate) preconditions: Vec<HeaderName>,
-    /// The media type of the body, if its handler reads one.
-    pub(crate) body: Option<&'static str>,
+    /// The body, if its handler reads one.
+    pub(crate) body: Option<Content>,
+    /// The possible responses to a request that succeeds.
+    pub(crate) responses: Vec<(StatusCode, Option<Content>)>,
     /// Whether only the leader can handle the route. Followers forward the request.
     pub(crate) is_by_leader: bool,
     /// Whether the route responds from this node's view of the cluster, even without a leader. A removed node refuses
@@ -81,25 +85,26 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    pub(crate) fn new(
-        method: Method,
-        path: &'static str,
-        needs: Needs,
-        summary: &'static str,
-        parameters: Names,
-    ) -> Self {
+    pub(crate) fn new(method: Method, path: &'static str, needs: Needs, parameters: Names) -> Self {
         Self {
             method,
             path,
-            summary,
+            id: "",
+            summary: "",
             parameters,
             needs,
             preconditions: Vec::new(),
             body: None,
+            responses: Vec::new(),
             is_by_leader: false,
             is_by_member: false,
             is_socket: false,
         }
+    }
+
+    pub(crate) fn named(mut self, id: &'static str, summary: &'static str) -> Self {
+        (self.id, self.summary) = (id, summary);
+        self
     }
 
     /// The handler checks `If-Match`.
@@ -111,31 +116,6 @@ impl Route {
     /// The handler checks `If-None-Match`.
     pub(crate) fn if_none_match(mut self) -> Self {
         self.preconditions.push(header::IF_NONE_MATCH);
-        self
-    }
-
-    /// The handler reads a body of any bytes.
-    pub(crate) fn bytes(self) -> Self {
-        self.reading("application/octet-stream")
-    }
-
-    /// The handler reads a body of JSON.
-    pub(crate) fn json(self) -> Self {
-        self.reading("application/json")
-    }
-
-    /// The handler reads a body of text.
-    pub(crate) fn text(self) -> Self {
-        self.reading("text/plain")
-    }
-
-    /// The handler reads a module from the body.
-    pub(crate) fn wasm(self) -> Self {
-        self.reading("application/wasm")
-    }
-
-    fn reading(mut self, media_type: &'static str) -> Self {
-        self.body = Some(media_type);
         self
     }
 
@@ -275,20 +255,14 @@ mod tests {
     fn check(method: Method, path: &str, query: &str, header: Option<HeaderName>) -> bool {
         let mut table = RouteTable::default();
         let key = "/keys/{key}";
-        table.add(Route::new(
-            Method::GET,
-            key,
-            Needs::Keys,
-            "",
-            &["consistency"],
-        ));
-        table.add(Route::new(Method::POST, key, Needs::Keys, "", &["val"]));
+        table.add(Route::new(Method::GET, key, Needs::Keys, &["consistency"]));
+        table.add(Route::new(Method::POST, key, Needs::Keys, &["val"]));
         table.add(
-            Route::new(Method::PUT, key, Needs::Keys, "", &[])
+            Route::new(Method::PUT, key, Needs::Keys, &[])
                 .if_match()
                 .if_none_match(),
         );
-        table.add(Route::new(Method::GET, "/state", Needs::Keys, "", &[]));
+        table.add(Route::new(Method::GET, "/state", Needs::Keys, &[]));
         let mut request = Request::builder().method(method).uri(format!("/?{query}"));
         if let Some(name) = header {
             request = request.header(name, "*");

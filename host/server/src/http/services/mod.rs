@@ -1,16 +1,10 @@
-//! The handlers of services, and of state machines in general.
+//! The handlers of services: functions, tables, live queries and end users.
 
-pub(super) mod activation;
-pub(super) mod commands;
-pub(super) mod events;
+pub(super) mod end_users;
 pub(super) mod functions;
-pub(crate) mod kept;
 pub(super) mod live;
-pub(super) mod machines;
-pub(super) mod modules;
 pub(super) mod operator;
-pub(super) mod previous;
+pub(super) mod routes;
 pub(super) mod rows;
 pub(super) mod socket;
-pub(super) mod state;
 pub(super) mod tables;

@@ -9,13 +9,13 @@ use rkv_raft::{MapView, RaftMachine, ReadError};
 use rkv_schema::{Page, Selection, Service};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::state::{catch_up, page_size};
 use crate::access::Needs;
 use crate::functions::expect_tables;
 use crate::http::common::api::MAX_READERS;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{Name, Target};
 use crate::http::common::{Api, export};
+use crate::http::machines::state::{catch_up, page_size};
 use crate::request::Problem;
 
 /// Runs `work` on the service as it is now, on a thread that may block.

@@ -10,7 +10,6 @@ use rkv_raft::RaftMachine;
 use rkv_schema::{Backlog, CATALOG_KEY, Catalog, Schedule, Schema, TIMERS_KEY, Timers};
 use serde::Serialize;
 
-use super::state::catch_up;
 use crate::access::Needs;
 use crate::access::Part;
 use crate::functions::{pairs, value};
@@ -18,6 +17,7 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::problem_schema::problem;
 use crate::http::common::target::Target;
+use crate::http::machines::state::catch_up;
 use crate::request::Problem;
 
 pub(crate) const JSON: [(header::HeaderName, &str); 1] =

@@ -5,5 +5,6 @@ pub(super) mod history;
 pub(super) mod keys;
 pub(super) mod leases;
 pub(super) mod lists;
+pub(super) mod routes;
 pub(super) mod txn;
 mod watch;

@@ -1,0 +1,1 @@
+//! Members, health and statistics.

@@ -1,0 +1,1 @@
+//! Errors, and the ways out of them.

@@ -1,0 +1,1 @@
+//! Services: schemas, rows and end users.

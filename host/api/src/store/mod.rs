@@ -1,0 +1,1 @@
+//! Keys, transactions, leases and the history.

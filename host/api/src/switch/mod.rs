@@ -1,0 +1,1 @@
+//! Dry runs, activations, rollbacks and kept states.

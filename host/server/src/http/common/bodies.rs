@@ -1,0 +1,96 @@
+//! The options of a route that declare the bodies of its request and responses, for the OpenAPI document.
+
+use axum::http::StatusCode;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+
+use super::route::Route;
+
+/// The media type of a body, and its schema.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Content {
+    pub(crate) media_type: &'static str,
+    pub(crate) schema: fn(&mut SchemaGenerator) -> Schema,
+}
+
+impl Content {
+    fn of<T: JsonSchema>(media_type: &'static str) -> Self {
+        let schema = SchemaGenerator::subschema_for::<T>;
+        Self { media_type, schema }
+    }
+
+    fn json<T: JsonSchema>() -> Self {
+        Self::of::<T>("application/json")
+    }
+
+    fn binary(media_type: &'static str) -> Self {
+        let schema = |_: &mut _| json_schema!({ "type": "string", "format": "binary" });
+        Self { media_type, schema }
+    }
+}
+
+impl Route {
+    /// The handler reads a `T` as JSON.
+    pub(crate) fn takes<T: JsonSchema>(self) -> Self {
+        self.reading(Content::json::<T>())
+    }
+
+    /// The handler reads any bytes.
+    pub(crate) fn bytes(self) -> Self {
+        self.reading(Content::binary("application/octet-stream"))
+    }
+
+    /// The handler reads text.
+    pub(crate) fn text(self) -> Self {
+        self.reading(Content::of::<String>("text/plain"))
+    }
+
+    fn reading(mut self, content: Content) -> Self {
+        self.body = Some(content);
+        self
+    }
+
+    /// 200 with a `T` as JSON. If a route has several such options, its parameters choose the type.
+    pub(crate) fn returns<T: JsonSchema>(self) -> Self {
+        self.responding(StatusCode::OK, Content::json::<T>())
+    }
+
+    /// 201 with a `T` as JSON.
+    pub(crate) fn creates<T: JsonSchema>(self) -> Self {
+        self.responding(StatusCode::CREATED, Content::json::<T>())
+    }
+
+    /// 200 with any bytes.
+    pub(crate) fn returns_bytes(self) -> Self {
+        self.responding(StatusCode::OK, Content::binary("application/octet-stream"))
+    }
+
+    /// 200 with text.
+    pub(crate) fn returns_text(self) -> Self {
+        self.responding(StatusCode::OK, Content::of::<String>("text/plain"))
+    }
+
+    /// 200 with one JSON value on each line.
+    pub(crate) fn returns_lines(self) -> Self {
+        self.responding(StatusCode::OK, Content::binary("application/x-ndjson"))
+    }
+
+    /// 200 with server-sent events.
+    pub(crate) fn returns_events(self) -> Self {
+        self.responding(StatusCode::OK, Content::of::<String>("text/event-stream"))
+    }
+
+    /// 200 without a body.
+    pub(crate) fn returns_nothing(self) -> Self {
+        self.responding(StatusCode::OK, None)
+    }
+
+    /// 204.
+    pub(crate) fn no_content(self) -> Self {
+        self.responding(StatusCode::NO_CONTENT, None)
+    }
+
+    fn responding(mut self, status: StatusCode, content: impl Into<Option<Content>>) -> Self {
+        self.responses.push((status, content.into()));
+        self
+    }
+}
