@@ -10,3 +10,4 @@ pub mod problem;
 pub mod services;
 pub mod store;
 pub mod switch;
+pub mod text;
