@@ -20,9 +20,9 @@ mod module;
 mod shell;
 mod users;
 
+use std::env;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
-use std::{env, fmt};
 
 use rkv_client::Error;
 
@@ -53,14 +53,9 @@ pub(crate) enum Outcome {
 }
 
 /// A usage error that clap cannot detect.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Misuse(pub(crate) &'static str);
-
-impl fmt::Display for Misuse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
 
 pub(crate) fn main() -> ExitCode {
     if let Some(code) = lock::guard::main() {

@@ -4,7 +4,7 @@ use rkv_archive::{End, Moment, Place, time_text};
 use serde::{Deserialize, Serialize};
 
 use super::replay::{self, Job, Product};
-use crate::common::daemon::Workspace;
+use crate::common::daemon::in_workspace;
 use crate::common::output::{Output, shown};
 use crate::common::progress::during;
 
@@ -30,10 +30,8 @@ fn line(change: &Change) -> String {
         (None, Some(keys)) if keys != 1 => format!(" ({keys} keys)"),
         (None, _) => String::new(),
     };
-    let (index, what) = (
-        format!("index:{}", change.index),
-        format!("{}{result}", change.what),
-    );
+    let index = format!("index:{}", change.index);
+    let what = format!("{}{result}", change.what);
     let fields = [
         &time_text(change.time),
         &index,
@@ -41,15 +39,8 @@ fn line(change: &Change) -> String {
         &change.machine,
         &what,
     ];
-    fields
-        .map(|it| {
-            if it.is_empty() {
-                "-".to_owned()
-            } else {
-                shown(it.as_bytes())
-            }
-        })
-        .join("\t")
+    let fields = fields.map(|field| if field.is_empty() { "-" } else { field });
+    fields.map(|field| shown(field.as_bytes())).join("\t")
 }
 
 pub(super) async fn print(
@@ -92,8 +83,7 @@ pub(super) async fn print(
             instead: None,
         };
         let print = |json: &str| Ok(output.print(&serde_json::from_str(json)?, line)?);
-        Workspace::with(async |folder| replay::along(place, way, folder, &job, print).await)
-            .await?;
+        in_workspace(async |folder| replay::along(place, way, folder, &job, print).await).await?;
         if way.span.end != End::Open && (until == Moment::Latest || until.is_after(way.span.last)) {
             eprintln!("warning: {}", way.ending());
         }

@@ -8,21 +8,23 @@ mod status;
 
 use std::io::Read;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::bail;
-use rkv_archive::{Moment, Place, Point};
+use rkv_archive::{Moment, Place, now_ms};
 use rkv_client::Client;
 use serde_json::json;
 
 use crate::args::{Archive, Past};
 use crate::cluster::backup::Destination;
-use crate::common::daemon::{Workspace, daemon, lines_of};
-use crate::common::output::{Output, shown};
+use crate::common::daemon::{daemon, in_workspace, lines_of};
+use crate::common::output::{Output, shown, warn};
 use crate::common::progress::during;
 use crate::common::secret::is_stdout;
 use crate::{Misuse, Outcome};
-use replay::{Job, Product, Reached};
+pub(crate) use replay::Reading;
+use replay::{Function, Job, Product, Reached};
+use status::point_json;
 
 pub(crate) async fn run(
     client: &Client,
@@ -38,10 +40,8 @@ pub(crate) async fn run(
             until,
         } => log::print(&Place::open(&place, false)?, output, since, until).await?,
         Archive::Verify { place, max_lag } => {
-            Workspace::with(async |folder| {
-                verify((&Place::open(&place, false)?, max_lag), folder, output).await
-            })
-            .await?;
+            let place = Place::open(&place, false)?;
+            in_workspace(async |folder| verify(&place, max_lag, folder, output).await).await?;
         }
         Archive::Backup {
             place,
@@ -50,38 +50,28 @@ pub(crate) async fn run(
             force,
         } => {
             let destination = Destination::open(&file, force)?;
-            Workspace::with(async |folder| backup((&place, at), folder, destination, output).await)
+            in_workspace(async |folder| backup(&place, at, folder, destination, output).await)
                 .await?;
         }
     }
     Ok(Outcome::Done)
 }
 
-/// The data that an export reads.
-#[derive(Clone, Copy)]
-pub(crate) enum Reading<'a> {
-    /// The keys of the store with this prefix.
-    Keys(&'a str),
-    /// The rows of a service.
-    Rows {
-        machine: &'a str,
-        table: Option<&'a str>,
-    },
-}
-
 /// Calls `take` with each line that `rkvd` prints of a backup, or of a moment of an archive.
 pub(crate) async fn read(
-    (past, from): (&Past, &Path),
+    past: &Past,
+    from: &Path,
     reading: Reading<'_>,
-    folder: &Path,
     take: impl FnMut(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let (place, moment) = match (
-        from.to_str().filter(|text| Place::is_named_by(text)),
-        past.at,
-    ) {
+    let place = from.to_str().filter(|text| Place::is_named_by(text));
+    let (place, moment) = match (place, past.at) {
         (Some(place), Some(moment)) => (Place::open(place, false)?, moment),
-        (None, None) => return lines_of(reader_of_backup(from, reading, folder), take).await,
+        (None, None) => {
+            let read =
+                async |folder: &Path| lines_of(reader_of_backup(from, reading, folder), take).await;
+            return in_workspace(read).await;
+        }
         (Some(_), None) => bail!(Misuse(
             "an archive needs a moment, such as --at 3h or --at latest. For a backup, name its file"
         )),
@@ -94,17 +84,16 @@ pub(crate) async fn read(
         product: Product::Export(reading),
         instead: past.instead.as_ref(),
     };
-    let reached = replay::to_moment(&place, folder, &job, take).await?;
+    let replay = async |folder: &Path| replay::to_moment(&place, folder, &job, take).await;
+    let reached = in_workspace(replay).await?;
     let machine = match reading {
         Reading::Keys(_) => "main",
         Reading::Rows { machine, .. } => machine,
     };
-    let corrected = reached
-        .correction
-        .as_ref()
-        .map(|correction| &correction.activations);
-    if let Some(others) = corrected.filter(|machines| !machines.contains_key(machine)) {
-        let others: Vec<&str> = others.keys().map(String::as_str).collect();
+    if let Some(correction) = &reached.correction
+        && !correction.activations.contains_key(machine)
+    {
+        let others: Vec<&str> = correction.activations.keys().map(String::as_str).collect();
         bail!(
             "the module of --instead has never run in the machine {machine}: export {} instead",
             others.join(" or ")
@@ -135,9 +124,9 @@ fn reader_of_backup(backup: &Path, reading: Reading<'_>, folder: &Path) -> std::
 fn tell(reached: &Reached) {
     eprintln!("the state at {}", reached.point());
     for (machine, reason) in &reached.halted {
-        let text =
-            format!("the machine {machine} has halted, and has only its last good state: {reason}");
-        eprintln!("warning: {}", shown(text.as_bytes()));
+        warn(&format!(
+            "the machine {machine} has halted, and has only its last good state: {reason}"
+        ));
     }
     let Some(correction) = &reached.correction else {
         return;
@@ -147,32 +136,22 @@ fn tell(reached: &Reached) {
             "warning: the module was also active from entry {index} on. That is before the archive, so it stays as it was"
         );
     }
-    let differing = || {
-        correction
-            .functions
-            .iter()
-            .filter(|function| function.differences > 0)
-    };
+    let functions = &correction.functions;
+    let total = |count: fn(&Function) -> u64| functions.iter().map(count).sum::<u64>();
     eprintln!(
         "activations replaced: {}. Commands since the first: {}, of which {} get another answer than their clients got",
         correction.activations.values().sum::<u64>(),
-        correction
-            .functions
-            .iter()
-            .map(|function| function.commands)
-            .sum::<u64>(),
-        differing().map(|machine| machine.differences).sum::<u64>(),
+        total(|function| function.commands),
+        total(|function| function.differences),
     );
-    for it in differing() {
-        let name = shown(format!("{} {}", it.machine, it.function).as_bytes());
-        eprintln!("  {name}: {} of {}", it.differences, it.commands);
+    for function in functions.iter().filter(|function| function.differences > 0) {
+        let name = shown(format!("{} {}", function.machine, function.function).as_bytes());
+        eprintln!(
+            "  {name}: {} of {}",
+            function.differences, function.commands
+        );
     }
-    if let reversals @ 1.. = correction
-        .functions
-        .iter()
-        .map(|function| function.reversals)
-        .sum::<u64>()
-    {
+    if let reversals @ 1.. = total(|function| function.reversals) {
         eprintln!(
             "warning: {reversals} commands are now refused instead of accepted, or the reverse. If they take ids from a counter, all \
              later ids have shifted, and commands that name an id have changed the wrong rows (docs/operating/undo.md)"
@@ -181,7 +160,8 @@ fn tell(reached: &Reached) {
 }
 
 async fn backup(
-    (place, at): (&str, Moment),
+    place: &str,
+    at: Moment,
     folder: &Path,
     mut destination: Destination<'_>,
     output: Output,
@@ -206,7 +186,8 @@ async fn backup(
 }
 
 async fn verify(
-    (place, max_lag): (&Place, Option<Duration>),
+    place: &Place,
+    max_lag: Option<Duration>,
     folder: &Path,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -215,10 +196,7 @@ async fn verify(
     let way = catalog
         .find(Moment::Latest)
         .map_err(|error| status::with_cause(error, &faults))?;
-    let lag = UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .saturating_sub(Duration::from_millis(way.span.last.time_ms));
+    let lag = Duration::from_millis(now_ms().saturating_sub(way.span.last.time_ms));
     if max_lag.is_some_and(|max_lag| lag > max_lag) {
         bail!(
             "the archive ends at {}, {} s ago: check that `rkv archive run` is running",
@@ -226,14 +204,8 @@ async fn verify(
             lag.as_secs()
         );
     }
-    let reached = replay::along(
-        place,
-        &way,
-        folder,
-        &Job::backup(Moment::Latest),
-        |_| Ok(()),
-    )
-    .await?;
+    let job = Job::backup(Moment::Latest);
+    let reached = replay::along(place, &way, folder, &job, |_| Ok(())).await?;
     if let Some((machine, reason)) = reached.halted.first() {
         bail!(
             "the machine {machine} halts in the replay: {reason}. Check that machine with `rkv status`"
@@ -246,8 +218,4 @@ async fn verify(
         format!("restored {point}; digests that equal the cluster's: {digests}")
     })?;
     status::expect_none(&faults)
-}
-
-fn point_json(point: Point) -> serde_json::Value {
-    json!({ "index": point.index, "time": rkv_archive::time_text(point.time_ms) })
 }

@@ -9,7 +9,6 @@ use anyhow::Context;
 use rkv_archive::{Error, Moment, Place, Point, Way};
 use serde::Deserialize;
 
-use super::Reading;
 use super::download::{Objects, no_room};
 use super::status::with_cause;
 use crate::args::Instead;
@@ -19,6 +18,18 @@ use crate::module::component::Component;
 
 /// The file in which `rkvd` leaves the backup.
 pub(super) const BACKUP: &str = "backup";
+
+/// The data that an export reads.
+#[derive(Clone, Copy)]
+pub(crate) enum Reading<'a> {
+    /// The keys of the store with this prefix.
+    Keys(&'a str),
+    /// The rows of a service.
+    Rows {
+        machine: &'a str,
+        table: Option<&'a str>,
+    },
+}
 
 /// The result of a replay.
 #[derive(Clone, Copy)]
@@ -105,11 +116,8 @@ pub(super) async fn to_moment(
     mut listed: impl FnMut(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Reached> {
     if let Some(instead) = job.instead {
-        fs::copy(
-            Component::of(&instead.source)?.path(),
-            folder.join("module"),
-        )
-        .with_context(|| no_room(folder))?;
+        let component = Component::of(&instead.source)?;
+        fs::copy(component.path(), folder.join("module")).with_context(|| no_room(folder))?;
     }
     let mut catalog = during("listing the archive", place.catalog()).await?;
     // An earlier base, or the segments of a second archiver, may lead around a damaged object.
@@ -125,11 +133,8 @@ pub(super) async fn to_moment(
             return Err(error);
         };
         eprintln!("warning: {error}");
-        catalog
-            .0
-            .entry(origin)
-            .or_default()
-            .exclude(**name, damage.clone());
+        let history = catalog.0.entry(origin).or_default();
+        history.exclude(**name, damage.clone());
     }
 }
 
@@ -159,7 +164,7 @@ pub(super) async fn along(
         let command = command(folder, job, base == way.span.bases[0]);
         lines_of_fed(command, feed, |line| {
             last.replace(line.to_owned())
-                .map_or(Ok(()), |it| listed(&it))
+                .map_or(Ok(()), |earlier| listed(&earlier))
         })
         .await?;
         let ending = serde_json::from_str(&last.unwrap_or_default());
@@ -193,7 +198,10 @@ fn command(folder: &Path, job: &Job<'_>, is_oldest: bool) -> Command {
             .arg(format!("--rows={machine}"))
             .args(table.map(|table| format!("--table={table}"))),
     };
-    command.args(job.instead.map(|it| format!("--instead={}", it.bad)));
+    command.args(
+        job.instead
+            .map(|instead| format!("--instead={}", instead.bad)),
+    );
     command
         .args(is_oldest.then_some("--is-oldest"))
         .arg("--")

@@ -1,12 +1,9 @@
 //! `rkv archive status`.
 
-use std::time::UNIX_EPOCH;
-
 use anyhow::anyhow;
-use rkv_archive::{End, NoMoment, Place, Way};
+use rkv_archive::{End, NoMoment, Place, Point, Way, now_ms, time_text};
 use serde_json::{Value, json};
 
-use super::point_json;
 use crate::common::output::Output;
 use crate::common::progress::during;
 
@@ -19,13 +16,8 @@ pub(super) async fn print(place: &Place, output: Output) -> anyhow::Result<()> {
     let catalog = during("listing the archive", place.checked_catalog()).await?;
     let faults = place.faults(&catalog);
     let ways = catalog.ways().map_err(|error| with_cause(error, &faults))?;
-    let newest_ms = ways
-        .iter()
-        .map(|way| way.span.last.time_ms)
-        .max()
-        .unwrap_or_default();
-    let lag =
-        (UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()).saturating_sub(newest_ms / 1_000);
+    let newest_ms = ways.iter().map(|way| way.span.last.time_ms).max();
+    let lag = (now_ms() / 1_000).saturating_sub(newest_ms.unwrap_or_default() / 1_000);
     let bytes: u64 = catalog.0.values().map(|history| history.bytes).sum();
     let faults = &faults[..faults.len().min(SHOWN_FAULTS)];
     let spans: Vec<Value> = ways.iter().map(json_of).collect();
@@ -52,12 +44,11 @@ pub(super) fn expect_none(faults: &[String]) -> anyhow::Result<()> {
 
 /// The error for a moment that cannot be restored, with the first of the faults that may be its cause.
 pub(super) fn with_cause(error: NoMoment, faults: &[String]) -> anyhow::Error {
-    match faults
-        .first()
-        .filter(|fault| !error.to_string().contains(*fault))
-    {
-        Some(fault) => anyhow!("{error}. The archive has a fault: {fault}"),
-        None => error.into(),
+    match faults.first() {
+        Some(fault) if !error.to_string().contains(fault) => {
+            anyhow!("{error}. The archive has a fault: {fault}")
+        }
+        _ => error.into(),
     }
 }
 
@@ -68,12 +59,11 @@ fn lines_of(way: &Way<'_>) -> Vec<String> {
         format!("  cluster   {}", way.origin),
     ];
     let (earlier, shown) = bases.split_at(bases.len().saturating_sub(SHOWN_BASES));
-    lines.extend((!earlier.is_empty()).then(|| {
-        format!(
-            "  bases     {} earlier ones, which -o json lists",
-            earlier.len()
-        )
-    }));
+    if let count @ 1.. = earlier.len() {
+        lines.push(format!(
+            "  bases     {count} earlier ones, which -o json lists"
+        ));
+    }
     lines.extend(shown.iter().map(|base| format!("  base      {}", base.at)));
     match span.end {
         End::Open => {}
@@ -83,13 +73,17 @@ fn lines_of(way: &Way<'_>) -> Vec<String> {
     lines
 }
 
+pub(super) fn point_json(point: Point) -> Value {
+    json!({ "index": point.index, "time": time_text(point.time_ms) })
+}
+
 fn json_of(way: &Way<'_>) -> Value {
     let end = match way.span.end {
         End::Open => "open",
         End::Gap => "gap",
         End::Missing => "missing",
     };
-    let bases: Vec<Value> = way.span.bases.iter().map(|it| point_json(it.at)).collect();
+    let bases = Value::from_iter(way.span.bases.iter().map(|base| point_json(base.at)));
     json!({
         "cluster": way.origin.to_string(), "from": point_json(way.span.first), "to": point_json(way.span.last), "end": end,
         "bases": bases,

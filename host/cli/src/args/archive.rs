@@ -1,10 +1,10 @@
 //! Arguments of `rkv archive`, and of the exports that read the past.
 
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Subcommand;
-use rkv_archive::Moment;
+use rkv_archive::{Moment, now_ms};
 
 use super::duration;
 
@@ -124,12 +124,14 @@ fn moment(text: &str) -> Result<Moment, String> {
     if text == "latest" {
         return Ok(Moment::Latest);
     }
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now = Duration::from_millis(now_ms());
     let of_age = |age| Moment::Time(now.saturating_sub(age).as_millis() as u64);
     // A date alone has no zone either.
     let ms = rkv_tuple::time::parse(text).filter(|_| text.contains(':'));
     let time = ms.map(|ms| Moment::Time(u64::try_from(ms).unwrap_or_default()));
-    let index = text.strip_prefix("index:").and_then(|it| it.parse().ok());
+    let index = text
+        .strip_prefix("index:")
+        .and_then(|index| index.parse().ok());
     let found = time
         .or(index.map(Moment::Index))
         .or(with_unit(text).ok().map(of_age));

@@ -66,7 +66,9 @@ impl Args {
     /// The definition without hidden commands, which clap's completion scripts would otherwise offer.
     pub(crate) fn visible_definition() -> clap::Command {
         let all = Self::definition();
-        let visible = all.get_subcommands().filter(|it| !it.is_hide_set());
+        let visible = all
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
         clap::Command::new("rkv")
             .version(env!("CARGO_PKG_VERSION"))
             .args(all.get_arguments())

@@ -1,8 +1,8 @@
-//! Resolves the nodes and credentials of a command from flags, environment variables and contexts.
+//! The nodes and credentials of a command, and the client for them.
 
+use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use std::{env, fs};
 
 use anyhow::bail;
 use rkv_client::Client;
@@ -10,10 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Misuse;
 use crate::args::Connect;
-use crate::common::context::{Contexts, variable};
+use crate::common::input::{path_variable, variable};
 use crate::common::{certificate, password};
 
-const LOOPBACK: &str = "127.0.0.1:10002";
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How often to check whether a file exists.
@@ -46,16 +45,11 @@ impl Settings {
         }
     }
 
-    fn of_environment() -> Self {
-        let path = |name| {
-            env::var_os(name)
-                .filter(|value| !value.is_empty())
-                .map(PathBuf::from)
-        };
+    pub(super) fn of_environment() -> Self {
         Self {
-            cacert: path("RKV_CACERT"),
-            cert: path("RKV_CERT"),
-            key: path("RKV_KEY"),
+            cacert: path_variable("RKV_CACERT"),
+            cert: path_variable("RKV_CERT"),
+            key: path_variable("RKV_KEY"),
             user: variable("RKV_USER"),
             token: variable("RKV_TOKEN"),
             timeout: None,
@@ -90,27 +84,6 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// The order of precedence is: flags, the context of `--context`, the environment, the current context. A context's
-    /// settings apply only to its own nodes.
-    pub(crate) fn of(flags: &Connect) -> anyhow::Result<Self> {
-        let environment = Settings::of_environment();
-        let nodes = flags.endpoints.clone();
-        let (nodes, settings) = match (&flags.context, nodes.or_else(|| variable("RKV_ENDPOINTS")))
-        {
-            (Some(name), _) => {
-                let context = Contexts::read()?.connection(name)?;
-                (context.nodes, context.settings.or(environment))
-            }
-            (None, Some(nodes)) => (nodes, environment),
-            (None, None) => match Contexts::read()?.chosen()? {
-                Some(context) => (context.nodes, environment.or(context.settings)),
-                None => (LOOPBACK.to_owned(), environment),
-            },
-        };
-        let settings = Settings::of_flags(flags).or(settings);
-        Ok(Self { nodes, settings })
-    }
-
     pub(crate) fn timeout(&self) -> Duration {
         self.settings.timeout.unwrap_or(TIMEOUT)
     }

@@ -1,7 +1,6 @@
-//! Contexts: named connection settings, stored in the user's configuration folder.
+//! Contexts: named connection settings, stored in the user's configuration folder. Also chooses the connection of a command.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::fs;
 use std::path::{self, PathBuf};
 
@@ -12,12 +11,15 @@ use serde_json::json;
 use crate::Outcome;
 use crate::args::{Connect, Context};
 use crate::common::connection::{Connection, Settings};
+use crate::common::input::{path_variable, variable};
 use crate::common::output::{Output, shown};
 use crate::common::secret::SecretFile;
 
+const LOOPBACK: &str = "127.0.0.1:10002";
+
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Contexts {
+struct Contexts {
     /// The name of the current context.
     chosen: Option<String>,
     /// The nodes of each context.
@@ -28,10 +30,7 @@ pub(crate) struct Contexts {
 
 /// rkv's folder in an XDG base directory. `default` is relative to the home, and applies if `variable` is not set.
 pub(crate) fn folder(variable: &str, default: &str) -> anyhow::Result<PathBuf> {
-    let set = |name| env::var_os(name).filter(|value| !value.is_empty());
-    let base = set(variable).map(PathBuf::from);
-    let home = || set("HOME").map(|home| PathBuf::from(home).join(default));
-    let base = base.or_else(home);
+    let base = path_variable(variable).or_else(|| Some(path_variable("HOME")?.join(default)));
     Ok(base.context("HOME is not set")?.join("rkv"))
 }
 
@@ -40,7 +39,7 @@ fn file() -> anyhow::Result<PathBuf> {
 }
 
 impl Contexts {
-    pub(crate) fn read() -> anyhow::Result<Self> {
+    fn read() -> anyhow::Result<Self> {
         // A system service may have no home, and then has no contexts.
         let Ok(path) = file() else {
             return Ok(Self::default());
@@ -63,7 +62,7 @@ impl Contexts {
         SecretFile::with(&path, serde_json::to_vec_pretty(self)?)?.publish()
     }
 
-    pub(crate) fn connection(&self, name: &str) -> anyhow::Result<Connection> {
+    fn connection(&self, name: &str) -> anyhow::Result<Connection> {
         let nodes = self.clusters.get(name).cloned();
         Ok(Connection {
             nodes: nodes
@@ -72,11 +71,9 @@ impl Contexts {
         })
     }
 
-    pub(crate) fn chosen(&self) -> anyhow::Result<Option<Connection>> {
-        self.chosen
-            .as_ref()
-            .map(|name| self.connection(name))
-            .transpose()
+    fn chosen(&self) -> anyhow::Result<Option<Connection>> {
+        let name = self.chosen.as_ref();
+        name.map(|name| self.connection(name)).transpose()
     }
 
     /// Adds or updates a context. Settings without a flag keep their saved values.
@@ -102,9 +99,28 @@ impl Contexts {
     }
 }
 
-/// Reads an environment variable. An empty variable counts as unset.
-pub(crate) fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.is_empty())
+impl Connection {
+    /// The order of precedence is: flags, the context of `--context`, the environment, the current context. A context's
+    /// settings apply only to its own nodes.
+    pub(crate) fn of(flags: &Connect) -> anyhow::Result<Self> {
+        let environment = Settings::of_environment();
+        let nodes = flags
+            .endpoints
+            .clone()
+            .or_else(|| variable("RKV_ENDPOINTS"));
+        let (nodes, settings) = if let Some(name) = &flags.context {
+            let context = Contexts::read()?.connection(name)?;
+            (context.nodes, context.settings.or(environment))
+        } else if let Some(nodes) = nodes {
+            (nodes, environment)
+        } else if let Some(context) = Contexts::read()?.chosen()? {
+            (context.nodes, environment.or(context.settings))
+        } else {
+            (LOOPBACK.to_owned(), environment)
+        };
+        let settings = Settings::of_flags(flags).or(settings);
+        Ok(Self { nodes, settings })
+    }
 }
 
 pub(crate) fn run(output: Output, context: Context, flags: &Connect) -> anyhow::Result<Outcome> {

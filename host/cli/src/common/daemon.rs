@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
-use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::ChildStdin;
 use tokio::signal::unix::{SignalKind, signal};
@@ -91,35 +90,28 @@ pub(crate) async fn lines_of_fed(
 
 /// Waits for SIGINT or SIGTERM, which no longer end the process afterwards.
 pub(crate) async fn stop_signal() -> io::Result<()> {
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     }
 }
 
-/// A private temporary folder for a whole state.
-pub(crate) struct Workspace;
-
-impl Workspace {
-    /// Deletes the folder afterwards, also after Ctrl-C, because it is large and has the cluster's keys.
-    pub(crate) async fn with<T>(
-        work: impl AsyncFnOnce(&Path) -> anyhow::Result<T>,
-    ) -> anyhow::Result<T> {
-        let mut builder = tempfile::Builder::new();
-        let folder = builder
-            .prefix("rkv-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir();
-        let folder: TempDir = folder.context("cannot create a temporary folder: set TMPDIR")?;
-        tokio::select! {
-            biased;
-            stopped = stop_signal() => stopped.map_err(Into::into).and_then(|()| bail!("interrupted")),
-            done = work(folder.path()) => done,
-        }
+/// Runs `work` in a private temporary folder for a whole state. Deletes the folder afterwards, also after Ctrl-C, because it is
+/// large and has the cluster's keys.
+pub(crate) async fn in_workspace<T>(
+    work: impl AsyncFnOnce(&Path) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let folder = tempfile::Builder::new()
+        .prefix("rkv-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()
+        .context("cannot create a temporary folder: set TMPDIR")?;
+    tokio::select! {
+        biased;
+        stopped = stop_signal() => stopped.map_err(Into::into).and_then(|()| bail!("interrupted")),
+        done = work(folder.path()) => done,
     }
 }
 

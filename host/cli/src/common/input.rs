@@ -1,9 +1,10 @@
-//! Reads a whole file or standard input into memory, up to a limit, and decodes text.
+//! Reads a whole file or standard input into memory, up to a limit, and decodes text. Also reads environment variables.
 
+use std::env;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use encoding_rs_io::DecodeReaderBytesBuilder;
@@ -22,7 +23,7 @@ pub(crate) const REQUEST: Limit = Limit {
     reason: "the highest --max-body-bytes of a node: send less at a time",
 };
 
-pub(crate) const MODULE: Limit = Limit {
+const MODULE: Limit = Limit {
     bytes: 128 << 20,
     reason: "the highest --max-module-bytes of a node: build a smaller module",
 };
@@ -75,6 +76,11 @@ pub(crate) fn read(path: &Path, limit: Limit) -> anyhow::Result<Vec<u8>> {
     })
 }
 
+/// Like [`read`], for a module.
+pub(crate) fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
+    read(path, MODULE)
+}
+
 /// Like [`read`], for text.
 pub(crate) fn read_text(path: &Path, limit: Limit) -> anyhow::Result<String> {
     let text = io::read_to_string(decoded(&read(path, limit)?[..]));
@@ -87,6 +93,18 @@ pub(crate) fn decoded(input: impl Read) -> impl Read {
         .utf8_passthru(true)
         .strip_bom(true)
         .build(input)
+}
+
+/// Reads an environment variable. An empty variable counts as unset.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Like [`variable`], for a path.
+pub(crate) fn path_variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name)
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
 }
 
 /// `size` is the expected number of bytes, or 0.

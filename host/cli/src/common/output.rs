@@ -22,9 +22,10 @@ impl Output {
         value: &T,
         text: impl FnOnce(&T) -> String,
     ) -> io::Result<()> {
-        let line = match self.json {
-            true => serde_json::to_string(value)?,
-            false => text(value),
+        let line = if self.json {
+            serde_json::to_string(value)?
+        } else {
+            text(value)
         };
         writeln!(io::stdout(), "{line}")
     }
@@ -37,9 +38,10 @@ impl Output {
     ) -> anyhow::Result<Option<T>> {
         match result {
             Err(error) if error.is_applied() => {
-                match self.json {
-                    true => self.print(&json!({ "applied": true }), ToString::to_string)?,
-                    false => eprintln!("rkv: {error}"),
+                if self.json {
+                    self.print(&json!({ "applied": true }), ToString::to_string)?;
+                } else {
+                    eprintln!("rkv: {error}");
                 }
                 Ok(None)
             }
@@ -55,11 +57,22 @@ impl Output {
         if let Some(data) = error.and_then(rkv_client::Error::data) {
             json["data"] = data;
         }
-        match self.json {
-            true => eprintln!("{json}"),
-            false => eprintln!("rkv: {}", shown(text.as_bytes())),
+        if self.json {
+            eprintln!("{json}");
+        } else {
+            say(&text);
         }
     }
+}
+
+/// Prints a message on standard error, escaped by [`shown`].
+pub(crate) fn say(text: &str) {
+    eprintln!("rkv: {}", shown(text.as_bytes()));
+}
+
+/// Like [`say`], for a warning.
+pub(crate) fn warn(text: &str) {
+    eprintln!("warning: {}", shown(text.as_bytes()));
 }
 
 /// Whether a command has failed because its output pipe was closed.

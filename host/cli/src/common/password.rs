@@ -1,13 +1,10 @@
 //! Passwords from the environment, a terminal or a pipe.
 
-use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::io::{self, BufRead, IsTerminal, Read};
 
 use anyhow::{Context, bail};
-use rustix::process::{Signal, kill_current_process_group};
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
-use crate::common::context::variable;
-use crate::common::input::decoded;
+use crate::common::input::{decoded, variable};
 use crate::common::output::shown;
 
 const NEW: &str = "RKV_NEW_PASSWORD";
@@ -36,9 +33,11 @@ fn read(name: &str, what: &str, user: &str) -> anyhow::Result<String> {
         return Ok(password);
     }
     let what = format!("{what} of {}", shown(user.as_bytes()));
-    let line = match io::stdin().is_terminal() {
-        true => typed(&what)?,
-        false => piped()?,
+    let line = if io::stdin().is_terminal() {
+        rpassword::prompt_password(format!("{what}: "))
+            .with_context(|| format!("cannot ask for the {what}"))?
+    } else {
+        piped()?
     };
     if line.is_empty() {
         bail!("there is no {what}");
@@ -62,32 +61,4 @@ fn piped() -> io::Result<String> {
     Ok(io::read_to_string(decoded(&line[..]))?
         .trim_end_matches(ends)
         .to_owned())
-}
-
-/// Reads a line from the terminal with echo turned off.
-fn typed(what: &str) -> anyhow::Result<String> {
-    /// The value that disables a special character (`_POSIX_VDISABLE`).
-    const DISABLED: u8 = 0;
-    let mut stdin = io::stdin().lock();
-    let before = tcgetattr(&stdin)?;
-    let interrupt = before.special_codes[SpecialCodeIndex::VINTR];
-    let mut silent = before.clone();
-    silent.local_modes -= LocalModes::ECHO;
-    silent.local_modes |= LocalModes::ICANON;
-    // Make Ctrl-C end the line instead of the process, so that the echo can be restored before exiting.
-    silent.special_codes[SpecialCodeIndex::VINTR] = DISABLED;
-    silent.special_codes[SpecialCodeIndex::VEOL] = interrupt;
-    tcsetattr(&stdin, OptionalActions::Now, &silent)?;
-    // One read of a terminal is one line.
-    let line = write!(io::stderr(), "{what}: ").and_then(|()| Ok(stdin.fill_buf()?.to_vec()));
-    tcsetattr(&stdin, OptionalActions::Now, &before)?;
-    eprintln!();
-    let line = line?;
-    stdin.consume(line.len());
-    if line.last() == Some(&interrupt) {
-        kill_current_process_group(Signal::INT)?;
-        bail!("interrupted");
-    }
-    let line = String::from_utf8(line).context("a password is UTF-8")?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }

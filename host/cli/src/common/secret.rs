@@ -29,15 +29,17 @@ impl SecretFile {
         let path = &followed(path).with_context(|| cannot_write(path))?;
         let is_stream =
             is_stdout(path) || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file());
-        let file = match is_stream {
-            true if is_stdout(path) => io::stdout().as_fd().try_clone_to_owned().map(File::from),
+        let file = if is_stdout(path) {
+            io::stdout().as_fd().try_clone_to_owned().map(File::from)
+        } else if is_stream {
             // With `create`, Linux refuses a named pipe that another user has placed in /tmp.
-            true => File::options()
+            File::options()
                 .append(true)
                 .create(true)
                 .mode(MODE)
-                .open(path),
-            false => tempfile::tempfile_in(folder(path)),
+                .open(path)
+        } else {
+            tempfile::tempfile_in(folder(path))
         };
         let file = file.with_context(|| cannot_write(path))?;
         // Also restrict a file that the shell has created for `>`. Only warn on failure, because some file systems have
@@ -80,10 +82,10 @@ impl SecretFile {
 
     /// Gives the file its name, replacing any existing file.
     pub(crate) fn publish(mut self) -> anyhow::Result<()> {
-        match self.is_stream {
-            true => Ok(()),
-            false => self.link().with_context(|| cannot_write(&self.path)),
+        if self.is_stream {
+            return Ok(());
         }
+        self.link().with_context(|| cannot_write(&self.path))
     }
 
     fn link(&mut self) -> io::Result<()> {
@@ -133,7 +135,7 @@ fn restrict(file: &File) -> io::Result<()> {
 }
 
 fn folder(path: &Path) -> &Path {
-    let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = path.parent().filter(|parent| *parent != Path::new(""));
     folder.unwrap_or(Path::new("."))
 }
 

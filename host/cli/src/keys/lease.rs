@@ -13,9 +13,9 @@ pub(crate) async fn run(client: &Client, output: Output, lease: Lease) -> anyhow
             let mut page = client.leases(None).await?;
             while let Some(last) = page.last() {
                 for lease in &page {
-                    output.print(lease, |it| {
-                        format!("{}\t{} s\t{} s\t{}", it.id, it.ttl, it.granted_ttl, it.keys)
-                    })?;
+                    let (id, ttl, granted, keys) =
+                        (lease.id, lease.ttl, lease.granted_ttl, lease.keys);
+                    output.print(lease, |_| format!("{id}\t{ttl} s\t{granted} s\t{keys}"))?;
                 }
                 page = client.leases(Some(last.id)).await?;
             }
@@ -46,9 +46,7 @@ fn describe(lease: &Value) -> String {
         Some(text) => shown(text.as_bytes()),
         None => format!("base64:{}", key["key_base64"].as_str().unwrap_or_default()),
     });
-    let ttl = format!("{} s", lease["ttl"]);
-    std::iter::once(ttl)
-        .chain(keys)
-        .collect::<Vec<_>>()
-        .join("\n")
+    let mut lines = vec![format!("{} s", lease["ttl"])];
+    lines.extend(keys);
+    lines.join("\n")
 }

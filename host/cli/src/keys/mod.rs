@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::Outcome;
 use crate::args::Put;
-use crate::common::input::{self, MODULE, REQUEST};
+use crate::common::input::{self, REQUEST};
 use crate::common::output::{Output, applied, confirm, shown};
 use browse::{item, line};
 
@@ -46,11 +46,6 @@ pub(crate) async fn get(client: &Client, output: Output, key: &str) -> anyhow::R
     }
     stdout.flush()?;
     Ok(Outcome::Done)
-}
-
-/// The module in a file, or on standard input.
-pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    input::read(path, MODULE)
 }
 
 pub(crate) async fn put(client: &Client, output: Output, put: Put) -> anyhow::Result<Outcome> {
@@ -183,9 +178,10 @@ pub(crate) async fn watch(
     prefix: &str,
     values: bool,
 ) -> anyhow::Result<Outcome> {
-    let mut watch = match values {
-        true => client.watch(prefix),
-        false => client.watch_names(prefix),
+    let mut watch = if values {
+        client.watch(prefix)
+    } else {
+        client.watch_names(prefix)
     };
     let put = |kv: KeyValue| {
         output.print(&json!({ "type": "put", "item": item(&kv, values) }), |_| {

@@ -8,7 +8,6 @@ mod link;
 pub(crate) mod signals;
 mod tree;
 
-use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -19,7 +18,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::Outcome;
 use crate::args::Hold;
-use crate::common::output::shown;
+use crate::common::output::say;
 use link::{Link, Moment, Order, Report, Start};
 use signals::Signals;
 use tree::Tree;
@@ -57,7 +56,7 @@ pub(crate) async fn run(client: &Client, hold: Hold) -> anyhow::Result<Outcome> 
     };
     let began = Instant::now();
     let mut signals = Signals::listen()?;
-    let code = supervise(&mut lock, &hold, (&tree, &mut signals)).await;
+    let code = supervise(&mut lock, &hold, &tree, &mut signals).await;
     if !clear(&tree, &lock).await {
         return Ok(Outcome::Ended(ENDED));
     }
@@ -105,7 +104,8 @@ async fn acquire(client: &Client, hold: &Hold) -> anyhow::Result<Option<Lock>> {
 async fn supervise(
     lock: &mut Lock,
     hold: &Hold,
-    (tree, signals): (&Tree, &mut Signals),
+    tree: &Tree,
+    signals: &mut Signals,
 ) -> anyhow::Result<u8> {
     let name = hold.program.first().context("there is no program")?;
     let mut until = lock.tenure().until;
@@ -182,11 +182,6 @@ async fn clear(tree: &Tree, lock: &Lock) -> bool {
 
 fn code(number: i32) -> u8 {
     u8::try_from(number).unwrap_or(1)
-}
-
-/// Prints a message and ignores errors, because the terminal may be gone.
-fn say(text: &str) {
-    let _ = writeln!(io::stderr(), "rkv: {}", shown(text.as_bytes()));
 }
 
 /// The host name and process id, which are the default value of the lock.

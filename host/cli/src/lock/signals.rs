@@ -2,9 +2,10 @@
 //! guard terminates the program.
 
 use std::future::poll_fn;
+use std::io;
 use std::task::Poll;
-use std::{fs, io};
 
+use procfs::process::Process;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
@@ -23,27 +24,31 @@ pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
     pub(super) fn listen() -> io::Result<Self> {
-        let status = fs::read_to_string("/proc/self/status")?;
-        let is_heeded = |signal: &Signal| !is_ignored(&status, *signal);
-        let signals = UNLESS_IGNORED.into_iter().filter(is_heeded).chain(ALWAYS);
-        let listen = |it: Signal| Ok((it, unix::signal(SignalKind::from_raw(it.as_raw()))?));
-        signals.map(listen).collect::<io::Result<_>>().map(Self)
+        let heeded = UNLESS_IGNORED
+            .into_iter()
+            .filter(|signal| !is_ignored(*signal));
+        let mut streams = Vec::new();
+        for signal in heeded.chain(ALWAYS) {
+            streams.push((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
+        }
+        Ok(Self(streams))
     }
 
     pub(super) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
-            let mut all = self.0.iter_mut();
-            let came =
-                all.find_map(|(it, stream)| stream.poll_recv(context).is_ready().then_some(*it));
-            came.map_or(Poll::Pending, Poll::Ready)
+            for (signal, stream) in &mut self.0 {
+                if stream.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
         })
         .await
     }
 }
 
-/// Whether a process ignores a signal. `status` is the content of its `/proc/PID/status`.
-pub(crate) fn is_ignored(status: &str, signal: Signal) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
+/// Whether this process ignores a signal.
+pub(crate) fn is_ignored(signal: Signal) -> bool {
+    let stat = Process::myself().and_then(|process| process.stat());
+    stat.is_ok_and(|stat| stat.sigignore & (1 << (signal.as_raw() - 1)) != 0)
 }

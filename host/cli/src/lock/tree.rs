@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use procfs::process::all_processes;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
 };
@@ -67,41 +68,13 @@ impl Tree {
 /// The children of each process.
 fn children() -> HashMap<Pid, Vec<Pid>> {
     let mut children = HashMap::<Pid, Vec<Pid>>::new();
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        if let Some(process) = entry.file_name().to_str().and_then(pid)
-            && let Ok(stat) = fs::read(entry.path().join("stat"))
-            && let Some(parent) = parent(&stat)
+    for process in all_processes().into_iter().flatten().flatten() {
+        if let Ok(stat) = process.stat()
+            && let Some(child) = Pid::from_raw(stat.pid)
+            && let Some(parent) = Pid::from_raw(stat.ppid)
         {
-            children.entry(parent).or_default().push(process);
+            children.entry(parent).or_default().push(child);
         }
     }
     children
-}
-
-fn pid(text: &str) -> Option<Pid> {
-    Pid::from_raw(text.parse().ok().filter(|number| *number > 0)?)
-}
-
-/// Reads `PID (NAME) STATE PARENT ...`. The name can have any bytes.
-fn parent(stat: &[u8]) -> Option<Pid> {
-    let rest = stat.rsplit(|byte| *byte == b')').next()?;
-    pid(str::from_utf8(rest).ok()?.split_whitespace().nth(1)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_name_hides_the_parent() {
-        // Every name of five of these.
-        let bytes = b"() S1-\n\xff";
-        for number in 0..bytes.len().pow(5) {
-            let byte = |place| bytes[number / bytes.len().pow(place) % bytes.len()];
-            let name: Vec<u8> = (0..5).map(byte).collect();
-            let stat = [b"7 (", &name[..], b") S 42 7 7 0"].concat();
-            assert_eq!(parent(&stat), Pid::from_raw(42), "{name:?}");
-        }
-        assert_eq!(parent(b"1 (init) S 0 1"), None);
-    }
 }

@@ -36,14 +36,8 @@ pub(super) async fn run(
         check_here(&component, &add.check, &add.setup)?;
         upload(client, component.path()).await?
     };
-    add_machine(
-        client,
-        output,
-        name,
-        &module,
-        attempt(&add.setup, &add.check),
-    )
-    .await
+    let attempt = attempt(&add.setup, &add.check);
+    add_machine(client, output, name, &module, attempt).await
 }
 
 /// Checks a component on this host, if the user has given options for the check.

@@ -11,15 +11,16 @@ use serde_json::json;
 use super::tables::print_json;
 use crate::args::{Call, Request};
 use crate::common::input::{REQUEST, read, read_text};
-use crate::common::output::{Output, shown, while_read};
+use crate::common::output::{Output, say, while_read};
 
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
     let body = body(&call.request)?;
     let client = &caller(client, &call.request);
     let Some(function) = &call.request.function else {
-        let response = output.response(match call.deletes {
-            true => client.apply_deletion(body).await,
-            false => client.apply_bytes(body).await,
+        let response = output.response(if call.deletes {
+            client.apply_deletion(body).await
+        } else {
+            client.apply_bytes(body).await
         })?;
         return response.map_or(Ok(()), |response| print_raw(&response));
     };
@@ -34,9 +35,10 @@ pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow:
         }
     } else {
         let schema: Schema = client.schema().await.map_err(suggest_raw)?;
-        match schema.queries.contains_key(function) {
-            true => Some(client.ask_bytes(function, body.clone()).await?),
-            false => None,
+        if schema.queries.contains_key(function) {
+            Some(client.ask_bytes(function, body.clone()).await?)
+        } else {
+            None
         }
     };
     let result = match answer {
@@ -84,8 +86,8 @@ async fn watch(
                 (Err(failure), false) => {
                     let data = failure.data().map(|data| format!(" (data: {data})"));
                     let (text, code) = (failure.text(), failure.code);
-                    let text = format!("{text} (code {code}){}", data.unwrap_or_default());
-                    eprintln!("rkv: refused: {}", shown(text.as_bytes()));
+                    let data = data.unwrap_or_default();
+                    say(&format!("refused: {text} (code {code}){data}"));
                 }
                 (Err(failure), true) => {
                     let mut refused = json!({ "code": failure.code, "message": failure.text() });
@@ -126,10 +128,10 @@ fn suggest_raw(mut error: Error) -> Error {
 
 /// A function without a result returns `null`, which is printed only with `--output json`.
 fn print_result(output: Output, json: &[u8]) -> anyhow::Result<()> {
-    match output.json || json != b"null" {
-        true => print_json(&String::from_utf8_lossy(json)),
-        false => Ok(()),
+    if !output.json && json == b"null" {
+        return Ok(());
     }
+    print_json(&String::from_utf8_lossy(json))
 }
 
 /// Adds a line break only on a terminal, so that a pipe gets exactly the module's bytes.

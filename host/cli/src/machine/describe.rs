@@ -1,7 +1,5 @@
 //! `rkv machine describe`: the schema of a service as text.
 
-use std::collections::BTreeSet;
-
 use rkv_client::Client;
 use rkv_client::tables::{Outbox, Schedule, Schema, Table};
 use serde::Deserialize;
@@ -28,25 +26,27 @@ fn text(schema: &Schema) -> String {
     lines.extend(schema.schedules.iter().map(schedule_line));
     for (kind, functions) in [("command", &schema.commands), ("query", &schema.queries)] {
         for (name, function) in functions {
-            let result = Some(type_of(&function.result)).filter(|result| result != "null");
-            let result = result
-                .map(|result| format!(" -> {result}"))
-                .unwrap_or_default();
+            let result = match type_of(&function.result).as_str() {
+                "null" => String::new(),
+                result => format!(" -> {result}"),
+            };
             let arguments = fields(&function.arguments).join(", ");
-            let allow = function.allow.as_ref().map(|it| format!(" [allows {it}]"));
-            let allow = allow.unwrap_or_default();
+            let allow = match &function.allow {
+                Some(whom) => format!(" [allows {whom}]"),
+                None => String::new(),
+            };
             lines.push(format!("{kind} {name}({arguments}){result}{allow}"));
             lines.extend(function.doc.lines().map(|line| format!("  {line}")));
         }
     }
     let events = schema.events.iter();
     lines.extend(events.map(|(name, data)| format!("event {name}: {}", type_of(data))));
-    let rows: BTreeSet<String> = schema.tables.values().map(|it| type_of(&it.row)).collect();
-    let types = schema
-        .types
-        .iter()
-        .filter(|(name, _)| !rows.contains(*name));
-    lines.extend(types.map(|(name, it)| format!("type {name} = {}", type_of(it))));
+    let rows = Vec::from_iter(schema.tables.values().map(|table| type_of(&table.row)));
+    for (name, definition) in &schema.types {
+        if !rows.contains(name) {
+            lines.push(format!("type {name} = {}", type_of(definition)));
+        }
+    }
     let unused = schema.unused_tables.iter();
     lines.extend(unused.map(|name| format!("unused table {name}: its rows are kept")));
     for row in &schema.set_aside {
@@ -81,12 +81,9 @@ fn text(schema: &Schema) -> String {
         .count
         .saturating_sub(schema.retries.next.len() as u64);
     lines.extend((unlisted > 0).then(|| format!("retrying: at least {unlisted} more rows")));
-    lines.extend(
-        schema
-            .import
-            .iter()
-            .map(|_| "import: not ended, so no timer runs".to_owned()),
-    );
+    if schema.import.is_some() {
+        lines.push("import: not ended, so no timer runs".to_owned());
+    }
     let lines = lines.iter().map(|line| shown(line.as_bytes()));
     let lines: Vec<String> = lines.chain(schema.jobs.iter().map(tables::job)).collect();
     lines.join("\n")
@@ -104,7 +101,7 @@ fn schedule_line((name, schedule): (&String, &Schedule)) -> String {
 
 fn outbox_lines(schema: &Schema, name: &str, outbox: &Outbox) -> Vec<String> {
     let backlog = schema.backlogs.get(schema.stored_name(name));
-    let (messages, dead) = backlog.map_or((0, 0), |it| (it.messages, it.dead));
+    let (messages, dead) = backlog.map_or((0, 0), |backlog| (backlog.messages, backlog.dead));
     let mut lines = vec![format!(
         "outbox {name}: backlog {messages}, dead letters {dead}, attempts {}",
         outbox.attempts
@@ -156,22 +153,22 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 fn fields(object: &Value) -> Vec<String> {
     let properties = object["properties"].as_object().into_iter().flatten();
     let place = |name: &str| items(&object["required"]).position(|required| required == name);
-    let mut properties: Vec<_> = properties
-        .map(|(name, it)| (place(name), name, it))
-        .collect();
-    properties.sort_by_key(|(place, ..)| place.unwrap_or(usize::MAX));
-    let field = |(place, name, it): (Option<usize>, &String, &Value)| match (place, &it["default"])
-    {
-        (Some(_), _) => format!("{name}: {}", type_of(it)),
-        (None, Value::Null) => format!("{name}?: {}", type_of(it).trim_end_matches(" | null")),
-        (None, default) => format!("{name}: {} = {default}", type_of(it)),
+    let mut properties = Vec::from_iter(properties);
+    properties.sort_by_key(|(name, _)| place(name).unwrap_or(usize::MAX));
+    let field = |(name, property): (&String, &Value)| {
+        let kind = type_of(property);
+        match (place(name), &property["default"]) {
+            (Some(_), _) => format!("{name}: {kind}"),
+            (None, Value::Null) => format!("{name}?: {}", kind.trim_end_matches(" | null")),
+            (None, default) => format!("{name}: {kind} = {default}"),
+        }
     };
     properties.into_iter().map(field).collect()
 }
 
 fn type_of(schema: &Value) -> String {
-    if let Some(name) = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next()) {
-        return name.to_owned();
+    if let Some(reference) = schema["$ref"].as_str() {
+        return reference.rsplit('/').next().unwrap_or_default().to_owned();
     }
     let variants = ["oneOf", "anyOf", "allOf"]
         .into_iter()

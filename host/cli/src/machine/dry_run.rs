@@ -135,28 +135,19 @@ fn store(report: &StoreReport) -> Vec<String> {
     }
     let working = parts.iter().filter(|part| part.result == "works").count();
     let head = format!("tried as a store: {working} of {} parts work", parts.len());
-    let lines = (lines.iter()).map(|(finding, names)| format!("  {}: {finding}", names.join(", ")));
-    let logged = report.logged.iter().map(|text| format!("  logged: {text}"));
-    let reason = report
-        .reason
-        .iter()
-        .map(|reason| format!("not all: {reason}"));
-    let prefixes = format!(
+    let mut all = vec![head];
+    for (finding, names) in lines {
+        all.push(format!("  {}: {finding}", names.join(", ")));
+    }
+    all.extend(report.logged.iter().map(|text| format!("  logged: {text}")));
+    let existing = &report.existing;
+    all.push(format!(
         "  prefixes tried with an existing key: {}. Code for other prefixes has not run, and --guard watches it",
-        report.existing.tried
-    );
-    let refused = report
-        .existing
-        .refused
-        .iter()
-        .map(|refusal| format!("  {refusal}"));
-    let all = [head]
-        .into_iter()
-        .chain(lines)
-        .chain(logged)
-        .chain([prefixes]);
-    let all = all.chain(refused).chain(reason);
-    all.map(|line| escaped(&line)).collect()
+        existing.tried
+    ));
+    all.extend(existing.refused.iter().map(|text| format!("  {text}")));
+    all.extend(report.reason.iter().map(|text| format!("not all: {text}")));
+    all.iter().map(|line| escaped(line)).collect()
 }
 
 fn way_back(way_back: &WayBack, tried: &Trial) -> String {
@@ -207,11 +198,7 @@ fn replay(replay: &Replay, functions: &[FunctionReport]) -> Vec<String> {
     }
     let mut functions: Vec<_> = functions.iter().collect();
     functions.sort_by_key(|report| {
-        (
-            report.failures == 0,
-            report.differences == 0,
-            report.calls == 0,
-        )
+        [report.failures, report.differences, report.calls].map(|count| count == 0)
     });
     lines.extend(functions.iter().copied().flat_map(function_with_example));
     if functions.is_empty() {
@@ -250,17 +237,10 @@ fn function(report: &FunctionReport) -> String {
 }
 
 fn example(example: &Example) -> Vec<String> {
-    let Example {
-        call,
-        what,
-        place,
-        old,
-        new,
-        ..
-    } = example;
+    let Example { call, old, new, .. } = example;
     let call = (!call.is_empty()).then(|| format!("  call: {call}"));
-    let place = format!("{what} {place}");
-    let result = match what.as_str() {
+    let place = format!("{} {}", example.what, example.place);
+    let result = match example.what.as_str() {
         "exception" | "trap" => format!("  {}, instead of {old}: {new}", place.trim_end()),
         _ => format!("  {}: {new} instead of {old}", place.trim_end()),
     };
@@ -296,71 +276,46 @@ fn brief(text: &str, skipped: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rkv_client::machine::DryRun;
+    use serde_json::{Value, json};
 
     use super::*;
 
-    /// A trial without further findings.
-    fn trial(tried: &DryRun) -> serde_json::Value {
-        let mut json = serde_json::to_value(tried).unwrap();
-        json["state_changed"] = false.into();
-        json["stops"] = serde_json::json!([]);
-        json
+    fn summary(trial: Value) -> String {
+        super::summary(&serde_json::from_value(trial).unwrap())
     }
 
-    fn summary(tried: &DryRun) -> String {
-        super::summary(&serde_json::from_value(trial(tried)).unwrap())
-    }
-
-    fn tried(differences: u64, first: &[(&str, &str)]) -> DryRun {
-        let difference = |(old, new): &(&str, &str)| Difference {
-            index: 130,
-            what: "answer".to_owned(),
-            old: (*old).to_owned(),
-            new: (*new).to_owned(),
-        };
-        DryRun {
-            accepted: true,
-            reason: None,
-            state_bytes: 9,
-            elapsed_ms: 5,
-            replay: Some(Replay {
-                from: 120,
-                to: 1_120,
-                commands: 1_000,
-                differences,
-                first: first.iter().map(difference).collect(),
-                old_ms: 12,
-                new_ms: 14,
-                reason: None,
-            }),
-        }
+    /// A trial without further findings. `first` has the old and the new result of the listed differences.
+    fn tried(differences: u64, first: &[(&str, &str)]) -> Value {
+        let difference = |(old, new): &(&str, &str)| json!({ "index": 130, "what": "answer", "old": old, "new": new });
+        let replay = json!({
+            "from": 120, "to": 1_120, "commands": 1_000, "old_ms": 12, "new_ms": 14,
+            "differences": differences, "first": Value::from_iter(first.iter().map(difference)),
+        });
+        json!({ "accepted": true, "state_bytes": 9, "elapsed_ms": 5, "replay": replay, "state_changed": false, "stops": [] })
     }
 
     #[test]
     fn the_first_differences_are_listed() {
-        let same = summary(&tried(0, &[]));
+        let same = summary(tried(0, &[]));
         let expected = "it takes over the state, in 5 ms\n1000 earlier commands again: no difference, in 14 ms instead \
                         of 12 ms";
         assert_eq!(same, expected);
         let long = "ü".repeat(MAX_SHOWN + 1);
-        let text = summary(&tried(3, &[("1\x1b", "2"), ("", &long)]));
+        let text = summary(tried(3, &[("1\x1b", "2"), ("", &long)]));
         let lines: Vec<&str> = text.lines().skip(1).collect();
         assert!(lines[0].contains(": 3 differences, "), "{text}");
         assert_eq!(lines[1], "130\tanswer\t2\tinstead of\t1\\u{1b}");
         assert!(lines[2].contains(&format!("\t{}...\t", "ü".repeat(MAX_SHOWN))));
         assert_eq!(lines[3..], ["and 1 more"]);
         let mut cut = tried(0, &[]);
-        if let Some(replay) = &mut cut.replay {
-            replay.reason = Some("5 s are over".to_owned());
-        }
-        assert!(summary(&cut).ends_with("\nnot all: 5 s are over"));
+        cut["replay"]["reason"] = "5 s are over".into();
+        assert!(summary(cut).ends_with("\nnot all: 5 s are over"));
     }
 
     #[test]
     fn the_functions_of_a_service_are_listed_with_the_worst_first() {
-        let mut json = trial(&tried(4, &[("a", "b")]));
-        json["functions"] = serde_json::json!([
+        let mut json = tried(4, &[("a", "b")]);
+        json["functions"] = json!([
             { "name": "refund" },
             { "name": "mine", "calls": 1 },
             { "name": "bid", "calls": 412, "differences": 3, "example":
@@ -368,7 +323,7 @@ mod tests {
             { "name": "lots.ends", "calls": 2, "differences": 1, "failures": 1, "example":
                 { "what": "exception", "old": "accepted", "new": "TypeError" } },
         ]);
-        let text = super::summary(&serde_json::from_value(json).unwrap());
+        let text = summary(json);
         let expected = [
             "lots.ends: 2 calls, 1 differs, 1 now throws or traps",
             "  exception, instead of accepted: TypeError",
@@ -387,9 +342,9 @@ mod tests {
             (true, "`adopt`", "`migrate`"),
             (false, "`migrate`", "`adopt`"),
         ] {
-            let mut json = trial(&tried(0, &[]));
+            let mut json = tried(0, &[]);
             (json["stored"], json["state_differs"]) = (stored.into(), true.into());
-            let text = super::summary(&serde_json::from_value(json).unwrap());
+            let text = summary(json);
             assert!(text.contains(right) && !text.contains(wrong), "{text}");
         }
     }
@@ -397,18 +352,15 @@ mod tests {
     #[test]
     fn a_replay_of_nothing_is_no_pass() {
         let mut empty = tried(0, &[]);
-        empty
-            .replay
-            .iter_mut()
-            .for_each(|replay| replay.commands = 0);
+        empty["replay"]["commands"] = 0.into();
         let expected = format!("it takes over the state, in 5 ms\n{NOT_LOOKED}");
-        assert_eq!(summary(&empty), expected);
+        assert_eq!(summary(empty), expected);
     }
 
     #[test]
     fn long_results_are_shown_where_they_differ() {
         let [old, new] = ["}", ",new}"].map(|end| "x".repeat(100) + end);
-        let (text, same) = (summary(&tried(1, &[(&old, &new)])), "x".repeat(20));
+        let (text, same) = (summary(tried(1, &[(&old, &new)])), "x".repeat(20));
         assert!(
             text.ends_with(&format!("\t...{same},new}}\tinstead of\t...{same}}}")),
             "{text}"
@@ -417,12 +369,9 @@ mod tests {
 
     #[test]
     fn a_refusal_without_a_replay_is_one_line() {
-        let refused = DryRun {
-            accepted: false,
-            reason: Some("no".to_owned()),
-            replay: None,
-            ..tried(0, &[])
-        };
-        assert_eq!(summary(&refused), "it does not take over the state: no");
+        let mut refused = tried(0, &[]);
+        (refused["accepted"], refused["reason"]) = (false.into(), "no".into());
+        refused["replay"] = Value::Null;
+        assert_eq!(summary(refused), "it does not take over the state: no");
     }
 }

@@ -1,5 +1,6 @@
 //! `rkv machine ls`, `status`, `history`, `stats` and `state`.
 
+use rkv_archive::time_text;
 use rkv_client::Client;
 use rkv_client::keys::encoded;
 use rkv_client::machines::Details;
@@ -40,26 +41,18 @@ fn line(details: &Details) -> String {
         None => "no module".to_owned(),
     };
     let quarantine = machine.quarantine.iter();
-    let problems: Vec<String> = quarantine
-        .map(|reason| format!("out of order: {reason}"))
-        .chain(details.loading.then(|| "loading".to_owned()))
-        .chain(
-            details
-                .warnings
-                .iter()
-                .map(|warning| format!("warning: {warning}")),
-        )
-        .collect();
-    format!(
-        "{}\t{module}\t{}\t{}",
-        machine.machine,
-        shown(problems.join("; ").as_bytes()),
-        room(
-            machine.memory_bytes,
-            details.memory_limit_bytes,
-            details.map
-        )
-    )
+    let mut problems = Vec::from_iter(quarantine.map(|reason| format!("out of order: {reason}")));
+    problems.extend(details.loading.then(|| "loading".to_owned()));
+    for warning in &details.warnings {
+        problems.push(format!("warning: {warning}"));
+    }
+    let problems = shown(problems.join("; ").as_bytes());
+    let room = room(
+        machine.memory_bytes,
+        details.memory_limit_bytes,
+        details.map,
+    );
+    format!("{}\t{module}\t{problems}\t{room}", machine.machine)
 }
 
 pub(super) async fn status(client: &Client, output: Output, name: &str) -> anyhow::Result<()> {
@@ -70,30 +63,24 @@ pub(super) async fn status(client: &Client, output: Output, name: &str) -> anyho
     Ok(output.print(&json, |_| status_lines(&overview).join("\n"))?)
 }
 
+/// The name and the version of the module.
+fn title(activation: &Activation) -> String {
+    let description = &activation.description;
+    shown(format!("{} {}", description.name, description.version).as_bytes())
+}
+
 /// The active module, the earlier modules from newest to oldest, the rollback state, and the kept states.
 fn status_lines(overview: &Overview) -> Vec<String> {
     let line = |label: &str, activation: &Activation| {
-        let title = format!(
-            "{} {}",
-            activation.description.name, activation.description.version
-        );
-        format!(
-            "{label}\t{}\t{}",
-            activation.module,
-            shown(title.as_bytes())
-        )
+        format!("{label}\t{}\t{}", activation.module, title(activation))
     };
     let mut lines = vec![match &overview.active {
         Some(active) => line("active", active),
         None => "no module".to_owned(),
     }];
-    lines.extend(
-        overview
-            .history
-            .iter()
-            .rev()
-            .map(|earlier| line("earlier", earlier)),
-    );
+    for earlier in overview.history.iter().rev() {
+        lines.push(line("earlier", earlier));
+    }
     lines.extend(overview.previous.iter().map(|state| {
         format!(
             "previous\t{}\trollback state, without the last {} commands",
@@ -113,7 +100,7 @@ fn status_lines(overview: &Overview) -> Vec<String> {
             "backup\tkept/{}\tthe last copy of a state, on nodes {:?} until {}",
             shown(backup.file.as_bytes()),
             backup.nodes,
-            rkv_tuple::time::format(backup.until_ms.cast_signed())
+            time_text(backup.until_ms)
         )
     }));
     lines
@@ -130,9 +117,7 @@ pub(super) async fn print_history(client: &Client, output: Output) -> anyhow::Re
             description,
             ..
         } = activation;
-        let time = activation
-            .time_ms
-            .map(|ms| rkv_tuple::time::format(ms.cast_signed()));
+        let time = activation.time_ms.map(time_text);
         let (name, version) = (&description.name, &description.version);
         let json = json!({
             "time": time, "user": user, "user_hidden": user_hidden, "index": since, "module": module, "name": name,
@@ -143,11 +128,9 @@ pub(super) async fn print_history(client: &Client, output: Output) -> anyhow::Re
         } else {
             "-"
         };
-        let (time, user) = (
-            time.as_deref().unwrap_or("-"),
-            shown(user.as_deref().unwrap_or(nobody).as_bytes()),
-        );
-        let title = shown(format!("{name} {version}").as_bytes());
+        let time = time.as_deref().unwrap_or("-");
+        let user = shown(user.as_deref().unwrap_or(nobody).as_bytes());
+        let title = title(activation);
         output.print(&json, |_| format!("{time}\t{user}\t{module}\t{title}"))?;
     }
     Ok(())

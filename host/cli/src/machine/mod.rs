@@ -22,7 +22,7 @@ use rkv_client::Client;
 use crate::Outcome;
 use crate::args::{Machine, Named};
 use crate::common::output::{Output, while_read};
-use crate::users::end_users::note_prefix;
+use crate::users::end_users::{self, note_prefix};
 use advice::Advice;
 pub(crate) use data::print_export;
 use switch::Target;
@@ -75,7 +75,7 @@ pub(crate) async fn run(
             client::print(&client_of(&name), &name, args.react).await?;
         }
         Machine::Origins(Named { name, args }) => {
-            crate::users::end_users::origins(&client_of(&name), output, &args).await?;
+            end_users::origins(&client_of(&name), output, &args).await?;
         }
         Machine::Rows(Named { name, args }) => data::print_rows(&client_of(&name), &args).await?,
         Machine::Put(Named { name, args }) => return data::put(&client_of(&name), args).await,
@@ -118,7 +118,7 @@ pub(crate) async fn run(
         }
         Machine::Rm(Named { name, args }) => {
             switch::remove(&client_of(&name), output, &name, &args).await?;
-            crate::users::end_users::warn_of_issuers(client, &name).await;
+            end_users::warn_of_issuers(client, &name).await;
         }
     }
     Ok(Outcome::Done)

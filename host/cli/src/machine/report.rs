@@ -2,10 +2,11 @@
 
 use std::io;
 
+use rkv_archive::time_text;
 use rkv_client::kept::KeptState;
 use rkv_client::switch::{Activated, Discarded};
 
-use crate::common::output::{Output, shown};
+use crate::common::output::{Output, shown, warn};
 
 /// Prints which module is active now.
 pub(crate) fn activated(output: Output, done: &Activated) -> io::Result<()> {
@@ -23,7 +24,7 @@ pub(super) fn discarded(output: Output, done: &Discarded) -> io::Result<()> {
 
 fn notes(kept: Option<&KeptState>, warnings: &[String]) {
     for warning in warnings {
-        eprintln!("warning: {}", shown(warning.as_bytes()));
+        warn(warning);
     }
     if let Some(kept) = kept {
         let (id, machine, end) = (kept.id, shown(kept.machine.as_bytes()), end_of(kept));
@@ -35,10 +36,7 @@ fn notes(kept: Option<&KeptState>, warnings: &[String]) {
 
 /// When a state ends, as words that can follow "kept".
 pub(crate) fn end_of(state: &KeptState) -> String {
-    let time = state
-        .ends_ms
-        .map(|ms| rkv_tuple::time::format((ms - ms % 1_000).cast_signed()));
-    match time {
+    match state.ends_ms.map(|ms| time_text(ms - ms % 1_000)) {
         Some(time) if state.protected => format!("until {time}"),
         Some(time) => format!("at most until {time}"),
         None => "until the next switch".to_owned(),

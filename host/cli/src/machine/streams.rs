@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rkv_archive::time_text;
 use rkv_client::Client;
 use rkv_client::watch::Heard;
 use serde_json::json;
@@ -27,15 +28,10 @@ pub(super) async fn logs(
         for message in messages {
             last = message.id;
             output.print(&message, |message| {
-                let seconds = message.time_ms / 1_000;
-                format!(
-                    "{:02}:{:02}:{:02}\t{}\t{}",
-                    seconds / 3_600 % 24,
-                    seconds / 60 % 60,
-                    seconds % 60,
-                    message.level,
-                    shown(message.text.as_bytes())
-                )
+                let time = time_text(message.time_ms);
+                let clock = time.split(['T', '.']).nth(1).unwrap_or_default();
+                let text = shown(message.text.as_bytes());
+                format!("{clock}\t{}\t{text}", message.level)
             })?;
         }
         if !follow {

@@ -227,15 +227,13 @@ pub(super) async fn drop_previous(
     } else {
         "It is kept only if it has writes that the present state lacks."
     };
-    let question = format!(
-        "Delete the rollback state of {}? {fate}",
-        shown(name.as_bytes())
-    );
-    ask_on_terminal(&question, how.yes)?;
-    Ok(report::discarded(
-        output,
-        &client.drop_previous_with(how.force).await?,
-    )?)
+    let name = shown(name.as_bytes());
+    ask_on_terminal(
+        &format!("Delete the rollback state of {name}? {fate}"),
+        how.yes,
+    )?;
+    let done = client.drop_previous_with(how.force).await?;
+    Ok(report::discarded(output, &done)?)
 }
 
 pub(super) async fn remove(
@@ -249,15 +247,11 @@ pub(super) async fn remove(
     } else {
         "Its state is kept for a week."
     };
-    let question = format!(
-        "Remove the state machine {}? {fate}",
-        shown(name.as_bytes())
-    );
+    let shown_name = shown(name.as_bytes());
+    let question = format!("Remove the state machine {shown_name}? {fate}");
     ask_on_terminal(&question, how.yes)?;
-    Ok(report::discarded(
-        output,
-        &client.remove_machine_with(name, how.force).await?,
-    )?)
+    let done = client.remove_machine_with(name, how.force).await?;
+    Ok(report::discarded(output, &done)?)
 }
 
 fn plan_lines(plan: Result<RollbackPlan, Error>, kept: &Kept) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use rkv_client::Error;
 use rkv_client::tables::Job;
 
 use crate::common::output::shown;
@@ -12,11 +13,19 @@ pub(super) fn print_json(json: &str) -> anyhow::Result<()> {
     for character in json.chars() {
         match character {
             '\n' | '\r' | '\t' => line.push(' '),
-            it if it.is_control() => line += &format!("\\u{:04x}", u32::from(it)),
-            it => line.push(it),
+            _ if character.is_control() => line += &format!("\\u{:04x}", u32::from(character)),
+            _ => line.push(character),
         }
     }
     Ok(writeln!(io::stdout(), "{line}")?)
+}
+
+/// The code with which the service itself has refused a call.
+pub(super) fn failure_code(error: &Error) -> Option<u32> {
+    match error {
+        Error::Refused { problem, .. } => Some(problem.failure.as_ref()?.code),
+        _ => None,
+    }
 }
 
 /// Describes a job in one line.

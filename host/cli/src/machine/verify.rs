@@ -17,7 +17,7 @@ const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Prints each fault as it is found.
 pub(super) async fn run(client: &Client, output: Output, repair: bool) -> anyhow::Result<Outcome> {
-    let print = |fault: &Fault| output.print(fault, |it| shown(it.message.as_bytes()));
+    let print = |fault: &Fault| output.print(fault, |_| shown(fault.message.as_bytes()));
     let mut found = find_faults(client, print).await?;
     if repair && !found.indexes.is_empty() {
         for (table, index) in &found.indexes {

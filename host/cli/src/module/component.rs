@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use tempfile::TempDir;
 
+use crate::common::input::read_module;
 use crate::common::progress::Step;
-use crate::keys::read;
 use crate::module::{rust, typescript};
 
 const OTHER_SOURCES: [&str; 4] = ["c", "go", "py", "rs"];
@@ -51,7 +51,7 @@ impl Component {
                 source.display()
             );
         }
-        let mut bytes = read(source)?;
+        let mut bytes = read_module(source)?;
         if rkv_guest_build::is_core_module(&bytes) {
             bytes = rkv_guest_build::wrap(&bytes).map_err(|error| {
                 anyhow!("cannot make a component of {}: {error}", source.display())

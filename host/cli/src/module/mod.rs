@@ -32,23 +32,21 @@ pub(crate) async fn run(
             ts,
             store,
         } => {
-            let kind = match (memory, store) {
-                (true, _) => Kind::Memory,
-                (_, true) => Kind::Store,
-                _ => Kind::Tables,
-            };
-            match ts {
-                true => typescript::new(&folder)?,
-                false => rust::new(&folder, sdk.as_deref(), kind)?,
-            }
             let package = folder.file_name().unwrap_or_default().to_string_lossy();
-            let folder = folder.to_string_lossy();
-            let machine = if store { MAIN } else { &package };
-            let ship = format!("rkv machine ship {machine} {folder}");
-            match ts {
-                true => eprintln!("{folder}/{package}.ts has the service. Next: {ship}"),
-                false => eprintln!("{folder}/src/lib.rs has the state machine. Next: {ship}"),
-            }
+            let source = if ts {
+                typescript::new(&folder)?;
+                format!("{package}.ts has the service")
+            } else {
+                let kind = match (memory, store) {
+                    (true, _) => Kind::Memory,
+                    (_, true) => Kind::Store,
+                    _ => Kind::Tables,
+                };
+                rust::new(&folder, sdk.as_deref(), kind)?;
+                "src/lib.rs has the state machine".to_owned()
+            };
+            let (folder, machine) = (folder.display(), if store { MAIN } else { &package });
+            eprintln!("{folder}/{source}. Next: rkv machine ship {machine} {folder}");
         }
         Module::Build { folder } => {
             let file = typescript::entry_of(&folder)

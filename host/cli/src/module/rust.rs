@@ -96,11 +96,11 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, kind: Kind) -> anyhow::Resul
         };
         Ok(format!("path = {path:?}"))
     };
-    let given = sdk.map(|place| match place.contains("://") {
-        true => Ok(format!("git = {place:?}")),
-        false => package_in(fs::canonicalize(place).context("--sdk")?),
-    });
-    let given = given.transpose()?;
+    let given = match sdk {
+        Some(url) if url.contains("://") => Some(format!("git = {url:?}")),
+        Some(path) => Some(package_in(fs::canonicalize(path).context("--sdk")?)?),
+        None => None,
+    };
     let source = folder.join("src");
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
     let named = |text: &str| text.replace(template.name, &format!("{name:?}"));
@@ -159,8 +159,7 @@ fn part_of(folder: &Path, sdk: &Path, part: &str) -> anyhow::Result<PathBuf> {
 fn sdk_of_workspace(folder: &Path) -> Option<PathBuf> {
     let folder = fs::canonicalize(folder).ok()?;
     let workspace = Workspace::of(&folder.join("Cargo.toml")).ok()?;
-    let found = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
-    let place = found?.manifest_path.parent()?;
+    let place = workspace.sdk()?.manifest_path.parent()?;
     // Use a relative path, so that the workspace can be moved.
     let mut up = PathBuf::new();
     for ancestor in folder.ancestors() {
@@ -209,6 +208,11 @@ impl Workspace {
             bail!("cargo cannot read {}", manifest.display());
         }
         serde_json::from_slice(&output.stdout).context("cannot read the output of cargo metadata")
+    }
+
+    fn sdk(&self) -> Option<&Package> {
+        let mut packages = self.packages.iter();
+        packages.find(|package| package.name == sdk::PACKAGE)
     }
 }
 
@@ -274,8 +278,8 @@ mod tests {
             let workspace = Workspace::of(&folder.join("Cargo.toml")).expect("cargo reads it");
             assert_eq!(workspace.workspace_root, root);
             // The SDK must be a copy, because an installed `rkv` has no checkout to refer to.
-            let copy = workspace.packages.iter().find(|it| it.name == sdk::PACKAGE);
-            assert!(copy.expect("an SDK").manifest_path.starts_with(&root));
+            let copy = workspace.sdk().expect("an SDK");
+            assert!(copy.manifest_path.starts_with(&root));
             assert_eq!(fs::read_to_string(root.join("Cargo.lock")).unwrap(), LOCK);
         }
     }

@@ -81,7 +81,7 @@ impl Package {
         let mut text = "# A copy of a part of rkv's SDK, written by `rkv module new`.\n".to_owned();
         for line in lines.filter(|line| !line.starts_with("rust-version")) {
             let key = line.split(['.', ' ']).next().unwrap_or_default();
-            let inherited = |it: &'static str| it.strip_prefix(key)?.strip_prefix(" = ");
+            let inherited = |entry: &'static str| entry.strip_prefix(key)?.strip_prefix(" = ");
             text += &match WORKSPACE.lines().find_map(inherited) {
                 _ if key == PACKAGE => format!("{key} = {{ path = \"..\" }}"),
                 _ if key.starts_with("rkv-") => {
@@ -126,7 +126,7 @@ pub(crate) fn write(folder: &Path) -> io::Result<()> {
         let mut unread: Vec<&DirEntry<'_>> = package.sources.entries().iter().collect();
         while let Some(entry) = unread.pop() {
             unread.extend(entry.children());
-            let is_source = entry.path().extension().is_some_and(|it| it == "rs");
+            let is_source = entry.path().extension().is_some_and(|end| end == "rs");
             let file = entry.as_file().filter(|_| is_source);
             if let Some(text) = file.and_then(|file| file.contents_utf8()) {
                 let name = own.join("src").join(entry.path());
@@ -143,7 +143,9 @@ mod tests {
 
     fn count_files(path: &Path) -> usize {
         match fs::read_dir(path) {
-            Ok(entries) => entries.map(|it| count_files(&it.unwrap().path())).sum(),
+            Ok(entries) => entries
+                .map(|entry| count_files(&entry.unwrap().path()))
+                .sum(),
             Err(_) => 1,
         }
     }
@@ -168,10 +170,10 @@ mod tests {
             let (_, rest) = manifest.split_once("[dependencies]\n").unwrap();
             rest.lines().take_while(|line| !line.is_empty()).count()
         };
-        for it in &PACKAGES {
+        for package in &PACKAGES {
             assert_eq!(
-                dependencies(&it.standalone_manifest()),
-                dependencies(it.manifest)
+                dependencies(&package.standalone_manifest()),
+                dependencies(package.manifest)
             );
         }
         let copy = PACKAGES[1].standalone_manifest();

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, anyhow, bail};
 
 use crate::Outcome;
-use crate::common::output::shown;
+use crate::common::output::{shown, warn};
 use crate::common::progress::Step;
 use crate::module::rust;
 
@@ -53,7 +53,9 @@ pub(crate) fn entry_of(source: &Path) -> Option<PathBuf> {
     if !source.is_dir() {
         return rkv_packer::is_script(source).then(|| source.to_owned());
     }
-    let mut files = entry_names(source).into_iter().map(|it| source.join(it));
+    let mut files = entry_names(source)
+        .into_iter()
+        .map(|name| source.join(name));
     files
         .find(|file| file.is_file())
         .filter(|_| !source.join("Cargo.toml").exists())
@@ -65,14 +67,8 @@ pub(crate) fn pack(entry: &Path) -> anyhow::Result<Vec<u8>> {
     let packed = rkv_packer::pack_with_warnings(entry);
     drop(step);
     let (module, warnings) = packed.map_err(|message| anyhow!(message))?;
-    warn(warnings);
+    warnings.into_iter().for_each(|warning| warn(&warning));
     Ok(module)
-}
-
-fn warn(warnings: impl IntoIterator<Item = String>) {
-    for warning in warnings {
-        eprintln!("warning: {}", shown(warning.as_bytes()));
-    }
 }
 
 /// Writes the module beside the script, and returns its path.
@@ -95,10 +91,8 @@ pub(crate) fn new(folder: &Path) -> anyhow::Result<()> {
             .replace(&format!("./{NAME}."), &format!("./{name}."));
         fs::write(folder.join(file.replace(NAME, name)), text)?;
     }
-    Ok(fs::write(
-        folder.join(".gitignore"),
-        "*.wasm\nnode_modules\n",
-    )?)
+    fs::write(folder.join(".gitignore"), "*.wasm\nnode_modules\n")?;
+    Ok(())
 }
 
 fn is_test(path: &Path) -> bool {
@@ -138,13 +132,11 @@ fn files_in(top: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// The test files of a folder, the test file of a script, or the test file itself.
 fn test_files(source: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let unreadable = || format!("cannot read {}", source.display());
-    let mut files = match fs::metadata(source).with_context(unreadable)?.is_dir() {
-        true => files_in(source)?,
-        false => vec![
-            source.to_owned(),
-            source.with_extension("test.ts"),
-            source.with_extension("test.js"),
-        ],
+    let mut files = if fs::metadata(source).with_context(unreadable)?.is_dir() {
+        files_in(source)?
+    } else {
+        let [ts, js] = ["test.ts", "test.js"].map(|extension| source.with_extension(extension));
+        vec![source.to_owned(), ts, js]
     };
     files.retain(|file| is_test(file) && file.is_file());
     files.sort();
@@ -185,40 +177,31 @@ fn test_crate(folder: &Path) -> anyhow::Result<Outcome> {
 
 /// Runs the tests of a script, or `cargo test` for a folder with a crate.
 pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
-    let ended = |command: &mut Command| -> anyhow::Result<Outcome> {
-        let status = command
-            .status()
-            .with_context(|| format!("cannot run {}", command.get_program().display()))?;
-        Ok(Outcome::Ended(u8::from(!status.success())))
-    };
     if source.join("Cargo.toml").exists() {
         return test_crate(source);
     }
     // On a node, local time is UTC. The C library takes the zone from the environment, which a process cannot safely change.
     if env::var_os("TZ").is_none_or(|zone| zone != "UTC0") {
-        return ended(
-            Command::new(env::current_exe()?)
-                .args(["module", "test", "--"])
-                .arg(source)
-                .env("TZ", "UTC0"),
-        );
+        let program = env::current_exe()?;
+        let status = Command::new(&program)
+            .args(["module", "test", "--"])
+            .arg(source)
+            .env("TZ", "UTC0")
+            .status()
+            .with_context(|| format!("cannot run {}", program.display()))?;
+        return Ok(Outcome::Ended(u8::from(!status.success())));
     }
     let (mut passed, mut failed, mut lines) = (0, 0, io::stdout());
     let mut report = |name: &str, failure: Option<String>| {
         let name = shown(name.as_bytes());
-        *if failure.is_some() {
-            &mut failed
-        } else {
-            &mut passed
-        } += 1;
         // The exit code has the result, also if nobody reads these lines.
-        let _ = match failure {
-            None => writeln!(lines, "ok      {name}"),
-            Some(reason) => writeln!(
-                lines,
-                "FAILED  {name}\n        {}",
-                shown(reason.as_bytes())
-            ),
+        let _ = if let Some(reason) = failure {
+            failed += 1;
+            let reason = shown(reason.as_bytes());
+            writeln!(lines, "FAILED  {name}\n        {reason}")
+        } else {
+            passed += 1;
+            writeln!(lines, "ok      {name}")
         };
     };
     let mut warnings = BTreeSet::new();
@@ -228,7 +211,7 @@ pub(crate) fn test(source: &Path) -> anyhow::Result<Outcome> {
             Err(reason) => report(&file.display().to_string(), Some(reason)),
         }
     }
-    warn(warnings);
+    warnings.iter().for_each(|warning| warn(warning));
     if passed + failed == 0 {
         bail!(
             "{} has no tests: call `test` of \"rkv/test\" in a file whose name ends in .test.ts",

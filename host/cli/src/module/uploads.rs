@@ -6,8 +6,8 @@ use anyhow::anyhow;
 use rkv_client::machine::Module;
 use rkv_client::{Client, Error};
 
+use crate::common::input::read_module;
 use crate::common::progress::during;
-use crate::keys::read;
 
 /// A module's id is its sha256 in hex.
 const ID_DIGITS: usize = 64;
@@ -32,7 +32,7 @@ pub(crate) struct Uploaded {
 
 /// Uploads a component. Also returns whether the module is new.
 pub(crate) async fn send(client: &Client, file: &Path) -> anyhow::Result<(Module, bool)> {
-    let request = client.upload_if_missing(read(file)?);
+    let request = client.upload_if_missing(read_module(file)?);
     let sent = during("uploading and compiling", request).await;
     sent.map_err(advise_repeating)
 }

@@ -1,4 +1,6 @@
 //! Fetches the keys of an issuer by OIDC discovery, or from the URL of its JWK set. Redirects are not followed.
+//!
+//! This uses hyper, because reqwest would add more than 20 packages to the build of a node.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -7,18 +9,22 @@ use std::time::Duration;
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioExecutor;
 use rkv_auth::{Issuer, PublicKey};
-use rkv_proxy::{Choice, Proxy, Route};
 use serde_json::Value;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
+use tower::BoxError;
 
 use super::jwk::keys_of;
 
 const MAX_DOCUMENT_BYTES: usize = 256 << 10;
 
-/// The time for one attempt to fetch a document. The resolver waits 5 s for a dead name server before it asks the next.
+/// The time to fetch a document. The resolver waits 5 s for a dead name server before it asks the next.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The present keys of an issuer, which may be none, or why they cannot be fetched.
@@ -48,50 +54,39 @@ fn is_plain(uri: &Uri) -> bool {
     uri.scheme_str() == Some("http")
 }
 
+fn is_loopback(uri: &Uri) -> bool {
+    matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"))
+}
+
 fn checked(url: &str, may_be_plain: bool) -> Result<Uri, String> {
     let is_fit = |uri: &Uri| {
-        let is_loopback = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
-        uri.scheme_str() == Some("https") || may_be_plain && is_plain(uri) && is_loopback
+        uri.scheme_str() == Some("https") || may_be_plain && is_plain(uri) && is_loopback(uri)
     };
     let uri = url.parse::<Uri>().ok().filter(is_fit);
     uri.ok_or_else(|| format!("{url:.300} is not a URL with https, or with http on loopback"))
 }
 
-/// Tries the proxy of the environment first. A provider that `NO_PROXY` should have named is then reached directly.
+/// Uses the proxy that the environment names, except for loopback.
 async fn fetch(uri: &Uri) -> Result<Value, String> {
-    let choice = match is_plain(uri) {
-        true => Ok(Choice::Direct),
-        false => Proxy::choose(uri, |name| std::env::var(name).ok()),
+    let proxy = Matcher::from_env()
+        .intercept(uri)
+        .filter(|_| !is_loopback(uri));
+    let reason = match tokio::time::timeout(TIMEOUT, connect_and_get(uri, proxy.as_ref())).await {
+        Ok(Ok(document)) => return Ok(document),
+        Ok(Err(error)) => {
+            let first: &(dyn Error + 'static) = &*error;
+            let causes = std::iter::successors(Some(first), |&cause| cause.source());
+            Vec::from_iter(causes.map(ToString::to_string)).join(": ")
+        }
+        Err(_) => format!("it has not answered within {TIMEOUT:?}"),
     };
-    let by_proxy = match choice {
-        Ok(Choice::Through(proxy)) => match attempt(uri, Some(proxy.clone())).await {
-            Ok(document) => return Ok(document),
-            Err(reason) => format!("through {proxy}: {reason}; directly: "),
-        },
-        Ok(Choice::Direct | Choice::Local(_)) => String::new(),
-        Err(malformed) => format!("{malformed}; directly: "),
-    };
-    let direct = attempt(uri, None).await;
-    if direct.is_ok() && !by_proxy.is_empty() {
-        tracing::warn!(%uri, ?by_proxy, "only a direct connection has reached an issuer: add its host to NO_PROXY");
-    }
-    direct.map_err(|reason| format!("{uri}: {by_proxy}{reason}"))
-}
-
-async fn attempt(uri: &Uri, proxy: Option<Proxy>) -> Result<Value, String> {
-    let answer = tokio::time::timeout(TIMEOUT, get(uri, proxy)).await;
-    let answer = answer.map_err(|_| format!("it has not answered within {TIMEOUT:?}"))?;
-    answer.map_err(|error| {
-        let first: &(dyn Error + 'static) = &*error;
-        let causes = std::iter::successors(Some(first), |&it| it.source());
-        causes
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(": ")
+    Err(match proxy {
+        Some(proxy) => format!("{uri}: through the proxy {}: {reason}", proxy.uri()),
+        None => format!("{uri}: {reason}"),
     })
 }
 
-async fn get(uri: &Uri, proxy: Option<Proxy>) -> Result<Value, Box<dyn Error + Send + Sync>> {
+async fn connect_and_get(uri: &Uri, proxy: Option<&Intercept>) -> Result<Value, BoxError> {
     let mut roots = RootCertStore::empty();
     if !is_plain(uri) {
         let system = tokio::task::spawn_blocking(|| rustls_native_certs::load_native_certs().certs);
@@ -99,11 +94,27 @@ async fn get(uri: &Uri, proxy: Option<Proxy>) -> Result<Value, Box<dyn Error + S
     }
     #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
+    let tls = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let connector = Route::connector(proxy, config);
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    let direct = HttpsConnector::from((tcp, tls.clone()));
+    let Some(proxy) = proxy else {
+        return get(uri, direct).await;
+    };
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), direct);
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
+    }
+    get(uri, HttpsConnector::from((tunnel, tls))).await
+}
+
+async fn get(
+    uri: &Uri,
+    connector: impl Connect + Clone + Send + Sync + 'static,
+) -> Result<Value, BoxError> {
     let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
     let request = hyper::Request::get(uri.clone())
         .header("accept", "application/json")

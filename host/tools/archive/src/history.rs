@@ -157,19 +157,14 @@ impl History {
             index: segment.end.index,
             time_ms: last.time_ms.max(self.dated(segment.end).time_ms),
         });
-        let has_later = self
-            .segments
-            .iter()
-            .any(|segment| segment.end.index > last.index)
-            || self.bases.iter().any(|base| base.at.index > last.index)
-            || self
-                .damaged
-                .keys()
-                .any(|name| last_point(*name).index > last.index);
+        let is_later = |point: Point| point.index > last.index;
+        let has_later = self.segments.iter().any(|segment| is_later(segment.end))
+            || self.bases.iter().any(|base| is_later(base.at))
+            || self.damaged.keys().any(|name| is_later(last_point(*name)));
         let is_explained = self
             .gaps
             .iter()
-            .any(|it| (it.0..it.1).contains(&last.index));
+            .any(|&(after, until)| (after..until).contains(&last.index));
         let end = match (is_explained, has_later) {
             (true, _) => End::Gap,
             (false, true) => End::Missing,
@@ -217,21 +212,16 @@ impl History {
             Name::Part(base, _) => Name::Base(*base),
             name => *name,
         });
-        let mut names: Vec<Name> = (self.bases.iter().map(|base| Name::Base(*base)))
+        let bases = self.bases.iter().copied().map(Name::Base);
+        let parts = self.parts.iter().map(|&(base, at)| Name::Part(base, at));
+        let segments = self.segments.iter().copied().map(Name::Segment);
+        let gaps = self.gaps.iter().map(|&(from, to)| Name::Gap(from, to));
+        let all = bases
             .chain(damaged)
-            .chain(
-                self.parts
-                    .iter()
-                    .map(|(base, number)| Name::Part(*base, *number)),
-            )
-            .chain(self.segments.iter().map(|segment| Name::Segment(*segment)))
-            .chain(
-                self.gaps
-                    .iter()
-                    .map(|(after, until)| Name::Gap(*after, *until)),
-            )
-            .filter(|name| last_point(*name) < oldest)
-            .collect();
+            .chain(parts)
+            .chain(segments)
+            .chain(gaps);
+        let mut names = Vec::from_iter(all.filter(|name| last_point(*name) < oldest));
         names.sort_unstable();
         names
     }

@@ -61,8 +61,8 @@ pub enum Name {
 impl Origin {
     /// Reads the name of a cluster's folder.
     pub(crate) fn parse(folder: &str) -> Option<Self> {
-        let (family, cluster) = folder.split_once('-').filter(|it| it.0.len() == 16)?;
-        Some(Self {
+        let (family, cluster) = folder.split_once('-')?;
+        (family.len() == 16).then_some(Self {
             family: u64::from_str_radix(family, 16).ok()?,
             cluster: u128::from_str_radix(cluster, 16).ok()?,
         })
@@ -79,17 +79,22 @@ impl Base {
 impl Name {
     /// The path within a place.
     pub fn path(self, origin: Origin) -> String {
-        let of_base = |it: Base| [it.at.index, it.at.time_ms, it.bytes, it.id];
+        let of_base = |base: Base| [base.at.index, base.at.time_ms, base.bytes, base.id];
         let (folder, numbers) = match self {
             Self::Base(base) => ("base", of_base(base).to_vec()),
             Self::Part(base, number) => ("part", [&of_base(base)[..], &[number]].concat()),
-            Self::Segment(it) => (
+            Self::Segment(segment) => (
                 "log",
-                vec![it.after, it.end.index, it.end.time_ms, it.bytes],
+                vec![
+                    segment.after,
+                    segment.end.index,
+                    segment.end.time_ms,
+                    segment.bytes,
+                ],
             ),
             Self::Gap(after, until) => ("gap", vec![after, until]),
         };
-        let rest: String = numbers[1..].iter().map(|it| format!("-{it}")).collect();
+        let rest: String = numbers[1..].iter().map(|part| format!("-{part}")).collect();
         let Origin { family, cluster } = origin;
         format!(
             "{family:016x}-{cluster:032x}/{folder}/{:020}{rest}",
@@ -101,7 +106,7 @@ impl Name {
     pub(crate) fn parse(path: &str) -> Option<(Origin, Self)> {
         let (origin, rest) = path.split_once('/')?;
         let (origin, (folder, numbers)) = (Origin::parse(origin)?, rest.split_once('/')?);
-        let numbers: Option<Vec<u64>> = numbers.split('-').map(|it| it.parse().ok()).collect();
+        let numbers: Option<Vec<u64>> = numbers.split('-').map(|part| part.parse().ok()).collect();
         let point = |index, time_ms| Point { index, time_ms };
         let base = |at, bytes, id| Base { at, bytes, id };
         let name = match (folder, &numbers?[..]) {

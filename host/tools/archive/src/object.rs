@@ -93,9 +93,9 @@ pub(crate) fn decode(path: &str, object: &[u8]) -> Result<Vec<u8>, Damage> {
     let written = String::from_utf8_lossy(&rest[..end]);
     if written != path {
         let (origin, _) = Name::parse(&written).ok_or(Damage::Altered)?;
-        return Err(match Name::parse(path).is_some_and(|it| it.0 == origin) {
-            true => Damage::Renamed(written.into_owned()),
-            false => Damage::Foreign(origin.to_string()),
+        return Err(match Name::parse(path) {
+            Some((own, _)) if own == origin => Damage::Renamed(written.into_owned()),
+            _ => Damage::Foreign(origin.to_string()),
         });
     }
     let mut content = Vec::new();

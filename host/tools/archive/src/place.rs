@@ -239,12 +239,8 @@ impl Place {
 
     /// All that keeps a moment of the archive from being restored, except for gaps that are older than a day.
     pub fn faults(&self, catalog: &Catalog) -> Vec<String> {
-        let mut faults = Vec::from_iter(
-            catalog
-                .expect_one_line()
-                .err()
-                .map(|error| error.to_string()),
-        );
+        let overlap = catalog.expect_one_line().err();
+        let mut faults = Vec::from_iter(overlap.map(|error| error.to_string()));
         for (origin, history) in &catalog.0 {
             let damage = history.damage().into_iter();
             faults.extend(
@@ -282,7 +278,7 @@ impl Place {
     /// # Errors
     /// If the place fails, or the object is missing or damaged.
     pub async fn get(&self, origin: Origin, name: Name) -> Result<Vec<u8>, Error> {
-        let (path, failed) = (name.path(origin), |it| self.failed("read", &it));
+        let (path, failed) = (name.path(origin), |error| self.failed("read", &error));
         let decoded = match self.store.get(&Path::from(&*path)).await {
             Err(object_store::Error::NotFound { .. }) => Err(Damage::Missing),
             Ok(found) if found.meta.size > 2 * object::MAX_BYTES => Err(Damage::Altered),
@@ -324,7 +320,7 @@ impl Place {
     pub async fn delete(&self, objects: Vec<(Origin, Name)>) -> Result<(), Error> {
         let groups: (Vec<_>, Vec<_>) = objects
             .into_iter()
-            .partition(|it| matches!(it.1, Name::Base(_)));
+            .partition(|(_, name)| matches!(name, Name::Base(_)));
         for group in <[_; 2]>::from(groups) {
             let paths = group
                 .into_iter()
@@ -346,9 +342,10 @@ impl Place {
 
     fn failed(&self, action: &'static str, error: &dyn std::error::Error) -> Error {
         let place = self.text.clone();
-        let reason = match self.is_s3() {
-            true => s3::explained(&error.to_string()),
-            false => format!("{error}: check the folder's permissions and free space"),
+        let reason = if self.is_s3() {
+            s3::explained(&error.to_string())
+        } else {
+            format!("{error}: check the folder's permissions and free space")
         };
         Error::Place {
             action,
@@ -363,10 +360,9 @@ fn catalog_of(listing: &Listing) -> Catalog {
     for ((origin, name), size) in listing {
         catalog.0.entry(*origin).or_default().add(*name, *size);
     }
-    catalog
-        .0
-        .values_mut()
-        .for_each(|history| history.settle(now_ms()));
+    for history in catalog.0.values_mut() {
+        history.settle(now_ms());
+    }
     catalog
 }
 

@@ -1,22 +1,20 @@
 //! S3 and the servers that speak its protocol. The settings are the variables `AWS_*` that `object_store` reads.
 
 use std::error::Error;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::Uri;
 use http_body_util::{BodyExt, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
-use parking_lot::Mutex;
-use rkv_proxy::{Choice, Connector, Proxy, Route};
-use rustls::{ClientConfig, RootCertStore};
+use reqwest::{Body, Client, redirect};
+use tokio::sync::OnceCell;
 
 use crate::Name;
 use crate::object::MAX_BYTES;
@@ -75,7 +73,7 @@ pub(crate) fn open(path: &str) -> Result<Arc<dyn ObjectStore>, String> {
         .with_checksum_algorithm(Checksum::SHA256)
         .with_disable_bulk_delete(true);
     let store = builder
-        .with_http_connector(Hyper)
+        .with_http_connector(Connector)
         .build()
         .map_err(|error| error.to_string())?;
     let prefix = object_store::path::Path::parse(prefix).map_err(|error| error.to_string())?;
@@ -86,81 +84,76 @@ pub(crate) fn open(path: &str) -> Result<Arc<dyn ObjectStore>, String> {
 pub(crate) fn explained(error: &str) -> String {
     let known = ADVICE
         .iter()
-        .find(|it| it.0.iter().any(|sign| error.contains(sign)));
-    let advice = known.map_or("check AWS_ENDPOINT and the server", |it| it.1);
+        .find(|(signs, _)| signs.iter().any(|sign| error.contains(sign)));
+    let advice = known.map_or("check AWS_ENDPOINT and the server", |(_, advice)| advice);
     let line: String = error.split_whitespace().collect::<Vec<_>>().join(" ");
     format!("{advice} ({line:.500})")
 }
 
 #[derive(Debug)]
-struct Hyper;
+struct Connector;
 
-impl HttpConnector for Hyper {
+impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let allowed = options
             .get_config_value(&ClientConfigKey::AllowHttp)
             .unwrap_or_default();
         Ok(HttpClient::new(Transport {
             allows_http: ["true", "1", "yes", "on"].contains(&&*allowed.to_ascii_lowercase()),
-            client: Mutex::default(),
+            client: OnceCell::new(),
         }))
     }
 }
 
-/// The connections to one service: S3, or the source of its credentials.
+/// The connections to one service: S3, or the source of its credentials. Unlike the client of `object_store`, it limits the
+/// time of a request by its size, and corrects listings.
 #[derive(Debug)]
 struct Transport {
     allows_http: bool,
     /// Made for the first request, whose URL decides on the proxy.
-    client: Mutex<Option<Client<Connector, HttpRequestBody>>>,
+    client: OnceCell<Client>,
 }
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
 impl Transport {
-    fn client_for(
-        &self,
-        request: &HttpRequest,
-    ) -> Result<Client<Connector, HttpRequestBody>, AnyError> {
-        let is_plain = request.uri().scheme_str() != Some("https");
+    async fn client_for(&self, uri: &Uri) -> Result<&Client, AnyError> {
+        let is_plain = uri.scheme_str() != Some("https");
         if is_plain && !self.allows_http {
             return Err("the endpoint has no TLS: use https, or set AWS_ALLOW_HTTP=true".into());
         }
-        let mut known = self.client.lock();
-        if let Some(client) = &*known {
-            return Ok(client.clone());
-        }
-        // Plain endpoints are near, and a proxy must not see the credentials of an instance.
-        let proxy = match Proxy::choose(request.uri(), |name| {
-            std::env::var(name).ok().filter(|_| !is_plain)
-        })? {
-            Choice::Through(proxy) => Some(proxy),
-            Choice::Direct | Choice::Local(_) => None,
+        let build = async || {
+            // This fails only if a provider is installed already.
+            #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
+            let _ = rustls::crypto::ring::default_provider().install_default();
+            let builder = Client::builder()
+                .redirect(redirect::Policy::none())
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                // A slow server may read nothing for longer than the default of 30 s.
+                .tcp_user_timeout(None);
+            let builder = if is_plain {
+                // Plain endpoints are near, and a proxy must not see the credentials of an instance. The system needs no CAs.
+                builder.no_proxy().tls_certs_only([])
+            } else if is_loopback(uri) {
+                builder.no_proxy()
+            } else {
+                builder
+            };
+            builder.build().map_err(|error| causes(&error).into())
         };
-        let mut roots = RootCertStore::empty();
-        if !is_plain {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        let connector = Route::connector(
-            proxy,
-            tls.with_root_certificates(roots).with_no_client_auth(),
-        );
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT);
-        Ok(known.insert(builder.build(connector)).clone())
+        self.client.get_or_try_init(build).await
     }
+}
+
+fn is_loopback(uri: &Uri) -> bool {
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let client = self.client_for(&request);
+        let client = self.client_for(request.uri()).await;
         let client =
             client.map_err(|error| HttpError::new_boxed(HttpErrorKind::InvalidRequest, error))?;
         let size = request.body().content_length() as u64;
@@ -168,11 +161,16 @@ impl HttpService for Transport {
             .uri()
             .query()
             .is_some_and(|query| query.contains("list-type=2"));
-        let (head, body) = within(size, client.request(request)).await?.into_parts();
-        let size = head
-            .headers
-            .get("content-length")
-            .and_then(|header| header.to_str().ok()?.parse().ok());
+        let send = async {
+            let request = request.map(Body::wrap).try_into()?;
+            client
+                .execute(request)
+                .await
+                .map_err(reqwest::Error::without_url)
+        };
+        let response = within(size, send).await?;
+        let size = response.content_length();
+        let (head, body) = http::Response::from(response).into_parts();
         let body = Limited::new(body, 2 * MAX_BYTES as usize).collect();
         let mut body = within(size.unwrap_or(1 << 20), body).await?.to_bytes();
         if is_listing && head.status.is_success() {
@@ -203,18 +201,15 @@ async fn within<T, E: Into<AnyError>>(
     let limit = TIMEOUT + Duration::from_secs(bytes.min(MAX_BYTES) / SLOWEST_BYTES_PER_SECOND);
     let text = match tokio::time::timeout(limit, work).await {
         Ok(Ok(done)) => return Ok(done),
-        Ok(Err(error)) => {
-            let error: AnyError = error.into();
-            let first: &(dyn Error + 'static) = &*error;
-            let causes = std::iter::successors(Some(first), |&it| it.source());
-            causes
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(": ")
-        }
+        Ok(Err(error)) => causes(&*error.into()),
         Err(_) => format!("no answer within {limit:?}"),
     };
     Err(HttpError::new_boxed(HttpErrorKind::Request, text.into()))
+}
+
+fn causes(error: &(dyn Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |&cause| cause.source());
+    Vec::from_iter(causes.map(ToString::to_string)).join(": ")
 }
 
 #[cfg(test)]

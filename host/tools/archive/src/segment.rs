@@ -8,19 +8,14 @@ const TAG: u8 = 0x0a;
 /// Identifies the last entry of a segment, as the header `rkv-before` of the next page does. `None` if there is no entry.
 pub fn last_entry_hash(mut content: &[u8]) -> Option<u64> {
     loop {
-        let rest = content.strip_prefix(&[TAG])?;
-        let digits = 1 + rest.iter().take(4).position(|byte| byte & 0x80 == 0)?;
-        let length = rest[..digits]
-            .iter()
-            .rfold(0, |length, it| length << 7 | usize::from(it & 0x7f));
-        match content.split_at_checked(1 + digits + length)? {
-            (last, []) => {
-                return Sha256::digest(last)
-                    .first_chunk()
-                    .map(|start| u64::from_be_bytes(*start));
-            }
-            (_, later) => content = later,
+        let mut rest = content.strip_prefix(&[TAG])?;
+        let length = prost::decode_length_delimiter(&mut rest).ok()?;
+        let later = rest.get(length..)?;
+        if later.is_empty() {
+            let hash = Sha256::digest(content);
+            return hash.first_chunk().map(|start| u64::from_be_bytes(*start));
         }
+        content = later;
     }
 }
 

@@ -11,7 +11,7 @@ use rkv_client::Client;
 use rkv_client::cluster::Backup;
 
 use super::{Followed, origin_of, point_of};
-use crate::common::output::shown;
+use crate::common::output::warn;
 
 /// A new base is due when the log since the last one is larger than that base, and than this.
 const MIN_LOG_BYTES: u64 = 16 << 20;
@@ -32,16 +32,13 @@ impl Followed {
     ) -> anyhow::Result<()> {
         match self.upload.try_join_next().map(|joined| joined?) {
             Some(Ok(base)) => self.uploaded = Some(base),
-            Some(Err(error)) => eprintln!(
-                "warning: a base has failed, and is taken again: {}",
-                shown(format!("{error:#}").as_bytes())
-            ),
+            Some(Err(error)) => warn(&format!("a base has failed, and is taken again: {error:#}")),
             None => {}
         }
-        if let Some(base) = self.uploaded.filter(|it| {
-            self.reached
-                .is_some_and(|reached| reached.index >= it.at.index)
-        }) {
+        if let Some(base) = self.uploaded
+            && let Some(reached) = self.reached
+            && reached.index >= base.at.index
+        {
             place
                 .put(self.origin, Name::Base(base), Bytes::new())
                 .await?;
@@ -71,21 +68,17 @@ impl Followed {
         let (client, place, origin) = (client.clone(), place.clone(), self.origin);
         if self.reached.is_some() {
             self.upload.spawn(async move {
-                upload(&place, origin, begin_base(&client, origin).await?).await
+                let (backup, base) = begin_base(&client, origin).await?;
+                upload(&place, origin, backup, base).await
             });
             return Ok(());
         }
-        let begun = begin_base(&client, origin).await?;
-        place
-            .put(
-                origin,
-                Name::Gap(self.lost_after, begun.1.at.index),
-                Bytes::new(),
-            )
-            .await?;
-        self.reached = Some(begun.1.at);
+        let (backup, base) = begin_base(&client, origin).await?;
+        let gap = Name::Gap(self.lost_after, base.at.index);
+        place.put(origin, gap, Bytes::new()).await?;
+        self.reached = Some(base.at);
         self.upload
-            .spawn(async move { upload(&place, origin, begun).await });
+            .spawn(async move { upload(&place, origin, backup, base).await });
         Ok(())
     }
 }
@@ -97,17 +90,16 @@ async fn begin_base(client: &Client, origin: Origin) -> anyhow::Result<(Backup, 
         origin_of(&position) == origin,
         "the backup is of another cluster"
     );
-    let (at, id) = (
-        point_of(&position),
-        RandomState::new().hash_one(bytes) >> 32,
-    );
+    let at = point_of(&position);
+    let id = RandomState::new().hash_one(bytes) >> 32;
     Ok((backup, Base { at, bytes, id }))
 }
 
 async fn upload(
     place: &Place,
     origin: Origin,
-    (mut backup, base): (Backup, Base),
+    mut backup: Backup,
+    base: Base,
 ) -> anyhow::Result<Base> {
     // A node ends a download that pauses, and a slow place may take minutes for a part.
     const NO_ROOM: &str =

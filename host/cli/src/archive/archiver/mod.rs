@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::common::daemon::stop_signal;
-use crate::common::output::shown;
+use crate::common::output::warn;
 use bases::FIRST_BASE_PAUSE;
 use upkeep::Upkeep;
 
@@ -57,12 +57,8 @@ pub(super) async fn run(
         stopped = stop_signal() => stopped?,
     };
     if let Some(cluster) = &mut archiver.cluster {
-        let last = timeout(
-            LAST_ROUND,
-            cluster.follow(&archiver.client, &archiver.place),
-        )
-        .await;
-        if !matches!(last, Ok(Ok(Round::Done))) {
+        let last = cluster.follow(&archiver.client, &archiver.place);
+        if !matches!(timeout(LAST_ROUND, last).await, Ok(Ok(Round::Done))) {
             eprintln!("warning: the last writes are not archived yet");
         }
         match cluster.base.and(cluster.reached) {
@@ -130,7 +126,7 @@ enum Round {
 impl Archiver {
     /// Returns only with an error that waiting cannot mend.
     async fn repeat(&mut self) -> anyhow::Result<()> {
-        let (mut trouble, mut has_worked) = (None, false);
+        let (mut trouble, mut has_worked) = (None::<Instant>, false);
         loop {
             let started = Instant::now();
             let round = self.round().await;
@@ -138,14 +134,9 @@ impl Archiver {
                 Ok(_) => trouble.take().map_or((), |_| eprintln!("archiving again")),
                 Err(error) if is_lasting(error, has_worked) => return round.map(drop),
                 // The same failure is reported once a minute.
-                Err(_)
-                    if trouble
-                        .is_some_and(|it: Instant| it.elapsed() < Duration::from_secs(60)) => {}
+                Err(_) if trouble.is_some_and(|told| told.elapsed() < Duration::from_mins(1)) => {}
                 Err(error) => {
-                    eprintln!(
-                        "warning: the archive falls behind: {}",
-                        shown(format!("{error:#}").as_bytes())
-                    );
+                    warn(&format!("the archive falls behind: {error:#}"));
                     trouble = Some(Instant::now());
                 }
             }
@@ -163,8 +154,7 @@ impl Archiver {
             none => none.insert(Followed::open(client, place).await?),
         };
         // First, because a full place takes no segment before its sweep.
-        let is_whole = self.upkeep.tend(client, place, cluster).await;
-        if !is_whole {
+        if !self.upkeep.tend(client, place, cluster).await {
             self.cluster = None;
             return Ok(Round::Behind);
         }
@@ -258,10 +248,8 @@ impl Followed {
     async fn follow(&mut self, client: &Client, place: &Place) -> anyhow::Result<Round> {
         let client = client.with_timeout(CLUSTER_TIMEOUT);
         let archived_ms = self.base.map_or(0, |_| self.complete_ms);
-        let page = match client
-            .log_after(self.reached.map(|point| point.index), archived_ms)
-            .await
-        {
+        let after = self.reached.map(|point| point.index);
+        let page = match client.log_after(after, archived_ms).await {
             Err(error) if matches!(error.code(), Some("log_purged" | "log_shorter")) => {
                 return self.lose_track(&client, error).await;
             }
@@ -273,10 +261,8 @@ impl Followed {
         let Some(reached) = self.reached else {
             return Ok(Round::Done);
         };
-        if self
-            .last_entry
-            .zip(page.before)
-            .is_some_and(|(archived, kept)| archived != kept)
+        if let (Some(archived), Some(kept)) = (self.last_entry, page.before)
+            && archived != kept
         {
             return Err(SetBack(reached.index).into());
         }
@@ -287,9 +273,8 @@ impl Followed {
         }
         let (after, bytes) = (reached.index, page.bytes.len() as u64);
         if bytes == 0
-            && self
-                .idle
-                .is_some_and(|(_, written)| written.elapsed() < IDLE_INTERVAL)
+            && let Some((_, written)) = self.idle
+            && written.elapsed() < IDLE_INTERVAL
         {
             self.complete_ms = end.time_ms;
             return Ok(Round::Done);
@@ -299,15 +284,11 @@ impl Followed {
             .put(self.origin, Name::Segment(segment), page.bytes)
             .await?;
         (self.reached, self.last_entry, self.complete_ms) = (Some(end), last_entry, end.time_ms);
-        self.grown += if bytes > 0 {
-            bytes.max(MIN_SEGMENT_BYTES)
-        } else {
-            0
-        };
-        let needless = std::mem::replace(
-            &mut self.idle,
-            (bytes == 0).then(|| (segment, Instant::now())),
-        );
+        if bytes > 0 {
+            self.grown += bytes.max(MIN_SEGMENT_BYTES);
+        }
+        let idle = (bytes == 0).then(|| (segment, Instant::now()));
+        let needless = std::mem::replace(&mut self.idle, idle);
         if let Some((needless, _)) = needless.filter(|(idle, _)| *idle != segment) {
             // It does no harm in a place that forbids deletions.
             let _ = place
@@ -326,12 +307,11 @@ impl Followed {
         if origin_of(&client.log_after(None, 0).await?.end) != self.origin {
             return Ok(Round::OtherCluster);
         }
-        let last = self.reached.map_or(0, |it| it.index);
+        let last = self.reached.map_or(0, |point| point.index);
         ensure!(error.code() == Some("log_purged"), SetBack(last));
         (self.lost_after, self.reached, self.last_entry) = (last, None, None);
         eprintln!(
-            "warning: the cluster has purged the entries after {}, so the archive gets a gap",
-            self.lost_after
+            "warning: the cluster has purged the entries after {last}, so the archive gets a gap"
         );
         (self.base, self.uploaded, self.upload) = (None, None, JoinSet::new());
         Ok(Round::Behind)

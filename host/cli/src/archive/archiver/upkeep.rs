@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use rkv_archive::{Base, Origin, Place, now_ms, time_text};
+use rkv_archive::{Base, History, Origin, Place, now_ms, time_text};
 use rkv_client::Client;
 use tokio::task::JoinSet;
 
 use super::{CLUSTER_TIMEOUT, Followed};
-use crate::common::output::shown;
+use crate::common::output::warn;
 
 /// The time between two looks, for each [`OBJECTS_PER_INTERVAL`] objects: a listing costs a request for each thousand.
 const LOOK_INTERVAL: Duration = Duration::from_secs(15);
@@ -75,18 +75,15 @@ impl Upkeep {
         let findings = match ended.map(|ended| ended?) {
             Some(Ok(findings)) => findings,
             Some(Err(error)) => {
-                let error = shown(format!("{error:#}").as_bytes());
-                eprintln!("warning: the archive was not checked: {error}");
+                warn(&format!("the archive was not checked: {error:#}"));
                 return true;
             }
             None => return true,
         };
-        for fault in findings
-            .faults
-            .iter()
-            .filter(|fault| !self.known.contains(fault))
-        {
-            eprintln!("warning: {}", shown(fault.as_bytes()));
+        for fault in &findings.faults {
+            if !self.known.contains(fault) {
+                warn(fault);
+            }
         }
         let refuted = findings
             .refuted
@@ -140,11 +137,8 @@ impl Upkeep {
 /// With `kept_ms`, also deletes the objects that no moment from that time on needs.
 async fn look(place: Place, belief: Belief, kept_ms: Option<u64>) -> anyhow::Result<Findings> {
     let catalog = place.checked_catalog().await?;
-    let spans = catalog
-        .0
-        .get(&belief.origin)
-        .map(|history| history.spans())
-        .unwrap_or_default();
+    let history = catalog.0.get(&belief.origin);
+    let spans = history.map(History::spans).unwrap_or_default();
     let is_whole = belief.base.is_none_or(|base| {
         let mut reaching = spans.iter().filter(|span| span.last.index >= belief.index);
         reaching.any(|span| span.bases.iter().any(|whole| *whole >= base))
@@ -154,10 +148,7 @@ async fn look(place: Place, belief: Belief, kept_ms: Option<u64>) -> anyhow::Res
         let (count, kept) = (outdated.len(), time_text(kept_ms));
         match place.delete(outdated).await {
             Ok(()) => eprintln!("deleted {count} objects, which no moment from {kept} on needs"),
-            Err(error) => eprintln!(
-                "warning: old objects were not deleted: {}",
-                shown(error.to_string().as_bytes())
-            ),
+            Err(error) => warn(&format!("old objects were not deleted: {error}")),
         }
     }
     Ok(Findings {

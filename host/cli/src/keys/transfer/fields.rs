@@ -74,7 +74,8 @@ impl Text {
     pub(super) fn values(&self) -> impl Iterator<Item = anyhow::Result<&RawValue>> {
         let mut rest = self.text.as_str();
         std::iter::from_fn(move || {
-            rest = rest.trim_start_matches(|it: char| it.is_whitespace() || it == BYTE_ORDER_MARK);
+            rest = rest
+                .trim_start_matches(|char: char| char.is_whitespace() || char == BYTE_ORDER_MARK);
             if rest.is_empty() {
                 return None;
             }

@@ -102,7 +102,9 @@ impl Reader {
         } else if fields.has("flags") {
             let key = fields.take::<String>("key")?.map(String::into_bytes);
             let value = base64(fields, "value")?;
-            has_flags = fields.take::<f64>("flags")?.is_some_and(|it| it != 0.0);
+            has_flags = fields
+                .take::<f64>("flags")?
+                .is_some_and(|flags| flags != 0.0);
             for name in ["namespace", "partition"] {
                 if fields
                     .take::<String>(name)?
@@ -292,7 +294,9 @@ mod tests {
                 utf16(&file, u16::to_be_bytes),
             ] {
                 let records = parse(&saved).expect(&file);
-                let pairs = records.iter().map(|it| (&it.key[..], &it.value[..]));
+                let pairs = records
+                    .iter()
+                    .map(|record| (&record.key[..], &record.value[..]));
                 let expected: [(&[u8], &[u8]); 3] =
                     [(b"a", b"1"), (b"empty", b""), ("ü".as_bytes(), b"\xff\0")];
                 assert_eq!(pairs.collect::<Vec<_>>(), expected, "{file}");

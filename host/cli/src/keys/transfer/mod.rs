@@ -7,7 +7,6 @@ mod write;
 
 use std::fmt;
 use std::io::{self, Write};
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -18,7 +17,6 @@ use serde::Serialize;
 use crate::archive::Reading;
 use crate::args::{Export, Import};
 use crate::common::connection::Connection;
-use crate::common::daemon::Workspace;
 use crate::common::input;
 use crate::common::output::Output;
 use crate::{Outcome, archive};
@@ -50,11 +48,16 @@ enum Life {
 }
 
 impl Life {
-    /// `ttl` is the time that the key's lease has left, which a node rounds down to seconds.
+    /// A node rounds the seconds down.
+    fn of_seconds(ttl: u64) -> Self {
+        Self::For(Duration::from_secs(ttl.max(1)))
+    }
+
+    /// `ttl` is the seconds that the key's lease has left.
     fn of(kv: &KeyValue, ttl: Option<u64>) -> Self {
         match ttl {
             _ if kv.lease == 0 => Self::Permanent,
-            Some(ttl) => source::life_of(ttl),
+            Some(ttl) => Self::of_seconds(ttl),
             None => Self::Unknown,
         }
     }
@@ -105,7 +108,7 @@ impl Printer {
     }
 
     async fn take_all(&mut self, mut keys: Keys<'_>) -> anyhow::Result<()> {
-        while let Some((kv, life)) = keys.next().await? {
+        while let Some((life, kv)) = keys.next().await? {
             self.take(kv, life)?;
         }
         Ok(())
@@ -152,8 +155,12 @@ pub(crate) async fn export(client: &Client, args: &Export) -> anyhow::Result<Out
     let mut printer = Printer::new();
     match &args.past.from {
         Some(from) => {
-            Workspace::with(async |folder| from_backup(args, from, folder, &mut printer).await)
-                .await?
+            let take = |line: &str| {
+                let (kv, ttl): (KeyValue, _) = serde_json::from_str(line)?;
+                let life = Life::of(&kv, ttl);
+                printer.take(kv, life)
+            };
+            archive::read(&args.past, from, Reading::Keys(&args.prefix), take).await?;
         }
         None => printer.take_all(from_cluster(client, args).await?).await?,
     }
@@ -169,35 +176,15 @@ pub(crate) async fn print_kept(client: &Client, listing: Listing) -> anyhow::Res
 
 async fn from_cluster<'a>(client: &'a Client, args: &Export) -> anyhow::Result<Keys<'a>> {
     match (args.revision, args.previous) {
-        (Some(revision), _) => match Keys::at(client, &args.prefix, revision).await {
+        (Some(revision), _) => match client.listing_at(&args.prefix, revision).await {
             Err(error) if error.code() == Some("compacted") => Err(error).context(
                 "the store's history no longer has that revision, so read a backup or an archive with --from (docs/operating/undo.md)",
             ),
-            keys => Ok(keys?),
+            listing => Ok(Keys::new(client, listing?)),
         },
         (None, true) => Ok(Keys::of_kept(client, client.previous_listing(&args.prefix).await?)),
-        (None, false) => Ok(Keys::of(client, &args.prefix).await?),
+        (None, false) => Ok(Keys::new(client, client.listing(&args.prefix).await?)),
     }
-}
-
-async fn from_backup(
-    args: &Export,
-    from: &Path,
-    folder: &Path,
-    printer: &mut Printer,
-) -> anyhow::Result<()> {
-    let take = |line: &str| {
-        let (kv, ttl): (KeyValue, _) = serde_json::from_str(line)?;
-        let life = Life::of(&kv, ttl);
-        printer.take(kv, life)
-    };
-    archive::read(
-        (&args.past, from),
-        Reading::Keys(&args.prefix),
-        folder,
-        take,
-    )
-    .await
 }
 
 pub(crate) async fn import(

@@ -1,7 +1,6 @@
 //! Reads the keys of a cluster, with the remaining time of their leases.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
 
 use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -36,39 +35,28 @@ pub(super) struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    pub(super) async fn of(client: &'a Client, prefix: &str) -> Result<Self, Error> {
-        Ok(Self::new(client, client.listing(prefix).await?, false))
-    }
-
     /// A key gets the time that its lease has left now.
-    pub(super) async fn at(client: &'a Client, prefix: &str, revision: i64) -> Result<Self, Error> {
-        Ok(Self::new(
-            client,
-            client.listing_at(prefix, revision).await?,
-            false,
-        ))
-    }
-
-    pub(super) fn of_kept(client: &'a Client, listing: Listing) -> Self {
-        Self::new(client, listing, true)
-    }
-
-    fn new(client: &'a Client, listing: Listing, is_kept: bool) -> Self {
+    pub(super) fn new(client: &'a Client, listing: Listing) -> Self {
         Self {
             client,
             listing,
             page: VecDeque::new(),
             leases: BTreeMap::new(),
-            is_kept,
+            is_kept: false,
         }
     }
 
-    pub(super) async fn next(&mut self) -> Result<Option<(KeyValue, Life)>, Error> {
+    pub(super) fn of_kept(client: &'a Client, listing: Listing) -> Self {
+        Self {
+            is_kept: true,
+            ..Self::new(client, listing)
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<(Life, KeyValue)>, Error> {
         if self.is_kept {
             let next = self.listing.next_with_ttl().await?;
-            return Ok(next
-                .map(|(kv, ttl)| (Life::of(&kv, ttl), kv))
-                .map(|(life, kv)| (kv, life)));
+            return Ok(next.map(|(kv, ttl)| (Life::of(&kv, ttl), kv)));
         }
         if self.page.is_empty() {
             let mut bytes = 0;
@@ -85,16 +73,8 @@ impl<'a> Keys<'a> {
             let lookups = stream::iter(ids).map(look_up).buffer_unordered(LOOKUPS);
             self.leases = lookups.try_collect().await?;
         }
-        Ok(self.page.pop_front().map(|kv| {
-            let life = self.leases[&kv.lease];
-            (kv, life)
-        }))
+        Ok(self.page.pop_front().map(|kv| (self.leases[&kv.lease], kv)))
     }
-}
-
-/// A node rounds the seconds down.
-pub(super) fn life_of(ttl: u64) -> Life {
-    Life::For(Duration::from_secs(ttl.max(1)))
 }
 
 async fn life(client: &Client, lease: i64) -> Result<Life, Error> {
@@ -106,7 +86,7 @@ async fn life(client: &Client, lease: i64) -> Result<Life, Error> {
         return Ok(Life::Permanent);
     }
     match client.get_json(&format!("/leases/{lease}")).await {
-        Ok(Lease { ttl }) => Ok(life_of(ttl)),
+        Ok(Lease { ttl }) => Ok(Life::of_seconds(ttl)),
         // The lease has expired meanwhile, or also has keys that this user may not read.
         Err(Error::Refused { problem, .. }) if [403, 404].contains(&problem.status) => {
             Ok(Life::Unknown)
@@ -131,8 +111,9 @@ pub(super) async fn read(connection: &Connection, from: &str) -> anyhow::Result<
         }
         Err(error) => return Err(error.into()),
     }
-    let (mut keys, mut records) = (Keys::of(&source, "").await?, Vec::new());
-    while let Some((kv, life)) = keys.next().await? {
+    let mut keys = Keys::new(&source, source.listing("").await?);
+    let mut records = Vec::new();
+    while let Some((life, kv)) = keys.next().await? {
         records.push(record(kv.key, kv.value, life));
     }
     Ok(records)

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{Life, Record};
 use crate::Outcome;
-use crate::common::output::{Output, applied, shown};
+use crate::common::output::{Output, applied, say};
 
 pub(super) const UNCHANGED: &str = "nothing was imported";
 
@@ -26,8 +26,10 @@ pub(super) async fn all(
 ) -> anyhow::Result<Outcome> {
     // A transaction may write a key only once.
     let mut seen = HashSet::new();
-    let (mut last, mut replaced): (Vec<&Record>, Vec<&Record>) =
-        records.iter().rev().partition(|it| seen.insert(&it.key));
+    let (mut last, mut replaced): (Vec<&Record>, Vec<&Record>) = records
+        .iter()
+        .rev()
+        .partition(|record| seen.insert(&record.key));
     last.reverse();
     replaced.reverse();
     let (skipped, kept): (Vec<&Record>, Vec<&Record>) = last
@@ -79,7 +81,10 @@ async fn write<'a>(
 ) -> anyhow::Result<Vec<&'a Record>> {
     let txn = |conditions, records: &[&Record]| Txn {
         conditions,
-        then: records.iter().map(|it| put(it, &it.value)).collect(),
+        then: records
+            .iter()
+            .map(|record| put(record, &record.value))
+            .collect(),
         ..Txn::default()
     };
     if !is_missing_only {
@@ -97,14 +102,15 @@ async fn write<'a>(
         );
         return Ok(Vec::new());
     };
-    let spared = batch.iter().zip(were_missing).filter(|it| !it.1);
-    Ok(spared.map(|it| *it.0).collect())
+    let spared = batch.iter().zip(were_missing);
+    Ok(spared
+        .filter_map(|(record, was_missing)| (!was_missing).then_some(*record))
+        .collect())
 }
 
 fn tell(what: &str, records: &[&Record]) {
     if let Some(first) = records.first() {
-        let first = shown(first.to_string().as_bytes());
-        eprintln!("rkv: {what}: {}, first {first}", records.len());
+        say(&format!("{what}: {}, first {first}", records.len()));
     }
 }
 
@@ -132,9 +138,9 @@ fn batches<'a>(records: &'a [&'a Record]) -> impl Iterator<Item = &'a [&'a Recor
 /// transaction that is not taken. Only the longest value needs to be sent.
 async fn rehearse(client: &Client, records: &[&Record]) -> anyhow::Result<()> {
     let longest = records.iter().rev().max_by_key(|record| record.value.len());
-    let step = |record: &&Record| match longest.is_some_and(|longest| ptr::eq(*longest, *record)) {
-        true => put(record, &record.value),
-        false => put(record, &[]),
+    let step = |record: &&Record| {
+        let is_longest = longest.is_some_and(|longest| ptr::eq(*longest, *record));
+        put(record, if is_longest { &record.value } else { &[] })
     };
     let ask = async |records: &[&Record]| {
         let txn = Txn {

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 
 use rkv_client::Client;
 use rkv_client::tables::{Function, Schema};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// The keywords that the client needs to find the integers of 64 bits in a result.
 const DECODED: [&str; 4] = ["$ref", "enum", "required", "type"];
@@ -22,31 +22,20 @@ pub(super) async fn print(client: &Client, machine: &str, has_hooks: bool) -> an
 
 fn generate(machine: &str, schema: &Schema, has_hooks: bool) -> String {
     let (input, output) = Writer::of(schema);
-    let types = schema.types.iter().map(|(name, it)| {
+    let types = schema.types.iter().map(|(name, definition)| {
         let declare = |writer: &Writer| {
-            format!(
-                "export type {} = {};\n",
-                writer.names[name],
-                writer.type_of(it)
-            )
+            let (name, definition) = (&writer.names[name], writer.type_of(definition));
+            format!("export type {name} = {definition};\n")
         };
-        format!(
-            "{}{}{}\n",
-            doc(it["description"].as_str(), ""),
-            declare(&output),
-            declare(&input)
-        )
+        let doc = doc(definition["description"].as_str(), "");
+        format!("{doc}{}{}\n", declare(&output), declare(&input))
     });
     let results = |all: &BTreeMap<String, Function>| -> Vec<Value> {
         all.iter()
-            .map(|(name, it)| json!([method(name), name, shape(&it.result)]))
+            .map(|(name, function)| json!([method(name), name, shape(&function.result)]))
             .collect()
     };
-    let shapes: Map<String, Value> = schema
-        .types
-        .iter()
-        .map(|(name, it)| (name.clone(), shape(it)))
-        .collect();
+    let shapes = named_shapes(&schema.types);
     let described = json!({ "machine": machine, "commands": results(&schema.commands), "queries": results(&schema.queries), "types": shapes });
     let described = Value::from(described.to_string());
     let mut client = format!("clientOf(options, parse({described}) as Described)");
@@ -80,41 +69,36 @@ fn generate(machine: &str, schema: &Schema, has_hooks: bool) -> String {
 
 /// A schema without the keywords that decoding does not need, and with one keyword for all lists of variants.
 fn shape(schema: &Value) -> Value {
-    let mut own: Map<String, Value> = entries(schema)
-        .filter(|it| DECODED.contains(&&**it.0))
-        .map(|(name, it)| (name.clone(), it.clone()))
-        .collect();
-    let mut add =
-        |name: &str, value: Option<Value>| own.extend(value.map(|value| (name.to_owned(), value)));
-    let all = |list: &Value| {
-        list.as_array()
-            .map(|items| items.iter().map(shape).collect())
-    };
-    add("big", is_big(schema).then_some(true.into()));
-    add(
-        "properties",
-        schema["properties"].as_object().map(|it| {
-            it.iter()
-                .map(|(name, it)| (name.clone(), shape(it)))
-                .collect()
-        }),
-    );
-    add("absent", absent(schema));
-    add("values", values_of(schema).map(shape));
-    add(
-        "items",
-        schema["items"].is_object().then(|| shape(&schema["items"])),
-    );
-    add(
-        "tuple",
-        tuple_of(schema).map(|items| items.iter().map(shape).collect()),
-    );
-    add(
-        "any",
-        all(&schema["oneOf"]).or_else(|| all(&schema["anyOf"])),
-    );
-    add("all", all(&schema["allOf"]));
-    own.into()
+    let list = |keyword: &str| schema[keyword].as_array().map(|all| shapes(all));
+    let decoded = DECODED.map(|keyword| (keyword, schema.get(keyword).cloned()));
+    let derived = [
+        ("big", is_big(schema).then_some(true.into())),
+        (
+            "properties",
+            schema["properties"].as_object().map(named_shapes),
+        ),
+        ("absent", absent(schema)),
+        ("values", values_of(schema).map(shape)),
+        (
+            "items",
+            schema["items"].is_object().then(|| shape(&schema["items"])),
+        ),
+        ("tuple", tuple_of(schema).map(|items| shapes(items))),
+        ("any", list("oneOf").or_else(|| list("anyOf"))),
+        ("all", list("allOf")),
+    ];
+    let all = decoded.into_iter().chain(derived);
+    all.filter_map(|(keyword, value)| Some((keyword, value?)))
+        .collect()
+}
+
+fn shapes(schemas: &[Value]) -> Value {
+    schemas.iter().map(shape).collect()
+}
+
+fn named_shapes<'a>(schemas: impl IntoIterator<Item = (&'a String, &'a Value)>) -> Value {
+    let named = |(name, schema): (&String, &Value)| (name.clone(), shape(schema));
+    schemas.into_iter().map(named).collect()
 }
 
 /// The name of a function's method. `await` would call a method `then`.
@@ -125,7 +109,9 @@ fn method(name: &str) -> &str {
 /// The value that a property has if it is left out. A result always has such a property, because the client adds it.
 fn absent(property: &Value) -> Option<Value> {
     let variants = property["anyOf"].as_array().into_iter().flatten();
-    let is_nullable = variants.chain([property]).any(|it| it["nullable"] == true);
+    let is_nullable = variants
+        .chain([property])
+        .any(|variant| variant["nullable"] == true);
     property
         .get("default")
         .cloned()
@@ -150,7 +136,9 @@ fn is_big(schema: &Value) -> bool {
 
 /// The schema of the values of a map.
 fn values_of(schema: &Value) -> Option<&Value> {
-    let of_numbers = entries(&schema["patternProperties"]).next().map(|it| it.1);
+    let of_numbers = entries(&schema["patternProperties"])
+        .next()
+        .map(|(_, values)| values);
     of_numbers.or(Some(&schema["additionalProperties"])
         .filter(|values| values.is_object() || **values == true))
 }
@@ -165,24 +153,25 @@ fn tuple_of(schema: &Value) -> Option<&Vec<Value>> {
 fn doc(text: Option<&str>, indent: &str) -> String {
     let words: Vec<&str> = text
         .unwrap_or_default()
-        .split(|it: char| it.is_whitespace() || it.is_control())
+        .split(|char: char| char.is_whitespace() || char.is_control())
         .filter(|word| !word.is_empty())
         .collect();
-    match words.is_empty() {
-        true => String::new(),
-        false => format!("{indent}/** {} */\n", words.join(" ").replace("*/", "* /")),
+    if words.is_empty() {
+        return String::new();
     }
+    format!("{indent}/** {} */\n", words.join(" ").replace("*/", "* /"))
 }
 
 /// A name of a property or a method. `new` would declare a constructor.
 fn key(name: &str) -> String {
-    let is_word = name.starts_with(|it: char| !it.is_ascii_digit())
+    let is_word = name.starts_with(|first: char| !first.is_ascii_digit())
         && name
             .chars()
             .all(|char| char.is_ascii_alphanumeric() || char == '_');
-    match is_word && name != "new" {
-        true => name.to_owned(),
-        false => Value::from(name).to_string(),
+    if is_word && name != "new" {
+        name.to_owned()
+    } else {
+        Value::from(name).to_string()
     }
 }
 
@@ -196,7 +185,7 @@ struct Writer {
 impl Writer {
     /// The writers for arguments and for results.
     fn of(schema: &Schema) -> (Self, Self) {
-        let is_separator = |it: char| !it.is_ascii_alphanumeric();
+        let is_separator = |char: char| !char.is_ascii_alphanumeric();
         let mut taken = runtime::taken_names(schema);
         let mut names = BTreeMap::new();
         for original in schema.types.keys() {
@@ -204,7 +193,7 @@ impl Writer {
             let mut name: String = words
                 .map(|word| word[..1].to_uppercase() + &word[1..])
                 .collect();
-            if !name.starts_with(|it: char| it.is_ascii_alphabetic()) {
+            if !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
                 name.insert(0, 'T');
             }
             while taken.contains(&name) || taken.contains(&format!("{name}Input")) {
@@ -217,16 +206,8 @@ impl Writer {
             .iter()
             .map(|(original, name)| (original.clone(), format!("{name}Input")))
             .collect();
-        (
-            Self {
-                names: inputs,
-                is_input: true,
-            },
-            Self {
-                names,
-                is_input: false,
-            },
-        )
+        let writer = |names, is_input| Self { names, is_input };
+        (writer(inputs, true), writer(names, false))
     }
 
     fn methods(
@@ -239,11 +220,9 @@ impl Writer {
             let is_plain = ["required", "oneOf", "anyOf", "allOf", "$ref"]
                 .iter()
                 .all(|keyword| function.arguments.get(keyword).is_none());
-            let (mark, arguments, result) = (
-                if is_plain { "?" } else { "" },
-                input.type_of(&function.arguments),
-                self.type_of(&function.result),
-            );
+            let mark = if is_plain { "?" } else { "" };
+            let arguments = input.type_of(&function.arguments);
+            let result = self.type_of(&function.result);
             format!(
                 "{}  {}(args{mark}: {arguments}, options?: {options}): {wrapper}<{result}>;\n",
                 doc(Some(&function.doc), "  "),
@@ -261,16 +240,10 @@ impl Writer {
         };
         let declare = |name: &String| {
             let command = |verb: &str| schema.commands.get(&format!("{name}_{verb}"));
-            let data = field(
-                self,
-                command("take").map(|function| &function.result),
-                "data",
-            );
-            let reply = field(
-                input,
-                command("ack").map(|function| &function.arguments),
-                "reply",
-            );
+            let taken = command("take").map(|function| &function.result);
+            let acknowledged = command("ack").map(|function| &function.arguments);
+            let data = field(self, taken, "data");
+            let reply = field(input, acknowledged, "reply");
             format!("  {}: OutboxConsumer<{data}, {reply}>;\n", key(name))
         };
         schema.outboxes.keys().map(declare).collect()
@@ -278,19 +251,10 @@ impl Writer {
 
     fn type_of(&self, schema: &Value) -> String {
         let listed = |keyword: &str, separator: &str| {
-            let types: Vec<String> = schema[keyword]
-                .as_array()?
-                .iter()
-                .map(|variant| self.type_of(variant))
-                .collect();
-            Some(format!(
-                "({})",
-                if types.is_empty() {
-                    "never".to_owned()
-                } else {
-                    types.join(separator)
-                }
-            ))
+            Some(match &self.types_of(schema[keyword].as_array()?)[..] {
+                [] => "(never)".to_owned(),
+                types => format!("({})", types.join(separator)),
+            })
         };
         let referred = schema["$ref"]
             .as_str()
@@ -314,8 +278,15 @@ impl Writer {
         }
     }
 
+    fn types_of(&self, schemas: &[Value]) -> Vec<String> {
+        schemas.iter().map(|schema| self.type_of(schema)).collect()
+    }
+
     fn own_type(&self, schema: &Value) -> Option<String> {
-        if let Some(values) = schema["enum"].as_array().filter(|it| !it.is_empty()) {
+        if let Some(values) = schema["enum"]
+            .as_array()
+            .filter(|values| !values.is_empty())
+        {
             let values: Vec<String> = values.iter().map(Value::to_string).collect();
             return Some(if values.len() == 1 {
                 values.concat()
@@ -328,10 +299,7 @@ impl Writer {
             "integer" | "number" => "number".to_owned(),
             name @ ("string" | "boolean" | "null") => name.to_owned(),
             "array" => match tuple_of(schema) {
-                Some(items) => format!(
-                    "[{}]",
-                    Vec::from_iter(items.iter().map(|item| self.type_of(item))).join(", ")
-                ),
+                Some(items) => format!("[{}]", self.types_of(items).join(", ")),
                 None => format!("Array<{}>", self.type_of(&schema["items"])),
             },
             _ => self.object(schema),
@@ -345,12 +313,8 @@ impl Writer {
                     .as_array()
                     .is_some_and(|all| all.iter().any(|required| required == name));
             let doc = doc(property["description"].as_str(), "").replace('\n', " ");
-            format!(
-                "{doc}{}{}: {}",
-                key(name),
-                if is_required { "" } else { "?" },
-                self.type_of(property)
-            )
+            let mark = if is_required { "" } else { "?" };
+            format!("{doc}{}{mark}: {}", key(name), self.type_of(property))
         };
         let properties: Vec<String> = entries(&schema["properties"]).map(property).collect();
         match (properties.is_empty(), values_of(schema)) {
@@ -401,7 +365,7 @@ mod tests {
             assert!(plain.contains(&format!("export type {name} =")), "{name}");
         }
         assert!(!plain.contains("useLive") && hooks.contains("export function useLive<"));
-        let is_link = |it: &&str| it.starts_with("import ") || it.starts_with("export {");
+        let is_link = |line: &&str| line.starts_with("import ") || line.starts_with("export {");
         let links: Vec<&str> = hooks.lines().filter(is_link).collect();
         assert_eq!(links, ["import * as react from \"react\";"]);
     }

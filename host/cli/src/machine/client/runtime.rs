@@ -53,5 +53,5 @@ pub(super) fn taken_names(schema: &Schema) -> Vec<String> {
 fn words(code: &str) -> impl Iterator<Item = &str> {
     code.lines()
         .filter(|line| !line.trim_start().starts_with(['/', '*']))
-        .flat_map(|it| it.split(|it: char| !it.is_ascii_alphanumeric()))
+        .flat_map(|line| line.split(|char: char| !char.is_ascii_alphanumeric()))
 }

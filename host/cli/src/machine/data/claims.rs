@@ -41,8 +41,8 @@ impl Claims {
             .map(|hasher| hasher.hash_one((table, claim)));
         let record: Record = [first, second, line, position as u64].map(u64::to_le_bytes);
         let file = match self.files.entry(first as usize % FILES) {
-            Entry::Occupied(it) => it.into_mut(),
-            Entry::Vacant(it) => it.insert(BufWriter::new(tempfile::tempfile()?)),
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(BufWriter::new(tempfile::tempfile()?)),
         };
         file.write_all(record.as_flattened())
     }

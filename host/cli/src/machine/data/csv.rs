@@ -46,14 +46,17 @@ fn needs_apostrophe(text: &str, column: &Column, is_first: bool) -> bool {
 
 /// One line of CSV, without its line break.
 pub(super) fn record(cells: impl Iterator<Item = String>) -> String {
-    let quoted = |cell: String| match cell.contains(SEPARATORS)
-        || cell.contains(['"', '\r', '\n'])
-        || cell.trim() != cell
-        || values::NULLS.contains(&&*cell)
-        || values::is_shortened(&cell)
-    {
-        true => format!("\"{}\"", cell.replace('"', "\"\"")),
-        false => cell,
+    let quoted = |cell: String| {
+        let needs_quotes = cell.contains(SEPARATORS)
+            || cell.contains(['"', '\r', '\n'])
+            || cell.trim() != cell
+            || values::NULLS.contains(&&*cell)
+            || values::is_shortened(&cell);
+        if needs_quotes {
+            format!("\"{}\"", cell.replace('"', "\"\""))
+        } else {
+            cell
+        }
     };
     cells.map(quoted).collect::<Vec<_>>().join(",")
 }
@@ -70,21 +73,19 @@ pub(super) fn cell(json: &str, column: &Column, is_first: bool) -> String {
     }
 }
 
-/// A header as it is compared with the name of a field.
-fn normalized(name: &str) -> String {
-    name.to_lowercase()
-        .chars()
-        .filter(|char| char.is_alphanumeric())
-        .collect()
+/// Compares a header with the name of a field, by their letters and digits in any case.
+fn is_same_name(left: &str, right: &str) -> bool {
+    let normalized = |name: &str| {
+        name.to_lowercase()
+            .replace(|char: char| !char.is_alphanumeric(), "")
+    };
+    normalized(left) == normalized(right)
 }
 
 fn find<'a>(columns: &'a [Column], header: &str) -> Option<&'a Column> {
+    let is_similar = |column: &&Column| is_same_name(&column.name, header);
     let exact = columns.iter().find(|column| column.name == header.trim());
-    exact.or_else(|| {
-        columns
-            .iter()
-            .find(|column| normalized(&column.name) == normalized(header))
-    })
+    exact.or_else(|| columns.iter().find(is_similar))
 }
 
 /// Reads the rows of one table.
@@ -129,18 +130,14 @@ impl Reader {
             let candidates = SEPARATORS.into_iter().filter_map(|separator| {
                 let mut splitter = Splitter::default();
                 splitter.take(&line, separator, true).ok()?;
-                let names: Vec<_> = splitter
-                    .cells
-                    .iter()
-                    .filter_map(|cell| Some(&find(columns, &cell.text)?.name))
-                    .collect();
-                key.iter().all(|field| names.contains(&field)).then_some((
-                    names.len(),
-                    separator,
-                    splitter.cells,
-                ))
+                let cells = splitter.cells;
+                let named = cells.iter().filter_map(|cell| find(columns, &cell.text));
+                let names: Vec<_> = named.map(|column| &column.name).collect();
+                let has_key = key.iter().all(|field| names.contains(&field));
+                has_key.then_some((names.len(), separator, cells))
             });
-            if let Some((_, separator, header)) = candidates.rev().max_by_key(|it| it.0) {
+            if let Some((_, separator, header)) = candidates.rev().max_by_key(|(count, ..)| *count)
+            {
                 break (line, separator, header);
             }
             if !line.trim().is_empty() {
@@ -158,7 +155,7 @@ impl Reader {
         for (at, name) in header.iter().enumerate() {
             let is_skipped = at < index_columns
                 || name.is_empty()
-                || ignored.iter().any(|it| normalized(it) == normalized(name));
+                || ignored.iter().any(|field| is_same_name(field, name));
             let field = find(columns, name).filter(|_| !is_skipped).cloned();
             if field.is_none() && !is_skipped {
                 let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
@@ -173,11 +170,8 @@ impl Reader {
             fields.push(field);
         }
 
-        if let Some(name) = ignored.iter().find(|field| {
-            header
-                .iter()
-                .all(|name| normalized(field) != normalized(name))
-        }) {
+        let is_absent = |field: &&String| header.iter().all(|name| !is_same_name(field, name));
+        if let Some(name) = ignored.iter().find(is_absent) {
             bail!("line {number}: the header has no column `{name}` for --ignore");
         }
         let mut signs = Signs::default();
@@ -219,7 +213,7 @@ impl Reader {
         let filled: Vec<_> = cells.filter(|(cell, _)| !cell.is_blank()).collect();
         let is_title = match filled[..] {
             [] => true,
-            [(_, column)] => column.as_ref().is_none_or(|it| it.r#type == "string"),
+            [(_, column)] => column.as_ref().is_none_or(|field| field.r#type == "string"),
             _ => false,
         };
         !is_title && self.row(&splitter.cells).is_ok()
@@ -227,13 +221,11 @@ impl Reader {
 
     /// The doubts about the rows that were read so far.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let title = self
-            .header_line
-            .map(|it| format!("the text above the header in line {it} is skipped as a title"));
-        title
-            .into_iter()
-            .chain(self.signs.warnings(&self.header))
-            .collect()
+        let title =
+            |line| format!("the text above the header in line {line} is skipped as a title");
+        let mut warnings = Vec::from_iter(self.header_line.map(title));
+        warnings.extend(self.signs.warnings(&self.header));
+        warnings
     }
 
     /// Whether a cell that was read so far would lose digits or change its meaning.
@@ -264,7 +256,7 @@ impl Reader {
             let cells = splitter.cells;
             let has_key = |cell: &Cell| cell.is_quoted && !self.quotes_all;
             if cells.iter().any(|cell| !cell.is_blank())
-                || self.text_key(&cells).is_some_and(|it| has_key(it.1))
+                || self.text_key(&cells).is_some_and(|(_, key)| has_key(key))
             {
                 let (row, signs) = self
                     .row(&cells)
@@ -274,7 +266,9 @@ impl Reader {
                 }
                 return Ok(Some((number, row)));
             }
-            if let Some((at, _)) = self.text_key(&cells).filter(|it| !it.1.text.is_empty()) {
+            if let Some((at, key)) = self.text_key(&cells)
+                && !key.text.is_empty()
+            {
                 self.signs.add(Sign::Spaces, at, number);
             }
         }
@@ -282,8 +276,9 @@ impl Reader {
 
     /// The position and the cell of the first field of the key, if that field is text and no cell is missing.
     fn text_key<'a>(&self, cells: &'a [Cell]) -> Option<(usize, &'a Cell)> {
-        let is_key =
-            |it: &Column| it.r#type == "string" && Some(&it.name) == self.first_of_key.as_ref();
+        let is_key = |field: &Column| {
+            field.r#type == "string" && Some(&field.name) == self.first_of_key.as_ref()
+        };
         let at = self
             .fields
             .iter()
@@ -296,23 +291,17 @@ impl Reader {
         let is_unnamed = |at: usize| {
             at >= self.index_columns && self.header.get(at).is_none_or(String::is_empty)
         };
-        if let Some((at, Cell { text: cell, .. })) = cells
-            .iter()
-            .enumerate()
-            .find(|(at, it)| is_unnamed(*at) && !it.is_blank())
-        {
+        let mut numbered = cells.iter().enumerate();
+        let surplus = numbered.find(|(at, cell)| is_unnamed(*at) && !cell.is_blank());
+        if let Some((at, Cell { text: cell, .. })) = surplus {
             return Err(format!(
                 "the header has no name for cell {}, `{cell:.100}`: put quotes around text that has `{}`",
                 at + 1,
                 self.separator
             ));
         }
-        if let Some(name) = self
-            .header
-            .iter()
-            .skip(cells.len())
-            .find(|name| !name.is_empty())
-        {
+        let mut absent = self.header.iter().skip(cells.len());
+        if let Some(name) = absent.find(|name| !name.is_empty()) {
             return Err(format!("the line ends before the column `{name}`"));
         }
         if cells.iter().map(|cell| &cell.text).eq(&self.header) && cells.len() > 1 {

@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 
 use super::header::Header;
 use super::lines::Lines;
-use super::source::{Fields, Line};
+use super::row::{Fields, Line};
 
 /// The differing rows are kept in memory.
 const MAX_BYTES: usize = 1 << 30;
@@ -61,19 +61,12 @@ fn read(
 }
 
 fn key_of(header: &Header, table: &str, row: &str) -> anyhow::Result<(String, String)> {
-    let Fields(fields) = serde_json::from_str(row)?;
-    let is_plain = !fields.contains_key("$v") && !fields.contains_key("$damaged");
-    let names = header.key(table).filter(|_| is_plain);
-    let values: Option<Vec<&str>> = names.and_then(|names| {
-        names
-            .iter()
-            .map(|name| Some(fields.get(name)?.get()))
-            .collect()
-    });
-    let values = values.with_context(|| {
+    let fields: Fields<'_> = serde_json::from_str(row)?;
+    let names = header.key(table).filter(|_| fields.is_current());
+    let key = names.and_then(|names| fields.key(names)).with_context(|| {
         format!("a row of `{table:.200}` is hidden, damaged or not converted yet: export a later moment, or other tables with --table")
     })?;
-    Ok((table.to_owned(), format!("[{}]", values.join(","))))
+    Ok((table.to_owned(), key))
 }
 
 impl Differences {
@@ -105,7 +98,7 @@ impl Differences {
             first.names().eq(header.names())
                 && first
                     .names()
-                    .all(|it| first.version(it) == header.version(it)),
+                    .all(|table| first.version(table) == header.version(table)),
             "the exports have different tables or versions: export the same tables, at a moment after the fix was shipped"
         );
         read(wrong, |header, table, row| {
@@ -157,7 +150,7 @@ mod tests {
         let found = found
             .rows
             .iter()
-            .map(|(at, it)| (&*at.1, it.wrong.as_deref(), it.right.as_deref()));
+            .map(|((_, key), row)| (&**key, row.wrong.as_deref(), row.right.as_deref()));
         let expected = [
             ("[2]", Some(old), Some(new)),
             ("[3]", Some(removed), None),

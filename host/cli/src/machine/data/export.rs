@@ -1,7 +1,6 @@
 //! `rkv machine export`.
 
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::path::Path;
 
 use anyhow::bail;
 use rkv_client::tables::Column;
@@ -9,10 +8,9 @@ use rkv_client::{Client, operator};
 
 use super::csv;
 use super::header::Header;
-use super::source::{Fields, Line};
+use super::row::{Fields, Line};
 use crate::archive::{self, Reading};
 use crate::args::data::{Export, Format};
-use crate::common::daemon::Workspace;
 use crate::common::output::shown;
 
 /// Prints the lines of an export in the format that the user has chosen.
@@ -57,7 +55,7 @@ impl Printer {
             self.columns = Some(header.columns.into_values().next().unwrap_or_default());
         }
         let columns = self.columns.as_deref().unwrap_or_default();
-        let text = match self.format {
+        let mut text = match self.format {
             Format::Ndjson => line.to_owned(),
             Format::Csv if is_first => {
                 csv::record(columns.iter().map(|column| column.name.clone()))
@@ -66,33 +64,24 @@ impl Printer {
                 let Some(row) = serde_json::from_str::<Line<'_>>(line)?.row else {
                     return Ok(());
                 };
-                let Fields(fields) = serde_json::from_str(row.get())?;
-                if fields.contains_key("$v") || fields.contains_key("$damaged") {
+                let fields: Fields<'_> = serde_json::from_str(row.get())?;
+                if !fields.is_current() {
                     bail!(
                         "a row is damaged or not converted yet, and CSV cannot show that: see `rkv machine verify`, or \
                          leave out --format csv"
                     );
                 }
-                self.has_hidden_fields |= fields.len() > columns.len();
-                csv::record(columns.iter().enumerate().map(|(at, it)| {
-                    csv::cell(
-                        fields.get(&it.name).map_or("null", |it| it.get()),
-                        it,
-                        at == 0,
-                    )
+                self.has_hidden_fields |= fields.0.len() > columns.len();
+                csv::record(columns.iter().enumerate().map(|(at, column)| {
+                    let json = fields.0.get(&column.name).map_or("null", |json| json.get());
+                    csv::cell(json, column, at == 0)
                 }))
             }
         };
-        let is_unsafe = self.is_terminal && text.contains(char::is_control);
-        Ok(writeln!(
-            self.out,
-            "{}",
-            if is_unsafe {
-                shown(text.as_bytes())
-            } else {
-                text
-            }
-        )?)
+        if self.is_terminal && text.contains(char::is_control) {
+            text = shown(text.as_bytes());
+        }
+        Ok(writeln!(self.out, "{text}")?)
     }
 }
 
@@ -101,14 +90,8 @@ pub(crate) async fn run(client: &Client, machine: &str, args: &Export) -> anyhow
     match &args.past.from {
         Some(from) => {
             let mut printer = Printer::new(args.format);
-            let export = async |folder: &Path| {
-                let reading = Reading::Rows { machine, table };
-                archive::read((&args.past, from), reading, folder, |line| {
-                    printer.take(line.as_bytes())
-                })
-                .await
-            };
-            Workspace::with(export).await?;
+            let take = |line: &str| printer.take(line.as_bytes());
+            archive::read(&args.past, from, Reading::Rows { machine, table }, take).await?;
             printer.finish()
         }
         None if args.previous => {

@@ -43,7 +43,7 @@ impl Header {
         }
         let names: Vec<&str> = header.names().collect();
         for name in ignored {
-            let table = name.split_once('.').map_or(&**name, |it| it.0);
+            let table = name.split_once('.').map_or(&**name, |(table, _)| table);
             if !names.contains(&table) {
                 bail!(
                     "--ignore {name}: expected TABLE or TABLE.FIELD with a table of the export: {}",
@@ -77,10 +77,8 @@ impl Header {
     /// the table with the same name. No two tables have one target.
     pub(super) fn target<'a>(&self, schema: &'a Schema, table: &str) -> Option<&'a str> {
         let by_stored_name = |table: &str| {
-            let mut tables = schema.tables.iter();
-            let found =
-                tables.find(|(name, it)| it.stored.as_ref().unwrap_or(name) == self.stored(table));
-            found.map(|it| it.0.as_str())
+            let mut names = schema.tables.keys().map(String::as_str);
+            names.find(|name| schema.stored_name(name) == self.stored(table))
         };
         by_stored_name(table).or_else(|| {
             let is_free = self
@@ -96,7 +94,7 @@ impl Header {
     }
 
     fn stored<'a>(&'a self, table: &'a str) -> &'a str {
-        let stored = self.tables.get(table).and_then(|it| it.stored.as_deref());
+        let stored = self.tables.get(table).and_then(|own| own.stored.as_deref());
         stored.unwrap_or(table)
     }
 
@@ -117,13 +115,14 @@ impl Header {
         let targets = stored_names(schema.columns.get(target), &theirs.stored_fields);
         let hidden = schema.hidden_fields.get(target).into_iter().flatten();
         let new_name = |(name, stored): (&'a str, &'a str)| {
-            let is_free =
-                |it: &(&str, &str)| it.0 == name && fields.clone().all(|own| own.1 != it.1);
-            let found = targets.clone().find(|it| it.1 == stored);
+            let is_free = |field: &(&str, &str)| {
+                field.0 == name && fields.clone().all(|own| own.1 != field.1)
+            };
+            let found = targets.clone().find(|(_, theirs)| *theirs == stored);
             let is_hidden = hidden.clone().any(|field| field == stored);
             let found = found.or_else(|| targets.clone().find(is_free).filter(|_| !is_hidden));
             let found = found.filter(|_| own.version == theirs.version);
-            (name, found.map_or(stored, |it| it.0))
+            (name, found.map_or(stored, |(new, _)| new))
         };
         let names = fields.clone().map(new_name);
         names.filter(|(old, new)| old != new).collect()

@@ -53,19 +53,17 @@ impl IgnoredFields {
     /// Notes that a row has this field, and returns whether the field is left out.
     pub(super) fn take(&mut self, table: &str, field: &str) -> bool {
         let mut is_ignored = false;
-        for it in self
-            .0
-            .iter_mut()
-            .filter(|remark| remark.table == table && remark.field == field)
-        {
-            (it.is_known, is_ignored) = (true, true);
+        for ignored in &mut self.0 {
+            if ignored.table == table && ignored.field == field {
+                (ignored.is_known, is_ignored) = (true, true);
+            }
         }
         is_ignored
     }
 
     /// Call this after the last row. With a typo, the field that the user meant would be imported.
     pub(super) fn expect_all_known(&self) -> anyhow::Result<()> {
-        match self.0.iter().find(|remark| !remark.is_known) {
+        match self.0.iter().find(|ignored| !ignored.is_known) {
             Some(Ignored { table, field, .. }) => {
                 bail!("--ignore: no row of {table} has a field `{field}`")
             }

@@ -10,12 +10,14 @@ use rkv_client::tables::Schema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::claims::Claims;
+use super::claims::{Claims, Duplicate};
 use super::merge::Merge;
-use super::source::{Row, Source};
-use super::{CHANGED, wait_for_jobs};
+use super::row::{CHANGED, Row};
+use super::source::Source;
 use crate::args::data::Import;
-use crate::common::output::{Output, confirm, shown};
+use crate::common::output::{Output, confirm, shown, warn};
+use crate::machine::tables::failure_code;
+use crate::machine::verify::wait_for_jobs;
 
 /// A batch ends before the row that would make it larger than this.
 const BATCH_BYTES: usize = 256 << 10;
@@ -80,19 +82,10 @@ impl Rows {
     async fn write(&self, target: Target<'_>, import: u64) -> anyhow::Result<()> {
         let mut attempts = 1;
         loop {
-            match target
-                .client
-                .put_rows(&self.batch(target, Some(import)).await?)
-                .await
-            {
-                Err(rkv_client::Error::Refused { problem, .. })
-                    if attempts < ATTEMPTS
-                        && problem
-                            .failure
-                            .as_ref()
-                            .is_some_and(|failure| failure.code == CHANGED) =>
-                {
-                    attempts += 1;
+            let batch = self.batch(target, Some(import)).await?;
+            match target.client.put_rows(&batch).await {
+                Err(error) if attempts < ATTEMPTS && failure_code(&error) == Some(CHANGED) => {
+                    attempts += 1
                 }
                 written => return written.map(drop).map_err(|error| self.locate(error)),
             }
@@ -149,13 +142,13 @@ impl Checked {
     }
 
     fn expect_no_duplicate(&mut self) -> anyhow::Result<()> {
-        if let Some(it) = self.claims.first_duplicate()? {
-            bail!(
-                "line {}: the {} is the same as in line {}",
-                it.line,
-                it.label,
-                it.earlier_line
-            );
+        if let Some(Duplicate {
+            line,
+            earlier_line,
+            label,
+        }) = self.claims.first_duplicate()?
+        {
+            bail!("line {line}: the {label} is the same as in line {earlier_line}");
         }
         Ok(())
     }
@@ -167,10 +160,8 @@ impl Checked {
             room += bytes_of(client, replaced).await?.cast_signed();
         }
         if self.growth > room.max(0) {
-            let (needed, room) = (
-                self.growth.unsigned_abs().div_ceil(1 << 20),
-                room.max(0) >> 20,
-            );
+            let needed = self.growth.unsigned_abs().div_ceil(1 << 20);
+            let room = room.max(0) >> 20;
             bail!(
                 "the rows need {needed} MiB, and the quota has room for {room}: raise it with `rkv machine activate NAME ID --quota-mb N`"
             );
@@ -182,14 +173,13 @@ impl Checked {
 /// The bytes of the quota that these tables and their finished indexes use.
 async fn bytes_of(client: &Client, tables: &[String]) -> anyhow::Result<u64> {
     let (schema, mut bytes): (Schema, _) = (client.schema().await?, 0);
-    for (name, table) in schema.tables.iter().filter(|it| tables.contains(it.0)) {
+    let all = schema.tables.iter();
+    for (name, table) in all.filter(|(name, _)| tables.contains(name)) {
         bytes += client.count_bytes(&Selection::of(name)).await?;
         for index in table.indexes.keys() {
             // An index that is being built cannot be counted. Leaving it out only underestimates the room.
-            bytes += client
-                .count_bytes(&Selection::of(name).index(index))
-                .await
-                .unwrap_or_default();
+            let entries = Selection::of(name).index(index);
+            bytes += client.count_bytes(&entries).await.unwrap_or_default();
         }
     }
     Ok(bytes)
@@ -302,10 +292,9 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
     let (file, rows, checksum) = check(target, &mut source, args).await.context(UNCHANGED)?;
     let reply_warnings = source.reply_warnings(&tables);
     let may_change_replies = !reply_warnings.is_empty();
-    source
-        .warnings()
-        .chain(reply_warnings)
-        .for_each(|warning| eprintln!("warning: {}", shown(warning.as_bytes())));
+    for warning in source.warnings().chain(reply_warnings) {
+        warn(&warning);
+    }
     if rows == 0 && args.replace && !source.is_export() && args.file.as_os_str() == "-" {
         bail!(
             "{UNCHANGED}: the input has no rows, so its writer has probably failed. To empty the table, import a file"
@@ -330,12 +319,8 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         })?);
     }
     let names = shown(tables.join(", ").as_bytes());
-    if args.replace
-        && !args.yes
-        && !confirm(&format!(
-            "Replace all rows of {names} by the {rows} rows of the file?"
-        ))?
-    {
+    let question = format!("Replace all rows of {names} by the {rows} rows of the file?");
+    if args.replace && !args.yes && !confirm(&question)? {
         bail!("{UNCHANGED}: replacing all rows of {names} needs confirmation (--yes)");
     }
     if may_change_replies
@@ -348,7 +333,7 @@ pub(crate) async fn run(client: &Client, output: Output, args: &Import) -> anyho
         Err(error) if error.code() == Some("refused") => return Err(error).context(UNCHANGED),
         begun => begun.context(INCOMPLETE)?,
     };
-    let has_messages = !args.replace && tables.iter().any(|it| schema.outboxes.contains_key(it));
+    let has_messages = !args.replace && schema.outboxes.keys().any(|name| tables.contains(name));
     if has_messages && let Err(error) = check_messages(target, &file).await {
         // An earlier attempt may have written some rows, and must then stay unfinished.
         let is_ended = schema.import.is_none() && client.end_import(import).await.is_ok();

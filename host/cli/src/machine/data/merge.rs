@@ -2,12 +2,11 @@
 
 use anyhow::ensure;
 use futures::{StreamExt, TryStreamExt, stream};
-use rkv_client::operator::Selection;
 use rkv_client::tables::Schema;
 use rkv_client::{Client, Error};
 use serde_json::value::RawValue;
 
-use super::source::Fields;
+use super::row::{Fields, look_up};
 
 /// The most rows that are looked up at once.
 const LOOKUPS: usize = 16;
@@ -33,8 +32,9 @@ impl Merge<'_> {
     }
 
     async fn one(&self, json: &str) -> anyhow::Result<String> {
-        let (table, Fields(mut fields)) =
-            (&self.schema.tables[self.table], serde_json::from_str(json)?);
+        let row: Fields<'_> = serde_json::from_str(json)?;
+        let key = row.key(&self.schema.tables[self.table].key);
+        let Fields(mut fields) = row;
         let columns = self.schema.columns.get(self.table).into_iter().flatten();
         let absent: Vec<&String> = columns
             .map(|column| &column.name)
@@ -44,41 +44,28 @@ impl Merge<'_> {
                     .is_none_or(|only| only.contains(&format!("{}.{name}", self.table)))
             })
             .collect();
-        let key: Option<Vec<&str>> = table
-            .key
-            .iter()
-            .map(|name| Some(fields.get(name)?.get()))
-            .collect();
         // The check of the rows reports a key that is missing or invalid.
         let Some(key) = key.filter(|_| !absent.is_empty() && !fields.contains_key("$v")) else {
             return Ok(json.to_owned());
         };
-        let key = format!("[{}]", key.join(","));
-        let selection = Selection::of(self.table).prefix(&key).with_tags();
-        let page = match self
-            .client
-            .select::<Box<RawValue>>(&selection, None, 1)
-            .await
-        {
+        let present = match look_up(self.client, self.table, &key).await {
             Err(Error::Refused { problem, .. }) if problem.status == 400 => {
                 return Ok(json.to_owned());
             }
-            page => page?,
+            found => found?,
         };
-        let Fields(present) =
-            serde_json::from_str(page.items.first().map_or("{}", |row| row.get()))?;
+        let present: Fields<'_> =
+            serde_json::from_str(present.as_deref().map_or("{}", RawValue::get))?;
         ensure!(
-            !present.contains_key("$v") && !present.contains_key("$damaged"),
+            present.is_current(),
             "the row {key} is damaged or not converted yet, so its other fields cannot be kept: see `rkv machine verify`, or \
              import all columns"
         );
-        fields.extend(
-            absent
-                .into_iter()
-                .filter_map(|name| Some((name.clone(), *present.get(name)?))),
-        );
+        for name in absent {
+            fields.extend(present.0.get(name).map(|value| (name.clone(), *value)));
+        }
         if self.is_tagged {
-            let tag = present.get("$tag").copied().unwrap_or(RawValue::NULL);
+            let tag = present.0.get("$tag").copied().unwrap_or(RawValue::NULL);
             fields.insert("$tag".to_owned(), tag);
         }
         Ok(serde_json::to_string(&fields)?)

@@ -11,6 +11,7 @@ mod lines;
 mod merge;
 mod remarks;
 mod repair;
+mod row;
 mod source;
 
 use std::io::{self, Write};
@@ -21,37 +22,34 @@ use rkv_client::{Client, Error};
 use serde_json::value::RawValue;
 
 use super::tables::print_json;
-use super::verify::wait_for_jobs;
 use crate::Outcome;
 use crate::args::data::{Delete, Put, Rows};
 use crate::common::input::{REQUEST, read_text};
-use crate::common::output::shown;
+use crate::common::output::say;
 pub(crate) use export::print as print_export;
 pub(super) use export::run as export;
 pub(super) use import::run as import;
 pub(super) use repair::run as repair;
+use row::{CHANGED, NOT_FOUND};
 
 /// Rows per request.
 const PAGE_ROWS: u64 = 1_000;
 
-/// The codes with which a service reports a missing row, and a row with another tag.
-const NOT_FOUND: u32 = 7;
-const CHANGED: u32 = 10;
-
 /// The pages are read one after another, so they are not one consistent snapshot.
 pub(super) async fn print_rows(client: &Client, args: &Rows) -> anyhow::Result<()> {
     let mut rows = Selection::of(&args.table).prefix(&args.prefix);
-    rows = args.index.iter().fold(rows, |rows, it| rows.index(it));
-    rows = args.filters.iter().fold(rows, |rows, it| rows.filter(it));
+    if let Some(index) = &args.index {
+        rows = rows.index(index);
+    }
+    for condition in &args.filters {
+        rows = rows.filter(condition);
+    }
     if args.tags {
         rows = rows.with_tags();
     }
     if args.count {
-        return Ok(writeln!(
-            io::stdout(),
-            "{}",
-            client.count_rows(&rows).await?
-        )?);
+        let count = client.count_rows(&rows).await?;
+        return Ok(writeln!(io::stdout(), "{count}")?);
     }
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
@@ -72,24 +70,18 @@ pub(super) async fn put(client: &Client, Put { table, row }: Put) -> anyhow::Res
         "-" => read_text(Path::new("-"), REQUEST)?.into(),
         _ => row.into(),
     };
-    outcome(
-        client
-            .put_rows(&Batch {
-                table,
-                version: None,
-                import: None,
-                json,
-            })
-            .await,
-    )
+    let batch = Batch {
+        table,
+        version: None,
+        import: None,
+        json,
+    };
+    outcome(client.put_rows(&batch).await)
 }
 
 pub(super) async fn delete(client: &Client, args: &Delete) -> anyhow::Result<Outcome> {
-    outcome(
-        client
-            .delete_row(&args.table, &args.key, args.tag.as_deref())
-            .await,
-    )
+    let tag = args.tag.as_deref();
+    outcome(client.delete_row(&args.table, &args.key, tag).await)
 }
 
 /// Gives a missing row and a changed row their own exit codes.
@@ -98,7 +90,7 @@ fn outcome(written: Result<(), Error>) -> anyhow::Result<Outcome> {
         && let Some(failure) = &problem.failure
         && let NOT_FOUND | CHANGED = failure.code
     {
-        eprintln!("rkv: {}", shown(failure.message.as_bytes()));
+        say(&failure.message);
         return Ok(if failure.code == CHANGED {
             Outcome::NotMet
         } else {

@@ -1,12 +1,12 @@
 //! Finds the effects of an import that the user may not expect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::SystemTime;
 
+use rkv_archive::{now_ms, time_text};
 use rkv_client::tables::Schema;
 use rkv_tuple::{Element, Kind};
 
-use super::source::{Fields, Row};
+use super::row::{Fields, Row};
 
 /// Fields are named as `TABLE.FIELD`.
 pub(super) struct Remarks {
@@ -22,9 +22,8 @@ pub(super) struct Remarks {
 
 impl Remarks {
     pub(super) fn new() -> Self {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         Self {
-            now: rkv_tuple::time::format(now.as_millis() as i64),
+            now: time_text(now_ms()),
             missing: BTreeSet::new(),
             steady: BTreeSet::new(),
             overdue: BTreeMap::new(),
@@ -36,7 +35,7 @@ impl Remarks {
             (&schema.tables[&row.table], serde_json::from_str(&row.json)?);
         let version = fields
             .get("$v")
-            .map_or(row.version, |it| it.get().parse().ok());
+            .map_or(row.version, |json| json.get().parse().ok());
         // A conversion fills the fields that an older row lacks.
         let is_current = version.is_none_or(|version| version == table.version);
         for column in schema.columns.get(&row.table).into_iter().flatten() {
@@ -46,11 +45,8 @@ impl Remarks {
                 .indexes
                 .get(&column.name)
                 .is_some_and(|index| index.timer);
-            match fields
-                .get(&column.name)
-                .or_else(stored)
-                .map(|value| value.get())
-            {
+            let value = fields.get(&column.name).or_else(stored);
+            match value.map(|value| value.get()) {
                 None => self
                     .missing
                     .extend((is_current && !column.required).then(name)),
@@ -79,16 +75,16 @@ impl Remarks {
             .missing
             .iter()
             .map(move |field| format!("{rows} that lack {field} get the default there"));
-        let steady = self.steady.iter().map(|it| {
+        let steady = self.steady.iter().map(|field| {
             format!(
-                "{it} has readings of a machine's steady clock. If they are from another machine, shift them by the \
+                "{field} has readings of a machine's steady clock. If they are from another machine, shift them by the \
                  difference of the clocks, or timers are due at other times"
             )
         });
         let overdue = self.overdue.iter();
-        let overdue = overdue.map(|(it, rows)| {
+        let overdue = overdue.map(|(timer, rows)| {
             format!(
-                "the timer {it} is overdue in {rows} of the rows, and runs when the import ends"
+                "the timer {timer} is overdue in {rows} of the rows, and runs when the import ends"
             )
         });
         missing.chain(steady).chain(overdue)
@@ -102,20 +98,18 @@ pub(super) fn kept_outboxes(
     replace: bool,
     is_export: bool,
 ) -> Vec<String> {
-    let with_replies = schema.outboxes.iter().filter(|it| it.1.ever_replies);
+    let outboxes = schema.outboxes.iter();
+    let with_replies = outboxes.filter_map(|(name, outbox)| outbox.ever_replies.then_some(name));
     // The schema does not tell whether an outbox of another version takes replies.
     let unused = schema.backlogs.keys();
     let unused = unused.filter(|table| schema.unused_tables.contains(table));
     let mut warnings = Vec::new();
-    for name in with_replies.map(|it| it.0).chain(unused) {
+    for name in with_replies.chain(unused) {
         if replace && tables.contains(name) {
             continue;
         }
         let backlog = schema.backlogs.get(schema.stored_name(name));
-        if let Some(messages) = backlog
-            .map(|backlog| backlog.messages)
-            .filter(|count| *count > 0)
-        {
+        if let Some(messages @ 1..) = backlog.map(|backlog| backlog.messages) {
             warnings.push(format!(
                 "{messages} messages wait in the outbox {name}. If the rows of the file already have the effect of a reply, that \
                  reply takes effect twice. A whole export with --replace avoids that"
@@ -164,7 +158,7 @@ mod tests {
         }));
         let warnings = kept_outboxes(&schema, &["accounts".to_owned()], false, false);
         assert!(
-            matches!(&warnings[..], [it] if it.starts_with("2 messages wait in the outbox pay")),
+            matches!(&warnings[..], [only] if only.starts_with("2 messages wait in the outbox pay")),
             "{warnings:?}"
         );
     }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
-use rkv_client::operator::{Batch, Selection};
+use rkv_client::operator::Batch;
 use rkv_client::tables::Schema;
 use rkv_client::{Client, Error};
-use serde_json::value::RawValue;
+use serde_json::Value;
 
 use super::differences::{Difference, Differences};
-use super::source::Fields;
+use super::row::{Fields, look_up};
 use crate::Outcome;
 use crate::args::data::Repair;
 use crate::machine::tables::print_json;
@@ -38,40 +38,31 @@ pub(crate) async fn run(client: &Client, args: &Repair) -> anyhow::Result<Outcom
     }
     let mut rows: Vec<_> = std::mem::take(&mut found.rows).into_iter().collect();
     // A row that goes may hold a unique value that another row needs.
-    rows.sort_by_key(|it| it.1.right.is_some());
+    rows.sort_by_key(|(_, difference)| difference.right.is_some());
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for ((table, key), difference) in &rows {
         let present = read(client, table, key).await?;
-        let (mut result, mut reason) = match () {
-            () if is_same(&present.row, &difference.right) => ("right already", None),
-            () if !is_same(&present.row, &difference.wrong) => {
-                ("by hand", Some("it has been changed since".to_owned()))
-            }
-            () if args.dry_run => ("can be repaired", None),
-            () => ("repaired", None),
-        };
-        if result == "repaired" {
-            match write(
-                client,
-                (table, key),
-                found.header.version(table),
-                difference,
-                present.tag,
-            )
-            .await
-            {
+        let (result, reason) = if is_same(&present.row, &difference.right) {
+            ("right already", None)
+        } else if !is_same(&present.row, &difference.wrong) {
+            ("by hand", Some("it has been changed since".to_owned()))
+        } else if args.dry_run {
+            ("can be repaired", None)
+        } else {
+            let version = found.header.version(table);
+            match write(client, table, key, version, difference, present.tag).await {
                 Err(Error::Refused { problem, .. }) if problem.failure.is_some() => {
-                    (result, reason) = ("by hand", problem.failure.map(|failure| failure.message));
+                    ("by hand", problem.failure.map(|failure| failure.message))
                 }
-                written => written?,
+                written => written.map(|()| ("repaired", None))?,
             }
-        }
+        };
         *counts.entry(result).or_default() += 1;
         let [wrong, right, now] = [&difference.wrong, &difference.right, &present.row]
             .map(|row| row.as_deref().unwrap_or("null"));
         let table = serde_json::to_string(table)?;
         let reason = reason
-            .map(|it| format!(r#","reason":{},"now":{now}"#, serde_json::Value::from(it)))
+            .map(|text| format!(r#","reason":{},"now":{now}"#, Value::from(text)))
             .unwrap_or_default();
         print_json(&format!(
             r#"{{"result":"{result}","table":{table},"wrong":{wrong},"right":{right}{reason}}}"#
@@ -93,20 +84,14 @@ pub(crate) async fn run(client: &Client, args: &Repair) -> anyhow::Result<Outcom
 fn is_same(left: &Option<String>, right: &Option<String>) -> bool {
     let [left, right] = [left, right].map(|row| {
         let Fields(fields) = serde_json::from_str(row.as_deref()?).ok()?;
-        Some(
-            fields
-                .into_iter()
-                .map(|(name, value)| (name, value.get()))
-                .collect::<Vec<_>>(),
-        )
+        let texts = fields.into_iter().map(|(name, value)| (name, value.get()));
+        Some(Vec::from_iter(texts))
     });
     left == right
 }
 
 async fn read(client: &Client, table: &str, key: &str) -> anyhow::Result<Present> {
-    let selection = Selection::of(table).prefix(key).with_tags();
-    let page = client.select::<Box<RawValue>>(&selection, None, 1).await?;
-    let Some(row) = page.items.first() else {
+    let Some(row) = look_up(client, table, key).await? else {
         return Ok(Present::default());
     };
     let Fields(mut fields) = serde_json::from_str(row.get())?;
@@ -123,7 +108,8 @@ async fn read(client: &Client, table: &str, key: &str) -> anyhow::Result<Present
 /// The service refuses unless the row still has this tag, or without a tag, unless the row is still missing.
 async fn write(
     client: &Client,
-    (table, key): (&str, &str),
+    table: &str,
+    key: &str,
     version: Option<u32>,
     difference: &Difference,
     tag: Option<String>,
@@ -132,18 +118,12 @@ async fn write(
         return client.delete_row(table, key, tag.as_deref()).await;
     };
     // A row has at least the fields of its key.
-    let json = format!(
-        r#"{{"$tag":{},{}"#,
-        serde_json::Value::from(tag),
-        &right[1..]
-    )
-    .into();
-    client
-        .put_rows(&Batch {
-            table: table.to_owned(),
-            version,
-            import: None,
-            json,
-        })
-        .await
+    let json = format!(r#"{{"$tag":{},{}"#, Value::from(tag), &right[1..]);
+    let batch = Batch {
+        table: table.to_owned(),
+        version,
+        import: None,
+        json: json.into(),
+    };
+    client.put_rows(&batch).await
 }

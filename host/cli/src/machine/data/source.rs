@@ -7,38 +7,15 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use rkv_client::tables::Schema;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::csv;
 use super::header::Header;
 use super::ignored::IgnoredFields;
-use super::lines::{Lines, MAX_FIELDS};
+use super::lines::Lines;
 use super::remarks::{Remarks, kept_outboxes};
+use super::row::{Fields, Line, Row};
 use crate::args::data::{Format, Import};
-
-/// A line of an export after its header.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Line<'a> {
-    pub(super) table: Option<String>,
-    #[serde(borrow)]
-    pub(super) row: Option<&'a RawValue>,
-    /// The table of a counter. `None` for that of the service.
-    pub(super) counter: Option<String>,
-    pub(super) last: Option<u64>,
-    #[serde(default)]
-    pub(super) end: bool,
-}
-
-pub(super) struct Row {
-    pub(super) line: u64,
-    pub(super) table: String,
-    /// The version of the table in the export. For other files, the version at the start of the import, so that a
-    /// conversion that is shipped meanwhile reaches all rows.
-    pub(super) version: Option<u32>,
-    pub(super) json: String,
-}
 
 enum Layout {
     Export(Header),
@@ -75,22 +52,25 @@ fn expect_table(schema: &Schema, name: &str, advice: &str) -> anyhow::Result<()>
 
 /// Whether `--table` and `--ignore` select a table of an export, which belongs to the service's table `target`.
 fn is_chosen(args: &Import, table: &str, target: Option<&str>) -> bool {
-    args.table.as_deref().is_none_or(|it| Some(it) == target)
+    args.table
+        .as_deref()
+        .is_none_or(|chosen| Some(chosen) == target)
         && args.ignore.iter().all(|ignored| ignored != table)
 }
 
 impl<'a> Source<'a> {
     pub(super) fn open(args: &'a Import, schema: &'a Schema) -> anyhow::Result<Self> {
         let path = &args.file;
-        let mut lines = match path == Path::new("-") {
-            true => Lines::new(io::stdin()),
-            false => Lines::new(
+        let mut lines = if path == Path::new("-") {
+            Lines::new(io::stdin())?
+        } else {
+            Lines::new(
                 File::open(path).with_context(|| format!("cannot read {}", path.display()))?,
-            ),
-        }?;
-        args.table
-            .iter()
-            .try_for_each(|table| expect_table(schema, table, ""))?;
+            )?
+        };
+        if let Some(table) = &args.table {
+            expect_table(schema, table, "")?;
+        }
         let first = lines.peek_text()?.context("the file is empty")?;
         let is_named_csv = path.extension().is_some_and(|extension| {
             extension.eq_ignore_ascii_case("csv") || extension.eq_ignore_ascii_case("tsv")
@@ -101,19 +81,16 @@ impl<'a> Source<'a> {
                 .clone()
                 .context("the file is not an export, so name its table with --table")
         };
-        let layout = match args.format.unwrap_or(if looks_like_json {
+        let guess = if looks_like_json {
             Format::Ndjson
         } else {
             Format::Csv
-        }) {
+        };
+        let layout = match args.format.unwrap_or(guess) {
             Format::Csv => {
                 let table = table()?;
-                let reader = csv::Reader::new(
-                    &mut lines,
-                    &schema.columns[&table],
-                    &schema.tables[&table].key,
-                    &args.ignore,
-                )?;
+                let (columns, key) = (&schema.columns[&table], &schema.tables[&table].key);
+                let reader = csv::Reader::new(&mut lines, columns, key, &args.ignore)?;
                 Layout::Csv(table, reader)
             }
             Format::Ndjson if first.starts_with('[') || first == "{" => {
@@ -137,7 +114,6 @@ impl<'a> Source<'a> {
             // The reader ignores columns by itself.
             Layout::Csv(..) => IgnoredFields::default(),
         };
-        let counters = BTreeMap::new();
         Ok(Self {
             ignored,
             renamed: BTreeMap::new(),
@@ -147,7 +123,7 @@ impl<'a> Source<'a> {
             layout,
             is_complete: false,
             remarks: Remarks::new(),
-            counters,
+            counters: BTreeMap::new(),
         })
     }
 
@@ -226,8 +202,7 @@ impl<'a> Source<'a> {
 
     /// The ways in which an import of these tables may repeat or undo the effect of a reply.
     pub(super) fn reply_warnings(&self, tables: &[String]) -> Vec<String> {
-        let is_export = matches!(self.layout, Layout::Export(_));
-        kept_outboxes(self.schema, tables, self.args.replace, is_export)
+        kept_outboxes(self.schema, tables, self.args.replace, self.is_export())
     }
 
     pub(super) fn next(&mut self) -> anyhow::Result<Option<Row>> {
@@ -286,11 +261,8 @@ impl<'a> Source<'a> {
             Layout::Plain(table) | Layout::Csv(table, _) => {
                 let Fields(mut fields) = serde_json::from_str(text).map_err(malformed)?;
                 fields.retain(|name, _| !self.ignored.take(table, name));
-                (
-                    table.as_str(),
-                    Some(self.schema.tables[table].version),
-                    fields,
-                )
+                let version = self.schema.tables[table].version;
+                (table.as_str(), Some(version), fields)
             }
             Layout::Export(header) => match serde_json::from_str(text).map_err(malformed)? {
                 Line {
@@ -315,21 +287,17 @@ impl<'a> Source<'a> {
                     (target, header.version(&table), fields)
                 }
                 Line {
-                    counter: None,
+                    counter,
                     last: Some(last),
                     ..
                 } => {
-                    self.counters.insert(None, last);
-                    return Ok(None);
-                }
-                Line {
-                    counter: Some(table),
-                    last: Some(last),
-                    ..
-                } => {
-                    let target = self.target(header, &table)?;
-                    self.counters
-                        .extend(target.map(|table| (Some(table.to_owned()), last)));
+                    if let Some(table) = counter {
+                        let target = self.target(header, &table)?.map(str::to_owned);
+                        self.counters
+                            .extend(target.map(|table| (Some(table), last)));
+                    } else {
+                        self.counters.insert(None, last);
+                    }
                     return Ok(None);
                 }
                 Line { end: true, .. } => {
@@ -371,39 +339,6 @@ fn rename(
         }
     }
     Ok(())
-}
-
-/// The fields of a row. A name must not occur twice, because one of its values would be lost.
-pub(super) struct Fields<'a>(pub(super) BTreeMap<String, &'a RawValue>);
-
-impl<'a> Deserialize<'a> for Fields<'a> {
-    fn deserialize<D: serde::Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Self(BTreeMap::new()))
-    }
-}
-
-impl<'a> serde::de::Visitor<'a> for Fields<'a> {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a row as a JSON object")
-    }
-
-    fn visit_map<M: serde::de::MapAccess<'a>>(mut self, mut map: M) -> Result<Self, M::Error> {
-        while let Some((name, value)) = map.next_entry::<String, _>()? {
-            if self.0.len() == MAX_FIELDS {
-                return Err(serde::de::Error::custom(format!(
-                    "a row has at most {MAX_FIELDS} fields"
-                )));
-            }
-            if self.0.insert(name.clone(), value).is_some() {
-                return Err(serde::de::Error::custom(format!(
-                    "the field `{name:.100}` occurs twice"
-                )));
-            }
-        }
-        Ok(self)
-    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! Reads `--header-file`.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
 use http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::common::input::decoded;
 
 const MAX_BYTES: usize = 64 << 10;
 
@@ -22,9 +24,8 @@ const RESERVED: [&str; 8] = [
 ];
 
 pub(super) fn read(path: &Path) -> anyhow::Result<HeaderMap> {
-    let mut text = String::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_string(&mut text))
+    let text = File::open(path)
+        .and_then(|file| io::read_to_string(decoded(file).take(MAX_BYTES as u64 + 1)))
         .with_context(|| format!("cannot read {}", path.display()))?;
     parse(&text).with_context(|| format!("cannot use {} as --header-file", path.display()))
 }
@@ -36,7 +37,7 @@ fn parse(text: &str) -> anyhow::Result<HeaderMap> {
         "it has more than {MAX_BYTES} bytes"
     );
     let mut headers = HeaderMap::new();
-    for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         let (number, line) = (index + 1, line.trim());
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -66,8 +67,10 @@ mod tests {
 
     #[test]
     fn headers_are_lines_and_an_error_quotes_no_secret() {
-        let headers =
-            parse("\u{feff}# Mail\r\nAuthorization: Bearer a:b\r\n\r\nX-A:1\nx-a: 2").unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}# Mail\r\nAuthorization: Bearer a:b\r\n\r\nX-A:1\nx-a: 2";
+        std::fs::write(&file, text).unwrap();
+        let headers = read(file.path()).unwrap();
         assert_eq!(headers["authorization"], "Bearer a:b");
         assert_eq!(headers.get_all("x-a").iter().count(), 2);
         for (text, expected) in [

@@ -12,21 +12,21 @@ mod retry_after;
 mod throttle;
 mod trust;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use rkv_client::Client;
-use serde::Deserialize;
+use rkv_client::tables::Schema;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::args::Relay;
-use outbox::{ERROR_PAUSE, Outbox, say, tolerate};
+use crate::common::output::say;
+use outbox::{ERROR_PAUSE, Outbox, tolerate};
 use outcomes::{Attempt, Outcomes};
 use pace::Pace;
 use receiver::{Message, Receiver, Undelivered};
@@ -37,20 +37,6 @@ const LEASE_MARGIN: Duration = Duration::from_secs(10);
 
 const UNSTORED: &str = "stopped before all outcomes were stored: their attempts fail, and a message without \
     further attempts is given up";
-
-/// The part of a service's schema that a relay needs.
-#[derive(Deserialize)]
-struct Schema {
-    #[serde(default)]
-    outboxes: BTreeMap<String, Declared>,
-}
-
-#[derive(Deserialize)]
-struct Declared {
-    /// Whether a function of the service receives the messages that are given up.
-    #[serde(default)]
-    failed: bool,
-}
 
 pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
     let mut receiver = Receiver::new(args)?;
@@ -73,10 +59,8 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
         name: &args.outbox,
     };
     outbox.expect_rights().await?;
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let (stop, ready) = (watch::Sender::new(false), watch::Sender::new(None));
     let signals = async {
         loop {
@@ -95,10 +79,10 @@ pub(super) async fn run(client: &Client, args: &Relay) -> anyhow::Result<()> {
         sleep(lease).await;
     };
     tokio::select! {
-        () = leases_end => match is_idle.load(Ordering::Relaxed) {
-            true => Ok(()),
-            false => bail!(UNSTORED),
-        },
+        () = leases_end => {
+            ensure!(is_idle.load(Ordering::Relaxed), UNSTORED);
+            Ok(())
+        }
         done = relay(outbox, receiver, args.concurrency.into(), stop.subscribe(), ready.subscribe(), &is_idle) => done,
         error = outbox.follow(&ready) => error.map(|never| match never {}),
         error = signals => error,
@@ -137,16 +121,13 @@ async fn relay(
         }
         if !ended.is_empty() {
             // A receiver that rejects a message is not down.
-            let is_settled = |it: &Attempt| {
-                it.1.as_ref()
-                    .err()
-                    .is_none_or(|failure| failure.is_rejected)
+            let is_settled = |(_, outcome): &Attempt| match outcome {
+                Ok(_) => true,
+                Err(failure) => failure.is_rejected,
             };
             let succeeded = Vec::from_iter(ended.iter().map(is_settled));
-            fatal = fatal.or(outcomes
-                .report(outbox, std::mem::take(&mut ended))
-                .await
-                .err());
+            let reported = outcomes.report(outbox, std::mem::take(&mut ended)).await;
+            fatal = fatal.or(reported.err());
             pace.after_requests(&succeeded, Instant::now());
         }
         if outcomes.due().is_some_and(|due| due <= Instant::now()) {
@@ -191,16 +172,10 @@ async fn relay(
                     let late = || Undelivered {
                         error: "the relay has got the message too late".to_owned(),
                         after_ms: Some(0),
-                        pause: None,
-                        is_rejected: false,
+                        ..Undelivered::default()
                     };
-                    fatal = outcomes
-                        .report(
-                            outbox,
-                            messages.into_iter().map(|it| (it, Err(late()))).collect(),
-                        )
-                        .await
-                        .err();
+                    let attempts = messages.into_iter().map(|message| (message, Err(late())));
+                    fatal = outcomes.report(outbox, attempts.collect()).await.err();
                 }
                 Ok(messages) => {
                     if messages.is_empty() {

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::receiver::Message;
-use crate::common::output::shown;
+use crate::common::output::say;
+use crate::machine::tables::failure_code;
 
 /// The pause after the cluster has not answered.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);
@@ -19,12 +20,8 @@ pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);
 /// The code with which a service refuses calls for a while: during an import, or while an index is built.
 const BUILDING: u32 = 8;
 
-pub(super) fn say(text: &str) {
-    eprintln!("rkv: {}", shown(text.as_bytes()));
-}
-
 pub(super) fn is_held(error: &Error) -> bool {
-    matches!(error, Error::Refused { problem, .. } if problem.failure.as_ref().is_some_and(|failure| failure.code == BUILDING))
+    failure_code(error) == Some(BUILDING)
 }
 
 /// Reports an error that can pass by itself. Returns any other error, such as a missing right.
@@ -56,7 +53,7 @@ struct Messages<T> {
     messages: T,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Failed {
     pub(super) receipt: String,
     pub(super) error: String,
@@ -70,9 +67,10 @@ impl Failed {
     pub(super) fn say(&self) {
         // The id is the fourth part of a receipt, and can contain dots.
         let id = self.receipt.splitn(4, '.').last().unwrap_or_default();
-        let what = match self.dead {
-            true => "is rejected, and gets no further attempt",
-            false => "has failed",
+        let what = if self.dead {
+            "is rejected, and gets no further attempt"
+        } else {
+            "has failed"
         };
         say(&format!("the message {id} {what}: {}", self.error));
     }
@@ -91,10 +89,8 @@ impl Outbox<'_> {
 
     pub(super) async fn take(self, limit: usize, lease: Duration) -> Result<Vec<Message>, Error> {
         let arguments = json!({ "limit": limit, "lease_ms": lease.as_millis() as u64 });
-        Ok(self
-            .command::<Messages<_>>("take", &arguments)
-            .await?
-            .messages)
+        let Messages { messages } = self.command("take", &arguments).await?;
+        Ok(messages)
     }
 
     /// Publishes the time from which a message can be taken, whenever that time changes.
@@ -113,7 +109,7 @@ impl Outbox<'_> {
             match live.next::<Backlog>().await {
                 Ok(update) => {
                     // After a refusal, `take` finds out whether it lasts.
-                    let ms = update.result.map_or(Some(0), |it| it.ready_in_ms);
+                    let ms = update.result.map_or(Some(0), |backlog| backlog.ready_in_ms);
                     ready.send_replace(
                         ms.map(|ms| Instant::now() + Duration::from_millis(ms.into())),
                     );
@@ -134,10 +130,9 @@ impl Outbox<'_> {
             refused: Vec<Failed>,
         }
         let result: Option<Acknowledged> = self.command(verb, &Messages { messages }).await?;
-        result
-            .iter()
-            .flat_map(|answer| &answer.refused)
-            .for_each(Failed::say);
+        if let Some(Acknowledged { refused }) = result {
+            refused.iter().for_each(Failed::say);
+        }
         Ok(())
     }
 

@@ -9,8 +9,9 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::outbox::{ERROR_PAUSE, Failed, Outbox, is_held, say, tolerate};
+use super::outbox::{ERROR_PAUSE, Failed, Outbox, is_held, tolerate};
 use super::receiver::{Body, Message, Undelivered};
+use crate::common::output::say;
 
 /// The most failures in one command.
 const MAX_FAILED: usize = 200;
@@ -102,16 +103,11 @@ impl Outcomes {
             let receipt = message.receipt;
             match outcome.and_then(|body| message.wants_reply.then(|| body.reply()).transpose()) {
                 Ok(reply) => delivered.push(Pending::new(Delivered { receipt, reply })),
-                Err(Undelivered {
-                    error,
-                    after_ms,
-                    is_rejected,
-                    ..
-                }) => failed.push(announced(Failed {
+                Err(failure) => failed.push(announced(Failed {
                     receipt,
-                    error,
-                    after_ms,
-                    dead: is_rejected,
+                    error: failure.error,
+                    after_ms: failure.after_ms,
+                    dead: failure.is_rejected,
                 })),
             }
         }
@@ -155,25 +151,25 @@ impl Outcomes {
         delivered: Vec<Pending<Delivered>>,
         mut failed: Vec<Pending<Failed>>,
     ) -> Result<(), Error> {
-        let size =
-            |it: &Delivered| it.receipt.len() + it.reply.as_ref().map_or(0, |it| it.get().len());
+        let size = |Delivered { receipt, reply }: &Delivered| {
+            receipt.len() + reply.as_ref().map_or(0, |json| json.get().len())
+        };
         let largest = delivered.iter().map(|message| size(&message.outcome)).max();
         let has_replies = delivered
             .iter()
             .any(|message| message.outcome.reply.is_some());
-        let most = match has_replies && delivered.iter().any(|message| message.was_stalled) {
-            true => 1,
-            false => (MAX_ACK_BYTES / largest.unwrap_or(1)).max(1),
+        let most = if has_replies && delivered.iter().any(|message| message.was_stalled) {
+            1
+        } else {
+            (MAX_ACK_BYTES / largest.unwrap_or(1)).max(1)
         };
         let acknowledged =
             send_or_split(outbox, "ack", batches(delivered, most), has_replies).await?;
         for (Delivered { receipt, .. }, error) in acknowledged.trapped {
-            let after_ms = None;
             failed.push(announced(Failed {
                 receipt,
                 error,
-                after_ms,
-                dead: false,
+                ..Failed::default()
             }));
         }
         // A message on which `fail` traps is taken again when its lease ends.
@@ -245,16 +241,16 @@ async fn send_or_split<T: Serialize>(
             unsent.push_back(batch);
         } else if is_trap || is_too_large || (is_slow && has_replies) {
             // If a slow `ack` has been applied, `fail` ignores its message.
-            trapped.extend(batch.into_iter().map(|it| (it.outcome, error.to_string())));
+            let outcomes = batch.into_iter().map(|pending| pending.outcome);
+            trapped.extend(outcomes.map(|outcome| (outcome, error.to_string())));
         } else if is_full || is_slow {
             postponed.extend(batch);
             refusal = Some(error);
             is_stalled |= is_slow;
         } else if is_stall(&error) {
-            unsent
-                .iter_mut()
-                .flatten()
-                .for_each(|message| message.can_expire = false);
+            for pending in unsent.iter_mut().flatten() {
+                pending.can_expire = false;
+            }
             // This batch goes last, in case it is the cause.
             postponed.extend(unsent.drain(..).flatten().chain(batch));
             (refusal, is_stalled) = (Some(error), true);

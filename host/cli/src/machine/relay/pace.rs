@@ -62,16 +62,17 @@ impl Pace {
     /// Records the time at which the live query expects a message, if there is one.
     pub(super) fn expect(&mut self, ready: Option<Instant>, now: Instant) {
         let latest = now + IDLE_INTERVAL;
-        self.expected = ready.map_or(latest, |it| it.min(latest));
+        self.expected = ready.map_or(latest, |ready| ready.min(latest));
         self.empty_pause = EMPTY_PAUSE;
     }
 
     /// Records for requests that have ended whether each was successful.
     pub(super) fn after_requests(&mut self, outcomes: &[bool], now: Instant) {
         for &is_delivered in outcomes {
-            self.failures = match is_delivered {
-                true => 0,
-                false => self.failures.saturating_add(1),
+            self.failures = if is_delivered {
+                0
+            } else {
+                self.failures.saturating_add(1)
             };
         }
         let pause = match self.failures / FAILURES_BEFORE_PAUSE {

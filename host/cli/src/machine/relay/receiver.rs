@@ -1,29 +1,27 @@
 //! Sends one message to the receiver.
 
+use std::env;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use http::{HeaderMap, StatusCode, Uri, header};
+use hyper_util::client::proxy::matcher::Matcher;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::{Client, RequestBuilder, Url, redirect};
 use ring::hmac;
-use rkv_proxy::{Choice, Proxy, Route};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::outbox::say;
 use super::{headers, retry_after, trust};
 use crate::Misuse;
 use crate::args::Relay;
 use crate::common::input::{REQUEST, read_text};
+use crate::common::output::say;
 
 /// The largest response that is passed on as a reply, in bytes.
 const MAX_REPLY_BYTES: usize = 64 << 10;
@@ -57,7 +55,7 @@ pub(super) struct Message {
 }
 
 /// Why a message was not delivered.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Undelivered {
     pub(super) error: String,
     /// The time until the next attempt, in place of the outbox's own pause.
@@ -72,18 +70,17 @@ impl From<String> for Undelivered {
     fn from(error: String) -> Self {
         Self {
             error,
-            after_ms: None,
-            pause: None,
-            is_rejected: false,
+            ..Self::default()
         }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Receiver {
-    http: Client<HttpsConnector<Route>, Full<Bytes>>,
-    url: Uri,
-    proxy: Option<Proxy>,
+    http: Client,
+    url: Url,
+    /// Names the proxy at the end of an error. Empty without a proxy.
+    through: String,
     headers: HeaderMap,
     secret: Option<hmac::Key>,
     pub(super) timeout: Duration,
@@ -93,45 +90,41 @@ pub(super) struct Receiver {
 
 impl Receiver {
     pub(super) fn new(args: &Relay) -> anyhow::Result<Self> {
-        let url = args.url.parse::<Uri>().ok();
-        let is_plain = |it: &Uri| {
-            it.authority()
-                .is_some_and(|authority| !authority.as_str().contains('@'))
-        };
-        let url =
-            url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && is_plain(url));
-        let url = url.context(Misuse(
-            "--url begins with http:// or https://, and has no user or password",
-        ))?;
+        let misuse =
+            || Misuse("--url begins with http:// or https://, and has no user or password");
+        let uri = args.url.parse::<Uri>().ok().filter(|uri| {
+            is_http(uri)
+                && uri
+                    .authority()
+                    .is_some_and(|authority| !authority.as_str().contains('@'))
+        });
+        let uri = uri.with_context(misuse)?;
         if args.request_timeout > MAX_TIMEOUT {
             bail!(Misuse("--request-timeout is at most 10m"));
         }
-        let proxy = proxy_for(&url)?;
-        let has_tls = [Some(&url), proxy.as_ref().map(Proxy::url)]
-            .into_iter()
-            .flatten()
-            .any(|url| url.scheme_str() == Some("https"));
-        let tls = trust::config(args.receiver_cacert.as_deref(), has_tls)?;
-        let mut headers = match &args.header_file {
-            Some(path) => headers::read(path)?,
-            None => HeaderMap::new(),
-        };
-        // Within a tunnel, the receiver would get the proxy's password.
-        if url.scheme_str() == Some("http")
-            && let Some(credentials) = proxy.as_ref().and_then(Proxy::credentials)
-        {
-            headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
+        let proxy = proxy_for(&uri)?;
+        let has_tls = proxy
+            .iter()
+            .chain([&uri])
+            .any(|uri| uri.scheme_str() == Some("https"));
+        let mut http = Client::builder()
+            .tls_backend_preconfigured(trust::config(args.receiver_cacert.as_deref(), has_tls)?)
+            .redirect(redirect::Policy::none())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            // Only --request-timeout limits a request.
+            .tcp_user_timeout(None)
+            .user_agent(concat!("rkv/", env!("CARGO_PKG_VERSION")));
+        if proxy.is_none() {
+            http = http.no_proxy();
         }
-        let connector = Route::connector(proxy.clone(), tls);
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT);
+        let headers = args.header_file.as_deref().map(headers::read).transpose()?;
         Ok(Self {
-            http: builder.build(connector),
-            url,
-            proxy,
-            headers,
+            http: http.build()?,
+            url: args.url.parse().ok().with_context(misuse)?,
+            through: proxy
+                .map(|proxy| format!(" (through the proxy {proxy})"))
+                .unwrap_or_default(),
+            headers: headers.unwrap_or_default(),
             secret: args.secret_file.as_deref().map(read_secret).transpose()?,
             timeout: args.request_timeout,
             can_reject: false,
@@ -142,56 +135,45 @@ impl Receiver {
     /// which may contain a secret.
     pub(super) async fn deliver(&self, message: &Message) -> Result<Body, Undelivered> {
         let deadline = Instant::now() + self.timeout;
-        let through = || {
-            self.proxy
-                .as_ref()
-                .map(|proxy| format!(" (through {proxy})"))
-                .unwrap_or_default()
-        };
-        let late = |_| format!("no answer within {:?}{}", self.timeout, through());
-        let request = self.request(message).map_err(|error| error.to_string())?;
-        let response = tokio::time::timeout_at(deadline, self.http.request(request))
+        let through = &self.through;
+        let mut response = tokio::time::timeout_at(deadline, self.request(message).send())
             .await
-            .map_err(late)?;
-        let (head, mut rest) = response
+            .map_err(|_| format!("no answer within {:?}{through}", self.timeout))?
             .map_err(|error| {
-                trust::explain(anyhow::Error::new(error).root_cause().to_string())
-                    + through().as_str()
-            })?
-            .into_parts();
-        let mut bytes = Vec::new();
+                let error = anyhow::Error::new(error.without_url());
+                trust::explain(error.root_cause().to_string()) + through.as_str()
+            })?;
+        let (status, mut bytes) = (response.status(), Vec::new());
         let read = async {
-            while let Some(frame) = rest.frame().await {
-                bytes.extend_from_slice(frame.ok()?.data_ref().map_or(&[][..], |it| it));
+            while let Some(chunk) = response.chunk().await.ok()? {
+                bytes.extend_from_slice(&chunk);
                 (bytes.len() <= MAX_REPLY_BYTES).then_some(())?;
             }
             Some(())
         };
         let is_whole = tokio::time::timeout_at(deadline, read).await == Ok(Some(()));
-        if head.status.is_success() {
+        if status.is_success() {
             return Ok(Body { bytes, is_whole });
         }
         #[allow(clippy::disallowed_methods, reason = "the relay is no state machine")]
-        let wait = retry_after::wait(&head.headers, SystemTime::now());
+        let wait = retry_after::wait(response.headers(), SystemTime::now());
         Err(Undelivered {
-            error: describe(head.status, &bytes) + through().as_str(),
+            error: describe(status, &bytes) + through.as_str(),
             after_ms: wait.and_then(|wait| retry_after::after_ms(wait, message.attempt)),
-            pause: retry_after::pause(head.status, wait),
-            is_rejected: self.can_reject && REJECTIONS.contains(&head.status),
+            pause: retry_after::pause(status, wait),
+            is_rejected: self.can_reject && REJECTIONS.contains(&status),
         })
     }
 
-    fn request(&self, message: &Message) -> http::Result<Request<Full<Bytes>>> {
+    fn request(&self, message: &Message) -> RequestBuilder {
         let (body, seconds) = (
             message.data.get(),
             OffsetDateTime::now_utc().unix_timestamp(),
         );
-        let mut request = Request::post(&self.url)
+        let mut request = self
+            .http
+            .post(self.url.clone())
             .header(header::CONTENT_TYPE, "application/json")
-            .header(
-                header::USER_AGENT,
-                concat!("rkv/", env!("CARGO_PKG_VERSION")),
-            )
             .header("idempotency-key", &message.id)
             .header("rkv-attempt", message.attempt)
             .header("webhook-id", &message.id)
@@ -208,9 +190,7 @@ impl Receiver {
                 signature(secret, &message.id, seconds, body),
             );
         }
-        let mut request = request.body(Full::<Bytes>::from(body.to_owned()))?;
-        request.headers_mut().extend(self.headers.clone());
-        Ok(request)
+        request.headers(self.headers.clone()).body(body.to_owned())
     }
 }
 
@@ -256,10 +236,12 @@ fn describe(status: StatusCode, body: &[u8]) -> String {
         StatusCode::PROXY_AUTHENTICATION_REQUIRED => " (put USER:PASSWORD@ into the proxy's URL)",
         _ => "",
     };
-    match status.is_redirection() {
-        true => format!("{status}: a relay follows no redirect, so correct its --url"),
-        false if text.is_empty() => format!("{status}{advice}"),
-        false => format!("{status}{advice}: {text}"),
+    if status.is_redirection() {
+        format!("{status}: a relay follows no redirect, so correct its --url")
+    } else if text.is_empty() {
+        format!("{status}{advice}")
+    } else {
+        format!("{status}{advice}: {text}")
     }
 }
 
@@ -269,20 +251,41 @@ fn signature(secret: &hmac::Key, id: &str, seconds: i64, body: &str) -> String {
     format!("v1,{}", BASE64_STANDARD.encode(tag))
 }
 
-fn proxy_for(url: &Uri) -> anyhow::Result<Option<Proxy>> {
-    match Proxy::choose(url, |name| std::env::var(name).ok())? {
-        Choice::Direct => {}
-        Choice::Local(variable) => say(&format!(
-            "{variable} is not used, because the receiver is on this host"
-        )),
-        Choice::Through(proxy) => {
-            say(&format!(
-                "the requests go through {proxy}: to connect directly, add the receiver's host to NO_PROXY"
-            ));
-            return Ok(Some(proxy));
-        }
+fn is_http(uri: &Uri) -> bool {
+    matches!(uri.scheme_str(), Some("http" | "https"))
+}
+
+fn is_loopback(uri: &Uri) -> bool {
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// The proxy that reqwest finds in the environment, without its password. `None` if the receiver is to be reached directly.
+fn proxy_for(receiver: &Uri) -> anyhow::Result<Option<Uri>> {
+    // The matcher applies `*` to names, but not to addresses.
+    let exempts_all = |name| env::var(name).is_ok_and(|hosts| hosts.trim() == "*");
+    if exempts_all("NO_PROXY") || exempts_all("no_proxy") {
+        return Ok(None);
     }
-    Ok(None)
+    let Some(intercept) = Matcher::from_env().intercept(receiver) else {
+        return Ok(None);
+    };
+    let proxy = intercept.uri();
+    if is_loopback(receiver) && !(is_loopback(proxy) && is_http(proxy)) {
+        say(&format!(
+            "the proxy {proxy} is not used, because the receiver is on this host"
+        ));
+        return Ok(None);
+    }
+    if !is_http(proxy) {
+        bail!(
+            "the proxy {proxy} is not an HTTP proxy: correct it, or add the receiver's host to NO_PROXY"
+        );
+    }
+    say(&format!(
+        "the requests go through the proxy {proxy}: to connect directly, add the receiver's host to NO_PROXY"
+    ));
+    Ok(Some(proxy.clone()))
 }
 
 fn read_secret(path: &Path) -> anyhow::Result<hmac::Key> {
@@ -297,7 +300,7 @@ fn read_secret(path: &Path) -> anyhow::Result<hmac::Key> {
 }
 
 fn parse_secret(text: &str) -> Option<hmac::Key> {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = text.trim();
     let bytes = BASE64_STANDARD
         .decode(text.strip_prefix("whsec_").unwrap_or(text))
         .ok()?;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::outbox::say;
 use super::outcomes::Attempt;
 use super::receiver::Message;
+use crate::common::output::say;
 
 /// After a pause, this many responses allow one more request at a time.
 const RESPONSES_PER_STEP: usize = 4;
@@ -60,18 +60,18 @@ impl Throttle {
 
     /// How many requests may start in addition to `busy`.
     pub(super) fn room(&self, busy: usize, now: Instant) -> usize {
-        match now < self.paused_until {
-            true => 0,
-            false => self.window().saturating_sub(busy),
+        if now < self.paused_until {
+            return 0;
         }
+        self.window().saturating_sub(busy)
     }
 
     /// How much longer a new lease must be to outlast the next pause.
     pub(super) fn patience(&self) -> Duration {
-        match self.is_slowed() {
-            true => MAX_PATIENCE.min(self.last_pause * 2),
-            false => Duration::ZERO,
+        if !self.is_slowed() {
+            return Duration::ZERO;
         }
+        MAX_PATIENCE.min(self.last_pause * 2)
     }
 
     /// Records the requests that have ended. Returns the attempts that are over, including held ones whose time has run out.
@@ -93,12 +93,12 @@ impl Throttle {
             self.held.push_back(attempt);
         }
         let earliest = self.paused_until.max(now);
-        for attempt in self.release() {
-            match can_repeat(&attempt, earliest) {
-                true => self.held.push_back(attempt),
-                false => over.push(attempt),
-            }
-        }
+        let (held, expired): (VecDeque<_>, _) = self
+            .release()
+            .into_iter()
+            .partition(|attempt| can_repeat(attempt, earliest));
+        self.held = held;
+        over.extend(expired);
         over
     }
 
@@ -112,7 +112,7 @@ impl Throttle {
         if self.room(running, now) == 0 {
             return None;
         }
-        let at = self.held.iter().position(|it| can_repeat(it, now))?;
+        let at = self.held.iter().position(|held| can_repeat(held, now))?;
         let (mut message, _) = self.held.remove(at)?;
         message.repeat_by = None;
         Some(message)
@@ -120,10 +120,10 @@ impl Throttle {
 
     /// When a pause ends, or else when the time of a held message runs out.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
-        match now < self.paused_until {
-            true => Some(self.paused_until),
-            false => self.held.iter().filter_map(|it| it.0.repeat_by).min(),
+        if now < self.paused_until {
+            return Some(self.paused_until);
         }
+        self.held.iter().filter_map(|held| held.0.repeat_by).min()
     }
 }
 

@@ -51,7 +51,7 @@ fn read(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
         .with_context(|| format!("cannot read {}", path.display()))?;
     let all: Result<Vec<CertificateDer<'static>>, _> =
         CertificateDer::pem_slice_iter(&pem).collect();
-    all.ok().filter(|it| !it.is_empty()).with_context(|| {
+    all.ok().filter(|all| !all.is_empty()).with_context(|| {
         format!(
             "--receiver-cacert needs certificates in PEM format, and {} has none",
             path.display()
@@ -59,7 +59,7 @@ fn read(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     })
 }
 
-/// Adds the way out to the cause of a failed request, if that cause is a certificate. hyper passes on only the text of rustls.
+/// Adds the way out to the cause of a failed request, if that cause is a certificate. reqwest passes on only the text of rustls.
 pub(super) fn explain(cause: String) -> String {
     let Some(reason) = cause.strip_prefix("invalid peer certificate: ") else {
         return cause;
@@ -131,12 +131,11 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.trusted.iter().any(|it| it[..] == end_entity[..]) {
-            true => verify_trusted(end_entity, name, now).map(|()| ServerCertVerified::assertion()),
-            false => self
-                .chains
-                .verify_server_cert(end_entity, intermediates, name, ocsp, now),
+        if self.trusted.iter().any(|der| der[..] == end_entity[..]) {
+            return verify_trusted(end_entity, name, now).map(|()| ServerCertVerified::assertion());
         }
+        self.chains
+            .verify_server_cert(end_entity, intermediates, name, ocsp, now)
     }
 
     fn verify_tls12_signature(

@@ -75,10 +75,8 @@ impl Access {
     async fn open(&self) -> anyhow::Result<String> {
         let client = &self.client;
         let users: Vec<Value> = client.get_json("/users").await?;
-        let method = match users.iter().any(|user| user["name"] == "root") {
-            true => "PUT",
-            false => "POST",
-        };
+        let has_root = users.iter().any(|user| user["name"] == "root");
+        let method = if has_root { "PUT" } else { "POST" };
         send(client, method, "/users/root", &self.password).await?;
         send(client, "PUT", "/users/root/roles/root", "").await?;
         send(client, "PUT", "/auth?enabled=true", "").await?;

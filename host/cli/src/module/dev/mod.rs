@@ -13,6 +13,7 @@ use rkv_client::Client;
 use rkv_client::machine::Start;
 use rkv_client::machines::MAIN;
 use rkv_client::switch::Options;
+use rustix::process::Signal;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
@@ -21,9 +22,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Outcome;
 use crate::common::daemon::daemon;
+use crate::common::input::read_module;
 use crate::common::output::{Output, shown};
 use crate::common::progress::Step;
-use crate::keys::read;
 use crate::lock::signals::is_ignored;
 use crate::machine::{self, dry_run, streams};
 use crate::module::component::Component;
@@ -46,11 +47,8 @@ pub(crate) async fn run(output: Output, source: &Path) -> anyhow::Result<Outcome
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     // `nohup` starts a program with SIGHUP ignored.
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let is_heeded = !is_ignored(&status, rustix::process::Signal::HUP);
-    let mut hangup = is_heeded
-        .then(|| signal(SignalKind::hangup()))
-        .transpose()?;
+    let hangup = (!is_ignored(Signal::HUP)).then(|| signal(SignalKind::hangup()));
+    let mut hangup = hangup.transpose()?;
     let result = tokio::select! {
         result = develop(output, source, folder.path(), &mut node) => result,
         _ = terminate.recv() => Ok(()),
@@ -110,7 +108,7 @@ async fn place(
     };
     let (addr, log) = start(None, data, node).await?;
     let client = Client::connect(&addr)?;
-    let module = client.upload(read(component.path())?).await?.module;
+    let module = client.upload(read_module(component.path())?).await?.module;
     (client.add_machine_as(&name, &module, Options::default().check(false))).await?;
     Ok((addr, name, log))
 }
@@ -236,16 +234,16 @@ async fn renew(access: &mut Access, output: Output, source: &Path, seen: &mut Fi
 /// Activates the current source. Unlike `ship`, resets the state without asking if necessary, because the state is
 /// disposable.
 async fn take(client: &Client, output: Output, source: &Path) -> anyhow::Result<()> {
-    let module = client.upload(read(built(source).await?.path())?).await?;
+    let module = client
+        .upload(read_module(built(source).await?.path())?)
+        .await?;
     let tried = client
         .trial_with(&module.module, Options::default().unchecked(true))
         .await?;
     let start = match &tried.dry_run.reason {
         None => {
-            eprintln!(
-                "it takes over the state of {} bytes",
-                tried.dry_run.state_bytes
-            );
+            let bytes = tried.dry_run.state_bytes;
+            eprintln!("it takes over the state of {bytes} bytes");
             if !tried.stops.is_empty() || tried.has_differences() || tried.tables.is_some() {
                 eprintln!("{}", dry_run::findings(&tried).join("\n"));
             }
@@ -273,7 +271,7 @@ async fn changed(source: &Path, seen: &mut Files) {
     if let Some(entry) = typescript::entry_of(source) {
         // An editor may remove the file briefly while it saves.
         while !entry.exists()
-            || !seen.is_empty() && seen.iter().all(|(path, it)| stamp(path) == *it)
+            || !seen.is_empty() && seen.iter().all(|(path, old)| stamp(path) == *old)
         {
             tokio::time::sleep(INTERVAL).await;
         }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::tests::column;
 use super::*;
 
 /// The rows and the warnings for a table with the key `id`, and a field of each type that can be null.
@@ -16,8 +17,7 @@ fn import(file: &str) -> anyhow::Result<(Vec<Value>, Vec<String>)> {
         ("y", "base64"),
         ("u", "uuid"),
     ];
-    let columns = kinds.map(|(name, kind)| json!({"name": name, "type": kind, "nullable": name != "id", "required": name == "id"}));
-    let columns: Vec<Column> = serde_json::from_value(json!(columns))?;
+    let columns = kinds.map(|(name, kind)| column(name, kind, name != "id"));
     let mut lines = Lines::new(std::io::Cursor::new(file.to_owned()))?;
     let mut reader = Reader::new(&mut lines, &columns, &["id".to_owned()], &[])?;
     let mut rows = Vec::new();
@@ -165,8 +165,7 @@ fn a_number_that_may_not_be_whole_is_refused() {
 
 #[test]
 fn a_key_of_empty_text_is_not_a_blank_line() {
-    let column = json!([{"name": "k", "type": "string", "nullable": false, "required": true}]);
-    let columns: Vec<Column> = serde_json::from_value(column).unwrap();
+    let columns = [column("k", "string", false)];
     let mut lines = Lines::new(&b"k\n\n\"\"\n"[..]).unwrap();
     let mut reader = Reader::new(&mut lines, &columns, &["k".to_owned()], &[]).unwrap();
     assert_eq!(

@@ -62,7 +62,7 @@ impl Signs {
     }
 
     fn has(&self, sign: Sign) -> bool {
-        self.0.keys().any(|it| it.0 == sign)
+        self.0.keys().any(|(seen, _)| *seen == sign)
     }
 
     /// Whether the writer of the file tells empty text from null.

@@ -81,5 +81,5 @@ impl Splitter {
 
 fn split(text: &str, at: char) -> (&str, Option<&str>) {
     text.split_once(at)
-        .map_or((text, None), |it| (it.0, Some(it.1)))
+        .map_or((text, None), |(before, after)| (before, Some(after)))
 }

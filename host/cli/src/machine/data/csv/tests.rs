@@ -2,14 +2,17 @@ use serde_json::json;
 
 use super::*;
 
-fn columns() -> Vec<Column> {
-    let column = |name, kind, nullable: bool| json!({ "name": name, "type": kind, "nullable": nullable, "required": !nullable });
-    let all = [
+pub(super) fn column(name: &str, kind: &str, nullable: bool) -> Column {
+    let column = json!({ "name": name, "type": kind, "nullable": nullable, "required": !nullable });
+    serde_json::from_value(column).unwrap()
+}
+
+fn columns() -> [Column; 3] {
+    [
         column("seat_id", "integer", false),
         column("note", "string", true),
         column("paid", "boolean", true),
-    ];
-    serde_json::from_value(json!(all)).unwrap()
+    ]
 }
 
 fn read(file: impl Into<Vec<u8>>) -> Result<Vec<Value>, String> {
@@ -118,14 +121,11 @@ fn an_error_names_the_line_and_the_cause() {
 #[test]
 fn any_text_is_exported_as_text_and_imported_as_it_was() {
     let (mut random, columns) = (fastrand::Rng::with_seed(1), columns());
+    let alphabet = Vec::from_iter("'=-@\"\r\n\t ,;aé".chars());
     for _ in 0..3_000 {
         let length = random.usize(..5);
         let text: String = (0..length)
-            .map(|_| {
-                random
-                    .choice("'=-@\"\r\n\t ,;aé".chars().collect::<Vec<_>>())
-                    .unwrap()
-            })
+            .map(|_| random.choice(&alphabet).unwrap())
             .collect();
         let note = cell(&json!(text).to_string(), &columns[1], false);
         let key = cell(&json!(text).to_string(), &columns[1], true);
@@ -143,7 +143,7 @@ fn any_text_is_exported_as_text_and_imported_as_it_was() {
         );
         // Any text in place of a row gives rows or an error.
         assert!(
-            read(format!("seat_id,note\n{text}")).is_ok_and(|it| it.is_empty())
+            read(format!("seat_id,note\n{text}")).is_ok_and(|rows| rows.is_empty())
                 || !text.trim().is_empty()
         );
     }

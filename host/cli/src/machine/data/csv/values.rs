@@ -128,8 +128,8 @@ fn empty(
 fn string(plain: &str, kind: &str, signs: &mut Vec<Sign>) -> String {
     let converted = match kind {
         "date-time" => timestamp(plain, signs),
-        "decimal" => without_exponent(plain).inspect(|it| {
-            let digits = it.trim_start_matches(['-', '0']).trim_end_matches('0');
+        "decimal" => without_exponent(plain).inspect(|number| {
+            let digits = number.trim_start_matches(['-', '0']).trim_end_matches('0');
             let is_long = digits.bytes().filter(u8::is_ascii_digit).count() > DECIMAL_DIGITS;
             signs.extend(is_long.then_some(Sign::LongDecimal));
         }),
@@ -138,7 +138,9 @@ fn string(plain: &str, kind: &str, signs: &mut Vec<Sign>) -> String {
             u128::from_str_radix(plain, 16).ok().map(text::format_uuid)
         }
         _ => {
-            let has_escape = ["\\\\", "\\n", "\\t"].iter().any(|it| plain.contains(*it));
+            let has_escape = ["\\\\", "\\n", "\\t"]
+                .iter()
+                .any(|escape| plain.contains(*escape));
             signs.extend(has_escape.then_some(Sign::Backslash));
             None
         }
@@ -190,7 +192,7 @@ fn integer(plain: &str, signs: &mut Vec<Sign>) -> Option<String> {
 /// Completes a time to the form of RFC 3339.
 fn timestamp(plain: &str, signs: &mut Vec<Sign>) -> Option<String> {
     let (date, rest) = plain.split_once(['T', 't', ' '])?;
-    let end = rest.find(|it: char| !it.is_ascii_digit() && it != ':' && it != '.');
+    let end = rest.find(|char| !matches!(char, '0'..='9' | ':' | '.'));
     let (clock, zone) = rest.split_at(end.unwrap_or(rest.len()));
     let seconds = if clock.matches(':').count() == 1 {
         ":00"
@@ -226,10 +228,5 @@ fn bytes(plain: &str, signs: &mut Vec<Sign>) -> Option<String> {
         signs.extend((!digits.is_empty() && is_hexadecimal(digits)).then_some(sign));
         return Some(plain.replace(['\r', '\n'], ""));
     };
-    if !is_hexadecimal(digits) {
-        return None;
-    }
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).ok();
-    let all: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-    Some(text::to_base64(&all?))
+    Some(text::to_base64(&hex::decode(digits).ok()?))
 }

@@ -52,12 +52,8 @@ fn problem((status, code): (StatusCode, &str)) -> Response {
     let problem =
         json!({"status": status.as_u16(), "code": code, "detail": code, "outcome": outcome})
             .to_string();
-    (
-        status,
-        [(header::CONTENT_TYPE, "application/problem+json")],
-        problem,
-    )
-        .into_response()
+    let headers = [(header::CONTENT_TYPE, "application/problem+json")];
+    (status, headers, problem).into_response()
 }
 
 /// Sends outcomes for the first time. Each letter is the receipt of a message with a reply.
@@ -154,7 +150,8 @@ fn after_a_minute(outcomes: &mut Outcomes) -> String {
         pending.until = Instant::now();
     }
     outcomes.expire();
-    String::from_iter(outcomes.delivered.iter().map(|it| &*it.outcome.receipt))
+    let kept = outcomes.delivered.iter();
+    kept.map(|pending| &*pending.outcome.receipt).collect()
 }
 
 #[tokio::test]
@@ -201,9 +198,7 @@ async fn outcomes_without_room_expire_but_not_during_an_outage() {
     with_node(refusal, async |outbox, _| {
         let failed = Pending::new(Failed {
             receipt: "f".to_owned(),
-            error: String::new(),
-            after_ms: None,
-            dead: false,
+            ..Failed::default()
         });
         let mut outcomes = sent(outbox, "a", vec![failed]).await;
         // `ack` gets no answer, and `fail` still has no room.
