@@ -7,19 +7,10 @@ use rkv_kv_api::etcd::{LeaseGrantRequest, LeaseGrantResponse};
 use rkv_kv_api::snapshot::revision_after_loss;
 use rkv_kv_api::{Command, KeepAlive, KeptAlive, PutAll, Refusal, Reply, command, reply};
 
-use crate::data::Write;
+use crate::data::{Step, Write};
 use crate::deletes::{self, Allowance};
 use crate::protocol::{failure, malformed};
 use crate::{history, lease, txn, writes};
-
-/// What the changes of a command have in common.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Step {
-    pub(crate) revision: u64,
-    /// In the cluster's steady time.
-    pub(crate) now_ms: u64,
-    pub(crate) seed: u64,
-}
 
 /// Executes an encoded [`Command`], and returns the encoded [`Reply`].
 pub(crate) fn execute(

@@ -6,9 +6,8 @@ use rkv_kv_api::etcd::KeyValue;
 use rkv_kv_api::snapshot::DEFAULT_LIMITS;
 use rkv_kv_api::{HistoryLimits, Refusal};
 
-use crate::history::{Change, Place, Size};
+use crate::change::{Change, Place, Size};
 use crate::key::Key;
-use crate::lease::Lease;
 use crate::record::{Meta, Record};
 
 /// The revision of an empty store.
@@ -37,6 +36,26 @@ impl Default for Head {
             resumed_ms: 0,
         }
     }
+}
+
+/// The values that all changes of a command share.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Step {
+    pub(crate) revision: u64,
+    /// In the cluster's steady time.
+    pub(crate) now_ms: u64,
+    pub(crate) seed: u64,
+}
+
+/// A lease, without its keys.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lease {
+    /// 0: the lease has ended, and only exists until its keys are deleted.
+    pub(crate) ttl_seconds: i64,
+    /// In the cluster's steady time. [`end_ms`](Self::end_ms) may be later.
+    pub(crate) deadline_ms: u64,
+    /// Whether it was made for one key, and ends with that.
+    pub(crate) is_of_key: bool,
 }
 
 /// The numbers of keys and leases, and the size of the history.

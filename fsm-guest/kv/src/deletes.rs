@@ -6,11 +6,11 @@ use std::borrow::Cow;
 use rkv_kv_api::etcd::{DeleteRangeRequest, DeleteRangeResponse};
 use rkv_kv_api::{DeletePart, DeletedPart, Refusal};
 
-use crate::data::Write;
+use crate::answer_size::AnswerSize;
+use crate::data::{Lease, Write};
 use crate::key::Key;
 use crate::key_range::KeyRange;
-use crate::lease::{self, Lease};
-use crate::queries::AnswerSize;
+use crate::lease;
 use crate::record::Record;
 use crate::writes::note;
 

@@ -3,73 +3,17 @@
 use std::collections::BTreeMap;
 
 use rkv_kv_api::etcd::{Event, EventType, KeyValue};
-use rkv_kv_api::{Changes, ChangesAnswer, HistoryLimits, Refusal, RevisionEvents};
+use rkv_kv_api::{Changes, ChangesAnswer, Refusal, RevisionEvents};
 
+use crate::answer_size::AnswerSize;
+use crate::change::{Change, Place};
 use crate::data::{Read, Write};
 use crate::key::Key;
 use crate::key_range::KeyRange;
-use crate::queries::AnswerSize;
 use crate::record::Record;
 
 /// From this many bytes of deleted and replaced data on, a compaction at the newest revision discards that one too.
 const WORTH_A_REVISION_BYTES: usize = 64 << 10;
-
-/// A change of one key. A revision changes a key at most once.
-#[derive(Debug, Clone)]
-pub(crate) struct Change<R> {
-    pub(crate) revision: u64,
-    pub(crate) key: Key,
-    pub(crate) before: Option<R>,
-    pub(crate) after: Option<R>,
-}
-
-impl<R: Record> Change<R> {
-    /// What it counts for the limit of the history.
-    pub(crate) fn bytes(&self) -> u64 {
-        let value = self.after.as_ref().map_or(0, R::value_len);
-        (self.key.as_bytes().len() + value) as u64
-    }
-}
-
-/// An amount of history.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Size {
-    pub(crate) changes: u64,
-    pub(crate) bytes: u64,
-}
-
-impl Size {
-    pub(crate) fn is_within(self, limits: HistoryLimits) -> bool {
-        self.changes <= limits.changes && self.bytes <= limits.bytes
-    }
-}
-
-impl std::ops::Sub for Size {
-    type Output = Self;
-
-    fn sub(self, other: Self) -> Self {
-        Self {
-            changes: self.changes - other.changes,
-            bytes: self.bytes - other.bytes,
-        }
-    }
-}
-
-/// The first change that has at least this revision and this number. Numbers increase through the history.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) revision: u64,
-    pub(crate) number: u64,
-}
-
-impl Place {
-    pub(crate) fn start_of(revision: u64) -> Self {
-        Self {
-            revision,
-            number: 0,
-        }
-    }
-}
 
 /// Checks a revision that is to be read. 0 and less stand for the present one.
 pub(crate) fn past_revision(data: &impl Read, revision: i64) -> Result<u64, Refusal> {

@@ -3,21 +3,9 @@
 use rkv_kv_api::etcd::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
 use rkv_kv_api::{EndLease, Refusal};
 
-use crate::commands::Step;
-use crate::data::{Head, Read, Write};
+use crate::answer_size::AnswerSize;
+use crate::data::{Head, Lease, Read, Step, Write};
 use crate::key::Key;
-use crate::queries::AnswerSize;
-
-/// A lease, without its keys.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Lease {
-    /// 0: the lease has ended, and only exists until its keys are deleted.
-    pub(crate) ttl_seconds: i64,
-    /// In the cluster's steady time. [`end_ms`](Self::end_ms) may be later.
-    pub(crate) deadline_ms: u64,
-    /// Whether it was made for one key, and ends with that.
-    pub(crate) is_of_key: bool,
-}
 
 impl Lease {
     /// When the lease expires.

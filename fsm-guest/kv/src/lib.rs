@@ -13,6 +13,8 @@
 //! To add rules of its own, a module implements [`Rules`], as `examples/quota` does, or wraps either store by hand. It
 //! disables the feature `component`, because a component has only one state machine.
 
+mod answer_size;
+mod change;
 mod commands;
 mod data;
 mod deletes;

@@ -5,31 +5,10 @@ use prost::bytes::Buf;
 use rkv_fsm::{Context, Failure};
 use rkv_kv_api::{Answer, LeasesAnswer, Query, Refusal, StatusAnswer, answer, query};
 
+use crate::answer_size::MAX_ANSWER_BYTES;
 use crate::data::Read;
 use crate::protocol::{failure, malformed};
 use crate::{history, lease, range, txn};
-
-/// The maximum size of an answer, in bytes of keys and values. The host allows twice as much.
-pub(crate) const MAX_ANSWER_BYTES: usize = 32 << 20;
-
-/// The size of an answer that cannot be split into pages. The host traps above 64 MiB.
-#[derive(Debug, Default)]
-pub(crate) struct AnswerSize(usize);
-
-impl AnswerSize {
-    const MAX_BYTES: usize = 60 << 20;
-    /// The encoding of an item, beside its key and its value.
-    const ITEM_BYTES: usize = 32;
-
-    /// Counts an item with this many bytes of key and value, and refuses it if the answer would be too large.
-    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
-        self.0 += Self::ITEM_BYTES + bytes;
-        match self.0 <= Self::MAX_BYTES {
-            true => Ok(()),
-            false => Err(Refusal::AnswerTooLarge),
-        }
-    }
-}
 
 /// Answers an encoded [`Query`] with an encoded [`Answer`].
 pub(crate) fn answer(data: &impl Read, now: &Context, query: impl Buf) -> Result<Vec<u8>, Failure> {

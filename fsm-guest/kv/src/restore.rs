@@ -5,10 +5,9 @@ use prost::{DecodeError, Message, decode_length_delimiter};
 use rkv_fsm::{Failure, Reassembly, failure};
 use rkv_kv_api::snapshot::{DEFAULT_LIMITS, End, Header, Item, Kind, StoredChange, StoredLease};
 
-use crate::data::{Head, Write};
-use crate::history::Change;
+use crate::change::Change;
+use crate::data::{Head, Lease, Write};
 use crate::key::Key;
-use crate::lease::Lease;
 use crate::record::Meta;
 use crate::snapshot::{end_of, meta_of};
 

@@ -2,8 +2,8 @@
 
 use rkv_kv_api::snapshot::{End, Header, Kind, StoredChange, StoredKey, StoredLease, StoredRecord};
 
+use crate::change::{Change, Place};
 use crate::data::Read;
-use crate::history::{Change, Place};
 use crate::record::{Meta, Record};
 
 fn stored_record<D: Read>(data: &D, record: &D::Record) -> StoredRecord {

@@ -10,11 +10,10 @@ use rkv_kv_api::etcd::{
 };
 use rkv_kv_api::{Add, Added, Refusal};
 
-use crate::commands::Step;
-use crate::data::{Read, Write};
+use crate::answer_size::MAX_ANSWER_BYTES;
+use crate::data::{Read, Step, Write};
 use crate::deletes::{self, Allowance};
 use crate::key_range::KeyRange;
-use crate::queries::MAX_ANSWER_BYTES;
 use crate::range::range;
 use crate::record::Record;
 use crate::txn_check::check;
@@ -243,46 +242,28 @@ fn order<D: Read>(
     target: CompareTarget,
     operand: Option<&Operand>,
 ) -> Option<Ordering> {
-    let meta = record.map(Record::meta);
-    let number = |stored: Option<u64>, given: Option<&i64>| {
-        Some((stored.unwrap_or_default() as i64).cmp(given.unwrap_or(&0)))
-    };
-    match (target, operand) {
-        (CompareTarget::Version, operand) => {
-            let given = operand.and_then(|operand| match operand {
-                Operand::Version(given) => Some(given),
-                _ => None,
-            });
-            number(meta.map(|meta| meta.version), given)
-        }
-        (CompareTarget::Create, operand) => {
-            let given = operand.and_then(|operand| match operand {
-                Operand::CreateRevision(given) => Some(given),
-                _ => None,
-            });
-            number(meta.map(|meta| meta.create_revision), given)
-        }
-        (CompareTarget::Mod, operand) => {
-            let given = operand.and_then(|operand| match operand {
-                Operand::ModRevision(given) => Some(given),
-                _ => None,
-            });
-            number(meta.map(|meta| meta.mod_revision), given)
-        }
-        (CompareTarget::Lease, operand) => {
-            let given = operand.and_then(|operand| match operand {
-                Operand::Lease(given) => Some(*given),
-                _ => None,
-            });
-            let stored = meta.map_or(0, |meta| meta.lease);
-            Some(stored.cmp(&given.unwrap_or_default()))
-        }
+    // A missing key has zeros, and so has an operand for another target.
+    let meta = record.map(Record::meta).unwrap_or_default();
+    let (stored, given) = match (target, operand) {
         (CompareTarget::Value, operand) => {
             let given = match operand {
                 Some(Operand::Value(given)) => &given[..],
                 _ => &[],
             };
-            record.map(|record| (*data.value(record)).cmp(given))
+            return record.map(|record| (*data.value(record)).cmp(given));
         }
-    }
+        (CompareTarget::Version, Some(Operand::Version(given))) => (meta.version as i64, *given),
+        (CompareTarget::Version, _) => (meta.version as i64, 0),
+        (CompareTarget::Create, Some(Operand::CreateRevision(given))) => {
+            (meta.create_revision as i64, *given)
+        }
+        (CompareTarget::Create, _) => (meta.create_revision as i64, 0),
+        (CompareTarget::Mod, Some(Operand::ModRevision(given))) => {
+            (meta.mod_revision as i64, *given)
+        }
+        (CompareTarget::Mod, _) => (meta.mod_revision as i64, 0),
+        (CompareTarget::Lease, Some(Operand::Lease(given))) => (meta.lease, *given),
+        (CompareTarget::Lease, _) => (meta.lease, 0),
+    };
+    Some(stored.cmp(&given))
 }

@@ -5,9 +5,8 @@ use std::borrow::Cow;
 use rkv_kv_api::etcd::{PutRequest, PutResponse};
 use rkv_kv_api::{Add, Added, Refusal};
 
-use crate::commands::Step;
-use crate::data::Write;
-use crate::history::Change;
+use crate::change::Change;
+use crate::data::{Step, Write};
 use crate::key::Key;
 use crate::lease;
 use crate::record::{Meta, Record};

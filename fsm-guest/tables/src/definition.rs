@@ -8,9 +8,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde::Serialize;
 
 use crate::end_users::Allowed;
-use crate::index::IndexOptions;
 use crate::language::Language;
-use crate::schedules::Routine;
 use crate::{Db, Result, Tx};
 
 /// Returns the JSON Schema of a type. It may refer to definitions that it adds to the generator.
@@ -135,8 +133,14 @@ pub struct Layout {
 impl Layout {
     /// The name under which a field is stored.
     pub(crate) fn stored_name<'a>(&self, field: &'a str) -> &'a str {
-        let found = self.fields.iter().find(|it| it.name == field);
-        found.map_or(field, |it| it.stored)
+        let found = self.fields.iter().find(|info| info.name == field);
+        found.map_or(field, |info| info.stored)
+    }
+
+    /// Whether a field has this declared or stored name.
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        let mut fields = self.fields.iter();
+        fields.any(|field| field.name == name || field.stored == name)
     }
 
     pub(crate) fn stored_names(&self, fields: &[&str]) -> Vec<String> {
@@ -146,7 +150,8 @@ impl Layout {
 
     pub(crate) fn renamed(&self) -> impl Iterator<Item = &FieldInfo> {
         // Comparing the addresses is much faster, and usually enough.
-        (self.fields.iter()).filter(|it| !std::ptr::eq(it.name, it.stored) && it.name != it.stored)
+        (self.fields.iter())
+            .filter(|info| !std::ptr::eq(info.name, info.stored) && info.name != info.stored)
     }
 }
 
@@ -172,7 +177,7 @@ impl FieldInfo {
 pub(crate) fn is_builtin(type_name: &str) -> bool {
     const NAMES: &str = "Option Vec String bool Steady Timestamp Decimal Uuid Bytes Finite \
                          u8 u16 u32 u64 u128 i8 i16 i32 i64 i128";
-    let mut words = type_name.split(|it: char| !it.is_alphanumeric() && it != '_');
+    let mut words = type_name.split(|char: char| !char.is_alphanumeric() && char != '_');
     words.all(|word| word.is_empty() || NAMES.split(' ').any(|name| name == word))
 }
 
@@ -191,6 +196,15 @@ pub struct IndexInfo {
     pub unique: bool,
     /// Whether the index is a timer: its field is a time at which a function is called.
     pub timer: bool,
+}
+
+/// The options of an index that its [`IndexInfo`] does not have.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct IndexOptions {
+    /// Whether a row whose first field is null has an entry.
+    pub nulls: bool,
+    /// Whether one field is a list, with an entry for each item.
+    pub has_list: bool,
 }
 
 /// A table.
@@ -220,6 +234,9 @@ pub type Command = Call<&'static dyn Fn(&mut Tx<'_>, &str) -> Result<Vec<u8>>>;
 
 /// A query.
 pub type Query = Call<&'static dyn Fn(&Db<'_>, &str) -> Result<Vec<u8>>>;
+
+/// A function that rkv calls without arguments.
+pub type Routine = &'static dyn Fn(&mut Tx<'_>) -> Result<()>;
 
 /// The declaration of a service.
 pub struct Definition {

@@ -4,16 +4,7 @@ use std::collections::BTreeSet;
 
 use rkv_tuple::{pack_null, skip};
 
-use crate::definition::TableInfo;
-
-/// What an index has beyond its [`IndexInfo`](crate::untyped::IndexInfo).
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct IndexOptions {
-    /// Whether a row whose first field is null has an entry.
-    pub nulls: bool,
-    /// Whether one field is a list, with an entry for each item.
-    pub has_list: bool,
-}
+use crate::definition::{IndexOptions, TableInfo};
 
 impl IndexOptions {
     /// The [values](crate::untyped::Row::values) of a row. `fields` has the packed values of each field: none for null and for
@@ -66,7 +57,8 @@ impl TableInfo {
         values: &'a [Option<Vec<u8>>],
     ) -> impl Iterator<Item = (usize, &'a [u8])> {
         let of_index = |(at, values): (usize, &'a Option<Vec<u8>>)| {
-            self.tuples(at, values.as_deref()).map(move |it| (at, it))
+            self.tuples(at, values.as_deref())
+                .map(move |tuple| (at, tuple))
         };
         values.iter().enumerate().flat_map(of_index)
     }

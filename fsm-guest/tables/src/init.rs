@@ -3,10 +3,9 @@
 use rkv_fsm::stored::Map;
 use rkv_fsm::{Context, Events};
 
-use crate::definition::Definition;
+use crate::definition::{Definition, Routine};
 use crate::failure::FOREIGN_SNAPSHOT;
 use crate::layout::{self, Catalog, INIT, json};
-use crate::schedules::Routine;
 use crate::{Result, Tx, refuse};
 
 /// The keys and data of events. An activation cannot emit any, so they wait for a wake.

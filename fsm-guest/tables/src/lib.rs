@@ -116,17 +116,16 @@ pub mod untyped {
     pub use rkv_tuple as tuple;
 
     pub use crate::definition::{
-        Call, Command, Definition, Describe, FieldInfo, IndexInfo, Layout, Query, Row, RowType,
-        TableInfo,
+        Call, Command, Definition, Describe, FieldInfo, IndexInfo, IndexOptions, Layout, Query,
+        Routine, Row, RowType, TableInfo,
     };
     pub use crate::end_users::{Allow, Allowed};
-    pub use crate::index::IndexOptions;
     pub use crate::language::Language;
     pub use crate::outbox::{OutboxInfo, Reply, WithFailed};
     pub use crate::refusal::{text_and_data, with_data};
     pub use crate::row::{missing, unreadable_with_advice};
     pub use crate::scan::{Found, Scan};
-    pub use crate::schedules::{Routine, Schedule, Schedules};
+    pub use crate::schedules::{Schedule, Schedules};
     pub use crate::text::list;
 }
 

@@ -155,15 +155,8 @@ pub(crate) fn ignored(
     if !may_be_nested(json) {
         return None;
     }
-    let is_declared = |name: &str| {
-        table
-            .layout
-            .fields
-            .iter()
-            .any(|field| [field.name, field.stored].contains(&name))
-    };
     let is_nested = |member: &Node<'_>, field: &str| {
-        member.depth > 1 && !member.is_empty() && is_declared(field) && is_wanted(field)
+        member.depth > 1 && !member.is_empty() && table.layout.has_field(field) && is_wanted(field)
     };
     let rewrite = |json: &[u8]| table.rows.read(json).map(|row| row.json);
     loss::ignored([json, read], &rewrite, &is_nested)

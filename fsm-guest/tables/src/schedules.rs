@@ -5,7 +5,7 @@ use std::fmt;
 
 use rkv_tuple::cron::Cron;
 
-use crate::definition::{BuiltIn, Definition, Layout, Row, RowType, TableInfo};
+use crate::definition::{BuiltIn, Definition, Layout, Routine, Row, RowType, TableInfo};
 use crate::typed::{key_of, parse, table_of, untyped};
 use crate::{Result, Table, Timestamp, Tx, row, table};
 
@@ -20,9 +20,6 @@ struct ScheduleState {
     #[timer(run)]
     next: Option<Timestamp>,
 }
-
-/// A function that rkv calls without arguments.
-pub type Routine = &'static dyn Fn(&mut Tx<'_>) -> Result<()>;
 
 /// The declaration of a schedule.
 pub struct Schedule {
@@ -67,7 +64,7 @@ pub(crate) fn of(definition: &Definition) -> Option<(&'static TableInfo, &'stati
 
 fn run(tx: &mut Tx<'_>, mut state: ScheduleState) -> Result<()> {
     let (table, all) = of(tx.definition).expect("its timer is running");
-    let Some(schedule) = all.iter().find(|it| it.name == state.name) else {
+    let Some(schedule) = all.iter().find(|schedule| schedule.name == state.name) else {
         tx.remove(table, &key_of(&state));
         return Ok(());
     };
@@ -92,15 +89,17 @@ pub(crate) fn restart(tx: &mut Tx<'_>) {
         .scan(table, None, &[])
         .expect("a key is never being built");
     let mut states: Vec<ScheduleState> = rows
-        .map(|it| row::expect(table.layout, &it.key, parse(&it.json)))
+        .map(|found| row::expect(table.layout, &found.key, parse(&found.json)))
         .collect();
     for schedule in all {
-        let old = states.extract_if(.., |it| it.name == schedule.name).next();
+        let old = states
+            .extract_if(.., |state| state.name == schedule.name)
+            .next();
         let (now, last) = (tx.timestamp(), old.as_ref().and_then(|old| old.last));
         // A run that is due or failing still takes place under a new expression.
         let next = old.and_then(|old| {
             old.next
-                .filter(|it| old.cron == schedule.cron || *it <= now)
+                .filter(|next| old.cron == schedule.cron || *next <= now)
         });
         let state = ScheduleState {
             name: schedule.name.to_owned(),

@@ -8,10 +8,9 @@ use imbl::OrdSet;
 use rkv_kv_api::Refusal;
 
 use super::{Heap, HeapRecord};
-use crate::data::{Counts, Head, Pair, Read, Write};
-use crate::history::{Change, Place, Size};
+use crate::change::{Change, Place, Size};
+use crate::data::{Counts, Head, Lease, Pair, Read, Write};
 use crate::key::Key;
-use crate::lease::Lease;
 use crate::record::Meta;
 
 impl Heap {

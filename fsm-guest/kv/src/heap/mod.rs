@@ -12,12 +12,11 @@ use std::ops::Bound;
 use imbl::{OrdMap, OrdSet, Vector};
 use rkv_fsm::{Context, Events, Failure};
 
+use crate::change::Change;
 use crate::commands;
-use crate::data::Head;
+use crate::data::{Head, Lease};
 use crate::expiry::{self, ExpiryLimits};
-use crate::history::Change;
 use crate::key::Key;
-use crate::lease::Lease;
 use crate::queries;
 pub use machine::{StoreRecords, StoreRestore};
 use record::HeapRecord;

@@ -9,7 +9,7 @@ use rkv_fsm::stored::Map;
 
 use super::layout;
 use super::record::MapRecord;
-use crate::history::{Change, Place, Size};
+use crate::change::{Change, Place, Size};
 use crate::record::Record;
 use crate::varint::{put_number, take_number};
 

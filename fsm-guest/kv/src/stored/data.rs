@@ -11,11 +11,9 @@ use super::blocks::{Block, OpenBlock};
 use super::header::Header;
 use super::layout;
 use super::record::MapRecord;
-use super::room;
-use crate::data::{Counts, Head, Pair, Read, Write};
-use crate::history::{Change, Place, Size};
+use crate::change::{Change, Place, Size};
+use crate::data::{Counts, Head, Lease, Pair, Read, Write};
 use crate::key::Key;
-use crate::lease::Lease;
 use crate::record::Meta;
 
 /// The expected number of blocks in a scan of changes. A watch that keeps up reads few.
@@ -23,6 +21,11 @@ const EXPECTED_CHANGES: usize = 16;
 /// The expected number of blocks in a scan of revisions. In a full history, a put discards one revision, and the block
 /// after it gives the new size. If the limit of bytes is reached, a put may discard more.
 const EXPECTED_REVISIONS: usize = 2;
+
+/// Above this usage, the store discards history.
+pub(super) fn nearly_full_bytes(quota_bytes: u64) -> u64 {
+    quota_bytes / 4 * 3
+}
 
 /// `M` is `&Map` or `&mut Map`.
 #[derive(Debug)]
@@ -298,7 +301,7 @@ impl Write for MapData<&mut Map> {
 
     fn is_nearly_full(&self) -> bool {
         let space = self.map.usage();
-        space.used_bytes > room::nearly_full_bytes(space.quota_bytes)
+        space.used_bytes > nearly_full_bytes(space.quota_bytes)
     }
 
     fn trim_to(&mut self, first: u64, rest: Size) {

@@ -6,7 +6,7 @@ use super::blocks::Block;
 use super::header::Header;
 use super::record::Value;
 use super::{layout, numbers};
-use crate::history::{Place, Size};
+use crate::change::{Place, Size};
 
 /// Garbage is deleted only from this amount on, so that many commands share one scan.
 const WORTHWHILE: Size = Size {

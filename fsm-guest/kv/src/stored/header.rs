@@ -7,8 +7,8 @@ use rkv_fsm::stored::Map;
 use rkv_kv_api::HistoryLimits;
 
 use super::layout::HEADER;
+use crate::change::{Place, Size};
 use crate::data::Head;
-use crate::history::{Place, Size};
 use crate::varint::{FixedBuffer, MAX_NUMBER_BYTES, Sink, put_number, take_number};
 
 /// The version of the layout.

@@ -15,8 +15,8 @@
 
 use rkv_fsm::stored::Span;
 
-use crate::history::Place;
-use crate::lease::Lease;
+use crate::change::Place;
+use crate::data::Lease;
 use crate::varint::{put_number, take_number};
 
 pub(super) const HEADER: &[u8] = b"H";

@@ -4,18 +4,18 @@ use prost::bytes::{Buf, Bytes};
 use rkv_fsm::stored::{Map, Portable, Restore, Snapshot, Span, StoredMachine, check_adoptable};
 use rkv_fsm::{Context, Description, Events, Failure, check_readable, failure};
 
-use super::data::MapData;
+use super::data::{MapData, nearly_full_bytes};
 use super::garbage;
 use super::header::{Header, LAYOUT};
 use super::layout::{self, NOTES};
 use super::record::MapRecord;
 use super::room;
 use super::wrapping::{self, KeyChange};
+use crate::change::Size;
 use crate::commands;
 use crate::data::Write;
 use crate::deletes::Allowance;
 use crate::expiry::{self, ExpiryLimits};
-use crate::history::Size;
 use crate::key::Key;
 use crate::protocol::description;
 use crate::queries;
@@ -102,7 +102,7 @@ impl StoredMachine for StoredStore {
         }
         // The quota may be lower than before, or an earlier version has filled it with history.
         let space = map.usage();
-        let lacks_room = space.used_bytes > room::nearly_full_bytes(space.quota_bytes);
+        let lacks_room = space.used_bytes > nearly_full_bytes(space.quota_bytes);
         map.wake_at(
             lacks_room
                 .then_some(now.steady_ms)

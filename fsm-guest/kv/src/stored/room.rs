@@ -9,11 +9,12 @@ use rkv_fsm::stored::Map;
 use rkv_kv_api::HistoryLimits;
 use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 
-use super::data::MapData;
+use super::data::{MapData, nearly_full_bytes};
 use super::garbage;
 use super::header::Header;
+use crate::change::Size;
 use crate::data::Write;
-use crate::history::{self, Size};
+use crate::history;
 
 /// The garbage that is deleted between two measurements, and in one call. The latter exceeds what a request can add.
 const ROUND: Size = Size {
@@ -33,10 +34,6 @@ const CHANGE_BYTES: u64 = 64;
 
 /// The header is written after the last measurement, and may grow by this much.
 const HEADER_BYTES: u64 = 256;
-
-pub(super) fn nearly_full_bytes(quota_bytes: u64) -> u64 {
-    quota_bytes / 4 * 3
-}
 
 fn full_bytes(quota_bytes: u64) -> u64 {
     (quota_bytes / 100 * 90).saturating_sub(HEADER_BYTES)

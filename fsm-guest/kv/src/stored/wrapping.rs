@@ -7,8 +7,8 @@ use super::data::MapData;
 use super::header::Header;
 use super::layout::{self, KEYS};
 use super::record::MapRecord;
+use crate::change::Place;
 use crate::data::Read;
-use crate::history::Place;
 use crate::record::Record;
 
 /// A key that a call has created, changed or deleted.

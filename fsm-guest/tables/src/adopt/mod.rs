@@ -16,13 +16,12 @@ use rkv_fsm::{Context, log};
 use serde_json::json;
 
 use crate::columns::{Columns, Shapes, Stored, broken_calls};
-use crate::definition::{Definition, Layout, TableInfo};
+use crate::definition::{Definition, Layout, Routine, TableInfo};
 use crate::end_users::Allowed;
 use crate::failure::FOREIGN_SNAPSHOT;
 use crate::layout::{
     self, CATALOG, Catalog, Job, Kind, LAST_ID, Place, SCHEMA, SHAPES, State, json, own_key,
 };
-use crate::schedules::Routine;
 use crate::schema::{self, Described, TableFields};
 use crate::timers::Timers;
 use crate::{Result, Tx, init, jobs, refuse};

@@ -133,13 +133,7 @@ impl Batch<'_> {
             let kept = fields
                 .extract_if(.., |name, _| names.iter().any(|it| it == name))
                 .collect();
-            let is_known = |name: &str| {
-                layout
-                    .fields
-                    .iter()
-                    .any(|field| field.name == name || field.stored == name)
-            };
-            if let Some(name) = fields.keys().find(|name| !is_known(name)) {
+            if let Some(name) = fields.keys().find(|name| !layout.has_field(name)) {
                 return Err(format!(
                     "unknown field `{}`: if another version of the service has it, activate that version once",
                     brief(name)

@@ -12,9 +12,8 @@ use rkv_fsm::{Context, Events};
 use rkv_tuple::{Kind as KeyKind, numbered};
 use serde::{Deserialize, Serialize};
 
-use crate::definition::{Definition, IndexInfo, Layout, TableInfo};
+use crate::definition::{Definition, IndexInfo, IndexOptions, Layout, TableInfo};
 use crate::failure::MALFORMED;
-use crate::index::IndexOptions;
 use crate::key::{entry, span_of};
 use crate::layout::{self, CATALOG, Catalog, LAST_ID, State, json, own_key};
 use crate::row::{self, Object};

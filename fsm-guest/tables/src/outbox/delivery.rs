@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 
-use super::calls::{
+use super::bodies::{
     Ack, Acknowledged, After, Discard, Fail, Handled, Leased, Nothing, Refused, Retry, Status,
     Take, Taken,
 };

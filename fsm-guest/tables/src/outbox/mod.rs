@@ -4,6 +4,7 @@
 //! outbox needs no timer. Only the oldest message of a key has that time.
 
 mod backlog;
+mod bodies;
 pub(crate) mod calls;
 pub(crate) mod delivery;
 mod failure;

@@ -13,8 +13,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::definition::{Layout, Row, RowType, TableInfo};
-use crate::index::IndexOptions;
+use crate::definition::{IndexOptions, Layout, Row, RowType, TableInfo};
 use crate::layout::json;
 use crate::text::{brief, without_position};
 use crate::{Result, Tx};
@@ -146,7 +145,7 @@ impl<T: Table> RowType for Typed<T> {
     }
 
     fn check_former(&self, json: &str) -> Result<(), String> {
-        T::FORMER.map_or(Ok(()), |it| (it.check)(json))
+        T::FORMER.map_or(Ok(()), |former| (former.check)(json))
     }
 
     fn fire(&self, tx: &mut Tx<'_>, index: usize, json: &[u8]) -> Result<()> {

@@ -7,6 +7,8 @@ use rkv_tables::rkv_fsm::stored::testing::TRAPPED;
 use rkv_tables::rkv_fsm::testing::{Random, context};
 use serde_json::json;
 
+use crate::shorthands::*;
+
 #[data]
 struct Address {
     city: String,
@@ -26,7 +28,7 @@ impl Post {
     ) -> Result<String> {
         Ok(format!(
             "{weight} {type} {}",
-            to.map_or_else(String::new, |it| it.city)
+            to.map_or_else(String::new, |to| to.city)
         ))
     }
 
@@ -52,20 +54,17 @@ impl Changed {
     }
 }
 
-fn apply(command: &[u8]) -> Result<String> {
-    let response = Test::<Post>::new()
-        .host()
-        .apply(context(1), command)
-        .response;
+fn apply(command: &str) -> Result<String> {
+    let response = Test::<Post>::new().apply(command);
     response.map(|json| String::from_utf8(json).unwrap())
 }
 
 #[test]
 fn arguments_are_the_fields_of_one_object() {
-    let send = br#"{"send":{"weight":5,"type":"card","to":{"city":"Bern"}}}"#;
+    let send = r#"{"send":{"weight":5,"type":"card","to":{"city":"Bern"}}}"#;
     assert_eq!(apply(send).unwrap(), r#""5 card Bern""#);
     for rest in [r#""rest""#, r#"{"rest":{}}"#, r#"{"rest":null}"#] {
-        assert_eq!(apply(rest.as_bytes()).unwrap(), "null");
+        assert_eq!(apply(rest).unwrap(), "null");
     }
     let echo = Test::<Post>::new()
         .host()
@@ -75,38 +74,31 @@ fn arguments_are_the_fields_of_one_object() {
 
 #[test]
 fn a_wrong_name_or_argument_gets_the_right_ones() {
-    const NAMES: &str = "There are: send, rest";
-    const ARGUMENTS: &str = "The arguments of send: to, type, weight";
-    for (command, reason, right) in [
-        (r#"{"sned":{}}"#, "no command `sned`", NAMES),
-        (r#"{"echo":{}}"#, "no command `echo`", NAMES),
-        (
-            r#"{"rest":{},"send":{}}"#,
-            "one name with its arguments",
-            NAMES,
-        ),
-        (r#"{"send":{}}"#, "missing field `weight`", ARGUMENTS),
-        (
-            r#"{"send":{"wieght":1}}"#,
-            "unknown field `wieght`",
-            ARGUMENTS,
-        ),
+    let refuses = |command, reason, right| {
+        let Failure { code, message } = apply(command).unwrap_err();
+        assert!(code == MALFORMED && message.ends_with(right), "{message}");
+        message.assert_contains(reason);
+    };
+    for (command, reason) in [
+        (r#"{"sned":{}}"#, "no command `sned`"),
+        (r#"{"echo":{}}"#, "no command `echo`"),
+        (r#"{"rest":{},"send":{}}"#, "one name with its arguments"),
+    ] {
+        refuses(command, reason, "There are: send, rest");
+    }
+    for (command, reason) in [
+        (r#"{"send":{}}"#, "missing field `weight`"),
+        (r#"{"send":{"wieght":1}}"#, "unknown field `wieght`"),
         (
             r#"{"send":{"weight":256}}"#,
             "weight: invalid value: integer `256`, expected u8",
-            ARGUMENTS,
         ),
         (
             r#"{"send":{"weight":1,"to":{"city":"a","zip":1}}}"#,
             "unknown field `to.zip`",
-            ARGUMENTS,
         ),
     ] {
-        let Failure { code, message } = apply(command.as_bytes()).unwrap_err();
-        assert!(
-            code == MALFORMED && message.contains(reason) && message.ends_with(right),
-            "{message}"
-        );
+        refuses(command, reason, "The arguments of send: to, type, weight");
     }
 }
 
@@ -204,39 +196,20 @@ impl Enums {
 #[test]
 fn an_unknown_field_is_refused_in_every_kind_of_enum() {
     let mut test = Test::<Enums>::new();
-    for (arguments, unknown) in [
-        (json!({"a": {"kind": "Sized", "grams": 1}}), ""),
-        (json!({"a": {"kind": "Sized", "g": 1}}), ""),
-        (json!({"b": {"rest": {"any": {"thing": 1}}}}), ""),
-        (json!({"a": {"kind": "Sized", "gramms": 1}}), "a.gramms"),
-        (json!({"a": {"kind": "Plain", "grams": 1}}), "a.grams"),
-        (json!({"a": {"kind": "Weighed", "gramms": 1}}), "a.gramms"),
-        (
-            json!({"a": {"kind": "Addressed", "city": "", "zip": 1}}),
-            "a.zip",
-        ),
-        (json!({"b": {"city": "", "rest": 1}}), "b.rest"),
-        (
-            json!({"b": [{"city": ""}, {"city": "", "zip": 1}]}),
-            "b.1.zip",
-        ),
-        (json!({"city": ""}), ""),
-        (json!({"city": "", "zip": 1}), "zip"),
-    ] {
-        let name = if arguments.get("city").is_some() {
-            "flat"
-        } else {
-            "nested"
-        };
-        match test
-            .host()
-            .query(&context(1), json!({ name: arguments }).to_string())
-        {
-            Ok(_) => assert_eq!(unknown, "", "{arguments}"),
-            Err(it) => assert!(
-                it.message.contains(&format!("`{unknown}`")),
-                "{arguments}: {it:?}"
-            ),
-        }
-    }
+    let mut query = |name: &str, arguments| {
+        let query = json!({ name: arguments }).to_string();
+        test.host().query(&context(1), query)
+    };
+    query("flat", json!({"city": ""})).unwrap();
+    query("flat", json!({"city": "", "zip": 1})).assert_refused("`zip`");
+    let mut nested = |arguments| query("nested", arguments);
+    nested(json!({"a": {"kind": "Sized", "grams": 1}})).unwrap();
+    nested(json!({"a": {"kind": "Sized", "g": 1}})).unwrap();
+    nested(json!({"b": {"rest": {"any": {"thing": 1}}}})).unwrap();
+    nested(json!({"a": {"kind": "Sized", "gramms": 1}})).assert_refused("`a.gramms`");
+    nested(json!({"a": {"kind": "Plain", "grams": 1}})).assert_refused("`a.grams`");
+    nested(json!({"a": {"kind": "Weighed", "gramms": 1}})).assert_refused("`a.gramms`");
+    nested(json!({"a": {"kind": "Addressed", "city": "", "zip": 1}})).assert_refused("`a.zip`");
+    nested(json!({"b": {"city": "", "rest": 1}})).assert_refused("`b.rest`");
+    nested(json!({"b": [{"city": ""}, {"city": "", "zip": 1}]})).assert_refused("`b.1.zip`");
 }

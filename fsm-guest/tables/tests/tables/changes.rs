@@ -2,6 +2,7 @@
 
 use rkv_tables::Test;
 use rkv_tables::prelude::*;
+use rkv_tables::rkv_fsm::stored::{Map, Span};
 use serde_json::json;
 
 use crate::shorthands::*;
@@ -10,11 +11,7 @@ use crate::{own_value, refusal, tamper, version};
 version!(base { #[key] pub id: u32, pub count: u16 });
 
 fn base() -> Test<base::V> {
-    let mut test = Test::<base::V>::new();
-    let rows = [(1, 5), (2, 5), (3, 7)].map(|(id, count)| base::Item { id, count });
-    test.run(|tx| rows.iter().try_for_each(|row| tx.put(row)))
-        .unwrap();
-    test
+    base::V::with_rows([(1, 5), (2, 5), (3, 7)].map(|(id, count)| base::Item { id, count }))
 }
 
 fn seven() -> u8 {
@@ -58,15 +55,16 @@ fn a_removed_field_keeps_its_values_and_returns_if_all_rows_have_it_or_with_a_de
     );
     let back = test.activate::<base::V>().unwrap();
     assert_eq!(back.row::<base::Item>(3).count, 7);
-    test.run(|tx| [1, 9].iter().try_for_each(|&id| tx.put(&bare::Item { id })))
-        .unwrap();
+    test.store_all([1, 9].map(|id| bare::Item { id }));
     refusal::<base::V>(&test)
         .assert_contains("items.count is required, and stored rows may lack it");
     refusal::<base::V>(&test).assert_starts_with("the row [9] of items lacks count");
     let back = test.activate::<defaulted::V>().unwrap();
-    let counts: Vec<u16> =
-        back.read(|db| db.range::<defaulted::Item>(..).map(|it| it.count).collect());
-    assert_eq!(counts, [5, 5, 7, 0]);
+    let rows: Vec<defaulted::Item> = back.read(|db| db.range(..).collect());
+    assert_eq!(
+        Vec::from_iter(rows.iter().map(|row| row.count)),
+        [5, 5, 7, 0]
+    );
 }
 
 version!(wider { #[key] pub id: u64, pub count: i32 });
@@ -96,8 +94,7 @@ fn a_wider_type_is_automatic_and_the_rows_decide_the_way_back() {
         id,
         count: if id < 2_500 { 7 } else { -1 },
     };
-    wide.run(|tx| (3..=2_500).try_for_each(|id| tx.put(&row(id))))
-        .unwrap();
+    wide.store_all((3..=2_500).map(row));
     refusal::<base::V>(&wide).assert_starts_with("the row [2500] of items has -1 in count");
     wide.store(&wider::Item {
         id: 2_500,
@@ -188,21 +185,15 @@ version!(unique { #[key] pub id: u32, #[unique] pub count: u16 });
 #[test]
 fn an_index_of_a_small_table_is_built_and_deleted_at_once() {
     let mut test = base().activate::<indexed::V>().unwrap();
-    assert_eq!(
-        test.read(|db| db.find(indexed::Item::BY_COUNT, 5).unwrap().count()),
-        2
-    );
-    let mut back = test.activate::<base::V>().unwrap();
-    let pairs = |map: &rkv_tables::rkv_fsm::stored::Map| {
-        map.count(&rkv_tables::rkv_fsm::stored::Span::all(), 99)
+    let with_count = |test: &Test<indexed::V>, count: u16| {
+        test.read(|db| db.find(indexed::Item::BY_COUNT, count).unwrap().count())
     };
+    assert_eq!(with_count(&test, 5), 2);
+    let mut back = test.activate::<base::V>().unwrap();
+    let pairs = |map: &Map| map.count(&Span::all(), 99);
     assert_eq!(pairs(test.host().map()) - pairs(back.host().map()), 3);
     back.store(&base::Item { id: 1, count: 7 });
-    let again = back.activate::<indexed::V>().unwrap();
-    assert_eq!(
-        again.read(|db| db.find(indexed::Item::BY_COUNT, 7).unwrap().count()),
-        2
-    );
+    assert_eq!(with_count(&back.activate().unwrap(), 7), 2);
 }
 
 version!(dated { #[key] pub id: u32, pub end: Option<Steady> });
@@ -210,11 +201,7 @@ version!(timed { #[key] pub id: u32, #[timer(end)] pub end: Option<Steady> } fn 
 
 #[test]
 fn a_new_timer_runs_for_the_stored_rows() {
-    let mut test = Test::<dated::V>::new();
-    test.store(&dated::Item {
-        id: 1,
-        end: Some(Steady(5)),
-    });
+    let test = dated::V::with_json([json!({"id": 1, "end": 5})]);
     let mut test = test.activate::<timed::V>().unwrap();
     test.advance(Duration::from_millis(5));
     assert_eq!(test.read(|db| db.range::<timed::Item>(..).count()), 0);
@@ -295,13 +282,11 @@ fn a_function_converts_rows_and_there_is_no_way_back() {
         .unwrap()
         .activate::<converted::V>()
         .unwrap();
-    assert_eq!(
-        test.read(|db| db
-            .find(converted::Item::BY_COUNT, "5 pieces")
-            .unwrap()
-            .count()),
-        2
-    );
+    let found = test.read(|db| {
+        db.find(converted::Item::BY_COUNT, "5 pieces")
+            .map(Iterator::count)
+    });
+    assert_eq!(found, Ok(2));
     refusal::<base::V>(&test).assert_contains("items is stored in version 2");
     assert_eq!(
         test.schema()["way_back"],
@@ -354,13 +339,7 @@ fn the_rows_of_a_removed_table_stay_until_it_is_dropped() {
         .unwrap();
     assert_eq!(count(without.activate().unwrap()), 3);
     let mut dropped = without.activate::<Dropping>().unwrap();
-    assert_eq!(
-        dropped
-            .host()
-            .map()
-            .count(&rkv_tables::rkv_fsm::stored::Span::prefix([0x15]), 9),
-        0
-    );
+    assert_eq!(dropped.host().map().count(&Span::prefix([0x15]), 9), 0);
     assert_eq!(count(dropped.activate().unwrap()), 0);
     dropped.activate::<retyped::V>().unwrap();
     refusal::<Foreign>(&without).assert_contains("other reads no state of");

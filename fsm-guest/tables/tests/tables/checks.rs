@@ -39,12 +39,8 @@ version!(converted (version = 2, from = strict::Item) { #[key] pub id: u32, pub 
 
 /// Rows with a valid address, and then the row `last` with `email`.
 fn with_rows(last: u32, email: &str) -> Test<lenient::V> {
-    let mut test = Test::<lenient::V>::new();
     let row = |id| json!({"id": id, "contact": {"email": if id < last { "a@b" } else { email }}});
-    let put = |tx: &mut Tx, id| tx.put(&serde_json::from_value::<lenient::Item>(row(id)).unwrap());
-    test.run(|tx| (0..=last).try_for_each(|id| put(tx, id)))
-        .unwrap();
-    test
+    lenient::V::with_json((0..=last).map(row))
 }
 
 fn jobs(test: &mut Test<impl rkv_tables::Service>) -> Value {
@@ -117,15 +113,7 @@ fn a_table_of_guaranteed_types_needs_no_job() {
         #[serde(tag = "kind")]
         pub enum Line { Priced { at: Timestamp, #[serde(default)] count: (u8, Finite) } }
     );
-    let mut test = Test::<plain::V>::new();
-    let put = |tx: &mut Tx, id| {
-        tx.put(&plain::Item {
-            id,
-            ..plain::Item::default()
-        })
-    };
-    test.run(|tx| (0..=LAST).try_for_each(|id| put(tx, id)))
-        .unwrap();
+    let test = plain::V::with_json((0..=LAST).map(|id| json!({"id": id, "lines": [], "any": {}})));
     let mut next = test.activate::<plain::V>().unwrap();
     assert_eq!(own_value(&mut next, "catalog")["jobs"], Value::Null);
 }

@@ -8,7 +8,7 @@ use rkv_tables::prelude::*;
 use serde_json::json;
 
 use crate::shorthands::*;
-use crate::{inquire, own_value, refusal, version};
+use crate::{inquire, refusal, version};
 
 /// The number of rows that an activation tries.
 const TRIED: u32 = 10_000;
@@ -24,33 +24,30 @@ macro_rules! converted {
         );
     };
 }
-converted!(cents, note, |it: Item| Item {
-    amount: it.amount * 100,
-    code: it.code.map(|code| code + 1),
-    ..it
+converted!(cents, note, |row: Item| Item {
+    amount: row.amount * 100,
+    code: row.code.map(|code| code + 1),
+    ..row
 });
-converted!(typo, memo, |it| it);
-converted!(merging, note, |it: Item| Item {
-    code: it.code.map(|_| 0),
-    ..it
+converted!(typo, memo, |row| row);
+converted!(merging, note, |row: Item| Item {
+    code: row.code.map(|_| 0),
+    ..row
 });
-converted!(moving, note, |it: Item| Item {
-    id: it.id + it.amount,
-    ..it
+converted!(moving, note, |row: Item| Item {
+    id: row.id + row.amount,
+    ..row
 });
 
 /// Only the three rows after the first `plain` have an amount and a code.
 fn table(plain: u32) -> Test<euros::V> {
-    let mut test = Test::<euros::V>::new();
     let row = |id: u32| euros::Item {
         id,
         amount: if id < plain { 0 } else { 49 },
         code: id.checked_sub(plain),
         note: None,
     };
-    test.run(|tx| (0..plain + 3).try_for_each(|id| tx.put(&row(id))))
-        .unwrap();
-    test
+    euros::V::with_rows((0..plain + 3).map(row))
 }
 
 #[test]
@@ -65,7 +62,7 @@ fn indexed_fields_are_converted_in_every_row() {
             |amount| test.read(|db| db.find(cents::Item::BY_AMOUNT, amount).unwrap().count());
         assert_eq!((count(49), count(4_900), test.has_jobs()), (0, 2, false));
         let coded = test.read(|db| db.find(cents::Item::BY_CODE, 1).unwrap().next());
-        assert_eq!(coded.map(|it| it.id), Some(plain));
+        assert_eq!(coded.map(|row| row.id), Some(plain));
     }
 }
 
@@ -91,33 +88,24 @@ fn a_conversion_never_makes_duplicates_or_moves_a_row_unnoticed() {
     let large = table(TRIED);
 
     let mut test = large.activate::<merging::V>().unwrap();
-    test.advance(LONG);
-    assert_eq!(
-        own_value(&mut test, "catalog")["jobs"][0]["state"],
-        "failed"
-    );
+    assert_eq!(test.job_state(), "failed");
     let new = merging::Item {
         id: 1,
         amount: 0,
         code: Some(7),
     };
     assert_eq!(test.run(|tx| tx.put(&new)).unwrap_err().code, BUILDING);
-    let fixed = [1, 2].map(|it| json!({"id": TRIED + it, "amount": 0, "code": it}));
-    test.operate(json!({"put": {"table": "items", "rows": fixed}}))
-        .unwrap();
+    let fixed = [1, 2].map(|offset| json!({"id": TRIED + offset, "amount": 0, "code": offset}));
+    test.put("items", json!(fixed)).unwrap();
     test.operate(json!({"resume": {}})).unwrap();
     test.advance(LONG);
     test.store(&new);
     let misspelled = json!([{"id": 1, "amount": 0, "nite": "", "$v": 1}]);
-    let refused = test.operate(json!({"put": {"table": "items", "rows": misspelled}}));
+    let refused = test.put("items", misspelled);
     assert!(refused.unwrap_err().message.ends_with("`nite`"));
 
     let mut test = large.activate::<moving::V>().unwrap();
-    test.advance(LONG);
-    assert_eq!(
-        own_value(&mut test, "catalog")["jobs"][0]["state"],
-        "failed"
-    );
+    assert_eq!(test.job_state(), "failed");
     let mut fixed = test.activate::<cents::V>().unwrap();
     fixed.advance(LONG);
     assert_eq!(fixed.row::<cents::Item>(TRIED).amount, 4_900);
@@ -142,9 +130,9 @@ fn a_field_that_a_second_module_no_longer_converts_is_announced() {
 /// False during the activation, after which `Test` converts all rows to check the indexes.
 static PANICS: AtomicBool = AtomicBool::new(false);
 
-converted!(panicking, note, |it: Item| {
-    assert!(it.amount == 0 || !PANICS.load(Ordering::Relaxed));
-    it
+converted!(panicking, note, |row: Item| {
+    assert!(row.amount == 0 || !PANICS.load(Ordering::Relaxed));
+    row
 });
 
 #[test]
@@ -171,12 +159,10 @@ fn an_operator_finds_and_fixes_the_rows_whose_conversion_panics() {
         (&json!(3), &json!([]))
     );
 
-    test.operate(json!({"delete": {"table": "items", "key": key(TRIED)}}))
-        .unwrap();
+    test.delete("items", &key(TRIED)).unwrap();
     assert_eq!(faults(&mut test), json!([]));
-    let fixed = [1, 2].map(|it| json!({"id": TRIED + it, "amount": 7}));
-    test.operate(json!({"put": {"table": "items", "rows": fixed}}))
-        .unwrap();
+    let fixed = [1, 2].map(|offset| json!({"id": TRIED + offset, "amount": 7}));
+    test.put("items", json!(fixed)).unwrap();
     test.operate(json!({"resume": {}})).unwrap();
     test.advance(LONG);
     assert!(!test.has_jobs());
@@ -197,10 +183,6 @@ fn an_old_row_of_an_operator_loses_no_nested_field() {
         |place| json!({"put": {"table": "items", "rows": [{"$v": 1, "id": 1, "place": place}]}});
     test.operate(put(json!({"shelf": 1}))).unwrap();
     let refused = test.operate(put(json!({"shelf": 1, "slot": "a"})));
-    assert!(
-        refused
-            .unwrap_err()
-            .message
-            .ends_with("unknown field `place.slot`")
-    );
+    let message = refused.unwrap_err().message;
+    assert!(message.ends_with("unknown field `place.slot`"), "{message}");
 }

@@ -141,22 +141,9 @@ fn a_tuple_keeps_its_default_when_it_is_no_longer_skipped() {
         .activate::<short_pair::V>()
         .unwrap();
     let later = test.activate::<full_pair::V>().unwrap();
-    for (reason, expected) in [
-        (
-            refusal::<pair_with_week::V>(&test),
-            "read as 7 instead of null",
-        ),
-        (
-            refusal::<pair_with_week::V>(&later),
-            "read as 7 instead of null",
-        ),
-        (
-            refusal::<required_pair::V>(&later),
-            "no longer read as null",
-        ),
-    ] {
-        assert!(reason.contains(expected), "{reason}");
-    }
+    refusal::<pair_with_week::V>(&test).assert_contains("read as 7 instead of null");
+    refusal::<pair_with_week::V>(&later).assert_contains("read as 7 instead of null");
+    refusal::<required_pair::V>(&later).assert_contains("no longer read as null");
 }
 
 version!(ranges { #[key] pub id: u32, pub range: Range }
@@ -227,13 +214,8 @@ mod as_unit {
 #[test]
 fn defaults_are_checked_in_generic_types_and_with_other_serializers() {
     let test = Test::<generic::V>::new().activate::<generic::V>().unwrap();
-    for (reason, name) in [
-        (refusal::<generic_with_days::V>(&test), "days"),
-        (refusal::<generic_with_weeks::V>(&test), "weeks"),
-    ] {
-        let expected = format!("`{name}` would read as 7 instead of 5");
-        assert!(reason.contains(&expected), "{reason}");
-    }
+    refusal::<generic_with_days::V>(&test).assert_contains("`days` would read as 7 instead of 5");
+    refusal::<generic_with_weeks::V>(&test).assert_contains("`weeks` would read as 7 instead of 5");
 }
 
 macro_rules! uncomputable {
@@ -267,16 +249,8 @@ fn a_default_without_json_is_checked_or_not_skipped() {
     let row = opaque::Item { id: 1, limits };
     test.store(&row);
     assert_eq!(test.read(|db| db.get(1)), Some(row));
-    for (reason, expected) in [
-        (
-            refusal::<opaque_with_mark::V>(&test),
-            r#"in items.limits, `mark` would read as "Mark(2)" instead of "Mark(1)""#,
-        ),
-        (
-            refusal::<opaque_with_value::V>(&test),
-            r#"in items.limits, `values` would read as "one::<T>()" instead of []"#,
-        ),
-    ] {
-        assert!(reason.starts_with(expected), "{reason}");
-    }
+    let mark = r#"in items.limits, `mark` would read as "Mark(2)" instead of "Mark(1)""#;
+    refusal::<opaque_with_mark::V>(&test).assert_starts_with(mark);
+    let values = r#"in items.limits, `values` would read as "one::<T>()" instead of []"#;
+    refusal::<opaque_with_value::V>(&test).assert_starts_with(values);
 }

@@ -7,6 +7,8 @@ use rkv_tables::rkv_fsm::testing::context;
 use rkv_tables::untyped::text_and_data;
 use serde_json::{Value, json};
 
+use crate::shorthands::*;
+
 #[table(notes)]
 pub struct Note {
     #[key]
@@ -37,7 +39,7 @@ fn call(caller: &str, message: &str) -> Result<Value, u32> {
     now.caller = Some(caller.to_owned());
     let response = Test::<Notes>::new().host().apply(now, message).response;
     response
-        .map(|it| serde_json::from_slice(&it).unwrap())
+        .map(|json| serde_json::from_slice(&json).unwrap())
         .map_err(|error| error.code)
 }
 
@@ -45,14 +47,9 @@ fn call(caller: &str, message: &str) -> Result<Value, u32> {
 fn the_module_checks_who_may_call() {
     let message = |name: &str| format!(r#"{{"{name}":{{}},"$claims":{{"a":1}}}}"#);
     let (ann, visitor) = ("\0user:app:ann", "\0visitor:1");
-    assert_eq!(
-        call(ann, &message("mine")),
-        Ok(json!(["app:ann", {"a": 1}]))
-    );
-    assert_eq!(
-        call(ann, &message("open")),
-        Ok(json!(["app:ann", {"a": 1}]))
-    );
+    for name in ["mine", "open"] {
+        assert_eq!(call(ann, &message(name)), Ok(json!(["app:ann", {"a": 1}])));
+    }
     assert_eq!(
         call(visitor, r#"{"open":{},"$claims":{}}"#),
         Ok(json!(["", {}]))
@@ -68,7 +65,7 @@ fn the_module_checks_who_may_call() {
     assert_eq!(call("bob", r#"{"mine":{}}"#), Ok(json!(["bob", {}])));
     assert_eq!(call("bob", &message("mine")), Err(MALFORMED));
     let schema = Test::<Notes>::new().schema();
-    let allow = ["mine", "open", "closed"].map(|it| schema["commands"][it]["allow"].clone());
+    let allow = ["mine", "open", "closed"].map(|name| schema["commands"][name]["allow"].clone());
     assert_eq!(allow, [json!("users"), json!("anyone"), Value::Null]);
 }
 
@@ -89,20 +86,17 @@ fn a_page_keeps_its_end_until_it_has_doubled() {
         let mut test = Test::<Notes>::new();
         let id = |place: u32| if is_backwards { 100 - place } else { place };
         let add = |test: &mut Test<Notes>, places: &[u32]| {
-            test.run(|tx| {
-                places
-                    .iter()
-                    .try_for_each(|place| tx.insert(&Note { id: id(*place) }))
+            test.store_all(places.iter().map(|place| Note { id: id(*place) }));
+        };
+        let try_page = |test: &Test<Notes>, after: Option<String>| {
+            test.read(|db| {
+                let rows = db.range::<Note>(..);
+                let rows = if is_backwards { rows.backwards() } else { rows };
+                rows.page(after.map(|after| Cursor::try_from(after).unwrap()), 2)
             })
-            .unwrap();
         };
         let page = |test: &Test<Notes>, after: Option<String>| {
-            let after = after.map(|it| Cursor::try_from(it).unwrap());
-            let page = test.read(|db| match is_backwards {
-                true => db.range::<Note>(..).backwards().page(after, 2),
-                false => db.range::<Note>(..).page(after, 2),
-            });
-            let Page { items, next } = page.unwrap();
+            let Page { items, next } = try_page(test, after).unwrap();
             (
                 Vec::from_iter(items.iter().map(|item| id(item.id))),
                 next.map(String::from).unwrap_or_default(),
@@ -124,16 +118,8 @@ fn a_page_keeps_its_end_until_it_has_doubled() {
             second
         );
         assert_eq!(page(&test, Some(second.clone())), (vec![20], end.clone()));
-        let reversed = Cursor::try_from(format!("{end}.{middle}")).unwrap();
-        let refused = test.read(|db| match is_backwards {
-            true => db
-                .range::<Note>(..)
-                .backwards()
-                .page(Some(reversed), 2)
-                .err(),
-            false => db.range::<Note>(..).page(Some(reversed), 2).err(),
-        });
-        assert_eq!(refused.map(|it| it.code), Some(MALFORMED));
+        let reversed = try_page(&test, Some(format!("{end}.{middle}")));
+        assert_eq!(reversed.err().map(|error| error.code), Some(MALFORMED));
         test.run(|tx| tx.delete(&Note { id: id(20) })).unwrap();
         assert_eq!(page(&test, Some(second)), (vec![], end.clone()));
         assert_eq!(page(&test, Some(end)).0, [30]);

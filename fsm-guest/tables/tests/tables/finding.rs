@@ -6,7 +6,7 @@ use rkv_tables::{Index, Prefix, Service, Table, Test};
 use serde_json::{Value, json};
 
 use crate::shorthands::*;
-use crate::{inquire, version};
+use crate::version;
 
 version!(bare { #[key] pub id: u32, pub owner: Option<u32>, pub tags: Vec<String> });
 version!(plain { #[key] pub id: u32, #[index] pub owner: Option<u32>, #[index] pub tags: Vec<String> });
@@ -15,7 +15,7 @@ version!(composite (index(both(owner, tags)), nulls(both)) { #[key] pub id: u32,
 version!(unique { #[key] pub id: u32, #[unique(nulls)] pub tags: Option<Vec<String>> });
 
 fn put(test: &mut Test<impl Service>, rows: Value) -> Result<()> {
-    test.operate(json!({"put": {"table": "items", "rows": rows}}))?;
+    test.put("items", rows)?;
     test.run(|_| Ok(()))
 }
 
@@ -41,14 +41,8 @@ fn ids<T: Table, Key, Rest>(
 
 #[test]
 fn filtered_pages_are_full_and_have_no_gaps() {
-    let mut test = Test::<bare::V>::new();
-    (0..30).for_each(|id| {
-        test.store(&bare::Item {
-            id,
-            ..Default::default()
-        })
-    });
-    let keep = |it: &bare::Item| it.id % 7 < 2 && it.id < 25;
+    let test = bare::V::with_json((0..30).map(|id| json!({"id": id, "tags": []})));
+    let keep = |row: &bare::Item| row.id % 7 < 2 && row.id < 25;
     for (limit, is_backwards) in [(1, false), (3, false), (3, true), (4, true), (50, false)] {
         let (mut expected, mut found, mut after) =
             (vec![0, 1, 7, 8, 14, 15, 21, 22], Vec::new(), None);
@@ -83,17 +77,14 @@ fn a_list_has_one_entry_for_each_distinct_item() {
     assert_eq!(ids(&test, plain::Item::BY_TAGS, ()), Ok(vec![1, 1, 2]));
     put(&mut test, json!([{"id": 1, "tags": ["c", "b"]}])).unwrap();
     assert_eq!(ids(&test, plain::Item::BY_TAGS, ()), Ok(vec![1, 2, 1]));
-    test.operate(json!({"delete": {"table": "items", "key": "1501"}}))
-        .unwrap();
+    test.delete("items", "1501").unwrap();
     assert_eq!(ids(&test, plain::Item::BY_TAGS, ()), Ok(vec![2]));
 }
 
 #[test]
 fn nulls_are_turned_on_and_off_between_versions() {
     let lacks_nulls = |test: &Test<plain::V>| {
-        let failure = ids(test, plain::Item::BY_OWNER, None).unwrap_err();
-        assert_eq!(failure.code, MALFORMED);
-        failure.message.assert_contains("`#[index(nulls)]`");
+        ids(test, plain::Item::BY_OWNER, None).assert_refused_with(MALFORMED, "`#[index(nulls)]`");
         assert_eq!(ids(test, plain::Item::BY_OWNER, ()), Ok(vec![1, 3]));
     };
     let test = filled::<plain::V>();
@@ -116,32 +107,18 @@ fn nulls_are_turned_on_and_off_between_versions() {
 #[test]
 fn a_composite_index_has_nulls_and_a_list() {
     let test = filled::<bare::V>().activate::<composite::V>().unwrap();
-    assert_eq!(
-        ids(&test, composite::Item::BY_BOTH, ()),
-        Ok(vec![2, 3, 1, 1])
-    );
-    assert_eq!(
-        ids(&test, composite::Item::BY_BOTH, (7_u32, "b")),
-        Ok(vec![1])
-    );
-    assert_eq!(
-        ids(&test, composite::Item::BY_BOTH, (None, "b")),
-        Ok(vec![2])
-    );
-    assert_eq!(
-        ids(&test, composite::Item::BY_BOTH, (7_u32, None)),
-        Ok(vec![3])
-    );
+    let index = || composite::Item::BY_BOTH;
+    assert_eq!(ids(&test, index(), ()), Ok(vec![2, 3, 1, 1]));
+    assert_eq!(ids(&test, index(), (7_u32, "b")), Ok(vec![1]));
+    assert_eq!(ids(&test, index(), (None, "b")), Ok(vec![2]));
+    assert_eq!(ids(&test, index(), (7_u32, None)), Ok(vec![3]));
 }
 
 #[test]
 fn a_unique_item_belongs_to_one_row_and_null_to_any() {
     let mut test = Test::<unique::V>::new();
     let rows = json!([{"id": 1, "tags": ["a", "b", "a"]}, {"id": 2, "tags": []}, {"id": 3}]);
-    let checked = inquire(
-        &mut test,
-        json!({"check": {"table": "items", "rows": rows}}),
-    );
+    let checked = test.check_put("items", rows.clone());
     assert_eq!(
         checked["claims"],
         json!([
@@ -153,14 +130,8 @@ fn a_unique_item_belongs_to_one_row_and_null_to_any() {
     put(&mut test, rows).unwrap();
     assert_eq!(ids(&test, unique::Item::BY_TAGS, None), Ok(vec![2, 3]));
     let taken = json!([{"id": 2, "tags": ["0", "b"]}]);
-    let checked = inquire(
-        &mut test,
-        json!({"check": {"table": "items", "rows": taken}}),
-    );
-    checked["error"]
-        .as_str()
-        .unwrap()
-        .assert_contains("cannot have it");
+    let checked = test.check_put("items", taken.clone());
+    checked["error"].assert_contains("cannot have it");
     assert_eq!(put(&mut test, taken.clone()).unwrap_err().code, DUPLICATE);
     put(&mut test, json!([{"id": 1, "tags": ["a"]}])).unwrap();
     put(&mut test, taken).unwrap();
@@ -169,14 +140,12 @@ fn a_unique_item_belongs_to_one_row_and_null_to_any() {
 
 #[test]
 fn a_job_builds_such_indexes_while_rows_change() {
-    let mut test = Test::<bare::V>::new();
     let row = |id| bare::Item {
         id,
         owner: None,
         tags: vec!["a".to_owned(), "b".to_owned()],
     };
-    test.run(|tx| (0..10_001).try_for_each(|id| tx.put(&row(id))))
-        .unwrap();
+    let test = bare::V::with_rows((0..10_001).map(row));
     let mut test = test.activate::<nulls::V>().unwrap();
     test.advance(Duration::from_millis(100));
     assert_eq!(

@@ -121,8 +121,7 @@ fn a_flattened_map_can_be_none_and_have_a_name_of_an_absent_option() {
         id: 1,
         all: vec![with(None), with(named)],
     };
-    let mut test = Test::<open::V>::new();
-    test.store(&row);
+    let test = open::V::with_rows([row.clone()]);
     assert_eq!(test.row::<open::Item>(1).all[1], row.all[1]);
 }
 
@@ -148,13 +147,8 @@ fn an_alias_does_not_hide_a_misspelled_argument() {
     }
 
     let mut test = Test::<Lister>::new();
-    let now = test.read(|db| db.context().clone());
     for mut arguments in [json!({"user": 1, "after": 1}), json!({"id": 1, "from": 1})] {
-        let mut call = |it: &_| {
-            test.host()
-                .apply(now.clone(), json!({"list": it}).to_string())
-                .response
-        };
+        let mut call = |arguments: &_| test.apply(json!({"list": arguments}));
         assert_eq!(call(&arguments).unwrap(), b"2");
         arguments["limt"] = json!(1);
         call(&arguments).assert_refused("unknown field `limt`");

@@ -16,10 +16,7 @@ version!(indexed { #[key] pub id: u32, #[index] pub count: u32 });
 version!(unique { #[key] pub id: u32, #[unique] pub count: u32 });
 
 fn large() -> Test<base::V> {
-    let mut test = Test::<base::V>::new();
-    test.run(|tx| (0..ROWS).try_for_each(|id| tx.put(&base::Item { id, count: id })))
-        .unwrap();
-    test
+    base::V::with_rows((0..ROWS).map(|id| base::Item { id, count: id }))
 }
 
 #[test]
@@ -47,10 +44,10 @@ fn an_index_is_built_in_steps_and_only_then_used_or_made_unique() {
 #[test]
 fn a_job_pauses_at_the_quota() {
     let mut test = large().activate::<indexed::V>().unwrap();
-    let used = test.read(|db| db.usage().used_bytes);
+    let used = test.used_bytes();
     test.host().set_quota(used * 12 / 10);
     test.advance(LONG);
-    assert!(test.has_jobs() && test.read(|db| db.usage().used_bytes) < used * 12 / 10);
+    assert!(test.has_jobs() && test.used_bytes() < used * 12 / 10);
     test.host().set_quota(used * 3);
     test.advance(LONG);
     assert!(!test.has_jobs());

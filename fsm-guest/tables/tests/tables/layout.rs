@@ -3,7 +3,8 @@
 use rkv_tables::Test;
 use rkv_tables::rkv_fsm::stored::Span;
 
-use crate::version;
+use crate::shorthands::*;
+use crate::{tamper, version};
 
 version!(stock { #[key] pub shelf: i64, #[key] pub item: String, #[index] pub sold: bool, #[serde(default)] pub count: u64 });
 
@@ -35,9 +36,7 @@ fn rows() -> [stock::Item; 2] {
 
 #[test]
 fn rows_and_entries_have_the_published_bytes() {
-    let mut test = Test::<stock::V>::new();
-    test.run(|tx| rows().iter().try_for_each(|row| tx.put(row)))
-        .unwrap();
+    let mut test = stock::V::with_rows(rows());
     let map = test.host().map();
     let pairs: Vec<_> = map.scan(Span::prefix([0x15])).collect();
     assert_eq!(
@@ -59,14 +58,9 @@ fn a_map_of_format_6_is_adopted_without_a_change() {
         (b"\x14\x02catalog\0", CATALOG),
         (b"\x14\x02shapes\0", SHAPES),
     ];
-    let (written, _) = test.host().run(|map, _| {
-        PAIRS
-            .iter()
-            .chain(&own)
-            .for_each(|(key, value)| map.set(key, value.as_bytes()));
-        Ok(())
-    });
-    written.unwrap();
+    for (key, value) in PAIRS.into_iter().chain(own) {
+        tamper(&mut test, key, Some(value));
+    }
     let test = test.activate::<stock::V>().unwrap();
     assert_eq!(test.schema()["changes"], serde_json::json!([]));
     assert_eq!(

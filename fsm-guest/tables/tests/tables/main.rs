@@ -22,20 +22,14 @@ mod defaults;
 mod end_users;
 mod exact_rows;
 mod finding;
-mod flattened;
-mod flattened_calls;
 mod flattened_sources;
-mod flattened_values;
 mod histories;
 mod jobs;
 mod layout;
-mod map_keys;
-mod old_flattened;
-mod old_types;
+mod losses;
 mod operator;
 mod other_versions;
 mod outboxes;
-mod passed_over;
 mod patches;
 mod readable;
 mod renames;
@@ -44,7 +38,6 @@ mod retries;
 mod rows;
 mod schedules;
 mod shorthands;
-mod stored_keys;
 mod timers;
 mod untagged;
 mod untyped;
@@ -72,11 +65,33 @@ macro_rules! version {
             #[service(tables(Item))]
             impl V {}
 
+            impl crate::shorthands::Version for V {
+                type Item = Item;
+            }
+
             $($items)*
         }
     };
 }
 use version;
+
+/// Stores a number as a string.
+mod as_text {
+    use std::fmt::Display;
+    use std::str::FromStr;
+
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub fn read<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
+        from: D,
+    ) -> Result<T, D::Error> {
+        String::deserialize(from)?.parse().map_err(Error::custom)
+    }
+
+    pub fn write<S: Serializer>(number: &impl Display, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(number)
+    }
+}
 
 /// Why `Next` cannot be activated.
 fn refusal<Next: Service>(test: &Test<impl Service>) -> String {

@@ -30,21 +30,14 @@ struct Club;
 #[service(tables(User))]
 impl Club {
     pub fn names(db: &Db) -> Result<Vec<String>> {
-        Ok(db.find(User::BY_NAME, ())?.map(|it| it.name).collect())
+        Ok(db.find(User::BY_NAME, ())?.map(|user| user.name).collect())
     }
-}
-
-fn put(test: &mut Test<Club>, rows: Value) -> Result<()> {
-    test.operate(json!({"put": {"table": "users", "rows": rows}}))
 }
 
 fn club() -> Test<Club> {
     let mut test = Test::<Club>::new();
-    put(
-        &mut test,
-        json!([{"id": 1, "name": "ann"}, {"id": 2, "name": "bob"}]),
-    )
-    .unwrap();
+    let rows = json!([{"id": 1, "name": "ann"}, {"id": 2, "name": "bob"}]);
+    test.put("users", rows).unwrap();
     test
 }
 
@@ -53,51 +46,35 @@ fn faults(test: &mut Test<Club>) -> Vec<String> {
         inquire(test, json!({"verify": {"table": "users", "index": index}}))["faults"].take()
     };
     let faults = [None, Some("name"), Some("until")].map(of);
-    let messages = faults.iter().flat_map(|fault| fault.as_array().unwrap());
-    messages
-        .map(|it| it["message"].as_str().unwrap().to_owned())
-        .collect()
+    let faults = faults.iter().flat_map(|page| page.as_array().unwrap());
+    Vec::from_iter(faults.map(|fault| fault["message"].text().to_owned()))
 }
 
 #[test]
 fn rows_are_checked_and_keep_indexes_and_timers_right() {
     let mut test = club();
-    for (row, code, reason) in [
-        (json!({"id": 3, "name": "ann"}), DUPLICATE, "has the name"),
-        (
-            json!({"id": 300, "name": "x"}),
-            MALFORMED,
-            "id: invalid value",
-        ),
+    let mut refuses = |row: Value, code, reason| {
+        let rows = json!([{"id": 9, "name": "undone"}, row]);
+        let refused = test.put("users", rows.clone());
+        refused.assert_refused_with(code, reason);
+        let checked = test.check_put("users", rows);
+        assert_eq!(checked["claims"], json!([["key [9]", "name [\"undone\"]"]]));
+        checked["error"].assert_contains(reason);
+    };
+    refuses(json!({"id": 3, "name": "ann"}), DUPLICATE, "has the name");
+    for (row, reason) in [
+        (json!({"id": 300, "name": "x"}), "id: invalid value"),
         (
             json!({"id": 3, "name": "x", "nmae": 1}),
-            MALFORMED,
             "unknown field `nmae`",
         ),
-        (
-            json!({"id": 3, "name": "x", "$v": 2}),
-            MALFORMED,
-            "has version 2",
-        ),
-        (json!([3, "x"]), MALFORMED, "a JSON object"),
+        (json!({"id": 3, "name": "x", "$v": 2}), "has version 2"),
+        (json!([3, "x"]), "a JSON object"),
     ] {
-        let rows = json!([{"id": 9, "name": "undone"}, row]);
-        let failure = put(&mut test, rows.clone()).unwrap_err();
-        assert!(
-            failure.code == code && failure.message.contains(reason),
-            "{failure:?}"
-        );
-        let checked = inquire(
-            &mut test,
-            json!({"check": {"table": "users", "rows": rows}}),
-        );
-        assert_eq!(checked["claims"], json!([["key [9]", "name [\"undone\"]"]]));
-        assert!(
-            checked["error"].as_str().unwrap().contains(reason),
-            "{checked}"
-        );
+        refuses(row, MALFORMED, reason);
     }
-    put(&mut test, json!([{"id": 1, "name": "cy", "until": 500}])).unwrap();
+    test.put("users", json!([{"id": 1, "name": "cy", "until": 500}]))
+        .unwrap();
     assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy"]);
     test.advance(SECOND);
     assert_eq!(test.read(Club::names).unwrap(), ["bob"]);
@@ -114,15 +91,11 @@ fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
         (edit(2, "cy", Some(&tag)), "[2] of users has changed"),
         (edit(3, "cy", Some(&tag)), "[3] of users has been deleted"),
     ] {
-        let failure = put(&mut test, rows).unwrap_err();
-        assert!(
-            failure.code == 10 && failure.message.contains(event),
-            "{failure:?}"
-        );
+        test.put("users", rows).assert_refused_with(10, event);
     }
     assert_eq!(test.read(Club::names).unwrap(), ["ann", "bob"]);
-    put(&mut test, edit(1, "cy", Some(&tag))).unwrap();
-    put(&mut test, edit(3, "di", None)).unwrap();
+    test.put("users", edit(1, "cy", Some(&tag))).unwrap();
+    test.put("users", edit(3, "di", None)).unwrap();
     let delete = json!({"delete": {"table": "users", "key": "1501", "tag": tag}});
     assert_eq!(test.operate(delete).unwrap_err().code, 10);
     assert_eq!(test.read(Club::names).unwrap(), ["bob", "cy", "di", "new"]);
@@ -130,15 +103,9 @@ fn a_row_with_a_tag_is_written_only_if_the_stored_row_has_that_tag() {
 
 #[test]
 fn a_client_cannot_send_them() {
-    let command = json!({"delete": {"table": "users", "key": "1501"}}).to_string();
-    let refused = club()
-        .host()
-        .apply(context(1), command)
-        .response
-        .unwrap_err();
-    refused
-        .message
-        .assert_starts_with("there is no command `delete`");
+    let command = json!({"delete": {"table": "users", "key": "1501"}});
+    let message = club().apply(command).unwrap_err().message;
+    message.assert_starts_with("there is no command `delete`");
 }
 
 #[test]
@@ -150,10 +117,10 @@ fn a_row_that_cannot_be_read_is_found_replaced_and_deleted() {
             faults(&mut test)[0].assert_starts_with("the row [1] of users cannot be read");
             let trap = test.run(|tx| tx.require::<User>(1).map(drop)).unwrap_err();
             trap.message.assert_contains("the row [1] of users");
-            let delete = json!({"delete": {"table": "users", "key": "1501"}});
-            match replaces {
-                true => put(&mut test, json!([{"id": 1, "name": "cy"}])).unwrap(),
-                false => test.operate(delete.clone()).unwrap(),
+            if replaces {
+                test.put("users", json!([{"id": 1, "name": "cy"}])).unwrap();
+            } else {
+                test.delete("users", "1501").unwrap();
             }
             assert_eq!(test.has_jobs(), damaged == "no JSON");
             test.advance(SECOND);
@@ -161,10 +128,8 @@ fn a_row_that_cannot_be_read_is_found_replaced_and_deleted() {
                 test.read(Club::names).unwrap(),
                 ["bob", "cy"][..1 + usize::from(replaces)]
             );
-            assert_eq!(
-                test.operate(delete).err().map(|it| it.code),
-                (!replaces).then_some(NOT_FOUND)
-            );
+            let code = test.delete("users", "1501").err().map(|error| error.code);
+            assert_eq!(code, (!replaces).then_some(NOT_FOUND));
         }
     }
 }
@@ -182,7 +147,7 @@ fn a_wrong_index_is_found_and_rebuilt() {
     ];
     assert_eq!(
         faults(&mut test),
-        expected.map(|it| format!("the index users.name {it}"))
+        expected.map(|fault| format!("the index users.name {fault}"))
     );
     test.operate(json!({"rebuild": {"table": "users", "index": "name"}}))
         .unwrap();
@@ -193,13 +158,8 @@ fn a_wrong_index_is_found_and_rebuilt() {
     };
     assert_eq!(test.run(|tx| tx.put(&twin)).unwrap_err().code, BUILDING);
     test.advance(SECOND);
-    assert_eq!(
-        (
-            faults(&mut test).len(),
-            test.read(Club::names).unwrap().len()
-        ),
-        (0, 2)
-    );
+    assert_eq!(faults(&mut test), [""; 0]);
+    assert_eq!(test.read(Club::names).unwrap().len(), 2);
 }
 
 #[test]
@@ -216,31 +176,24 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
         (false, Ok(br#"["ann","bob","cy"]"#.to_vec())),
         (true, Err(BUILDING)),
     ] {
-        test.operate(begin_import(&["users"], replace)).unwrap();
-        put(&mut test, json!([{"id": 3, "name": "cy", "until": 0}])).unwrap();
+        test.begin_import(&["users"], replace).unwrap();
+        test.put("users", json!([{"id": 3, "name": "cy", "until": 0}]))
+            .unwrap();
         test.advance(SECOND);
         assert_eq!(names(&mut test), seen);
     }
-    put(&mut test, json!([{"id": 4, "name": "ann"}])).unwrap();
+    test.put("users", json!([{"id": 4, "name": "ann"}]))
+        .unwrap();
     test.operate(json!({"counter": {"table": "users", "last": 9, "lowers": false, "import": 2}}))
         .unwrap();
-    for (command, reason) in [
-        (
-            begin_import(&["users"], false),
-            "another import has emptied users",
-        ),
-        (
-            json!({"put": {"table": "users", "import": 1, "rows": []}}),
-            "a later import",
-        ),
-        (json!({"end_import": {"import": 1}}), "a later import"),
+    let merge = test.begin_import(&["users"], false).unwrap_err().message;
+    merge.assert_starts_with("another import has emptied users");
+    for command in [
+        json!({"put": {"table": "users", "import": 1, "rows": []}}),
+        json!({"end_import": {"import": 1}}),
     ] {
-        assert!(
-            test.operate(command)
-                .unwrap_err()
-                .message
-                .starts_with(reason)
-        );
+        let message = test.operate(command).unwrap_err().message;
+        message.assert_starts_with("a later import");
     }
     test.operate(json!({"end_import": {"import": 2}})).unwrap();
     test.advance(SECOND);
@@ -248,20 +201,14 @@ fn an_import_pauses_timers_and_hides_a_table_that_it_replaces() {
     assert_eq!(test.run(|tx| Ok(tx.next_id_of::<User>())), Ok(51));
 }
 
-pub(crate) fn begin_import(tables: &[&str], replace: bool) -> Value {
-    json!({"begin_import": {"tables": tables, "replace": replace}})
-}
-
 #[test]
 fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
     let mut test = club();
     let batch = json!({"put": {"table": "users", "import": 1, "rows": []}});
-    test.operate(begin_import(&["users"], false)).unwrap();
+    test.begin_import(&["users"], false).unwrap();
     for (tables, replace) in [(&[][..], false), (&[], true), (&["users"], false)] {
-        let failure = test.operate(begin_import(tables, replace)).unwrap_err();
-        failure
-            .message
-            .assert_starts_with("another import writes to users");
+        let message = test.begin_import(tables, replace).unwrap_err().message;
+        message.assert_starts_with("another import writes to users");
     }
     test.operate(batch.clone()).unwrap();
     test.operate(json!({"resume": {}})).unwrap();
@@ -272,17 +219,11 @@ fn an_import_is_ended_only_on_purpose_and_then_cannot_write() {
 #[test]
 fn a_check_counts_the_entries_that_an_existing_row_gains() {
     let mut test = club();
-    let (rows, used) = (
-        json!([{"id": 1, "name": "ann", "until": 90_000}]),
-        test.read(|db| db.usage().used_bytes),
-    );
-    let growth = inquire(
-        &mut test,
-        json!({"check": {"table": "users", "rows": rows}}),
-    )["growth"]
-        .as_u64();
-    put(&mut test, rows).unwrap();
-    assert!(test.read(|db| db.usage().used_bytes) > used + 32);
+    let rows = json!([{"id": 1, "name": "ann", "until": 90_000}]);
+    let used = test.used_bytes();
+    let growth = test.check_put("users", rows.clone())["growth"].as_u64();
+    test.put("users", rows).unwrap();
+    assert!(test.used_bytes() > used + 32);
     assert!(growth > Some(32), "{growth:?}");
 }
 

@@ -3,7 +3,6 @@
 use rkv_tables::Test;
 use serde_json::json;
 
-use crate::operator::begin_import;
 use crate::shorthands::*;
 use crate::{refusal, version};
 
@@ -18,16 +17,13 @@ fn only_an_import_changes_a_field_of_another_version() {
     test.operate(format!("{:#}", row(5))).unwrap();
     let failure = test.operate(row(999)).unwrap_err();
     failure.message.assert_contains("knows the field `cents`");
-    test.operate(begin_import(&["items"], false)).unwrap();
+    test.begin_import(&["items"], false).unwrap();
     let mut imported = row(6);
     test.operate(imported.clone()).unwrap_err();
     imported["put"]["import"] = 1.into();
     test.operate(imported).unwrap();
     let back = test.activate::<with::V>().unwrap();
-    assert_eq!(
-        back.read(|db| db.get::<with::Item>(1).unwrap().cents),
-        Some(vec![6])
-    );
+    assert_eq!(back.row::<with::Item>(1).cents, Some(vec![6]));
 }
 
 #[test]
@@ -50,7 +46,7 @@ fn an_import_checks_the_type_of_a_field_of_another_version() {
     );
     version!(without { #[key] pub id: u8 });
     let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
-    test.operate(begin_import(&["items"], false)).unwrap();
+    test.begin_import(&["items"], false).unwrap();
     for extra in [
         r#""Nothing""#,
         r#""nothing""#,
@@ -96,10 +92,10 @@ fn an_activation_reads_the_values_that_were_imported_without_their_type() {
     version!(without { #[key] pub id: u32 });
     let with_last = |id: u32| {
         let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
-        test.run(|tx| (0..id).try_for_each(|id| tx.put(&without::Item { id })))
-            .unwrap();
+        test.store_all((0..id).map(|id| without::Item { id }));
         let rows = json!({"put": {"table": "items", "import": 1, "rows": [{"id": id, "counts": {"256": 1}}]}});
-        for command in [begin_import(&["items"], false), rows, json!({"resume": {}})] {
+        test.begin_import(&["items"], false).unwrap();
+        for command in [rows, json!({"resume": {}})] {
             test.operate(command).unwrap();
         }
         test
@@ -107,7 +103,7 @@ fn an_activation_reads_the_values_that_were_imported_without_their_type() {
     let reason = refusal::<with::V>(&with_last(2_000));
     reason.assert_starts_with("the row [2000] of items cannot be read");
     let test = with_last(10_000).activate::<with::V>().unwrap();
-    let warnings = test.schema()["warnings"].to_string();
+    let warnings = test.warnings();
     warnings.assert_contains("items.counts may have values from an import");
 }
 
@@ -118,7 +114,7 @@ fn a_field_of_another_version_is_stored_exactly_or_refused() {
     });
     version!(without { #[key] pub id: u8 });
     let mut test = Test::<with::V>::new().activate::<without::V>().unwrap();
-    test.operate(begin_import(&["items"], false)).unwrap();
+    test.begin_import(&["items"], false).unwrap();
     for (import, field, reason) in [
         ("1", r#""any":[{"a":1,"a":2}]"#, None),
         ("1", r#""any":[1e999]"#, None),

@@ -42,7 +42,7 @@ fn lot(id: u32, title: &str) -> Value {
 
 fn auction() -> Test<Auction> {
     let mut test = Test::<Auction>::new();
-    test.operate(json!({"put": {"table": "lots", "rows": [lot(1, "vase"), lot(2, "lamp")]}}))
+    test.put("lots", json!([lot(1, "vase"), lot(2, "lamp")]))
         .unwrap();
     test
 }
@@ -84,13 +84,8 @@ fn a_wrong_patch_changes_nothing() {
         (1, json!({"title": "lamp"}), DUPLICATE, "lamp"),
         (3, json!({}), NOT_FOUND, "lots"),
     ] {
-        let failure = test
-            .call("edit", json!({"id": id, "changes": changes}))
-            .unwrap_err();
-        assert!(
-            failure.code == code && failure.message.contains(reason),
-            "{changes}: {failure:?}"
-        );
+        let edited = test.call("edit", json!({"id": id, "changes": changes}));
+        edited.assert_refused_with(code, reason);
         assert_eq!(json!(test.row::<Lot>(1)), lot(1, "vase"));
     }
 }
@@ -106,11 +101,6 @@ fn the_schema_requires_no_field_and_has_no_default() {
     let schema = auction().schema();
     let changes = &schema["commands"]["edit"]["arguments"]["properties"]["changes"];
     assert_eq!(changes["properties"]["price"]["type"], "integer");
-    assert_eq!(
-        (
-            changes.get("required"),
-            changes["properties"]["price"].get("default")
-        ),
-        (None, None)
-    );
+    assert_eq!(changes.get("required"), None);
+    assert_eq!(changes["properties"]["price"].get("default"), None);
 }

@@ -37,62 +37,37 @@ version!(odd { #[key] pub id: u32, pub price: Option<Price>, pub any: Value, pub
 
 #[test]
 fn a_row_that_could_not_be_read_back_is_refused() {
-    let (plain, mut test) = (odd::Item::default, Test::<odd::V>::new());
-    let price = Some(Price::Tiers {
-        cents: [(1, 5)].into(),
-    });
-    for (row, reason) in [
-        (odd::Item { price, ..plain() }, "price: invalid type"),
-        (
-            odd::Item {
-                any: (0..127).fold(json!(1), |it, _| json!([it])),
-                ..plain()
-            },
-            "recursion limit",
-        ),
-        (
-            odd::Item {
-                any: json!({"$serde_json::private::RawValue": "1"}),
-                ..plain()
-            },
-            r#""any":1"#,
-        ),
-        (
-            odd::Item {
-                email: Some(Email("ann".into())),
-                ..plain()
-            },
-            "email: not an address",
-        ),
-        (
-            odd::Item {
-                email: Some(Email("A@b".into())),
-                ..plain()
-            },
-            r#"email would be read as "a@b""#,
-        ),
-    ] {
-        let Failure { code, message } = test.run(|tx| tx.put(&row)).unwrap_err();
-        assert!(code == MALFORMED && message.contains(reason), "{message}");
-    }
-    test.store(&plain());
+    let mut test = Test::<odd::V>::new();
+    let mut refuses = |change: fn(&mut odd::Item), reason| {
+        let mut row = odd::Item::default();
+        change(&mut row);
+        let refused = test.run(|tx| tx.put(&row));
+        refused.assert_refused_with(MALFORMED, reason);
+    };
+    let tiers = |row: &mut odd::Item| {
+        let cents = [(1, 5)].into();
+        row.price = Some(Price::Tiers { cents });
+    };
+    refuses(tiers, "price: invalid type");
+    let deep = |row: &mut odd::Item| row.any = (0..127).fold(json!(1), |inner, _| json!([inner]));
+    refuses(deep, "recursion limit");
+    let raw = |row: &mut odd::Item| row.any = json!({"$serde_json::private::RawValue": "1"});
+    refuses(raw, r#""any":1"#);
+    let invalid = |row: &mut odd::Item| row.email = Some(Email("ann".into()));
+    refuses(invalid, "email: not an address");
+    let upper_case = |row: &mut odd::Item| row.email = Some(Email("A@b".into()));
+    refuses(upper_case, r#"email would be read as "a@b""#);
+    test.store(&odd::Item::default());
 }
 
 version!(loose { #[key] pub id: u32, #[unique] pub email: String });
 version!(strict { #[key] pub id: u32, #[unique] pub email: Email });
 
 fn with_last_emails(plain: u32, last: &[&str]) -> Test<loose::V> {
-    let mut test = Test::<loose::V>::new();
-    let emails = (0..plain)
-        .map(|it| format!("{it}@x"))
-        .chain(last.iter().map(|it| (*it).to_owned()));
-    test.run(|tx| {
-        (0..)
-            .zip(emails)
-            .try_for_each(|(id, email)| tx.put(&loose::Item { id, email }))
-    })
-    .unwrap();
-    test
+    let valid = (0..plain).map(|id| format!("{id}@x"));
+    let emails = valid.chain(last.iter().map(ToString::to_string));
+    let row = |(id, email)| loose::Item { id, email };
+    loose::V::with_rows((0..).zip(emails).map(row))
 }
 
 #[test]
@@ -124,22 +99,17 @@ version!(narrow_map { #[key] pub id: u32, pub counts: BTreeMap<u8, u8> });
 
 #[test]
 fn a_type_with_the_same_schema_must_read_all_rows() {
-    let mut test = Test::<text_key::V>::new();
-    test.store(&text_key::Item {
-        email: "A@x".into(),
-    });
+    let test = text_key::V::with_json([json!({"email": "A@x"})]);
     assert!(refusal::<email_key::V>(&test).ends_with(r#"its key is read as ["a@x"]"#));
     for (rows, reason) in [
         (300, "the row [256] of items cannot be read"),
         (10_001, "too large to try all rows"),
     ] {
-        let mut test = Test::<wide_map::V>::new();
         let row = |id: u32| wide_map::Item {
             id,
             counts: [(u64::from(id) * u64::from(rows < 1_000), 1)].into(),
         };
-        test.run(|tx| (0..rows).try_for_each(|id| tx.put(&row(id))))
-            .unwrap();
+        let test = wide_map::V::with_rows((0..rows).map(row));
         assert!(refusal::<narrow_map::V>(&test).contains(reason));
     }
 }
@@ -148,11 +118,7 @@ version!(unindexed { #[key] pub id: u32, pub email: String });
 
 #[test]
 fn an_index_is_not_built_over_a_value_that_put_would_refuse() {
-    let mut test = Test::<unindexed::V>::new();
-    test.store(&unindexed::Item {
-        id: 7,
-        email: "x".repeat(5_000),
-    });
+    let test = unindexed::V::with_json([json!({"id": 7, "email": "x".repeat(5_000)})]);
     assert!(refusal::<loose::V>(&test).ends_with("more than 4096, in the row [7]"));
 }
 
@@ -163,12 +129,7 @@ version!(fixed { #[key] pub id: u32, pub tags: HashSet<u32>, pub meta: Meta }
 
 #[test]
 fn a_set_may_change_its_order_but_a_map_cannot_become_a_struct() {
-    let mut test = Test::<free::V>::new();
-    let row = free::Item {
-        tags: (0..50).collect(),
-        ..free::Item::default()
-    };
-    test.store(&row);
+    let test = free::V::with_json([json!({"id": 0, "tags": Vec::from_iter(0..50), "meta": {}})]);
     refusal::<fixed::V>(&test).assert_starts_with("items.meta is stored as");
 }
 
@@ -185,27 +146,15 @@ nested!(strict_inside, Email);
 #[test]
 fn a_stricter_type_is_noticed_in_a_nested_struct() {
     let with_last = |last: u32| {
-        let mut test = Test::<loose_inside::V>::new();
-        let row = |id: u32| {
-            let email = if id == last { "ann" } else { "a@x" }.to_owned();
-            loose_inside::Item {
-                id,
-                contacts: vec![loose_inside::Contact { email }],
-            }
-        };
-        test.run(|tx| (0..=last).try_for_each(|id| tx.put(&row(id))))
-            .unwrap();
-        test
+        let email = |id| if id == last { "ann" } else { "a@x" };
+        let row = |id| json!({"id": id, "contacts": [{"email": email(id)}]});
+        loose_inside::V::with_json((0..=last).map(row))
     };
     refusal::<strict_inside::V>(&with_last(2_000))
         .assert_starts_with("the row [2000] of items cannot be read");
     let mut checked = with_last(10_100).activate::<strict_inside::V>().unwrap();
     assert!(!checked.schema().to_string().contains("x-note"));
-    checked.advance(Duration::from_secs(5));
-    assert_eq!(
-        crate::own_value(&mut checked, "catalog")["jobs"][0]["state"],
-        "failed"
-    );
+    assert_eq!(checked.job_state(), "failed");
 }
 
 version!(unchecked { #[key] pub id: u32, pub email: Email }
@@ -215,13 +164,8 @@ version!(checked { #[key] pub id: u32, pub email: Email });
 
 #[test]
 fn a_newtype_that_gains_a_check_is_a_stricter_type() {
-    let mut test = Test::<unchecked::V>::new();
-    let row = |id: u32| unchecked::Item {
-        id,
-        email: unchecked::Email(if id < 2_000 { "a@x" } else { "ann" }.to_owned()),
-    };
-    test.run(|tx| (0..=2_000).try_for_each(|id| tx.put(&row(id))))
-        .unwrap();
+    let row = |id| json!({"id": id, "email": if id < 2_000 { "a@x" } else { "ann" }});
+    let test = unchecked::V::with_json((0..=2_000).map(row));
     refusal::<checked::V>(&test).assert_starts_with("the row [2000] of items cannot be read");
 }
 
@@ -282,27 +226,23 @@ fn a_value_with_the_json_of_another_value_is_refused() {
     let mut refuses = |change: fn(&mut Item), lost: &str| {
         let mut row = good.clone();
         change(&mut row);
-        let Failure { code, message } = test.run(|tx| tx.put(&row)).unwrap_err();
         let expected = format!("{lost} has the JSON of another value");
-        assert!(
-            code == MALFORMED && message.contains(&expected),
-            "{message}"
-        );
+        let refused = test.run(|tx| tx.put(&row));
+        refused.assert_refused_with(MALFORMED, &expected);
     };
-    refuses(|it| it.maybe = Some(None), "a `Some` whose value is null");
+    let some_null = "a `Some` whose value is null";
+    refuses(|row| row.maybe = Some(None), some_null);
+    refuses(|row| row.any = Some(Value::Null), some_null);
+    let nested = |row: &mut Item| {
+        row.names
+            .push(Name::Several(vec![Name::Mail(String::new())]))
+    };
+    refuses(nested, "`Name::Mail`");
+    refuses(|row| row.place = home(false), "`Kind::Work`");
     refuses(
-        |it| it.any = Some(Value::Null),
-        "a `Some` whose value is null",
+        |row| row.either = Some(Either::Right(255)),
+        "`Either::Right`",
     );
-    refuses(
-        |it| {
-            it.names
-                .push(Name::Several(vec![Name::Mail(String::new())]))
-        },
-        "`Name::Mail`",
-    );
-    refuses(|it| it.place = home(false), "`Kind::Work`");
-    refuses(|it| it.either = Some(Either::Right(255)), "`Either::Right`");
     assert_eq!(test.read(|db| db.get(1)), Some(good));
 }
 
@@ -317,10 +257,8 @@ version!(double(version = 2, from = single::Item) { #[key] pub id: u32, pub limi
 
 #[test]
 fn a_conversion_cannot_give_a_value_with_the_json_of_another_value() {
-    let mut test = Test::<single::V>::new();
-    test.store(&single::Item::default());
-    let reason = refusal::<double::V>(&test);
-    reason.assert_contains("has the JSON of another value");
+    let test = single::V::with_rows([single::Item::default()]);
+    refusal::<double::V>(&test).assert_contains("has the JSON of another value");
 }
 
 macro_rules! colors {
@@ -341,14 +279,12 @@ colors!(one_color:);
 
 #[test]
 fn a_documented_enum_keeps_the_variants_that_may_be_map_keys() {
-    let mut test = Test::<two_colors::V>::new();
     let row = |id| two_colors::Item {
         id,
         stock: (id == 10_000).then(|| [(two_colors::Color::Green, 1)].into()),
         shelf: None,
     };
-    test.run(|tx| (0..=10_000).try_for_each(|id| tx.put(&row(id))))
-        .unwrap();
+    let test = two_colors::V::with_rows((0..=10_000).map(row));
     let reason = refusal::<one_color::V>(&test);
     reason.assert_starts_with("items.stock no longer has the map key `Green`");
     reason.assert_contains("items.shelf no longer has the map key `Green`");
@@ -373,17 +309,9 @@ fn a_refusal_says_how_the_types_of_collections_differ() {
     version!(list { #[key] pub id: u32, pub tags: Vec<u8> });
     version!(set { #[key] pub id: u32, pub tags: BTreeSet<u8> });
     version!(map { #[key] pub id: u32, pub tags: BTreeMap<String, u8> });
-    let mut test = Test::<list::V>::new();
-    test.store(&list::Item {
-        id: 1,
-        tags: vec![1, 1],
-    });
-    for (reason, shape) in [
-        (refusal::<set::V>(&test), "`[u8] without duplicates`"),
-        (refusal::<map::V>(&test), "`{text keys: u8}`"),
-    ] {
-        assert!(reason.contains(shape), "{reason}");
-    }
+    let test = list::V::with_json([json!({"id": 1, "tags": [1, 1]})]);
+    refusal::<set::V>(&test).assert_contains("`[u8] without duplicates`");
+    refusal::<map::V>(&test).assert_contains("`{text keys: u8}`");
 }
 
 #[test]
@@ -393,8 +321,7 @@ fn a_refusal_counts_the_reasons_that_do_not_fit() {
         #[key] pub id: u32, pub a: u8, pub b: u8, pub c: u8, pub d: u8, pub e: u8, pub f: u8, pub g: u8, pub h: u8, pub i: u8, pub j: u8,
         pub k: u8, pub l: u8, pub m: u8, pub n: u8, pub o: u8, pub p: u8, pub q: u8, pub r: u8, pub s: u8, pub t: u8,
     });
-    let mut test = Test::<narrow::V>::new();
-    test.store(&narrow::Item { id: 1 });
+    let test = narrow::V::with_rows([narrow::Item { id: 1 }]);
     let reason = refusal::<wide::V>(&test);
     // One reason for each field, and the advice to convert the rows.
     let unnamed = 21 - reason.matches("is required").count();

@@ -20,12 +20,7 @@ version!(converted (version = 2, from = Old) { #[key] #[serde(alias = "id")] pub
 );
 
 fn old() -> Test<old::V> {
-    let mut test = Test::<old::V>::new();
-    test.store(&old::Item {
-        id: 1,
-        note: "a".into(),
-    });
-    test
+    old::V::with_json([json!({"id": 1, "note": "a"})])
 }
 
 #[test]
@@ -47,20 +42,11 @@ fn a_renamed_field_keeps_its_values_and_its_index_in_both_directions() {
     );
     let back = test.activate::<old::V>().unwrap();
     assert_eq!(
-        back.read(|db| db.get(2)),
-        Some(old::Item {
-            id: 2,
-            note: "a".into()
-        })
+        json!(back.row::<old::Item>(2)),
+        json!({"id": 2, "note": "a"})
     );
-    let next = test.activate::<converted::V>().unwrap();
-    assert_eq!(
-        next.read(|db| db.get(2)),
-        Some(converted::Item {
-            number: 2,
-            length: 1
-        })
-    );
+    let row: converted::Item = test.activate::<converted::V>().unwrap().row(2);
+    assert_eq!((row.number, row.length), (2, 1));
 }
 
 macro_rules! renamed_table {
@@ -191,16 +177,11 @@ with_variants!(
 
 #[test]
 fn a_renamed_variant_needs_its_alias_while_rows_have_the_former_name() {
-    let mut test = Test::<on::V>::new();
     let (outer, inner) = (
-        Some(on::Outer::Card { last: 1 }),
-        Some(on::Inner::Card { last: 2 }),
+        json!({"Card": {"last": 1}}),
+        json!({"kind": "Card", "last": 2}),
     );
-    test.store(&on::Item {
-        outer,
-        inner,
-        ..on::Item::default()
-    });
+    let test = on::V::with_json([json!({"id": 0, "state": "On", "outer": outer, "inner": inner})]);
     refusal::<forgotten::V>(&test).assert_contains(r#"`#[serde(alias = "On")]` declares a rename"#);
     refusal::<twice::V>(&test).assert_contains("gives to another variant");
     let test = test.activate::<active::V>().unwrap();

@@ -39,15 +39,12 @@ with_timer!(hungry, |tx: &mut Tx, id| tx.put(&Item {
 version!(untimed { #[key] pub id: u32, pub at: Option<Steady>, pub runs: String });
 
 fn armed(rows: u32) -> Test<failing::V> {
-    let mut test = Test::<failing::V>::new();
     let row = |id| failing::Item {
         id,
         at: Some(Steady(10)),
         runs: String::new(),
     };
-    test.run(|tx| (0..rows).try_for_each(|id| tx.put(&row(id))))
-        .unwrap();
-    test
+    failing::V::with_rows((0..rows).map(row))
 }
 
 fn expect_one_run(test: &Test<impl rkv_tables::Service>, rows: usize) {
@@ -55,7 +52,7 @@ fn expect_one_run(test: &Test<impl rkv_tables::Service>, rows: usize) {
     test.advance(SECOND);
     let ran = test.read(|db| {
         db.range::<working::Item>(..)
-            .filter(|it| it.runs == "10 ")
+            .filter(|row| row.runs == "10 ")
             .count()
     });
     assert_eq!((ran, test.host().wake_ms()), (rows, None));
@@ -96,15 +93,12 @@ fn many_failures_do_not_delay_other_rows_and_an_activation_retries_them_at_once(
 fn a_write_cancels_a_retry_and_can_set_a_time_that_has_passed() {
     let mut test = armed(2);
     test.advance(SECOND);
-    let done = test.run(|tx| {
-        tx.put(&failing::Item::default())?;
-        tx.put(&failing::Item {
-            id: 1,
-            at: Some(Steady(5)),
-            runs: String::new(),
-        })
-    });
-    done.unwrap();
+    let rows = [(0, None), (1, Some(Steady(5)))];
+    test.store_all(rows.map(|(id, at)| failing::Item {
+        id,
+        at,
+        runs: String::new(),
+    }));
     test.advance(SECOND);
     assert_eq!(test.row::<failing::Item>(1).runs, "5 ");
     assert_eq!(test.host().wake_ms(), None);
@@ -123,16 +117,16 @@ fn an_operator_retries_at_once() {
 #[ignore = "needs much time"]
 fn timers_wait_for_room_in_the_quota() {
     let mut test = armed(2_000).activate::<hungry::V>().unwrap();
-    let quota = test.read(|db| db.usage().used_bytes);
+    let quota = test.used_bytes();
     test.host().set_quota(quota);
     test.advance(60 * SECOND);
-    assert!(test.read(|db| db.usage().used_bytes) < quota + quota / 10);
+    assert!(test.used_bytes() < quota + quota / 10);
     assert!(own_value(&mut test, "timers")["full_until"].is_u64());
     test.host().set_quota(100 * quota);
     test.advance(300 * SECOND);
     assert!(test.read(|db| {
         db.range::<hungry::Item>(..)
-            .all(|it| it.runs.len() == 1_000)
+            .all(|row| row.runs.len() == 1_000)
     }));
     assert_eq!(test.host().wake_ms(), None);
 }
@@ -141,15 +135,15 @@ fn timers_wait_for_room_in_the_quota() {
 #[test]
 fn timers_do_not_grow_a_map_that_is_far_above_its_quota() {
     let mut test = armed(20).activate::<hungry::V>().unwrap();
-    let used = test.read(|db| db.usage().used_bytes);
+    let used = test.used_bytes();
     test.host().set_quota(used / 2);
     test.advance(60 * SECOND);
-    assert_eq!(test.read(|db| db.usage().used_bytes), used);
+    assert_eq!(test.used_bytes(), used);
     test.host().set_quota(100 * used);
     test.advance(6 * SECOND);
     assert!(test.read(|db| {
         db.range::<hungry::Item>(..)
-            .all(|it| it.runs.len() == 1_000)
+            .all(|row| row.runs.len() == 1_000)
     }));
 }
 

@@ -4,7 +4,6 @@ use rkv_tables::prelude::*;
 use rkv_tables::{Service, Test};
 use serde_json::json;
 
-use crate::operator::begin_import;
 use crate::refusal;
 use crate::shorthands::*;
 
@@ -83,7 +82,7 @@ fn runs(test: &mut Test<impl Service>, minutes: u32) -> Vec<i64> {
     test.advance(MINUTE * minutes);
     test.events()
         .iter()
-        .map(|it| it.1.as_i64().unwrap())
+        .map(|(_, minute)| minute.as_i64().unwrap())
         .collect()
 }
 
@@ -111,11 +110,8 @@ fn only_an_import_that_replaces_the_rows_takes_a_schedule_back() {
         let mut test = hourly();
         assert_eq!(runs(&mut test, 60), [60]);
         let exported = json!({"name": "digest", "cron": "0 * * * *", "last": null, "next": at(60)});
-        test.operate(begin_import(&["_schedules"], replace))
-            .unwrap();
-        test.operate(json!({"put": {"table": "_schedules", "import": 1, "rows": [exported]}}))
-            .unwrap();
-        test.operate(json!({"end_import": {"import": 1}})).unwrap();
+        test.begin_import(&["_schedules"], replace).unwrap();
+        test.finish_import("_schedules", json!([exported])).unwrap();
         assert_eq!(runs(&mut test, 10), expected);
     }
 }

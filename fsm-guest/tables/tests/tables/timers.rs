@@ -66,8 +66,7 @@ fn with<'a>(alarms: impl IntoIterator<Item = (u64, &'a str)>) -> Test<Clock> {
         at: Some(Steady(at)),
         does: does.to_owned(),
     };
-    test.run(|tx| (0..).zip(alarms).try_for_each(|it| tx.put(&alarm(it))))
-        .unwrap();
+    test.store_all((0..).zip(alarms).map(alarm));
     test
 }
 
@@ -81,7 +80,7 @@ fn rung(test: &mut Test<Clock>) -> Vec<String> {
 fn left(test: &Test<Clock>) -> Vec<(u32, bool)> {
     test.read(|db| {
         db.range::<Alarm>(..)
-            .map(|it| (it.id, it.at.is_some()))
+            .map(|alarm| (alarm.id, alarm.at.is_some()))
             .collect()
     })
 }

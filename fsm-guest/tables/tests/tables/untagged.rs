@@ -72,16 +72,11 @@ fn a_map_key_keeps_its_variant() {
     reason.assert_starts_with(QUESTION);
     let mut test = Test::<mixed_keys::V>::new();
     let mut put = |key| {
-        test.run(|tx| {
-            tx.put(&mixed_keys::Item {
-                id: 1,
-                value: [(key, 1)].into(),
-            })
-        })
+        let value = [(key, 1)].into();
+        test.run(|tx| tx.put(&mixed_keys::Item { id: 1, value }))
     };
     put(mixed_keys::Key::Name("1".into())).unwrap();
-    let reason = put(mixed_keys::Key::Id(1)).unwrap_err().message;
-    reason.assert_contains("a map key that is not a string");
+    put(mixed_keys::Key::Id(1)).assert_refused("a map key that is not a string");
 }
 
 version!(converted { #[key] pub id: u32, pub value: Option<Who> }
@@ -96,16 +91,11 @@ version!(converted { #[key] pub id: u32, pub value: Option<Who> }
 fn an_enum_that_is_written_as_another_type_keeps_its_variant() {
     let mut test = Test::<converted::V>::new();
     let mut put = |who| {
-        test.run(|tx| {
-            tx.put(&converted::Item {
-                id: 1,
-                value: Some(who),
-            })
-        })
+        let value = Some(who);
+        test.run(|tx| tx.put(&converted::Item { id: 1, value }))
     };
     put(converted::Who::Login("ann".into())).unwrap();
-    let reason = put(converted::Who::Mail("ann".into())).unwrap_err().message;
-    reason.assert_contains("`Who::Mail`");
+    put(converted::Who::Mail("ann".into())).assert_refused("`Who::Mail`");
 }
 
 version!(flattened { #[key] pub id: u32, pub value: Option<Outer> }

@@ -13,8 +13,7 @@ version!(wide (changes) { #[key] pub id: i128, #[index] pub at: Option<Timestamp
 
 #[test]
 fn the_common_types_can_be_keys() {
-    let mut test = Test::<narrow::V>::new();
-    test.store(&narrow::Item { id: -5 });
+    let test = narrow::V::with_rows([narrow::Item { id: -5 }]);
     let mut test = test.activate::<wide::V>().unwrap();
     let rows = [
         (i128::MAX, "2027-01-01T00:00:00+01:00", 0),
@@ -31,7 +30,7 @@ fn the_common_types_can_be_keys() {
     assert_eq!(test.events()[0].0, format!("items/{}", i128::MAX));
     test.read(|db| {
         let ids =
-            |rows: &mut dyn Iterator<Item = wide::Item>| rows.map(|it| it.id).collect::<Vec<_>>();
+            |rows: &mut dyn Iterator<Item = wide::Item>| rows.map(|row| row.id).collect::<Vec<_>>();
         assert_eq!(ids(&mut db.range(..)), [i128::MIN, -5, i128::MAX]);
         assert_eq!(
             ids(&mut db.find(wide::Item::BY_AT, ()).unwrap()),
@@ -56,7 +55,7 @@ fn uuids_differ_within_and_between_commands() {
     assert_eq!(all.len(), 2_500);
     assert!(
         all.iter()
-            .all(|it| &it[14..15] == "4" && "89ab".contains(&it[19..20]))
+            .all(|uuid| &uuid[14..15] == "4" && "89ab".contains(&uuid[19..20]))
     );
 }
 
@@ -66,10 +65,10 @@ fn secrets_differ_and_fit_into_a_url() {
     let some = |_| test.run(|tx| Ok([tx.secret(), tx.secret()])).unwrap();
     let all: BTreeSet<String> = (0..50).flat_map(some).collect();
     assert_eq!(all.len(), 100);
-    let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     assert!(
         all.iter()
-            .all(|it| it.len() == 43 && it.bytes().all(is_plain))
+            .all(|secret| secret.len() == 43 && secret.bytes().all(is_plain))
     );
 }
 
@@ -93,7 +92,7 @@ fn decimals_are_exact_and_sort_by_value() {
     version!(priced { #[key] pub price: Decimal });
     let decimal = |text: &str| text.parse::<Decimal>().unwrap();
     assert_eq!(decimal("0.1") + decimal("0.2"), decimal("0.3"));
-    let rounded = ["2.675", "-2.665", "7", "-0.001"].map(|it| decimal(it).round(2).to_string());
+    let rounded = ["2.675", "-2.665", "7", "-0.001"].map(|text| decimal(text).round(2).to_string());
     assert_eq!(rounded, ["2.68", "-2.67", "7.00", "0.00"]);
     for wrong in [
         "1_0",
@@ -103,21 +102,12 @@ fn decimals_are_exact_and_sort_by_value() {
     ] {
         assert!(wrong.parse::<Decimal>().is_err(), "{wrong}");
     }
-    let mut test = Test::<priced::V>::new();
-    let put = |tx: &mut Tx, text| {
-        tx.put(&priced::Item {
-            price: decimal(text),
-        })
-    };
-    test.run(|tx| {
-        ["10", "9.50", "-1", "9.5"]
-            .into_iter()
-            .try_for_each(|it| put(tx, it))
-    })
-    .unwrap();
+    let test = priced::V::with_json(
+        ["10", "9.50", "-1", "9.5"].map(|price| serde_json::json!({"price": price})),
+    );
     let prices: Vec<String> = test.read(|db| {
         db.range::<priced::Item>(..)
-            .map(|it| it.price.to_string())
+            .map(|row| row.price.to_string())
             .collect()
     });
     assert_eq!(prices, ["-1", "9.5", "10"]);

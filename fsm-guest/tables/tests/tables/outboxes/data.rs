@@ -2,7 +2,7 @@
 
 use super::operator::{import, import_error};
 use super::*;
-use crate::refusal;
+use crate::{as_text, refusal};
 
 #[data]
 struct Skipped {
@@ -36,20 +36,12 @@ struct Nested {
 
 asking!(AsksSkipped, Skipped);
 asking!(AsksNested, Nested);
-
-struct TellsSkipped;
-#[service(outboxes(pay = Skipped))]
-impl TellsSkipped {}
-
-struct TellsNested;
-#[service(outboxes(pay = Nested))]
-impl TellsNested {}
+telling!(TellsSkipped, Skipped);
+telling!(TellsNested, Nested);
 
 #[test]
 fn data_that_would_come_back_changed_is_not_sent() {
-    struct Telling;
-    #[service(outboxes(pay = Defaulted))]
-    impl Telling {}
+    telling!(Telling, Defaulted);
 
     let (mut test, currency) = (Test::<Telling>::new(), String::new());
     let refused = test.run(|tx| tx.send(Telling::PAY, &Defaulted { currency }));
@@ -62,8 +54,7 @@ fn a_field_without_a_default_cannot_be_omitted() {
     let (mut test, currency) = (Test::<TellsSkipped>::new(), String::new());
     let refused = test.run(|tx| tx.send_in_order(TellsSkipped::PAY, 1, &Skipped { currency }));
     refused.assert_refused("missing field `currency`");
-    test.run(|tx| tx.send(TellsSkipped::PAY, &Skipped { currency: euro() }))
-        .unwrap();
+    test.send(TellsSkipped::PAY, &Skipped { currency: euro() });
     let asking = test.activate::<AsksSkipped>().unwrap();
     assert_eq!(asking.messages("pay"), [json!({"currency": "EUR"})]);
 }
@@ -134,13 +125,12 @@ fn a_field_cannot_move_into_another_field() {
     asking!(Merging, Merged);
 
     let (mut test, lines) = (Test::<First>::new(), vec![Line { id: 1 }]);
-    test.run(|tx| tx.send(First::PAY, &Before { cents: 5, lines }))
-        .unwrap();
+    test.send(First::PAY, &Before { cents: 5, lines });
     refusal::<Merging>(&test).assert_contains("does not fit its type");
     refusal::<Moving>(&test).assert_contains("and lacks `cents` in `lines`");
     let removing = test.activate::<Removing>().unwrap();
-    removing.schema()["warnings"]
-        .to_string()
+    removing
+        .warnings()
         .assert_contains("no longer gets `cents`");
     refusal::<Moving>(&removing).assert_contains("and lacks `cents` in `lines`");
 }
@@ -165,8 +155,7 @@ fn a_refusal_names_the_field_that_a_variant_has_lost_to_another_variant() {
     asking!(Second, Swapped);
 
     let mut test = Test::<First>::new();
-    test.run(|tx| tx.send(First::PAY, &Before::Card { number: 1 }))
-        .unwrap();
+    test.send(First::PAY, &Before::Card { number: 1 });
     let reason = refusal::<Second>(&test);
     reason.assert_contains(".number is stored, and the new type lacks it");
 }
@@ -211,22 +200,13 @@ fn an_omitted_field_cannot_move_into_another_field() {
     const REASON: &str = "`currency` may have moved into `price`";
     let (price, currency) = (Cents { cents: 5 }, String::new());
     let mut first = Test::<First>::new();
-    first
-        .run(|tx| tx.send(First::PAY, &Before { price, currency }))
-        .unwrap();
+    first.send(First::PAY, &Before { price, currency });
     refusal::<Last>(&first).assert_contains(REASON);
 
     let mut second = first.activate::<Second>().unwrap();
-    let (price, currency) = (
-        Money {
-            cents: 5,
-            currency: euro(),
-        },
-        String::new(),
-    );
-    second
-        .run(|tx| tx.send(Second::PAY, &Both { price, currency }))
-        .unwrap();
+    let currency = euro();
+    let (price, currency) = (Money { cents: 5, currency }, String::new());
+    second.send(Second::PAY, &Both { price, currency });
     refusal::<Last>(&second).assert_contains(REASON);
     second.acknowledge("pay", &"paid").unwrap();
     second.activate::<Last>().unwrap();
@@ -234,16 +214,6 @@ fn an_omitted_field_cannot_move_into_another_field() {
 
 #[test]
 fn a_variant_can_be_renamed_beside_values_that_their_schema_describes_badly() {
-    use rkv_tables::serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    fn text<S: Serializer>(number: &impl ToString, to: S) -> std::result::Result<S::Ok, S::Error> {
-        to.serialize_str(&number.to_string())
-    }
-
-    fn number<'a, D: Deserializer<'a>>(from: D) -> std::result::Result<u64, D::Error> {
-        String::deserialize(from)?.parse().map_err(D::Error::custom)
-    }
-
     #[data]
     #[serde(untagged)]
     enum Ids {
@@ -265,7 +235,7 @@ fn a_variant_can_be_renamed_beside_values_that_their_schema_describes_badly() {
     #[data]
     struct Payment<T> {
         method: T,
-        #[serde(serialize_with = "text", deserialize_with = "number")]
+        #[serde(serialize_with = "as_text::write", deserialize_with = "as_text::read")]
         id: u64,
         ids: Ids,
     }
@@ -276,16 +246,7 @@ fn a_variant_can_be_renamed_beside_values_that_their_schema_describes_badly() {
     asking!(Second, After);
 
     let (mut test, ids) = (Test::<First>::new(), Ids::Names(vec!["a".to_owned()]));
-    test.run(|tx| {
-        tx.send(
-            First::PAY,
-            &Payment {
-                method: Old::Coins,
-                id: 5,
-                ids,
-            },
-        )
-    })
-    .unwrap();
+    let (method, id) = (Old::Coins, 5);
+    test.send(First::PAY, &Payment { method, id, ids });
     test.activate::<Second>().unwrap();
 }

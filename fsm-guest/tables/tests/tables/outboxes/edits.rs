@@ -17,8 +17,6 @@ struct Price {
 
 /// Without `#[data]`, the schema lists no alias.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[serde(crate = "rkv_tables::serde")]
-#[schemars(crate = "rkv_tables::schemars")]
 enum Foreign {
     #[serde(alias = "Old")]
     Unit,
@@ -64,10 +62,7 @@ struct Payment {
 }
 
 asking!(Asking, Payment);
-
-struct Telling;
-#[service(outboxes(pay = Payment))]
-impl Telling {}
+telling!(Telling, Payment);
 
 #[data]
 #[derive(Default)]
@@ -83,10 +78,7 @@ struct Long {
 
 asking!(AsksShort, Short);
 asking!(AsksLong, Long);
-
-struct TellsShort;
-#[service(outboxes(pay = Short))]
-impl TellsShort {}
+telling!(TellsShort, Short);
 
 /// Sends one message more than an activation reads.
 fn send_many(test: &mut Test<impl rkv_tables::Service>) {
@@ -103,51 +95,36 @@ fn edit(test: &mut Test<impl rkv_tables::Service>, number: u32, data: Value) -> 
         .pairs;
     let mut rows = pairs
         .iter()
-        .filter_map(|it| serde_json::from_slice::<Value>(&it.1).ok());
+        .filter_map(|(_, row)| serde_json::from_slice::<Value>(row).ok());
     let mut row = rows.find(|row| row["number"] == number).unwrap();
     row["data"] = data;
-    test.operate(json!({"put": {"table": "pay", "rows": [row]}}))
+    test.put("pay", json!([row]))
 }
 
 /// A later version could drop the alias or give it to another field, and the function for replies would get a default.
 #[test]
 fn data_that_needs_the_alias_of_a_field_is_refused() {
     let mut test = Test::<Asking>::new();
-    for (data, place) in [
-        (json!({"comment": "soon"}), "`comment`"),
-        (json!({"price": {"amount": 5}}), "`price.amount`"),
-        (json!({"price": [5]}), "`price`"),
-        (
-            json!({"methods": [{"Card": {"amount": 5}}]}),
-            "`methods.0.Card.amount`",
-        ),
-        (
-            json!({"methods": [{"Cheque": {"amount": 5}}]}),
-            "`methods.0.Cheque.amount`",
-        ),
-        (
-            json!({"tagged": {"kind": "Cheque", "amount": 5}}),
-            "`tagged.amount`",
-        ),
-        (
-            json!({"foreign": {"Fields": {"amount": 5}}}),
-            "`foreign.Fields.amount`",
-        ),
-        (
-            json!({"refund": {"refund": {"comment": "soon"}}}),
-            "`refund.refund.comment`",
-        ),
-    ] {
-        let error = import_error(&mut test, &data).to_string();
-        assert!(error.contains(place), "{data}: {error}");
+    let mut refuses = |data: Value, path: &str| {
+        import_error(&mut test, &data).assert_contains(&format!("`{path}`"));
+    };
+    refuses(json!({"comment": "soon"}), "comment");
+    refuses(json!({"price": {"amount": 5}}), "price.amount");
+    refuses(json!({"price": [5]}), "price");
+    for variant in ["Card", "Cheque"] {
+        let data = json!({"methods": [{variant: {"amount": 5}}]});
+        refuses(data, &format!("methods.0.{variant}.amount"));
     }
+    let tagged = json!({"tagged": {"kind": "Cheque", "amount": 5}});
+    refuses(tagged, "tagged.amount");
+    let foreign = json!({"foreign": {"Fields": {"amount": 5}}});
+    refuses(foreign, "foreign.Fields.amount");
+    let recursive = json!({"refund": {"refund": {"comment": "soon"}}});
+    refuses(recursive, "refund.refund.comment");
 
-    test.run(|tx| tx.send(Asking::PAY, &Payment::default()))
-        .unwrap();
-    let refused = edit(&mut test, 1, json!({"price": {"amount": 5}})).unwrap_err();
-    refused
-        .message
-        .assert_contains("`price.amount` has a former");
+    test.send(Asking::PAY, &Payment::default());
+    let refused = edit(&mut test, 1, json!({"price": {"amount": 5}}));
+    refused.assert_refused("`price.amount` has a former");
     edit(&mut test, 1, json!({"price": {"cents": 5}})).unwrap();
     assert_eq!(test.messages("pay"), [json!({"price": {"cents": 5}})]);
 }
@@ -200,9 +177,7 @@ fn the_alias_of_a_variant_is_refused_where_no_activation_compares_it() {
 
     let mut test = Test::<Listing>::new();
     let error = import_error(&mut test, &json!({"methods": ["Cash", "Card", "Coins"]}));
-    error
-        .to_string()
-        .assert_contains("`Coins` has a former name");
+    error.assert_contains("`Coins` has a former name");
 
     #[data]
     struct Sums {
@@ -273,6 +248,6 @@ fn messages_are_read_after_an_earlier_release_has_erased_their_type() {
     send_many(&mut test);
     forget(&mut test);
     refusal::<Asking>(&test).assert_contains("number 1 has `cents`");
-    let warnings = test.activate::<AsksShort>().unwrap().schema()["warnings"].to_string();
+    let warnings = test.activate::<AsksShort>().unwrap().warnings();
     warnings.assert_contains("messages after number 1000");
 }

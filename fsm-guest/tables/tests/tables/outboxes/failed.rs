@@ -37,7 +37,7 @@ fn fail(test: &mut Test<Till>, message: &Value, error: &str, dead: bool) {
 }
 
 fn notes(test: &Test<Till>) -> Vec<String> {
-    test.read(|db| db.range::<Order>(..).map(|it| it.note).collect())
+    test.read(|db| db.range::<Order>(..).map(|order| order.note).collect())
 }
 
 #[test]
@@ -83,10 +83,7 @@ fn a_refusal_is_undone_and_leaves_a_dead_letter() {
     assert!(notes(&test).is_empty() && take(&mut test, "pay").is_empty());
     let dead = test.call("pay_dead", json!({})).unwrap();
     assert_eq!(dead["items"][0]["data"], 1);
-    dead["items"][0]["error"]
-        .as_str()
-        .unwrap()
-        .assert_contains("unknown reason");
+    dead["items"][0]["error"].assert_contains("unknown reason");
     test.call("pay_retry", json!({})).unwrap();
     let again = take(&mut test, "pay").remove(0);
     fail(&mut test, &again, "declined", true);

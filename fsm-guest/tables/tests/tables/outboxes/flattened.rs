@@ -33,15 +33,8 @@ fn a_flattened_option_does_not_swallow_the_fields_of_a_message() {
     asking!(Second, After);
 
     let mut test = Test::<First>::new();
-    test.run(|tx| {
-        tx.send(
-            First::PAY,
-            &Before {
-                price: Some(Cents { cents: 5 }),
-            },
-        )
-    })
-    .unwrap();
+    let price = Some(Cents { cents: 5 });
+    test.send(First::PAY, &Before { price });
     refusal::<Second>(&test).assert_contains("`cents`");
     let error = |data: Value| import_error(&mut Test::<Second>::new(), &data).to_string();
     error(json!({"cents": 5})).assert_contains("`cents`");
@@ -84,67 +77,14 @@ fn a_flattened_option_can_be_added_and_skip_a_field() {
     asking!(Last, With<skipping::Tags>);
 
     let mut first = Test::<First>::new();
-    first
-        .run(|tx| tx.send(First::PAY, &Plain { id: 1 }))
-        .unwrap();
+    first.send(First::PAY, &Plain { id: 1 });
     let mut second = first.activate::<Second>().unwrap();
     let tags = Some(Tags {
         owner: 1,
         tags: vec![],
     });
-    second
-        .run(|tx| tx.send(Second::PAY, &With { id: 2, tags }))
-        .unwrap();
+    second.send(Second::PAY, &With { id: 2, tags });
     second.activate::<Last>().unwrap();
-}
-
-#[test]
-fn a_reply_with_a_wrong_value_in_a_flattened_option_is_refused() {
-    use crate::flattened_values::{Address, With};
-
-    struct Asking;
-
-    #[service(outboxes(pay(data = u8, reply = Self::paid)))]
-    impl Asking {
-        fn paid(_: &mut Tx, _: u8, reply: With<Address>) -> Result<()> {
-            refuse(100, format!("has an address: {}", reply.it.is_some()))
-        }
-    }
-
-    for (reply, expected) in [
-        (json!({"id": 1, "unknown": 1}), "has an address: false"),
-        (json!({"id": 1, "email": "a@b"}), "has an address: true"),
-        (
-            json!({"id": 1, "email": "a"}),
-            "the reply: `email` would be lost",
-        ),
-    ] {
-        let mut test = Test::<Asking>::new();
-        test.run(|tx| tx.send(Asking::PAY, &1)).unwrap();
-        let receipt = &take(&mut test, "pay")[0]["receipt"];
-        let messages = json!({"messages": [{"receipt": receipt, "reply": reply}]});
-        let answer = format!("{:?}", test.call("pay_ack", messages));
-        assert!(answer.contains(expected), "{answer}");
-    }
-}
-
-#[test]
-fn a_reply_with_an_incomplete_option_is_not_read_as_another_variant() {
-    struct Asking;
-
-    #[service(outboxes(pay(data = u8, reply = Self::paid)))]
-    impl Asking {
-        fn paid(_: &mut Tx, _: u8, _: crate::flattened_calls::Change) -> Result<()> {
-            Ok(())
-        }
-    }
-
-    let mut test = Test::<Asking>::new();
-    test.run(|tx| tx.send(Asking::PAY, &1)).unwrap();
-    let receipt = &take(&mut test, "pay")[0]["receipt"];
-    let messages = json!({"messages": [{"receipt": receipt, "reply": {"id": 1, "name": "a"}}]});
-    let answer = format!("{:?}", test.call("pay_ack", messages));
-    answer.assert_contains("`name` would be lost");
 }
 
 #[test]
@@ -172,23 +112,7 @@ fn verify_finds_a_message_that_the_activation_has_not_read() {
     test.run(|tx| letters.try_for_each(|to| send(tx, to)))
         .unwrap();
     let mut test = test.activate::<Strict>().unwrap();
-    let (mut faults, mut query) = (Vec::new(), json!({"verify": {"table": "pay"}}));
-    loop {
-        let page = crate::inquire(&mut test, query.clone());
-        faults.extend(
-            page["faults"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(Value::to_string),
-        );
-        if page["after"].is_null() {
-            break;
-        }
-        query["verify"]["after"] = page["after"].clone();
-    }
-    assert!(
-        matches!(&faults[..], [one] if one.contains("[1001] of pay cannot take a reply")),
-        "{faults:?}"
-    );
+    let faults = Vec::from_iter(test.faults("pay").iter().map(Value::to_string));
+    assert_eq!(faults.len(), 1, "{faults:?}");
+    faults[0].assert_contains("[1001] of pay cannot take a reply");
 }

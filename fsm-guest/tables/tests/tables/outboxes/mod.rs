@@ -13,6 +13,15 @@ macro_rules! asking {
     };
 }
 
+/// Declares a service without replies.
+macro_rules! telling {
+    ($telling:ident, $data:ty) => {
+        struct $telling;
+        #[service(outboxes(pay = $data))]
+        impl $telling {}
+    };
+}
+
 mod data;
 mod edits;
 mod failed;
@@ -53,7 +62,7 @@ fn send(test: &mut Test<Shop>, key: &str, number: u32) {
         .unwrap();
 }
 
-fn take(test: &mut Test<impl rkv_tables::Service>, outbox: &str) -> Vec<Value> {
+pub(crate) fn take(test: &mut Test<impl rkv_tables::Service>, outbox: &str) -> Vec<Value> {
     let taken = test
         .call(&format!("{outbox}_take"), json!({"lease_ms": 5_000}))
         .unwrap();
@@ -67,20 +76,20 @@ fn data(messages: &[Value]) -> Vec<u64> {
         .collect()
 }
 
+/// Acknowledges a message of `charge`, and returns the answer.
+fn reply(test: &mut Test<Shop>, message: &Value, reply: Value) -> Result<Value> {
+    let messages = json!([{"receipt": message["receipt"], "reply": reply}]);
+    test.call("charge_ack", json!({"messages": messages}))
+}
+
 fn ack(test: &mut Test<Shop>, message: &Value) {
-    test.call(
-        "mail_ack",
-        json!({"messages": [{"receipt": message["receipt"]}]}),
-    )
-    .unwrap();
+    let messages = json!({"messages": [{"receipt": message["receipt"]}]});
+    test.call("mail_ack", messages).unwrap();
 }
 
 fn fail(test: &mut Test<Shop>, message: &Value) {
-    test.call(
-        "mail_fail",
-        json!({"messages": [{"receipt": message["receipt"], "error": "down"}]}),
-    )
-    .unwrap();
+    let messages = json!({"messages": [{"receipt": message["receipt"], "error": "down"}]});
+    test.call("mail_fail", messages).unwrap();
 }
 
 fn backlog(test: &mut Test<Shop>) -> (u64, u64) {
@@ -99,32 +108,16 @@ fn a_message_belongs_to_its_transaction_and_has_a_size_limit() {
     test.run(|tx| {
         tx.attempt(|tx| tx.send(Shop::MAIL, &2).and(refuse::<()>(10, "no")))
             .unwrap_err();
-        assert_eq!(
-            tx.send_in_order(Shop::MAIL, "k".repeat(1_025), &3)
-                .unwrap_err()
-                .code,
-            TOO_LONG
-        );
-        assert_eq!(
-            tx.put(&Order {
-                id: 1,
-                note: "x".repeat(1 << 20)
-            })
-            .unwrap_err()
-            .code,
-            TOO_LONG
-        );
+        let long_key = tx.send_in_order(Shop::MAIL, "k".repeat(1_025), &3);
+        assert_eq!(long_key.unwrap_err().code, TOO_LONG);
+        let note = "x".repeat(1 << 20);
+        assert_eq!(tx.put(&Order { id: 1, note }).unwrap_err().code, TOO_LONG);
         tx.send_in_order(Shop::MAIL, "\0".repeat(1_024), &4)
     })
     .unwrap();
-    assert_eq!(
-        (
-            test.messages("mail"),
-            test.messages("feed"),
-            backlog(&mut test)
-        ),
-        (vec![json!(4)], vec![], (1, 0))
-    );
+    assert_eq!(test.messages("mail"), [4]);
+    assert!(test.messages("feed").is_empty());
+    assert_eq!(backlog(&mut test), (1, 0));
 }
 
 #[test]
@@ -139,16 +132,11 @@ fn a_lease_ends_and_only_the_newest_one_can_give_the_message_back() {
         (&second["id"], &second["attempt"]),
         (&first["id"], &json!(2))
     );
-    fail(&mut test, &first);
-    assert_eq!(
-        test.call("mail_backlog", json!({})).unwrap()["ready_in_ms"],
-        5_000
-    );
-    fail(&mut test, &second);
-    assert_eq!(
-        test.call("mail_backlog", json!({})).unwrap()["ready_in_ms"],
-        2_000
-    );
+    for (message, ready_in_ms) in [(&first, 5_000), (&second, 2_000)] {
+        fail(&mut test, message);
+        let status = test.call("mail_backlog", json!({})).unwrap();
+        assert_eq!(status["ready_in_ms"], ready_in_ms);
+    }
     ack(&mut test, &first);
     assert_eq!(backlog(&mut test), (0, 0));
     let wrong = test.call("mail_ack", json!({"messages": [{"receipt": "1"}]}));
@@ -158,7 +146,7 @@ fn a_lease_ends_and_only_the_newest_one_can_give_the_message_back() {
 #[test]
 fn a_dead_letter_holds_back_its_key_until_it_is_retried_or_discarded() {
     let mut test = Test::<Shop>::new();
-    (1..=3).for_each(|it| send(&mut test, "a", it));
+    (1..=3).for_each(|number| send(&mut test, "a", number));
     for (number, verb, next) in [(1, "retry", 1), (1, "discard", 2)] {
         while backlog(&mut test).1 == 0 {
             test.advance(10 * SECOND);
@@ -170,38 +158,20 @@ fn a_dead_letter_holds_back_its_key_until_it_is_retried_or_discarded() {
             test.call("mail_dead", json!({})).unwrap()["items"][0]["error"],
             "the lease has ended"
         );
-        assert_eq!(
-            test.call(&format!("mail_{verb}"), json!({"numbers": [3]}))
-                .unwrap_err()
-                .code,
-            NOT_FOUND
-        );
-        let handled = test
-            .call(&format!("mail_{verb}"), json!({"numbers": [number]}))
-            .unwrap();
-        assert_eq!(
-            (handled, data(&take(&mut test, "mail"))),
-            (json!({"handled": 1, "dead": 0}), vec![next])
-        );
+        let mut handle = |number| test.call(&format!("mail_{verb}"), json!({"numbers": [number]}));
+        assert_eq!(handle(3).unwrap_err().code, NOT_FOUND);
+        assert_eq!(handle(number).unwrap(), json!({"handled": 1, "dead": 0}));
+        assert_eq!(data(&take(&mut test, "mail")), [next]);
     }
 }
 
 #[test]
 fn a_reply_runs_once_and_a_refused_one_leaves_the_message() {
     let mut test = Test::<Shop>::new();
-    test.run(|tx| tx.send(Shop::CHARGE, &7)).unwrap();
-    let receipt = take(&mut test, "charge")[0]["receipt"].clone();
-    let mut reply = |reply| {
-        test.call(
-            "charge_ack",
-            json!({"messages": [{"receipt": receipt, "reply": reply}]}),
-        )
-        .unwrap()
-    };
-    reply(json!(5))["refused"][0]["error"]
-        .as_str()
-        .unwrap()
-        .assert_contains("the reply: ");
+    test.send(Shop::CHARGE, &7);
+    let message = take(&mut test, "charge").remove(0);
+    let mut reply = |value| reply(&mut test, &message, value).unwrap();
+    reply(json!(5))["refused"][0]["error"].assert_contains("the reply: ");
     assert_eq!(
         [reply(json!("paid")), reply(json!("again"))],
         [json!({"refused": []}), json!({"refused": []})]
@@ -209,16 +179,11 @@ fn a_reply_runs_once_and_a_refused_one_leaves_the_message() {
     assert_eq!(test.read(|db| db.get::<Order>(7).unwrap().note), "paid");
     assert!(test.messages("charge").is_empty());
     let commands = &test.schema()["commands"];
-    assert_eq!(
-        commands["charge_take"]["result"]["properties"]["messages"]["items"]["properties"]["data"]
-            ["format"],
-        "uint32"
-    );
-    assert_eq!(
-        commands["charge_ack"]["arguments"]["properties"]["messages"]["items"]["properties"]["reply"]
-            ["type"],
-        "string"
-    );
+    let message = |schema: &Value| schema["properties"]["messages"]["items"]["properties"].clone();
+    let taken = message(&commands["charge_take"]["result"]);
+    assert_eq!(taken["data"]["format"], "uint32");
+    let delivered = message(&commands["charge_ack"]["arguments"]);
+    assert_eq!(delivered["reply"]["type"], "string");
 }
 
 #[test]
@@ -230,8 +195,7 @@ fn a_feed_has_every_write_also_of_an_operator() {
     };
     test.run(|tx| tx.put(&order).and(tx.delete(&order)))
         .unwrap();
-    test.operate(json!({"put": {"table": "orders", "rows": [{"id": 2, "note": "b"}]}}))
-        .unwrap();
+    test.put("orders", json!([{"id": 2, "note": "b"}])).unwrap();
     let change = |id, row| json!({"table": "orders", "key": [id], "row": row});
     let all = [
         change(1, json!({"id": 1, "note": "a"})),
@@ -239,23 +203,22 @@ fn a_feed_has_every_write_also_of_an_operator() {
         change(2, json!({"id": 2, "note": "b"})),
     ];
     assert_eq!(test.messages("feed"), all);
-    assert_eq!(
-        Vec::from_iter(take(&mut test, "feed").iter().map(|it| it["key"].clone())),
-        ["orders/1", "orders/2"]
-    );
-    let begun = test.operate(json!({"begin_import": {"tables": ["orders"], "replace": true}}));
+    let taken = take(&mut test, "feed");
+    let keys = Vec::from_iter(taken.iter().map(|message| &message["key"]));
+    assert_eq!(keys, ["orders/1", "orders/2"]);
+    let begun = test.begin_import(&["orders"], true);
     begun.assert_refused("no messages to the outbox feed");
 }
 
 #[test]
 fn no_call_of_a_consumer_needs_room_in_the_quota() {
     let mut test = Test::<Shop>::new();
-    (0..24).for_each(|it| send(&mut test, &(it % 12).to_string(), it));
+    (0..24).for_each(|number| send(&mut test, &(number % 12).to_string(), number));
     test.host().set_quota(0);
-    let mut used = test.read(|db| db.usage().used_bytes);
+    let mut used = test.used_bytes();
     let mut run = |test: &mut Test<Shop>, name: &str, arguments: Value| {
         let result = test.call(name, arguments).unwrap();
-        let before = std::mem::replace(&mut used, test.read(|db| db.usage().used_bytes));
+        let before = std::mem::replace(&mut used, test.used_bytes());
         assert!(used <= before, "{name} needs {} bytes", used - before);
         result["messages"].as_array().cloned().unwrap_or_default()
     };
@@ -263,14 +226,10 @@ fn no_call_of_a_consumer_needs_room_in_the_quota() {
     for round in 0..8 {
         test.advance(SECOND * 100_000_000);
         let taken = run(&mut test, "mail_take", json!({"lease_ms": 86_400_000}));
-        let failed = taken
-            .iter()
-            .map(|it| json!({"receipt": it["receipt"], "error": "\"".repeat(300)}));
-        run(
-            &mut test,
-            "mail_fail",
-            json!({"messages": Vec::from_iter(failed.filter(|_| round > 3))}),
-        );
+        let error = "\"".repeat(300);
+        let failure = |message: &Value| json!({"receipt": message["receipt"], "error": error});
+        let failed = Vec::from_iter(taken.iter().map(failure).filter(|_| round > 3));
+        run(&mut test, "mail_fail", json!({"messages": failed}));
         if round % 4 == 3 {
             assert_eq!(backlog(&mut test), (24, 12));
             run(&mut test, "mail_retry", json!({}));
@@ -278,11 +237,9 @@ fn no_call_of_a_consumer_needs_room_in_the_quota() {
     }
     for _ in 0..2 {
         let taken = run(&mut test, "mail_take", json!({}));
-        run(
-            &mut test,
-            "mail_ack",
-            json!({"messages": Vec::from_iter(taken.iter().map(|it| json!({"receipt": it["receipt"]})))}),
-        );
+        let receipt = |message: &Value| json!({"receipt": message["receipt"]});
+        let receipts = Vec::from_iter(taken.iter().map(receipt));
+        run(&mut test, "mail_ack", json!({"messages": receipts}));
     }
     assert_eq!(backlog(&mut test), (0, 0));
 }
@@ -290,17 +247,11 @@ fn no_call_of_a_consumer_needs_room_in_the_quota() {
 #[test]
 fn a_reply_that_exceeds_the_quota_fails_alone() {
     let mut test = Test::<Shop>::new();
-    test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
-    let receipt = take(&mut test, "charge")[0]["receipt"].clone();
+    test.send(Shop::CHARGE, &1);
+    let message = take(&mut test, "charge").remove(0);
     test.host().set_quota(0);
-    let acknowledged = test.call(
-        "charge_ack",
-        json!({"messages": [{"receipt": receipt, "reply": "x".repeat(1_000)}]}),
-    );
-    acknowledged.unwrap()["refused"][0]["error"]
-        .as_str()
-        .unwrap()
-        .assert_contains("quota");
+    let acknowledged = reply(&mut test, &message, json!("x".repeat(1_000)));
+    acknowledged.unwrap()["refused"][0]["error"].assert_contains("quota");
     assert_eq!(
         (test.messages("charge").len(), test.messages("feed").len()),
         (1, 0)
@@ -336,11 +287,12 @@ fn random_consumers_get_every_message_in_the_order_of_its_key() {
                 5 => drop(test.call("mail_retry", json!({})).unwrap()),
                 _ => {
                     for message in take(&mut test, "mail") {
-                        let first = waiting
-                            .iter()
-                            .find(|it| message["key"] == **it.1)
-                            .map(|it| *it.0);
-                        assert_eq!(message["data"].as_u64(), first, "seed {seed}");
+                        let first = waiting.iter().find(|(_, key)| message["key"] == **key);
+                        assert_eq!(
+                            message["data"].as_u64(),
+                            first.map(|(number, _)| *number),
+                            "seed {seed}"
+                        );
                         held.push(message);
                     }
                 }

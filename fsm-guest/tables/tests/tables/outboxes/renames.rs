@@ -39,9 +39,7 @@ version!(
 version!(Other, Noted { amount, note });
 version!(Last, New { cents });
 
-struct Telling;
-#[service(outboxes(pay = New))]
-impl Telling {}
+telling!(Telling, New);
 
 fn with_an_old_message() -> Test<First> {
     let mut first = Test::<First>::new();
@@ -119,18 +117,12 @@ fn data_that_is_no_plain_object_is_compared_as_a_whole() {
         id: u32,
     }
 
-    struct Open;
-    #[service(outboxes(pay = Flat))]
-    impl Open {}
-
-    struct Closed;
-    #[service(outboxes(pay = Plain))]
-    impl Closed {}
+    telling!(Open, Flat);
+    telling!(Closed, Plain);
 
     let (mut open, rest) = (Test::<Open>::new(), BTreeMap::new());
-    open.run(|tx| tx.send(Open::PAY, &Flat { id: 1, rest }))
-        .unwrap();
-    let warnings = open.activate::<Closed>().unwrap().schema()["warnings"].to_string();
+    open.send(Open::PAY, &Flat { id: 1, rest });
+    let warnings = open.activate::<Closed>().unwrap().warnings();
     warnings.assert_contains("pay.id is required");
 }
 
@@ -139,21 +131,17 @@ fn an_empty_type_can_get_a_field_and_an_optional_type_is_another_type() {
     #[data]
     struct Nothing {}
 
-    struct Empty;
-    #[service(outboxes(pay = Nothing))]
-    impl Empty {}
+    telling!(Empty, Nothing);
 
     type Maybe = Option<New>;
 
-    struct Optional;
-    #[service(outboxes(pay = Maybe))]
-    impl Optional {}
+    telling!(Optional, Maybe);
 
     let mut empty = Test::<Empty>::new();
-    empty.run(|tx| tx.send(Empty::PAY, &Nothing {})).unwrap();
+    empty.send(Empty::PAY, &Nothing {});
     empty.activate::<Last>().unwrap();
     let mut optional = Test::<Optional>::new();
     let data = Some(New::default());
-    optional.run(|tx| tx.send(Optional::PAY, &data)).unwrap();
+    optional.send(Optional::PAY, &data);
     refusal::<Last>(&optional).assert_contains("becomes a plain object");
 }

@@ -20,11 +20,11 @@ fn a_version_that_would_misread_waiting_messages_is_refused_or_warns() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let retyped = test.activate::<Retyped>().unwrap();
-    retyped.schema()["warnings"]
-        .to_string()
+    retyped
+        .warnings()
         .assert_contains("the messages that wait in mail keep their old data");
     refusal::<Asking>(&retyped).assert_contains("the messages that wait in mail");
-    test.run(|tx| tx.send(Shop::CHARGE, &1)).unwrap();
+    test.send(Shop::CHARGE, &1);
     refusal::<Retyped>(&test).assert_contains("the messages that wait in charge");
 }
 
@@ -45,9 +45,7 @@ fn a_change_of_the_data_no_longer_counts_when_the_older_messages_are_delivered()
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let mut retyped = test.activate::<Retyped>().unwrap();
-    retyped
-        .run(|tx| tx.send(Retyped::MAIL, &"new".to_owned()))
-        .unwrap();
+    retyped.send(Retyped::MAIL, &"new".to_owned());
     refusal::<Asking>(&retyped.activate::<Retyped>().unwrap())
         .assert_contains("keep their old data");
     retyped.acknowledge("mail", &()).unwrap();
@@ -83,11 +81,10 @@ fn a_version_without_a_required_field_can_return_while_messages_wait() {
     impl Telling {}
 
     let mut test = Test::<Asking>::new();
-    test.run(|tx| tx.send(Asking::MAIL, &Short { to: 1 }))
-        .unwrap();
+    test.send(Asking::MAIL, &Short { to: 1 });
     let telling = test.activate::<Telling>().unwrap();
-    telling.schema()["warnings"]
-        .to_string()
+    telling
+        .warnings()
         .assert_contains("mail.subject is required");
     telling.activate::<Asking>().unwrap();
 }
@@ -109,13 +106,8 @@ fn a_consumer_that_was_not_asked_for_a_reply_gives_none() {
     let late = asking
         .call("mail_ack", json!({"messages": [{"receipt": receipt}]}))
         .unwrap();
-    assert_eq!(
-        (
-            &late["refused"][0]["receipt"],
-            asking.messages("mail").len()
-        ),
-        (&receipt, 1)
-    );
+    assert_eq!(late["refused"][0]["receipt"], receipt);
+    assert_eq!(asking.messages("mail").len(), 1);
 }
 
 #[test]
@@ -135,7 +127,7 @@ fn a_feed_warns_of_the_writes_that_it_has_missed() {
     impl Other {}
 
     fn warns<Next: rkv_tables::Service>(test: &Test<impl rkv_tables::Service>) -> bool {
-        let warnings = test.activate::<Next>().unwrap().schema()["warnings"].to_string();
+        let warnings = test.activate::<Next>().unwrap().warnings();
         warnings.contains("the outbox feed lacks the changes of")
     }
 
@@ -164,13 +156,9 @@ fn the_changes_of_a_row_stay_in_order_when_its_table_is_renamed() {
         note: String::new(),
     });
     let mut renamed = test.activate::<Renamed>().unwrap();
+    let note = String::new();
     renamed
-        .run(|tx| {
-            tx.delete(&Purchase {
-                id: 1,
-                note: String::new(),
-            })
-        })
+        .run(|tx| tx.delete(&Purchase { id: 1, note }))
         .unwrap();
     let mut back = renamed.activate::<Shop>().unwrap();
     assert_eq!(
@@ -200,7 +188,7 @@ fn a_renamed_outbox_keeps_its_messages_and_a_taken_name_is_refused() {
     let mut test = Test::<Shop>::new();
     send(&mut test, "a", 1);
     let mut renamed = test.activate::<Renamed>().unwrap();
-    renamed.run(|tx| tx.send(Renamed::POST, &2)).unwrap();
+    renamed.send(Renamed::POST, &2);
     renamed.acknowledge("post", &()).unwrap();
     assert_eq!(renamed.messages("post"), [2]);
     refusal::<Forgetful>(&test).assert_contains("the option `alias` of the outbox post");
@@ -236,22 +224,17 @@ fn the_default_of_a_skipped_field_is_part_of_a_waiting_message() {
         "EUR".to_owned()
     }
 
-    struct Before;
-    #[service(outboxes(pay = Skipped))]
-    impl Before {}
+    telling!(Before, Skipped);
 
     macro_rules! warnings {
         ($test:expr, $data:ident) => {{
-            struct After;
-            #[service(outboxes(pay = $data))]
-            impl After {}
-            $test.activate::<After>().unwrap().schema()["warnings"].to_string()
+            telling!(After, $data);
+            $test.activate::<After>().unwrap().warnings()
         }};
     }
 
     let (mut test, currency) = (Test::<Before>::new(), String::new());
-    test.run(|tx| tx.send(Before::PAY, &Skipped { currency }))
-        .unwrap();
+    test.send(Before::PAY, &Skipped { currency });
     assert!(!warnings!(test, Skipped).contains("keep their old data"));
     warnings!(test, Defaulted).assert_contains("pay.currency would read as");
     warnings!(test, Renamed).assert_contains("`currency` may have become `unit`");
@@ -266,8 +249,8 @@ fn narrower_data_is_judged_by_the_waiting_messages() {
     let mut test = Test::<Narrow>::new().activate::<Wide>().unwrap();
     (test.schema()["way_back"].to_string())
         .assert_contains("once a message has a value outside `u8`");
-    test.run(|tx| tx.send(Wide::PAY, &255)).unwrap();
+    test.send(Wide::PAY, &255);
     assert_eq!(test.activate::<Narrow>().unwrap().messages("pay"), [255]);
-    test.run(|tx| tx.send(Wide::PAY, &256)).unwrap();
+    test.send(Wide::PAY, &256);
     refusal::<Narrow>(&test).assert_contains("has 256 in");
 }

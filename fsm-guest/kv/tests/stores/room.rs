@@ -6,8 +6,10 @@ use rkv_fsm::stored::testing::Host;
 use rkv_fsm::testing;
 use rkv_kv::StoredStore;
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{CompactionRequest, DeleteRangeRequest, RangeRequest};
+use rkv_kv_api::etcd::{CompactionRequest, RangeRequest};
 use rkv_kv_api::{Answer, Command, Query, Reply, StatusQuery, answer, query};
+
+use crate::client::{delete_request, range_request};
 
 const QUOTA: u64 = 1 << 20;
 /// Above this a node refuses puts.
@@ -44,11 +46,7 @@ impl Node {
     }
 
     fn delete_all(&mut self) -> i64 {
-        self.run(Kind::DeleteRange(DeleteRangeRequest {
-            key: vec![0],
-            range_end: vec![0],
-            prev_kv: false,
-        }))
+        self.run(Kind::DeleteRange(delete_request("\0", "\0")))
     }
 
     fn settle(&mut self) {
@@ -145,9 +143,8 @@ fn a_compaction_frees_what_the_newest_revision_has_deleted_at_any_fill_level() {
 
     let is_readable = |revision| {
         let range = RangeRequest {
-            key: b"1".into(),
             revision,
-            ..RangeRequest::default()
+            ..range_request("1", "")
         };
         let query = Query::from(query::Kind::Range(range)).encode_to_vec();
         node.host

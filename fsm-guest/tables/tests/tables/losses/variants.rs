@@ -2,51 +2,17 @@
 
 #![allow(dead_code, reason = "most values are only read")]
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use rkv_tables::Test;
-use rkv_tables::generated::arguments;
-use rkv_tables::prelude::*;
-use rkv_tables::schemars::JsonSchema;
-use rkv_tables::serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-
-use crate::readable::Email;
-use crate::shorthands::*;
-use crate::{objection, version};
-
-#[data]
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-#[serde(untagged)]
-enum Place {
-    Exact { town: String, zip: u32 },
-    Rough { town: String },
-}
-
-#[data]
-struct Contact {
-    name: String,
-    email: Email,
-}
+use super::*;
 
 #[data]
 struct Name {
     name: String,
 }
 
-/// The message with which the arguments are refused, or an empty text.
-fn error<T: serde::Serialize + DeserializeOwned + JsonSchema>(input: &Value) -> String {
-    let read = arguments::<T>("call", &input.to_string(), false);
-    read.err().map(|it| it.message).unwrap_or_default()
-}
-
 #[track_caller]
-fn expect_lost<T: serde::Serialize + DeserializeOwned + JsonSchema>(input: &Value, path: &str) {
-    let error = error::<T>(input);
-    assert!(
-        error.starts_with(&format!("`{path}` would be lost")),
-        "{input}: {error}"
-    );
+fn expect_lost<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value, path: &str) {
+    let error = again::<T>(input).unwrap_err().message;
+    error.assert_starts_with(&format!("`{path}` would be lost"));
 }
 
 #[test]
@@ -64,12 +30,9 @@ fn an_argument_with_a_wrong_value_is_not_read_as_a_later_variant() {
         let set = json!({"all": [{"town": "b", "zip": 1}, {"town": "c"}, wrong]});
         expect_lost::<BTreeMap<String, BTreeSet<Place>>>(&set, "all.2.zip");
     }
-    assert_eq!(
-        error::<Vec<Place>>(&json!([{"town": "b", "zip": 1}, {"town": "c"}])),
-        ""
-    );
+    again::<Vec<Place>>(&json!([{"town": "b", "zip": 1}, {"town": "c"}])).unwrap();
     let to = |email| json!({"to": [{"name": "a", "email": email}]});
-    assert_eq!(error::<Sent>(&to("a@b")), "");
+    again::<Sent>(&to("a@b")).unwrap();
     expect_lost::<Sent>(&to("a"), "to.0.email");
 }
 
@@ -103,23 +66,16 @@ fn a_later_variant_that_reads_all_members_is_accepted() {
         json!({"id": 256, "a": 1}),
         json!({"id": [{"a": 1}]}),
     ] {
-        assert_eq!(error::<Id>(&input), "", "{input}");
+        again::<Id>(&input).unwrap();
     }
-    let typo = error::<Id>(&json!({"id": "a", "of": {"name": "a", "nmae": "b"}}));
-    typo.assert_contains("unknown field `of.nmae`");
-    assert_eq!(error::<Named>(&json!({"name": "a", "a": 1})), "");
-    error::<Named>(&json!({"name": "a", "a": 256})).assert_contains("`a`");
+    let typo = again::<Id>(&json!({"id": "a", "of": {"name": "a", "nmae": "b"}}));
+    typo.assert_refused("unknown field `of.nmae`");
+    again::<Named>(&json!({"name": "a", "a": 1})).unwrap();
+    again::<Named>(&json!({"name": "a", "a": 256})).assert_refused("`a`");
 }
 
 #[test]
 fn a_variant_that_is_not_read_does_not_excuse_a_flattened_option() {
-    #[data]
-    #[serde(tag = "kind")]
-    enum Party {
-        Person { name: String },
-        Firm,
-    }
-
     #[data]
     struct Signed<T> {
         #[serde(flatten)]
@@ -130,12 +86,9 @@ fn a_variant_that_is_not_read_does_not_excuse_a_flattened_option() {
 
     let person = json!({"kind": "Person", "name": "a"});
     let firm = json!({"kind": "Firm", "name": "a", "email": null});
-    assert_eq!(error::<Signed<Contact>>(&person), "");
+    again::<Signed<Contact>>(&person).unwrap();
     expect_lost::<Vec<Signed<Contact>>>(&json!([person, firm]), "1.name");
-    assert_eq!(
-        error::<Signed<Name>>(&json!({"kind": "Firm", "name": "a"})),
-        ""
-    );
+    again::<Signed<Name>>(&json!({"kind": "Firm", "name": "a"})).unwrap();
     expect_lost::<Signed<Name>>(&json!({"kind": "Firm", "name": 1}), "name");
 }
 
@@ -175,10 +128,7 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
             to: Option<Contact>,
         },
         Post {
-            #[serde(
-                flatten,
-                deserialize_with = "rkv_tables::serde::Deserialize::deserialize"
-            )]
+            #[serde(flatten, deserialize_with = "Deserialize::deserialize")]
             to: Option<Contact>,
         },
         Cash,
@@ -196,19 +146,18 @@ fn a_reply_can_have_unknown_fields_but_no_wrong_value() {
     let reply = |reply: Value| {
         let mut test = Test::<Asking>::new();
         assert_eq!(test.schema()["warnings"], json!([]));
-        test.run(|tx| tx.send(Asking::FIND, &1)).unwrap();
+        test.send(Asking::FIND, &1);
         test.acknowledge("find", &reply)
-            .map_err(|error| error.message)
     };
     reply(json!({"id": 1, "at": {"town": "a", "zip": null, "more": 1}, "error": ""})).unwrap();
     reply(json!({"id": "", "at": {}, "error": "unknown"})).unwrap();
     reply(json!({"kind": "Cash", "unknown": "a"})).unwrap();
-    let message = reply(json!({"status": "Paid", "amount": 256, "note": "ok"})).unwrap_err();
-    message.assert_contains("`amount` would be lost");
-    let message = reply(json!({"id": 256, "at": {"town": "a"}, "error": ""})).unwrap_err();
-    message.assert_contains("would be lost");
-    let message = reply(json!({"id": 1, "at": {"town": "a", "zip": "1"}, "more": 1})).unwrap_err();
-    message.assert_contains("`at.zip` would be lost");
+    let refused = reply(json!({"status": "Paid", "amount": 256, "note": "ok"}));
+    refused.assert_refused("`amount` would be lost");
+    let refused = reply(json!({"id": 256, "at": {"town": "a"}, "error": ""}));
+    refused.assert_refused("would be lost");
+    let refused = reply(json!({"id": 1, "at": {"town": "a", "zip": "1"}, "more": 1}));
+    refused.assert_refused("`at.zip` would be lost");
 }
 
 #[test]
@@ -257,9 +206,7 @@ fn a_stored_enum_with_a_stricter_type_drops_no_value_without_a_question() {
     with_address!(before, String);
     with_address!(stricter, Email);
     with_address!(changed, u8);
-    let mut test = Test::<before::V>::new();
-    let row = json!({"id": 1, "to": {"name": "n", "email": "a"}});
-    test.store(&serde_json::from_value::<before::Item>(row).unwrap());
+    let test = before::V::with_json([json!({"id": 1, "to": {"name": "n", "email": "a"}})]);
     objection::<stricter::V>(&test).assert_contains("`to.email` would be lost");
     objection::<changed::V>(&test).assert_contains("an untagged enum cannot change");
 }

@@ -4,15 +4,7 @@ use rkv_fsm::stored::testing::{Host, TRAPPED};
 use rkv_fsm::stored::{Map, Migration, Span, StoredMachine};
 use rkv_fsm::{Context, Description, Events, Failure, failure, testing};
 
-fn described(name: &str, schema: u32) -> Description {
-    Description {
-        name: name.to_owned(),
-        version: String::new(),
-        schema,
-        reads_schemas: (1..=schema).collect(),
-        protocols: Vec::new(),
-    }
-}
+use crate::described;
 
 fn at(steady_ms: u64) -> Context {
     Context {

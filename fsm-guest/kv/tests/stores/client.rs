@@ -1,7 +1,5 @@
 //! A client of both stores in the same process. Each of its calls checks that they agree.
 
-#![allow(dead_code, reason = "not every test uses all of it")]
-
 use prost::Message;
 use rkv_fsm::stored::testing::Host;
 use rkv_fsm::{Context, StateMachine, testing};
@@ -29,27 +27,41 @@ pub(crate) fn operation(request: Operation) -> RequestOp {
     }
 }
 
-pub(crate) fn put(key: &str, value: &str) -> RequestOp {
-    operation(Operation::Put(PutRequest {
+pub(crate) fn put_request(key: impl Into<Vec<u8>>, value: &str, lease: i64) -> PutRequest {
+    PutRequest {
         key: key.into(),
         value: value.into(),
+        lease,
         ..PutRequest::default()
-    }))
+    }
 }
 
-pub(crate) fn get(key: &str) -> RequestOp {
-    operation(Operation::Range(RangeRequest {
+pub(crate) fn range_request(key: &str, range_end: &str) -> RangeRequest {
+    RangeRequest {
         key: key.into(),
+        range_end: range_end.into(),
         ..RangeRequest::default()
-    }))
+    }
 }
 
-pub(crate) fn delete(key: &str, range_end: &str) -> RequestOp {
-    operation(Operation::DeleteRange(DeleteRangeRequest {
+pub(crate) fn delete_request(key: &str, range_end: &str) -> DeleteRangeRequest {
+    DeleteRangeRequest {
         key: key.into(),
         range_end: range_end.into(),
         prev_kv: false,
-    }))
+    }
+}
+
+pub(crate) fn put(key: &str, value: &str) -> RequestOp {
+    operation(Operation::Put(put_request(key, value, 0)))
+}
+
+pub(crate) fn get(key: &str) -> RequestOp {
+    operation(Operation::Range(range_request(key, "")))
+}
+
+pub(crate) fn delete(key: &str, range_end: &str) -> RequestOp {
+    operation(Operation::DeleteRange(delete_request(key, range_end)))
 }
 
 pub(crate) fn txn(request: TxnRequest) -> RequestOp {
@@ -148,12 +160,7 @@ impl Client {
         value: &str,
         lease: i64,
     ) -> Result<i64, Refusal> {
-        let request = PutRequest {
-            key: key.into(),
-            value: value.into(),
-            lease,
-            ..PutRequest::default()
-        };
+        let request = put_request(key, value, lease);
         Ok(self.run(command::Kind::Put(request))?.revision)
     }
 
@@ -162,12 +169,7 @@ impl Client {
     }
 
     pub(crate) fn delete_range(&mut self, key: &str, range_end: &str) -> i64 {
-        let request = DeleteRangeRequest {
-            key: key.into(),
-            range_end: range_end.into(),
-            ..DeleteRangeRequest::default()
-        };
-        let reply = self.run(command::Kind::DeleteRange(request));
+        let reply = self.run(command::Kind::DeleteRange(delete_request(key, range_end)));
         reply.expect("it is valid").revision
     }
 
@@ -198,11 +200,7 @@ impl Client {
 
     pub(crate) fn keep_alive(&mut self, ids: &[i64]) -> Vec<i64> {
         let request = KeepAlive { ids: ids.to_vec() };
-        match self
-            .run(command::Kind::KeepAlive(request))
-            .expect("it is valid")
-            .kind
-        {
+        match self.run(command::Kind::KeepAlive(request)).unwrap().kind {
             Some(reply::Kind::KeepAlive(kept)) => kept.ttls,
             other => panic!("{other:?}"),
         }
@@ -229,11 +227,7 @@ impl Client {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<KeyValue> {
-        let request = RangeRequest {
-            key: key.into(),
-            ..RangeRequest::default()
-        };
-        self.range(request).expect("it is valid").kvs.pop()
+        self.range(range_request(key, "")).unwrap().kvs.pop()
     }
 
     pub(crate) fn value(&self, key: &str) -> Option<String> {

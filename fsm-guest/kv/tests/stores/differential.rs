@@ -1,10 +1,7 @@
 //! Random requests of all kinds: the store in the map agrees with the store in the heap. [`Client`] compares.
 
-mod common;
-
 use std::collections::BTreeSet;
 
-use common::{Client, operation};
 use rkv_fsm::stored::{Map, Span};
 use rkv_fsm::testing::Random;
 use rkv_kv_api::etcd::{
@@ -12,6 +9,8 @@ use rkv_kv_api::etcd::{
     LeaseTimeToLiveRequest, Operand, Operation, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use rkv_kv_api::{Add, Changes, HistoryLimits, KeepAlive, PutAll, command, query};
+
+use crate::client::{Client, operation};
 
 struct Requests {
     random: Random,

@@ -1,15 +1,22 @@
 //! The behaviour of the store: etcd's, as its documentation and its answers have it.
 
-mod common;
-
-use common::{Client, always, delete, get, key_value, put, txn};
+use rkv_kv_api::etcd::CompareResult::{Equal, Less, NotEqual};
 use rkv_kv_api::etcd::{
-    Compare, CompareResult, CompareTarget, EventType, Operand, Operation, RangeRequest, SortOrder,
-    SortTarget, TxnRequest,
+    Compare, CompareResult, CompareTarget, EventType, Operand, Operation, Outcome, RangeRequest,
+    SortOrder, SortTarget, TxnRequest,
 };
 use rkv_kv_api::{Add, Refusal, command, prefix_end};
 
-fn compare(key: &str, result: CompareResult, target: CompareTarget, operand: Operand) -> Compare {
+use crate::client::{Client, always, delete, get, key_value, operation, put, put_request, txn};
+
+fn compare(key: &str, result: CompareResult, operand: Operand) -> Compare {
+    let target = match operand {
+        Operand::Version(_) => CompareTarget::Version,
+        Operand::CreateRevision(_) => CompareTarget::Create,
+        Operand::ModRevision(_) => CompareTarget::Mod,
+        Operand::Value(_) => CompareTarget::Value,
+        Operand::Lease(_) => CompareTarget::Lease,
+    };
     Compare {
         key: key.into(),
         result: result.into(),
@@ -43,12 +50,7 @@ fn a_revision_is_one_command_that_changed_something() {
 fn compare_and_set_writes_only_if_the_revision_is_still_the_same() {
     let mut store = Client::default();
     let set_if = |revision, value| TxnRequest {
-        compare: vec![compare(
-            "a",
-            CompareResult::Equal,
-            CompareTarget::Mod,
-            Operand::ModRevision(revision),
-        )],
+        compare: vec![compare("a", Equal, Operand::ModRevision(revision))],
         success: vec![put("a", value)],
         failure: vec![get("a")],
     };
@@ -62,36 +64,20 @@ fn compare_and_set_writes_only_if_the_revision_is_still_the_same() {
 #[test]
 fn a_missing_key_has_no_value_and_its_numbers_are_zero() {
     let mut store = Client::default();
-    let mut holds = |result, target, operand| {
-        let compare = vec![compare("a", result, target, operand)];
+    for (result, operand, holds) in [
+        (Equal, Operand::Value(Vec::new()), false),
+        (NotEqual, Operand::Value(Vec::new()), false),
+        (Equal, Operand::Version(0), true),
+        (Less, Operand::CreateRevision(1), true),
+        (Equal, Operand::Lease(0), true),
+    ] {
         let request = TxnRequest {
-            compare,
+            compare: vec![compare("a", result, operand)],
             ..TxnRequest::default()
         };
-        store.txn(request).unwrap().succeeded
-    };
-    let value = || Operand::Value(Vec::new());
-    assert!(!holds(CompareResult::Equal, CompareTarget::Value, value()));
-    assert!(!holds(
-        CompareResult::NotEqual,
-        CompareTarget::Value,
-        value()
-    ));
-    assert!(holds(
-        CompareResult::Equal,
-        CompareTarget::Version,
-        Operand::Version(0)
-    ));
-    assert!(holds(
-        CompareResult::Less,
-        CompareTarget::Create,
-        Operand::CreateRevision(1)
-    ));
-    assert!(holds(
-        CompareResult::Equal,
-        CompareTarget::Lease,
-        Operand::Lease(0)
-    ));
+        let response = store.txn(request.clone()).unwrap();
+        assert_eq!(response.succeeded, holds, "{request:?}");
+    }
 }
 
 #[test]
@@ -99,22 +85,17 @@ fn a_transaction_sees_its_own_writes_and_compares_the_state_before_it() {
     let mut store = Client::default();
     store.put("a", "1");
     let nested = txn(TxnRequest {
-        compare: vec![compare(
-            "a",
-            CompareResult::Equal,
-            CompareTarget::Value,
-            Operand::Value(b"1".to_vec()),
-        )],
+        compare: vec![compare("a", Equal, Operand::Value(b"1".to_vec()))],
         success: vec![get("a")],
         failure: vec![],
     });
     let request = always(vec![put("a", "2"), nested, delete("b", "c")]);
     let response = store.txn(request).unwrap();
-    let Some(rkv_kv_api::etcd::Outcome::Txn(nested)) = &response.responses[1].response else {
+    let Some(Outcome::Txn(nested)) = &response.responses[1].response else {
         panic!("{response:?}");
     };
     assert!(nested.succeeded);
-    let Some(rkv_kv_api::etcd::Outcome::Range(range)) = &nested.responses[0].response else {
+    let Some(Outcome::Range(range)) = &nested.responses[0].response else {
         panic!("{nested:?}");
     };
     assert_eq!(range.kvs, [key_value("a", "2", 2, 3, 2)]);
@@ -126,22 +107,19 @@ fn a_transaction_that_is_refused_changes_nothing() {
     let mut store = Client::default();
     store.put("a", "1");
     let before = store.snapshot();
-    let mut unknown_lease = rkv_kv_api::etcd::PutRequest {
-        key: b"b".to_vec(),
-        lease: 7,
-        ..Default::default()
-    };
-    let operations = |last| always(vec![put("a", "2"), last]);
-    let request = common::operation(Operation::Put(unknown_lease.clone()));
-    assert_eq!(store.txn(operations(request)), Err(Refusal::LeaseNotFound));
-    unknown_lease.lease = 0;
-    unknown_lease.ignore_value = true;
-    let request = common::operation(Operation::Put(unknown_lease));
-    assert_eq!(store.txn(operations(request)), Err(Refusal::KeyNotFound));
-    let mut future = prefix("a");
-    future.revision = 100;
-    let request = common::operation(Operation::Range(future));
-    assert_eq!(store.txn(operations(request)), Err(Refusal::FutureRevision));
+    let (mut keep_value, mut future) = (put_request("b", "", 0), prefix("a"));
+    (keep_value.ignore_value, future.revision) = (true, 100);
+    for (last, refusal) in [
+        (
+            Operation::Put(put_request("b", "", 7)),
+            Refusal::LeaseNotFound,
+        ),
+        (Operation::Put(keep_value), Refusal::KeyNotFound),
+        (Operation::Range(future), Refusal::FutureRevision),
+    ] {
+        let request = always(vec![put("a", "2"), operation(last)]);
+        assert_eq!(store.txn(request), Err(refusal));
+    }
     assert_eq!(store.snapshot(), before);
 }
 
@@ -159,26 +137,21 @@ fn a_transaction_writes_a_key_once() {
             failure: vec![second],
         })
     };
-    let duplicate = Err(Refusal::DuplicateKey);
-    assert_eq!(run(vec![put("a", "1"), put("a", "2")]), duplicate);
-    assert_eq!(run(vec![put("b", "1"), delete("a", "c")]), duplicate);
-    assert_eq!(run(vec![delete("a", "c"), put("b", "1")]), duplicate);
-    assert_eq!(
-        run(vec![put("a", "1"), either(get("x"), put("a", "2"))]),
-        duplicate
-    );
-    assert_eq!(
-        run(vec![either(put("a", "1"), delete("a", "b")), put("a", "2")]),
-        duplicate
-    );
-    assert_eq!(
-        run(vec![delete("a", "c"), delete("b", "d"), put("d", "1")]),
-        Ok(true)
-    );
-    assert_eq!(
-        run(vec![either(put("a", "1"), put("a", "2")), put("b", "1")]),
-        Ok(true)
-    );
+    for twice in [
+        vec![put("a", "1"), put("a", "2")],
+        vec![put("b", "1"), delete("a", "c")],
+        vec![delete("a", "c"), put("b", "1")],
+        vec![put("a", "1"), either(get("x"), put("a", "2"))],
+        vec![either(put("a", "1"), delete("a", "b")), put("a", "2")],
+    ] {
+        assert_eq!(run(twice.clone()), Err(Refusal::DuplicateKey), "{twice:?}");
+    }
+    for once in [
+        vec![delete("a", "c"), delete("b", "d"), put("d", "1")],
+        vec![either(put("a", "1"), put("a", "2")), put("b", "1")],
+    ] {
+        assert_eq!(run(once), Ok(true));
+    }
 }
 
 #[test]

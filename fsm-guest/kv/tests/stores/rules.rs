@@ -6,10 +6,10 @@ use rkv_fsm::testing::context;
 use rkv_fsm::{Context, Failure};
 use rkv_kv::{KeyChange, Rules, StoreWith, StoredStore};
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{
-    LeaseGrantRequest, LeaseRevokeRequest, Operation, PutRequest, RequestOp, TxnRequest,
-};
+use rkv_kv_api::etcd::{LeaseGrantRequest, LeaseRevokeRequest, Operation};
 use rkv_kv_api::{Add, Command, DeletePart, HistoryLimits, Message, PutAll};
+
+use crate::client::{always, operation, put_request, txn};
 
 const KEY: &[u8] = b"fixed";
 const REFUSED: u32 = 30;
@@ -22,16 +22,12 @@ impl Rules for Fixed {
     const VERSION: &str = "1";
 
     fn check(_: &mut Map, _: &Context, changes: &[KeyChange]) -> Result<(), Failure> {
-        match changes
-            .iter()
-            .any(|change| change.key == KEY && change.len_before.is_some())
-        {
-            true => Err(Failure {
-                code: REFUSED,
-                message: "fixed".to_owned(),
-            }),
-            false => Ok(()),
+        let is_fixed = |change: &KeyChange| change.key == KEY && change.len_before.is_some();
+        if changes.iter().any(is_fixed) {
+            let (code, message) = (REFUSED, "fixed".to_owned());
+            return Err(Failure { code, message });
         }
+        Ok(())
     }
 
     fn expired(map: &mut Map, _: &Context, changes: &[KeyChange]) {
@@ -44,25 +40,6 @@ fn run(store: &mut Host<StoreWith<Fixed>>, command: impl Into<Command>) -> Resul
     outcome.response.map(drop).map_err(|failure| failure.code)
 }
 
-fn put(key: &[u8], lease: i64) -> PutRequest {
-    PutRequest {
-        key: key.to_vec(),
-        value: b"1".to_vec(),
-        lease,
-        ..PutRequest::default()
-    }
-}
-
-fn txn(operations: impl IntoIterator<Item = Operation>) -> TxnRequest {
-    let operations = operations.into_iter().map(|operation| RequestOp {
-        request: Some(operation),
-    });
-    TxnRequest {
-        success: operations.collect(),
-        ..TxnRequest::default()
-    }
-}
-
 /// The changes come from the history, so the history is as short as it can be.
 fn store() -> Host<StoreWith<Fixed>> {
     let mut store = Host::new();
@@ -72,7 +49,7 @@ fn store() -> Host<StoreWith<Fixed>> {
             bytes: 1,
         }),
         Kind::Grant(LeaseGrantRequest { ttl: 5, id: LEASE }),
-        Kind::Put(put(KEY, LEASE)),
+        Kind::Put(put_request(KEY, "1", LEASE)),
     ] {
         assert_eq!(run(&mut store, kind), Ok(()));
     }
@@ -86,7 +63,9 @@ fn every_kind_of_write_is_checked_and_undone_as_a_whole() {
         key: KEY.to_vec(),
         delta: 1,
     };
-    let batch = || [put(b"a", 0), put(KEY, 0), put(b"z", 0)];
+    let puts = [b"a", KEY, b"z"].map(|key| put_request(key, "1", 0));
+    let operations = puts.clone().map(Operation::Put).map(operation);
+    let nested = txn(always(vec![operation(Operation::Add(add.clone()))]));
     let part = DeletePart {
         key: vec![0],
         range_end: vec![0],
@@ -97,13 +76,10 @@ fn every_kind_of_write_is_checked_and_undone_as_a_whole() {
     for command in [
         Command::put(KEY, "2"),
         Command::delete(KEY),
-        Kind::Add(add.clone()).into(),
-        Kind::PutAll(PutAll {
-            puts: batch().into(),
-        })
-        .into(),
-        Kind::Txn(txn(batch().map(Operation::Put))).into(),
-        Kind::Txn(txn([Operation::Txn(txn([Operation::Add(add)]))])).into(),
+        Kind::Add(add).into(),
+        Kind::PutAll(PutAll { puts: puts.into() }).into(),
+        Kind::Txn(always(operations.into())).into(),
+        Kind::Txn(always(vec![nested])).into(),
         Kind::DeletePart(part).into(),
         Kind::Revoke(LeaseRevokeRequest { id: LEASE }).into(),
     ] {

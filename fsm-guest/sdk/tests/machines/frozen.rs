@@ -6,6 +6,8 @@ use std::rc::Rc;
 use rkv_fsm::testing::{entries, replicate};
 use rkv_fsm::{Context, Description, Events, Failure, Restore, Snapshot, StateMachine};
 
+use crate::described;
+
 /// Counts its commands.
 #[derive(Default)]
 struct Counter<const FROZEN: bool>(Rc<Cell<u64>>);
@@ -15,13 +17,7 @@ impl<const FROZEN: bool> StateMachine for Counter<FROZEN> {
     type Restore = Bytes<FROZEN>;
 
     fn describe() -> Description {
-        Description {
-            name: "counter".to_owned(),
-            version: "1.0.0".to_owned(),
-            schema: 1,
-            reads_schemas: vec![1],
-            protocols: vec![],
-        }
+        described("counter", 1)
     }
 
     fn apply(&mut self, _: &Context, _: Vec<u8>, _: &mut Events) -> Result<Vec<u8>, Failure> {

@@ -1,17 +1,10 @@
 //! A map keeps one value for two spellings of a key, so a row that has both is refused.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::HashSet;
 
-use rkv_tables::prelude::*;
-use rkv_tables::{Service, Test, Uuid};
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use rkv_tables::Uuid;
 
-use crate::operator::begin_import;
-use crate::shorthands::*;
-use crate::version;
-
-pub(crate) const SPELLINGS: &str = "would be lost";
+use super::*;
 
 #[data]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +14,7 @@ pub enum Drink {
     Water,
 }
 
-pub(crate) type Drinks = BTreeMap<Drink, u8>;
+pub(super) type Drinks = BTreeMap<Drink, u8>;
 
 #[data]
 #[derive(Debug, Clone, PartialEq)]
@@ -37,7 +30,7 @@ pub struct Day {
     weather: Option<Weather>,
 }
 
-pub(crate) fn usual() -> Drinks {
+pub(super) fn usual() -> Drinks {
     [(Drink::Tea, 1), (Drink::Water, 1)].into()
 }
 
@@ -51,20 +44,23 @@ pub struct Weather {
 
 version!(days { #[key] pub id: u32, pub sales: BTreeMap<Timestamp, Day> });
 
-pub(crate) fn import(test: &mut Test<impl Service>, row: &str) -> Result<()> {
-    let command = format!(r#"{{"put":{{"table":"items","import":1,"rows":[{row}]}}}}"#);
-    test.operate(command)
+/// Imports `row` twice: with the key `OTHER` as another drink, and as another spelling of `Chai`.
+#[track_caller]
+fn expect_merge_refused<S: Service>(row: &str) {
+    let mut test = importing(Test::<S>::new());
+    import(&mut test, row.replace("OTHER", "Water")).unwrap();
+    import(&mut test, row.replace("OTHER", "Tea")).assert_refused(LOST);
 }
 
-pub(crate) fn importing<S: Service>(mut test: Test<S>) -> Test<S> {
-    test.operate(begin_import(&["items"], false)).unwrap();
-    test
+/// Imports one row into an empty table.
+fn import_into<S: Service>(row: impl std::fmt::Display) -> Result<()> {
+    import(&mut importing(Test::<S>::new()), row)
 }
 
 #[test]
 fn an_operator_cannot_write_two_spellings_of_one_map_key() {
     let mut test = importing(Test::<days::V>::new());
-    let mut put = |sales| import(&mut test, &json!({"id": 1, "sales": sales}).to_string());
+    let mut put = |sales| import(&mut test, json!({"id": 1, "sales": sales}));
     let id = "4e33049f-0c67-4e5d-8257-67cbf4e2d36b";
     put(json!({
         "2027-01-31": {"note": null, "clerks": {id.to_uppercase(): 1}, "tables": [1, 2, 3, 4, 5]},
@@ -88,23 +84,16 @@ fn an_operator_cannot_write_two_spellings_of_one_map_key() {
 #[test]
 fn values_that_differ_only_in_the_order_of_a_list_are_different() {
     version!(scores { #[key] pub id: u32, pub scores: BTreeMap<Drink, (u8, u8)>, pub tags: HashSet<u8> });
-    let mut test = importing(Test::<scores::V>::new());
-    let refused = import(
-        &mut test,
-        r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]},"tags":[1,2,3]}"#,
-    );
-    refused.assert_refused(SPELLINGS);
+    let row = r#"{"id":1,"scores":{"Chai":[3,1],"Tea":[1,3]},"tags":[1,2,3]}"#;
+    import_into::<scores::V>(row).assert_refused(LOST);
 }
 
 #[test]
 fn an_import_accepts_a_set_that_is_written_in_another_order() {
     let mut test = importing(Test::<days::V>::new());
     for _ in 0..100 {
-        import(
-            &mut test,
-            r#"{"id":1,"sales":{"2027-01-31":{"tables":[1,2]}}}"#,
-        )
-        .unwrap();
+        let row = r#"{"id":1,"sales":{"2027-01-31":{"tables":[1,2]}}}"#;
+        import(&mut test, row).unwrap();
     }
 }
 
@@ -114,12 +103,8 @@ fn a_type_that_needs_its_tag_first_is_checked_too() {
         #[data] #[derive(Debug, Clone, PartialEq)] #[serde(tag = "kind", content = "cups")]
         pub enum Order { Tables(BTreeMap<u32, Drinks>) }
     );
-    let mut test = importing(Test::<tagged::V>::new());
-    let row = |other| {
-        format!(r#"{{"id":1,"order":{{"kind":"Tables","cups":{{"1":{{"Chai":1,"{other}":2}}}}}}}}"#)
-    };
-    import(&mut test, &row("Water")).unwrap();
-    import(&mut test, &row("Tea")).assert_refused(SPELLINGS);
+    let row = r#"{"id":1,"order":{"kind":"Tables","cups":{"1":{"Chai":1,"OTHER":2}}}}"#;
+    expect_merge_refused::<tagged::V>(row);
 }
 
 #[test]
@@ -131,14 +116,8 @@ fn a_raw_value_that_needs_its_tag_first_does_not_hide_a_lost_key() {
             fn eq(&self, _: &Self) -> bool { true }
         }
     );
-    let mut test = importing(Test::<tagged::V>::new());
-    let row = |other| {
-        format!(
-            r#"{{"id":1,"any":{{"kind":"Raw","data":"a"}},"notes":{{"Chai":"x","{other}":null}}}}"#
-        )
-    };
-    import(&mut test, &row("Water")).unwrap();
-    import(&mut test, &row("Tea")).assert_refused(SPELLINGS);
+    let row = r#"{"id":1,"any":{"kind":"Raw","data":"a"},"notes":{"Chai":"x","OTHER":null}}"#;
+    expect_merge_refused::<tagged::V>(row);
 }
 
 #[cfg(feature = "decimal")]
@@ -146,22 +125,22 @@ fn a_raw_value_that_needs_its_tag_first_does_not_hide_a_lost_key() {
 fn a_key_that_keeps_its_spelling_is_checked_too() {
     version!(priced { #[key] pub id: u32, pub counts: BTreeMap<Decimal, u8> });
     let mut test = importing(Test::<priced::V>::new());
-    let mut put = |counts| import(&mut test, &format!(r#"{{"id":1,"counts":{counts}}}"#));
+    let mut put = |counts| import(&mut test, format!(r#"{{"id":1,"counts":{counts}}}"#));
     put(r#"{"1.0":2,"2.00":2}"#).unwrap();
     for counts in [r#"{"1.0":2,"1.00":2}"#, r#"{"1.00":1,"1.0":2}"#] {
-        put(counts).assert_refused(SPELLINGS);
+        put(counts).assert_refused(LOST);
     }
 }
 
 /// All maps of up to three members, and whether two of their keys are the same drink.
-pub(crate) fn orders() -> Vec<(String, bool)> {
+pub(super) fn orders() -> Vec<(String, bool)> {
     let mut orders = vec![Vec::<(&str, u8)>::new()];
     for at in 0.. {
-        let Some(order) = orders.get(at).filter(|it| it.len() < 3).cloned() else {
+        let Some(order) = orders.get(at).filter(|order| order.len() < 3).cloned() else {
             break;
         };
         for name in ["Cha", "Chai", "Tea", "Water"] {
-            if order.iter().all(|it| it.0 != name) {
+            if order.iter().all(|(used, _)| *used != name) {
                 orders.extend([1, 2].map(|cups| [&order[..], &[(name, cups)]].concat()));
             }
         }
@@ -169,9 +148,9 @@ pub(crate) fn orders() -> Vec<(String, bool)> {
     let described = |order: Vec<(&str, u8)>| {
         let members: Vec<_> = order
             .iter()
-            .map(|it| format!(r#""{}":{}"#, it.0, it.1))
+            .map(|(name, cups)| format!(r#""{name}":{cups}"#))
             .collect();
-        let teas = order.iter().filter(|it| it.0 != "Water").count();
+        let teas = order.iter().filter(|(name, _)| *name != "Water").count();
         (format!("{{{}}}", members.join(",")), teas > 1)
     };
     orders.into_iter().map(described).collect()
@@ -250,12 +229,8 @@ fn a_default_does_not_hide_a_lost_name() {
         #[data] #[derive(Debug, Clone, Default, PartialEq)]
         pub struct Menu { #[serde(rename = "Chai")] chai: Option<u8>, #[serde(rename = "Tea")] tea: Option<u8> }
     );
-    let mut test = importing(Test::<hidden::V>::new());
-    let refused = import(
-        &mut test,
-        r#"{"id":1,"drinks":{"Chai":1,"Tea":1},"menu":{}}"#,
-    );
-    refused.assert_refused(SPELLINGS);
+    let row = r#"{"id":1,"drinks":{"Chai":1,"Tea":1},"menu":{}}"#;
+    import_into::<hidden::V>(row).assert_refused(LOST);
 }
 
 #[test]
@@ -273,11 +248,8 @@ fn a_text_in_random_order_does_not_hide_a_lost_key() {
     let mut test = importing(Test::<scoped::V>::new());
     for _ in 0..100 {
         // The row can also be refused because the text changes when it is read back.
-        import(
-            &mut test,
-            r#"{"id":1,"drinks":{"Chai":1,"Tea":2},"scopes":"read write"}"#,
-        )
-        .unwrap_err();
+        let row = r#"{"id":1,"drinks":{"Chai":1,"Tea":2},"scopes":"read write"}"#;
+        import(&mut test, row).unwrap_err();
     }
 }
 
@@ -289,12 +261,8 @@ fn a_field_that_takes_others_with_it_does_not_hide_a_lost_key() {
         #[data] #[derive(Debug, Clone, PartialEq)]
         pub struct Point { #[serde(alias = "left")] x: u8, y: u8 }
     );
-    let mut test = importing(Test::<placed::V>::new());
-    let row = |other| {
-        format!(r#"{{"id":1,"drinks":{{"Chai":1,"{other}":2}},"place":{{"left":1,"y":2}}}}"#)
-    };
-    import(&mut test, &row("Water")).unwrap();
-    import(&mut test, &row("Tea")).assert_refused(SPELLINGS);
+    let row = r#"{"id":1,"drinks":{"Chai":1,"OTHER":2},"place":{"left":1,"y":2}}"#;
+    expect_merge_refused::<placed::V>(row);
 }
 
 #[test]
@@ -310,10 +278,10 @@ fn a_map_that_is_checked_as_a_whole_can_have_other_spellings() {
         }
     );
     let mut test = importing(Test::<blend::V>::new());
-    let mut put = |shares| import(&mut test, &format!(r#"{{"id":1,"shares":{shares}}}"#));
+    let mut put = |shares| import(&mut test, format!(r#"{{"id":1,"shares":{shares}}}"#));
     put(r#"{"Chai":60,"Water":40}"#).unwrap();
     let refused = put(r#"{"Tea":5,"Chai":60,"Water":40}"#);
-    refused.assert_refused(SPELLINGS);
+    refused.assert_refused(LOST);
 }
 
 #[test]
@@ -322,17 +290,13 @@ fn a_value_cannot_replace_one_that_the_map_would_drop() {
         #[data] #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)] #[serde(from = "Drinks")]
         pub struct WithoutZeros(Drinks);
         impl From<Drinks> for WithoutZeros {
-            fn from(drinks: Drinks) -> Self { Self(drinks.into_iter().filter(|it| it.1 != 0).collect()) }
+            fn from(drinks: Drinks) -> Self { Self(drinks.into_iter().filter(|(_, cups)| *cups != 0).collect()) }
         }
     );
     let mut test = importing(Test::<sparse::V>::new());
     for (field, other) in [("list", "set"), ("set", "list")] {
-        let mut put = |maps: &str| {
-            import(
-                &mut test,
-                &format!(r#"{{"id":1,"{field}":[{maps}],"{other}":[]}}"#),
-            )
-        };
+        let row = |maps: &str| format!(r#"{{"id":1,"{field}":[{maps}],"{other}":[]}}"#);
+        let mut put = |maps: &str| import(&mut test, row(maps));
         put(r#"{"Chai":2,"Water":1},{"Chai":1}"#).unwrap();
         let neighbours = [
             "",
@@ -340,11 +304,11 @@ fn a_value_cannot_replace_one_that_the_map_would_drop() {
             r#",{"Chai":1,"Water":1}"#,
             r#",{"Tea":9,"Water":9}"#,
         ];
-        for (map, _) in orders().into_iter().filter(|it| it.1) {
+        for (map, _) in orders().into_iter().filter(|(_, is_merged)| *is_merged) {
             for neighbour in neighbours {
                 let maps = map.replace(":1", ":0") + neighbour;
                 let reason = put(&maps).expect_err(&maps).message;
-                assert!(reason.contains(SPELLINGS), "{field} {maps}: {reason}");
+                assert!(reason.contains(LOST), "{field} {maps}: {reason}");
             }
         }
     }
@@ -354,10 +318,9 @@ fn a_value_cannot_replace_one_that_the_map_would_drop() {
 #[test]
 fn a_large_set_of_maps_is_checked_within_the_limit_of_readings() {
     version!(periods { #[key] pub id: u32, pub all: BTreeSet<BTreeMap<Timestamp, u8>> });
-    let mut test = importing(Test::<periods::V>::new());
-    let period = |it| json!({format!("{}-01-31", 2000 + it): 1, format!("{}-01-31T00:00:00.000Z", 5000 - it): 2});
+    let period = |years| json!({format!("{}-01-31", 2000 + years): 1, format!("{}-01-31T00:00:00.000Z", 5000 - years): 2});
     let all: Vec<_> = (0..500).map(period).collect();
-    import(&mut test, &json!({"id": 1, "all": all}).to_string()).unwrap();
+    import_into::<periods::V>(json!({"id": 1, "all": all})).unwrap();
 }
 
 #[test]
@@ -365,11 +328,12 @@ fn a_large_set_of_maps_is_checked_within_the_limit_of_readings() {
 fn a_large_map_is_checked_within_the_limit_of_readings() {
     let mut test = importing(Test::<days::V>::new());
     let day = json!({"note": null, "clerks": {}, "drinks": {"Chai": 1, "Water": 2}});
-    let mut sales = Value::from_iter((2000..4000).map(|it| (format!("{it}-01-31"), day.clone())));
-    import(&mut test, &json!({"id": 1, "sales": sales}).to_string()).unwrap();
+    let mut sales =
+        Value::from_iter((2000..4000).map(|year| (format!("{year}-01-31"), day.clone())));
+    import(&mut test, json!({"id": 1, "sales": sales})).unwrap();
     sales["3000-01-31T00:00:00Z"] = day;
-    let refused = import(&mut test, &json!({"id": 1, "sales": sales}).to_string());
-    refused.assert_refused(SPELLINGS);
+    let refused = import(&mut test, json!({"id": 1, "sales": sales}));
+    refused.assert_refused(LOST);
 }
 
 #[test]
@@ -387,10 +351,10 @@ fn a_long_list_of_structs_is_checked_within_the_limit_of_readings() {
     );
     let lines = vec![json!({"price": 1, "note": null}); 1_000];
     let events: Value = (0..1_000)
-        .map(|it| json!({"at": it, "note": "x"}))
+        .map(|at| json!({"at": at, "note": "x"}))
         .collect();
     let row = json!({"id": 1, "lines": lines, "events": events});
-    import(&mut importing(Test::<long::V>::new()), &row.to_string()).unwrap();
+    import_into::<long::V>(row).unwrap();
 }
 
 #[test]
@@ -398,6 +362,5 @@ fn a_map_whose_keys_json_cannot_hold_is_refused() {
     version!(pairs { #[key] pub id: u32, pub cells: BTreeMap<(u8, u8), u8> });
     let cells = [((1, 2), 3)].into();
     let written = Test::<pairs::V>::new().run(|tx| tx.put(&pairs::Item { id: 1, cells }));
-    let reason = written.unwrap_err().message;
-    reason.assert_contains("cells: key must be a string: use");
+    written.assert_refused("cells: key must be a string: use");
 }

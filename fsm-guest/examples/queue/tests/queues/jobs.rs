@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rkv_example_queue::{Counts, Page, QueueEvent, Queues, failure};
+use rkv_example_queue::failure::*;
+use rkv_example_queue::{Counts, Page, QueueEvent, Queues};
 use rkv_tables::Machine;
 use rkv_tables::failure::MALFORMED;
 use rkv_tables::rkv_fsm::stored::Span;
@@ -151,7 +152,7 @@ fn the_job_of_a_silent_worker_is_ready_again_and_its_token_is_stale() {
         r##"{"done":{"id":"#1","token":2}}"##,
         r##"{"fail":{"id":"#1","token":2,"error":"x"}}"##,
     ] {
-        assert_eq!(cluster.try_apply(200, command), Err(failure::LOST));
+        assert_eq!(cluster.try_apply(200, command), Err(LOST));
     }
     cluster.apply(200, r##"{"done":{"id":"#1","token":5}}"##);
 }
@@ -178,10 +179,7 @@ fn a_job_whose_tries_are_used_up_is_a_dead_letter() {
         cluster.apply(90_000, requeue),
         r#"{"id":"a","state":"ready"}"#
     );
-    assert_eq!(
-        cluster.try_apply(90_000, requeue),
-        Err(failure::WRONG_STATE)
-    );
+    assert_eq!(cluster.try_apply(90_000, requeue), Err(WRONG_STATE));
     assert_eq!(cluster.events(), ["default/ready a: no route"]);
     // It has both tries again. The second worker is silent.
     cluster.apply(90_000, TAKE);
@@ -194,7 +192,7 @@ fn a_job_whose_tries_are_used_up_is_a_dead_letter() {
         cluster.apply(150_000, delete),
         r#"{"id":"a","state":"deleted"}"#
     );
-    assert_eq!(cluster.try_apply(150_000, delete), Err(failure::NO_JOB));
+    assert_eq!(cluster.try_apply(150_000, delete), Err(NO_JOB));
     assert!(cluster.rows().is_empty());
 }
 
@@ -304,69 +302,44 @@ fn refused_commands_have_the_documented_codes_and_change_nothing() {
     let add = |fields: &str| format!(r#"{{"add":{{"payload":1,{fields}}}}}"#);
     let payload = |payload: &str| format!(r#"{{"add":{{"payload":{payload}}}}}"#);
     let take = |fields: &str| format!(r#"{{"take":{{"worker":"w",{fields}}}}}"#);
-    for (command, code) in [
-        (r#"{"requeue":{"id":"no"}}"#.to_owned(), failure::NO_JOB),
-        (r##"{"delete":{"id":"#9"}}"##.to_owned(), failure::NO_JOB),
-        (
-            r#"{"done":{"id":"taken","token":1}}"#.to_owned(),
-            failure::LOST,
-        ),
-        (
-            r#"{"done":{"id":"ready","token":0}}"#.to_owned(),
-            failure::LOST,
-        ),
-        (
-            r#"{"extend":{"id":"taken","token":2,"visible_after_ms":0}}"#.to_owned(),
-            failure::BAD_TIME,
-        ),
-        (
-            r#"{"fail":{"id":"taken","token":2,"error":"","delay_ms":31536000001}}"#.to_owned(),
-            failure::BAD_TIME,
-        ),
-        (
-            r#"{"requeue":{"id":"ready"}}"#.to_owned(),
-            failure::WRONG_STATE,
-        ),
-        (
-            r#"{"delete":{"id":"taken"}}"#.to_owned(),
-            failure::WRONG_STATE,
-        ),
-        (add(r#""queue":"""#), failure::BAD_NAME),
-        (add(&format!(r#""queue":"{long}""#)), failure::BAD_NAME),
-        (add(r#""id":"""#), failure::BAD_NAME),
-        (add(r##""id":"#1""##), failure::BAD_NAME),
-        (add(&format!(r#""id":"{long}""#)), failure::BAD_NAME),
-        (add(r#""delay_ms":31536000001"#), failure::BAD_TIME),
-        (add(r#""tries":0"#), failure::BAD_NUMBER),
-        (add(r#""tries":1001"#), failure::BAD_NUMBER),
-        (take(r#""n":0"#), failure::BAD_NUMBER),
-        (take(r#""n":101"#), failure::BAD_NUMBER),
-        (take(r#""visible_after_ms":0"#), failure::BAD_TIME),
-        (take(r#""visible_after_ms":86400001"#), failure::BAD_TIME),
-        (r#"{"take":{"worker":""}}"#.to_owned(), failure::BAD_NAME),
-        (
-            payload(&format!(r#""{}""#, "x".repeat(256 << 10))),
-            failure::BAD_PAYLOAD,
-        ),
-        (payload("1e999"), failure::BAD_PAYLOAD),
-        (payload(r#""\ud800""#), failure::BAD_PAYLOAD),
-        (
-            payload(&("[".repeat(125) + &"]".repeat(125))),
-            failure::BAD_PAYLOAD,
-        ),
-        (add(r#""size":1"#), MALFORMED),
-        (take(r#""size":1"#), MALFORMED),
-        (
-            r#"{"delete":{"id":"ready","force":true}}"#.to_owned(),
-            MALFORMED,
-        ),
-        (r#"{"add":{}}"#.to_owned(), MALFORMED),
-        (payload("{"), MALFORMED),
-        (r#"{"purge":{}}"#.to_owned(), MALFORMED),
-    ] {
-        assert_eq!(cluster.try_apply(10, &command), Err(code), "{command}");
+    let mut refuses = |code, command: &str| {
+        assert_eq!(cluster.try_apply(10, command), Err(code), "{command}");
         assert!(cluster.rows() == before, "{command}");
+    };
+    refuses(NO_JOB, r#"{"requeue":{"id":"no"}}"#);
+    refuses(NO_JOB, r##"{"delete":{"id":"#9"}}"##);
+    refuses(LOST, r#"{"done":{"id":"taken","token":1}}"#);
+    refuses(LOST, r#"{"done":{"id":"ready","token":0}}"#);
+    refuses(WRONG_STATE, r#"{"requeue":{"id":"ready"}}"#);
+    refuses(WRONG_STATE, r#"{"delete":{"id":"taken"}}"#);
+    refuses(BAD_NAME, &add(r#""queue":"""#));
+    refuses(BAD_NAME, &add(&format!(r#""queue":"{long}""#)));
+    refuses(BAD_NAME, &add(r#""id":"""#));
+    refuses(BAD_NAME, &add(r##""id":"#1""##));
+    refuses(BAD_NAME, &add(&format!(r#""id":"{long}""#)));
+    refuses(BAD_NAME, r#"{"take":{"worker":""}}"#);
+    let too_short = r#"{"extend":{"id":"taken","token":2,"visible_after_ms":0}}"#;
+    refuses(BAD_TIME, too_short);
+    let too_long = r#"{"fail":{"id":"taken","token":2,"error":"","delay_ms":31536000001}}"#;
+    refuses(BAD_TIME, too_long);
+    refuses(BAD_TIME, &add(r#""delay_ms":31536000001"#));
+    refuses(BAD_TIME, &take(r#""visible_after_ms":0"#));
+    refuses(BAD_TIME, &take(r#""visible_after_ms":86400001"#));
+    refuses(BAD_NUMBER, &add(r#""tries":0"#));
+    refuses(BAD_NUMBER, &add(r#""tries":1001"#));
+    refuses(BAD_NUMBER, &take(r#""n":0"#));
+    refuses(BAD_NUMBER, &take(r#""n":101"#));
+    let too_large = format!(r#""{}""#, "x".repeat(256 << 10));
+    let too_deep = "[".repeat(125) + &"]".repeat(125);
+    for json in [&*too_large, &*too_deep, "1e999", r#""\ud800""#] {
+        refuses(BAD_PAYLOAD, &payload(json));
     }
+    refuses(MALFORMED, &add(r#""size":1"#));
+    refuses(MALFORMED, &take(r#""size":1"#));
+    refuses(MALFORMED, r#"{"delete":{"id":"ready","force":true}}"#);
+    refuses(MALFORMED, r#"{"add":{}}"#);
+    refuses(MALFORMED, &payload("{"));
+    refuses(MALFORMED, r#"{"purge":{}}"#);
     // The highest values that are allowed.
     let name = "x".repeat(256);
     cluster.apply(
@@ -429,7 +402,7 @@ fn a_full_queue_takes_no_more_jobs_and_can_be_emptied() {
     for _ in 0..4 {
         cluster.apply(0, &add);
     }
-    assert_eq!(cluster.try_apply(0, &add), Err(failure::FULL));
+    assert_eq!(cluster.try_apply(0, &add), Err(FULL));
     cluster.apply(0, TAKE);
     cluster.apply(0, r##"{"done":{"id":"#1","token":6}}"##);
     cluster.apply(0, &add);

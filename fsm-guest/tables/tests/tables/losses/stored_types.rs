@@ -1,21 +1,15 @@
 //! Changes of flattened fields in stored rows.
 
-use rkv_tables::Test;
-use serde_json::{Value, json};
+use super::*;
 
-use crate::readable::Email;
-use crate::shorthands::*;
-use crate::{objection, refusal, version};
-
-type Rest<T> = std::collections::BTreeMap<String, T>;
+type Rest<T> = BTreeMap<String, T>;
 
 /// The objection to the second list of types, if a row has `$value` as an `Outer` of the first list.
 macro_rules! change {
     ($value:tt, { $($before:item)* } => { $($after:item)* }) => {{
         version!(before { #[key] pub id: u8, pub all: Vec<Outer> } $(#[data] #[derive(Debug, Clone, PartialEq)] $before)*);
         version!(after { #[key] pub id: u8, pub all: Vec<Outer> } $(#[data] #[derive(Debug, Clone, PartialEq)] $after)*);
-        let mut test = Test::<before::V>::new();
-        test.store(&serde_json::from_value::<before::Item>(json!({"id": 1, "all": [$value]})).unwrap());
+        let test = before::V::with_json([json!({"id": 1, "all": [$value]})]);
         assert_eq!(objection::<before::V>(&test), "");
         objection::<after::V>(&test)
     }};
@@ -31,7 +25,7 @@ macro_rules! content {
     };
 }
 
-const LOST: &str = "`all.0.x` would be lost";
+const X_LOST: &str = "`all.0.x` would be lost";
 const MOVED: &str = "changes the types of items.all, whose flattened members";
 
 #[test]
@@ -55,7 +49,7 @@ fn a_flattened_option_drops_no_stored_value_without_a_question() {
             pub struct Second { x: u8, z: u8 }
         }),
     ] {
-        objection.assert_contains(LOST);
+        objection.assert_contains(X_LOST);
     }
 }
 
@@ -65,7 +59,7 @@ fn a_flattened_map_drops_no_entry_without_a_question() {
         { pub struct Outer { size: u8, #[serde(flatten)] rest: Rest<Value> } } =>
         { pub struct Outer { size: u8 } }
     );
-    removed.assert_contains(LOST);
+    removed.assert_contains(X_LOST);
     let beside_enum = change!({"Small": 1, "x": 2}, {
         pub struct Outer { #[serde(flatten)] kind: Kind, #[serde(flatten)] rest: Rest<u8> }
         pub enum Kind { Small(u8), Large(u8) }
@@ -73,7 +67,7 @@ fn a_flattened_map_drops_no_entry_without_a_question() {
         pub struct Outer { #[serde(flatten)] kind: Kind }
         pub enum Kind { Small(u8), Large(u8) }
     });
-    beside_enum.assert_contains(LOST);
+    beside_enum.assert_contains(X_LOST);
 }
 
 #[test]

@@ -1,56 +1,6 @@
 //! Input with a flattened `Option`, which plain serde reads as `None` after any error.
 
-use std::collections::BTreeMap;
-
-use rkv_tables::generated::arguments;
-use rkv_tables::prelude::*;
-use rkv_tables::schemars::JsonSchema;
-use rkv_tables::serde::Serialize;
-use rkv_tables::serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-
-use crate::readable::Email;
-use crate::shorthands::*;
-
-#[data]
-pub struct With<T> {
-    id: u8,
-    #[serde(flatten)]
-    pub it: Option<T>,
-}
-
-#[data]
-#[serde(untagged)]
-pub enum Address {
-    Mail { email: Email },
-    Post { street: String, zip: u32 },
-}
-
-#[data]
-pub struct Contact {
-    name: String,
-    email: Email,
-}
-
-#[data]
-#[serde(tag = "kind")]
-pub enum Tagged {
-    Mail { email: Email },
-}
-
-#[data]
-pub enum External {
-    #[serde(alias = "Letter")]
-    Post(String),
-    Mail(Email),
-}
-
-/// Reads `input` as the arguments of a call, and writes them again.
-fn again<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value) -> Result<Value, String> {
-    let read = arguments::<T>("call", &input.to_string(), false);
-    read.map(|read| json!(read))
-        .map_err(|failure| failure.message)
-}
+use super::*;
 
 /// Expects that the `Option` is read with `fields` and without them, and fails if the address in them is wrong.
 #[track_caller]
@@ -137,8 +87,7 @@ fn a_missing_nested_tag_is_not_taken_for_the_tag_of_the_option() {
 /// Expects that reading `input` fails, and that the message names this member.
 #[track_caller]
 fn expect_lost<T: Serialize + DeserializeOwned + JsonSchema>(input: &Value, name: &str) {
-    let error = again::<T>(input).unwrap_err();
-    error.assert_contains(&format!("{name}`"));
+    again::<T>(input).assert_refused(&format!("{name}`"));
 }
 
 #[test]
@@ -227,11 +176,11 @@ fn a_loss_is_found_in_a_long_list_in_a_set_and_under_an_alias() {
         New(Vec<Item>),
     }
 
-    let mut items: Vec<_> = (0..2_000).map(|it| json!({"amount": it})).collect();
+    let mut items: Vec<_> = (0..2_000).map(|amount| json!({"amount": amount})).collect();
     items.push(json!({"amount": -1}));
     expect_lost::<Renamed>(&json!({"Old": items}), "amount");
     let set = json!([{"count": -1}, {"count": 1}]);
-    expect_lost::<std::collections::BTreeSet<Item>>(&set, "count");
+    expect_lost::<BTreeSet<Item>>(&set, "count");
 }
 
 #[test]
@@ -268,7 +217,7 @@ fn an_absent_value_is_the_same_as_with_plain_serde_and_can_have_null_fields() {
 
     for input in [r#"{"id":1}"#, r#"{"id":1,"name":null,"email":null}"#] {
         let read = arguments::<With<Maybe>>("call", input, false).unwrap();
-        assert!(matches!(read.it, Some(Maybe(None))));
+        assert!(matches!(read.inner, Some(Maybe(None))));
     }
     expect_lost::<With<Contact>>(&json!({"id": 1, "email": null, "name": "a"}), "name");
 }
@@ -355,10 +304,7 @@ fn a_type_can_be_recursive_and_have_bounds_or_a_deserializer_of_its_own() {
 
     #[data]
     struct Lenient {
-        #[serde(
-            flatten,
-            deserialize_with = "rkv_tables::serde::Deserialize::deserialize"
-        )]
+        #[serde(flatten, deserialize_with = "Deserialize::deserialize")]
         it: Option<Contact>,
     }
 

@@ -1,17 +1,16 @@
 //! What only the store in the map has: calls of the host, garbage, and a layout.
 
-mod common;
-
 use std::collections::BTreeMap;
 
-use common::Client;
 use rkv_fsm::stored::testing::Host;
 use rkv_fsm::stored::{Map, Span, StoredMachine};
 use rkv_fsm::testing::Random;
 use rkv_fsm::{Context, Description, Events, Failure, failure, testing};
 use rkv_kv::StoredStore;
-use rkv_kv_api::etcd::{LeaseRevokeRequest, PutRequest, RangeRequest};
+use rkv_kv_api::etcd::{LeaseRevokeRequest, RangeRequest};
 use rkv_kv_api::{Answer, Message, PutAll, Query, answer, command, query};
+
+use crate::client::{Client, put_request, range_request};
 
 const MANY: u64 = 10_000;
 
@@ -22,12 +21,8 @@ fn calls(client: &mut Client, run: impl FnOnce(&mut Client)) -> u64 {
 }
 
 fn fill(client: &mut Client, value_bytes: usize, lease: i64) {
-    let put = |number| PutRequest {
-        key: format!("k{number:05}").into(),
-        value: vec![b'v'; value_bytes],
-        lease,
-        ..PutRequest::default()
-    };
+    let value = "v".repeat(value_bytes);
+    let put = |number| put_request(format!("k{number:05}"), &value, lease);
     let puts = (0..MANY).map(put).collect();
     client.run(command::Kind::PutAll(PutAll { puts })).unwrap();
 }
@@ -59,12 +54,10 @@ fn a_piece_counts_more_keys_than_it_may_visit_if_it_is_allowed_to() {
     fill(&mut client, 1, 0);
     let piece = |max_counted: u64| {
         let query = Query::from(query::Kind::Range(RangeRequest {
-            key: "k".into(),
-            range_end: "l".into(),
             limit: 5,
             max_visited: 10,
             max_counted: max_counted as i64,
-            ..RangeRequest::default()
+            ..range_request("k", "l")
         }));
         // The store in the heap cannot count without visiting, so its answer differs.
         let encoded = client.stored.query(&client.now(), query.encode_to_vec());
@@ -84,11 +77,9 @@ fn keys_are_listed_and_counted_without_their_values() {
     let mut client = Client::default();
     fill(&mut client, 300, 0);
     let request = RangeRequest {
-        key: "k".into(),
-        range_end: "l".into(),
         limit: 500,
         keys_only: true,
-        ..RangeRequest::default()
+        ..range_request("k", "l")
     };
     let list = |client: &mut Client| assert_eq!(client.range(request).unwrap().count, MANY as i64);
     assert_eq!(calls(&mut client, list), 3);

@@ -1,13 +1,12 @@
 //! Random histories: older revisions, changes and snapshots agree with what was seen on the way.
 
-mod common;
-
 use std::collections::BTreeMap;
 
-use common::{Client, always, delete, put};
 use rkv_fsm::testing::Random;
 use rkv_kv_api::Refusal;
 use rkv_kv_api::etcd::{KeyValue, RangeRequest};
+
+use crate::client::{Client, always, delete, put, range_request};
 
 type State = BTreeMap<Vec<u8>, KeyValue>;
 
@@ -17,10 +16,8 @@ fn key(random: &mut Random) -> String {
 
 fn state_at(client: &Client, revision: i64) -> Result<State, Refusal> {
     let request = RangeRequest {
-        key: vec![0],
-        range_end: vec![0],
         revision,
-        ..RangeRequest::default()
+        ..range_request("\0", "\0")
     };
     let kvs = client.range(request)?.kvs;
     Ok(kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect())

@@ -5,6 +5,8 @@ use rkv_fsm::testing::{Replicated, apply, context, entries, migrate, replicate};
 use rkv_fsm::{Context, Description, Events, Failure, StateMachine, failure};
 use serde::{Deserialize, Serialize};
 
+use crate::described;
+
 const NONE: u8 = 0;
 const REFUSALS_CHANGE_THE_STATE: u8 = 1;
 const REPLIES_DEPEND_ON_UNSAVED_DATA: u8 = 2;
@@ -46,13 +48,7 @@ impl<const FAULT: u8> JsonMachine for Adder<FAULT> {
     type Answer = u64;
 
     fn description() -> Description {
-        Description {
-            name: "adder".to_owned(),
-            version: "1.0.0".to_owned(),
-            schema: 2,
-            reads_schemas: vec![1, 2],
-            protocols: vec![],
-        }
+        described("adder", 2)
     }
 
     fn execute(&mut self, _: &Context, number: u32, _: &mut Events) -> Result<u64, Failure> {

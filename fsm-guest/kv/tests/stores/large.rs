@@ -1,16 +1,13 @@
 //! Ranges, leases and revisions that are too large for one call.
 
-mod common;
-
-use common::{Client, always};
 use rkv_fsm::stored::StoredMachine;
 use rkv_fsm::testing::context;
 use rkv_kv::StoredStore;
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{
-    DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest,
-};
+use rkv_kv_api::etcd::{DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use rkv_kv_api::{Command, DeletePart, EndLease, Message, PutAll, Refusal, answer, query, reply};
+
+use crate::client::{Client, always, delete, put_request};
 
 /// So many keys of `KEY_BYTES` are a little more than one revision may delete.
 const KEYS: usize = 260;
@@ -21,11 +18,7 @@ fn key(number: usize) -> String {
 }
 
 fn fill(client: &mut Client, lease: i64) {
-    let put = |number| PutRequest {
-        key: key(number).into(),
-        lease,
-        ..PutRequest::default()
-    };
+    let put = |number| put_request(key(number), "", lease);
     let puts = (0..KEYS).map(put).collect();
     client.run(Kind::PutAll(PutAll { puts })).unwrap();
 }
@@ -43,10 +36,8 @@ fn delete_all(prev_kv: bool) -> Kind {
 }
 
 fn ttl(client: &Client, id: i64) -> i64 {
-    match client.ask(query::Kind::TimeToLive(LeaseTimeToLiveRequest {
-        id,
-        keys: false,
-    })) {
+    let request = LeaseTimeToLiveRequest { id, keys: false };
+    match client.ask(query::Kind::TimeToLive(request)) {
         Ok(answer::Kind::TimeToLive(lease)) => lease.ttl,
         other => panic!("{other:?}"),
     }
@@ -57,7 +48,7 @@ fn a_large_range_is_refused_as_a_whole_and_deleted_in_parts_that_spare_newer_key
     let mut client = Client::default();
     fill(&mut client, 0);
     assert_eq!(client.run(delete_all(false)), Err(Refusal::TooManyDeletes));
-    let halves = always(vec![common::delete("k", "k1"), common::delete("k1", "l")]);
+    let halves = always(vec![delete("k", "k1"), delete("k1", "l")]);
     assert_eq!(client.txn(halves), Err(Refusal::TooManyDeletes));
     assert_eq!(keys(&client), KEYS);
 
@@ -164,6 +155,15 @@ fn no_lease_ends_early_when_a_paused_clock_goes_on() {
     assert!(!is_locked_at(75_000, false));
 }
 
+/// Expects that a lease of 15 s with one key starts anew in an activation at 10 s.
+#[track_caller]
+fn expect_lock_prolonged(client: &Client) {
+    let resumed = client.stored.activate::<StoredStore>(&context(10_000));
+    let mut resumed = resumed.unwrap();
+    assert!(resumed.tick(context(24_999)).is_empty());
+    assert_eq!(resumed.tick(context(25_000)).len(), 1);
+}
+
 #[test]
 fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
     let mut client = Client::default();
@@ -175,12 +175,7 @@ fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
     let apply =
         |map: &mut _, events: &mut _| StoredStore::apply(map, &context(1_000), revoke, events);
     client.stored.run(apply).0.unwrap();
-    let mut resumed = client
-        .stored
-        .activate::<StoredStore>(&context(10_000))
-        .unwrap();
-    assert!(resumed.tick(context(24_999)).is_empty());
-    assert_eq!(resumed.tick(context(25_000)).len(), 1);
+    expect_lock_prolonged(&client);
 }
 
 #[test]
@@ -194,8 +189,5 @@ fn a_pause_is_noticed_if_garbage_has_caused_it() {
     }
     // More garbage than one command deletes, so a wake is due.
     client.compact(revision).unwrap();
-    let resumed = client.stored.activate::<StoredStore>(&context(10_000));
-    let mut resumed = resumed.unwrap();
-    assert!(resumed.tick(context(24_999)).is_empty());
-    assert_eq!(resumed.tick(context(25_000)).len(), 1);
+    expect_lock_prolonged(&client);
 }

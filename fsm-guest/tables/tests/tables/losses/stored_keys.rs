@@ -1,16 +1,7 @@
 //! An activation or a conversion cannot merge two keys of a map.
 
-use std::collections::BTreeMap;
-
-use rkv_tables::Test;
-use rkv_tables::prelude::*;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
-
-use crate::map_keys::{Drinks, SPELLINGS, import, importing, orders, usual};
-use crate::readable::Email;
-use crate::shorthands::*;
-use crate::{inquire, objection, own_value, version};
+use super::map_keys::{Drinks, orders, usual};
+use super::*;
 
 version!(without { #[key] pub id: u32 });
 
@@ -21,13 +12,9 @@ fn a_conversion_that_drops_the_values_of_a_map_needs_confirmation() {
         #[data] pub struct Old { id: u32, #[serde(skip_serializing)] drinks: Drinks }
         conversion!(|Old { id, drinks }| Self { id, kinds: drinks.len() });
     );
-    let mut test = Test::<cups::V>::new();
-    test.store(&cups::Item {
-        id: 1,
-        drinks: usual(),
-    });
-    let reason = objection::<counted::V>(&test);
-    reason.assert_contains(SPELLINGS);
+    let drinks = usual();
+    let test = cups::V::with_rows([cups::Item { id: 1, drinks }]);
+    objection::<counted::V>(&test).assert_contains(LOST);
 }
 
 #[test]
@@ -38,8 +25,8 @@ fn a_conversion_that_copies_a_map_does_not_hide_a_lost_key() {
     );
     let mut test = importing(Test::<copied::V>::new());
     let row = |last| format!(r#"{{"$v":1,"id":1,"given":{{"A@b":1,"C@d":3,"{last}":2}}}}"#);
-    import(&mut test, &row("e@f")).unwrap();
-    import(&mut test, &row("a@b")).assert_refused(SPELLINGS);
+    import(&mut test, row("e@f")).unwrap();
+    import(&mut test, row("a@b")).assert_refused(LOST);
 }
 
 #[test]
@@ -63,7 +50,7 @@ fn a_row_of_the_previous_version_is_checked_too() {
         match import(&mut full, &row) {
             Ok(()) => assert!(!is_merged, "{row}"),
             Err(failure) => assert!(
-                is_merged && failure.message.contains(SPELLINGS),
+                is_merged && failure.message.contains(LOST),
                 "{row}: {failure:?}"
             ),
         }
@@ -78,17 +65,13 @@ fn keys_that_were_imported_without_their_type_are_checked_by_the_activation() {
         r#""drinks":{"Chai":1,"Tea":2}"#,
         r#""drinks":{},"any":{"a":1,"a":2}"#,
     ] {
-        import(&mut test, &format!(r#"{{"id":1,{field}}}"#)).unwrap();
+        import(&mut test, format!(r#"{{"id":1,{field}}}"#)).unwrap();
         let mut ended = test.activate::<without::V>().unwrap();
         ended.operate(json!({"resume": {}})).unwrap();
-        let reason = objection::<with::V>(&ended);
-        reason.assert_contains(SPELLINGS);
+        objection::<with::V>(&ended).assert_contains(LOST);
     }
-    import(
-        &mut test,
-        r#"{"id":1,"drinks":{"Chai":1,"Water":2},"any":{"b":1,"a":2}}"#,
-    )
-    .unwrap();
+    let row = r#"{"id":1,"drinks":{"Chai":1,"Water":2},"any":{"b":1,"a":2}}"#;
+    import(&mut test, row).unwrap();
     test.operate(json!({"resume": {}})).unwrap();
     test.activate::<with::V>().unwrap();
 }
@@ -104,45 +87,29 @@ fn a_new_type_of_keys_cannot_merge_stored_keys() {
     );
     version!(built (version = 2, from = Old) { #[key] pub id: u32, pub owed: BTreeMap<Email, u8> }
         #[data] pub struct Old { id: u32, owed: BTreeMap<String, u8> }
-        conversion!(|Old { id, owed }| Self { id, owed: owed.into_iter().map(|it| (Email(it.0), it.1)).collect() });
+        conversion!(|Old { id, owed }| Self { id, owed: owed.into_iter().map(|(email, sum)| (Email(email), sum)).collect() });
     );
     let with_last = |last: u32| {
-        let mut test = Test::<text::V>::new();
         let row = |id| {
             let other = if id == last { "A@b" } else { "C@d" };
             let owed = [("a@b".to_owned(), 1), (other.to_owned(), 2)].into();
             text::Item { id, owed }
         };
-        test.run(|tx| (0..=last).try_for_each(|id| tx.put(&row(id))))
-            .unwrap();
-        test
+        text::V::with_rows((0..=last).map(row))
     };
     let reason = objection::<typed::V>(&with_last(1));
     reason.assert_starts_with(
         "in the row [1] of items, and possibly in others, `owed.A@b` would be lost",
     );
-    objection::<converted::V>(&with_last(1)).assert_contains(SPELLINGS);
-    objection::<built::V>(&with_last(1)).assert_contains(SPELLINGS);
+    objection::<converted::V>(&with_last(1)).assert_contains(LOST);
+    objection::<built::V>(&with_last(1)).assert_contains(LOST);
     let mut test = with_last(10_000).activate::<converted::V>().unwrap();
-    test.advance(Duration::from_secs(10));
-    assert_eq!(
-        own_value(&mut test, "catalog")["jobs"][0]["state"],
-        "failed"
-    );
+    assert_eq!(test.job_state(), "failed");
 
     let mut test = with_last(10_000).activate::<typed::V>().unwrap();
-
-    let (mut after, mut faults) = (Value::Null, Vec::new());
-    for _ in 0..=10 {
-        let mut page = inquire(
-            &mut test,
-            json!({"verify": {"table": "items", "after": after}}),
-        );
-        faults.append(page["faults"].as_array_mut().unwrap());
-        after = page["after"].take();
-    }
+    let faults = test.faults("items");
     assert_eq!(faults.len(), 1);
-    assert!(faults[0].to_string().contains(SPELLINGS), "{faults:?}");
+    assert!(faults[0].to_string().contains(LOST), "{faults:?}");
 }
 
 #[test]
@@ -152,7 +119,7 @@ fn an_activation_sees_new_keys_behind_a_type_alias() {
     let mut test = importing(Test::<text::V>::new());
     import(&mut test, r#"{"id":1,"owed":{"A@b":1,"a@b":2}}"#).unwrap();
     test.operate(json!({"resume": {}})).unwrap();
-    objection::<typed::V>(&test).assert_contains(SPELLINGS);
+    objection::<typed::V>(&test).assert_contains(LOST);
 }
 
 #[test]
@@ -173,8 +140,5 @@ fn a_conversion_may_use_the_order_of_members() {
     );
     let mut test = importing(Test::<first::V>::new());
     import(&mut test, r#"{"$v":1,"id":1,"steps":{"b":1,"a":2}}"#).unwrap();
-    assert_eq!(
-        test.read(|db| db.require::<first::Item>(1)).unwrap().first,
-        "b"
-    );
+    assert_eq!(test.row::<first::Item>(1).first, "b");
 }

@@ -7,6 +7,8 @@ use rkv_fsm::testing::{Random, apply, context, entries, replicate};
 use rkv_fsm::{Context, Description, Event, Events, Failure, failure};
 use serde::{Deserialize, Serialize};
 
+use crate::described;
+
 /// Alarms. A command sets one for a steady time in the future, and the reply is the number of
 /// alarms that rang until now. With `FAULT`, a restored state does not know its next alarm.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -24,13 +26,7 @@ impl<const FAULT: bool> JsonMachine for Alarms<FAULT> {
     type Answer = u64;
 
     fn description() -> Description {
-        Description {
-            name: "alarms".to_owned(),
-            version: "1.0.0".to_owned(),
-            schema: 1,
-            reads_schemas: vec![1],
-            protocols: vec![],
-        }
+        described("alarms", 1)
     }
 
     fn execute(&mut self, now: &Context, ms: u64, events: &mut Events) -> Result<u64, Failure> {

@@ -1,0 +1,4 @@
+//! The queue on a map in memory.
+
+mod jobs;
+mod model;

@@ -1,0 +1,10 @@
+//! The store in the heap and the store in the map, in the same process.
+
+mod client;
+mod differential;
+mod etcd;
+mod histories;
+mod large;
+mod room;
+mod rules;
+mod stored;

@@ -1,0 +1,4 @@
+//! Tuples, and the texts that become their elements.
+
+mod cron;
+mod packing;
