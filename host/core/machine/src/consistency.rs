@@ -104,23 +104,16 @@ impl NodeFiles<'_> {
         }
         let covered = self.snapshot.and_then(|file| file.meta().last_log_id);
         // First, because a snapshot of another cluster may also fail the checks below, which would hide the cause.
-        let contents = self
-            .snapshot
-            .filter(|_| covered.is_some())
-            .cloned()
-            .map(Contents::of)
-            .transpose()?;
+        let file = self.snapshot.filter(|_| covered.is_some());
+        let contents = file.cloned().map(Contents::of).transpose()?;
         if let Some(contents) = &contents
             && let Some(identity) = self.database.identity()?
         {
             self.check_members(contents, &identity)?;
         }
-        if let Some(purged) = self
-            .log
-            .purged()
-            .filter(|purged| Some(purged.index) > index(covered))
+        if let Some(purged) = index(self.log.purged())
+            && Some(purged) > index(covered)
         {
-            let purged = purged.index;
             return Err(Mismatch::Uncovered { purged });
         }
         if let Some(committed) = self.log.committed()
@@ -167,13 +160,13 @@ impl NodeFiles<'_> {
             // A node that joins gets a snapshot from before it became a member.
             None => identity.origin == Origin::Join && self.log_agrees_with(members)?,
         };
-        match is_ours {
-            true => Ok(()),
-            false => Err(Mismatch::Foreign {
-                file: snapshot_name(file),
-                evidence: "its members are those of another cluster".to_owned(),
-            }),
+        if is_ours {
+            return Ok(());
         }
+        Err(Mismatch::Foreign {
+            file: snapshot_name(file),
+            evidence: "its members are those of another cluster".to_owned(),
+        })
     }
 
     /// Whether no membership in the log gives one of these node ids to another data directory.

@@ -191,6 +191,14 @@ impl From<MapError> for MachineError {
     }
 }
 
+/// Fails if this build cannot apply entries of the log version `needed`.
+pub(crate) fn expect_log_version(needed: u32) -> Result<(), MachineError> {
+    if needed > versions::newest_log() {
+        return Err(MachineError::OldBuild { needed });
+    }
+    Ok(())
+}
+
 /// Runs `work`, which calls a module, where there is enough stack for that.
 pub(crate) fn with_module_stack<T: Send>(
     work: impl FnOnce() -> Result<T, MachineError> + Send,

@@ -15,7 +15,7 @@ pub fn read(file: &SnapshotFile) {
         assert_eq!(again.to_wire(), encoded);
     }
     if let Ok(contents) = Contents::of(file.clone()) {
-        for since in contents.sections().filter_map(|it| it.label.machine) {
+        for since in contents.labels().iter().filter_map(|label| label.machine) {
             let _ = contents.part(since);
             let mut log_suffix = contents.log_suffix(since);
             while log_suffix.next().is_ok_and(|entries| !entries.is_empty()) {}
@@ -75,13 +75,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         last_membership: StoredMembership::new(Some(id), membership),
     };
     let entry = MachineEntry {
-        id,
-        log_version: 6,
         proposal: Some(Proposal::Command(Command::default())),
         cluster_reply: Some(Reply::RightsChanged),
         seed: 5,
-        timer_seed: None,
-        secret: None,
+        ..MachineEntry::empty(id, 6)
     };
     let entry = entry.to_wire();
     let log_suffix = [&(entry.len() as u32).to_le_bytes()[..], &entry].concat();

@@ -19,6 +19,8 @@ mod saved;
 mod spool;
 mod stored;
 mod streak;
+#[cfg(test)]
+mod testing;
 
 use std::fmt::Debug;
 use std::path::Path;

@@ -86,10 +86,10 @@ impl Spool {
                 let mut bytes = vec![0; size];
                 let file = file.as_ref().ok_or(io::ErrorKind::NotFound)?;
                 blocking(|| file.read_exact_at(&mut bytes, offset))?;
-                match crc32fast::hash(&bytes) == crc {
-                    true => Ok(bytes.into()),
-                    false => Err(io::Error::other("a temporary file is damaged")),
+                if crc32fast::hash(&bytes) != crc {
+                    return Err(io::Error::other("a temporary file is damaged"));
                 }
+                Ok(bytes.into())
             }
         })
     }

@@ -11,9 +11,10 @@ pub(crate) struct Streak {
 
 impl Streak {
     pub(crate) fn record(&mut self, is_short: bool) {
-        self.short_in_a_row = match is_short {
-            true => self.short_in_a_row.saturating_add(1),
-            false => 0,
+        self.short_in_a_row = if is_short {
+            self.short_in_a_row.saturating_add(1)
+        } else {
+            0
         };
     }
 

@@ -205,10 +205,11 @@ impl Access {
             return Err(Stop::Trap(TrapKind::OverQuota));
         }
         if self.map.held_bytes() > budget.max_held_bytes {
-            return Err(Stop::Trap(match budget.max_held_bytes < MAX_HELD_BYTES {
+            return Err(Stop::Trap(if budget.max_held_bytes < MAX_HELD_BYTES {
                 // A higher memory limit helps.
-                true => TrapKind::OutOfMemory,
-                false => TrapKind::TooManyWrites,
+                TrapKind::OutOfMemory
+            } else {
+                TrapKind::TooManyWrites
             }));
         }
         let checked = check_fuel(self.is_bounded(), self.map.replaced_bytes() - replaced);
@@ -222,9 +223,10 @@ impl Access {
         max_bytes: u32,
     ) -> Charged<Pairs> {
         let max_bytes = MAX_RESPONSE_BYTES.min(max_bytes as usize);
-        let max_pairs = match self.is_bounded() {
-            true => MAX_PAGE_PAIRS.min(max_pairs as usize),
-            false => max_pairs as usize,
+        let max_pairs = if self.is_bounded() {
+            MAX_PAGE_PAIRS.min(max_pairs as usize)
+        } else {
+            max_pairs as usize
         };
         let (mut pairs, mut bytes, mut next_bytes) = (Vec::new(), 0, None);
         let (is_traced, mut next_key) = (self.reads.is_some(), None);
@@ -280,9 +282,10 @@ impl Access {
 
 /// The fuel for bytes that the host reads but does not pass to the module.
 fn check_fuel(is_bounded: bool, bytes: u64) -> u64 {
-    match is_bounded {
-        true => bytes / CHECKED_BYTES_PER_FUEL,
-        false => 0,
+    if is_bounded {
+        bytes / CHECKED_BYTES_PER_FUEL
+    } else {
+        0
     }
 }
 
@@ -292,6 +295,8 @@ fn fuel_of(span: Span<'_>) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use rkv_map::{MAX_ROLLBACK_BYTES, RollbackState};
+
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -353,11 +358,8 @@ mod tests {
             let mut count = |fuel_left| access.count(Span::default(), 9, fuel_left).unwrap();
             assert_eq!(count(u64::MAX), (3, 1_300 + 2 * extra));
             assert_eq!(count(1_199), (2, 1_200 + extra));
-            access.map.keep_rollback_state(rkv_map::RollbackState::new(
-                1,
-                false,
-                rkv_map::MAX_ROLLBACK_BYTES,
-            ));
+            let state = RollbackState::new(1, false, MAX_ROLLBACK_BYTES);
+            access.map.keep_rollback_state(state);
             assert_eq!(access.write(&[1], None).unwrap().1, 2_001 + extra);
             // This write reads the old value in the rollback state, to compare it with the new one.
             assert_eq!(access.write(&[1], Some(b"")).unwrap().1, 2_001 + extra);
@@ -370,16 +372,11 @@ mod tests {
         {
             let mut access = begun(Call::Query, true, u64::MAX, &[0; 6]);
             access.reads = Some(Reads::default());
-            access
-                .scan(
-                    Span {
-                        backwards,
-                        ..Span::default()
-                    },
-                    2,
-                    u32::MAX,
-                )
-                .unwrap();
+            let span = Span {
+                backwards,
+                ..Span::default()
+            };
+            access.scan(span, 2, u32::MAX).unwrap();
             assert_eq!(access.reads.unwrap().into_ranges(), [expected]);
         }
     }

@@ -10,7 +10,7 @@ use super::messages::Messages;
 use super::output::Output;
 use super::trap::{Fault, shorten};
 use super::values::{Context, Event, Outcome};
-use super::wasi::{Inputs, OrdinaryStacks};
+use super::wasi::{Inputs, Need, OrdinaryStacks};
 use rkv_types::{Description, Failure, Limits, ModuleId, Secret};
 
 mod generated {
@@ -49,6 +49,7 @@ pub(super) struct Surroundings {
     pub(super) module: ModuleId,
     pub(super) messages: Messages,
     pub(super) secret: Secret,
+    pub(super) wasi: Need,
     pub(super) ordinary_stacks: OrdinaryStacks,
 }
 
@@ -89,7 +90,8 @@ impl StoreData {
             }
             Err(error) => error,
         };
-        let fault = match self.access.as_ref().and_then(|it| it.stop.as_ref()) {
+        let stop = self.access.as_ref().and_then(|access| access.stop.as_ref());
+        let fault = match stop {
             Some(Stop::Trap(kind)) => Fault::Trap(*kind),
             Some(Stop::Map(error)) => Fault::Node(error.to_string()),
             None => Fault::classify(&error, self.limiter.refused()),
@@ -143,14 +145,6 @@ pub(super) enum StartError {
 /// Instantiates a component within its limits.
 pub(super) fn start(
     pre: &InstancePre<StoreData>,
-    around: &Surroundings,
-    limits: &Limits,
-) -> Result<(Store<StoreData>, Instance), StartError> {
-    instantiate(pre, StoreData::new(around, limits))
-}
-
-fn instantiate(
-    pre: &InstancePre<StoreData>,
     state: StoreData,
 ) -> Result<(Store<StoreData>, Instance), StartError> {
     let mut store = Store::new(pre.engine(), state);
@@ -199,8 +193,8 @@ impl From<DescriptionResult> for Description {
     }
 }
 
-impl From<Context> for RawContext<'_> {
-    fn from(context: Context) -> Self {
+impl<'a> RawContext<'a> {
+    pub(super) fn new(context: Context, caller: Option<&'a str>) -> Self {
         Self {
             index: context.index,
             term: context.term,
@@ -208,7 +202,7 @@ impl From<Context> for RawContext<'_> {
             steady_ms: context.time.steady_ms,
             state_since: context.state_since,
             seed: context.seed,
-            caller: None,
+            caller,
         }
     }
 }
@@ -251,10 +245,10 @@ mod tests {
         let empty = Component::new(&engine, b"\0asm\x0d\0\x01\0").unwrap();
         let pre = Linker::new(&engine).instantiate_pre(&empty).unwrap();
         let state = || StoreData::new(&Surroundings::default(), &Limits::DEFAULT);
-        assert!(instantiate(&pre, state()).is_ok());
+        assert!(start(&pre, state()).is_ok());
         let (mut refused, error) = (state(), wasmtime::Error::msg("mprotect failed"));
         refused.limiter.memory_grow_failed(error).unwrap();
-        let started = instantiate(&pre, refused);
+        let started = start(&pre, refused);
         assert!(matches!(started, Err(StartError::Fault(Fault::Node(_)))));
     }
 }

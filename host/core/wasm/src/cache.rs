@@ -3,9 +3,9 @@
 //! Entries are native code, so they are only ever written by this user. Nothing that came
 //! over the network or in a snapshot may be stored here.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use std::time::SystemTime;
 use sha2::{Digest, Sha256};
 use wasmtime::component::Component;
 
-use super::engine::WASMTIME_VERSION;
+use super::settings::WASMTIME_VERSION;
 use rkv_types::ModuleId;
 use rkv_types::failpoint;
 
@@ -121,14 +121,15 @@ impl CompiledCache {
 fn is_entry(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let id = name.split_once('-').map(|(id, _)| id.parse::<ModuleId>());
-    let unfinished = name.strip_suffix(".tmp").and_then(|it| it.rsplit_once('.'));
+    let unfinished = name
+        .strip_suffix(".tmp")
+        .and_then(|stem| stem.rsplit_once('.'));
     let is_unfinished = unfinished.is_some_and(|(_, write)| write.parse::<u64>().is_ok());
     matches!(id, Some(Ok(_))) && (name.ends_with(".cwasm") || is_unfinished) && path.is_file()
 }
 
 fn read_entry(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.read_to_end(&mut bytes)?;
+    let mut bytes = fs::read(path)?;
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the entry is damaged");
     let (header, code) = bytes.split_at_checked(HEADER_BYTES).ok_or_else(damaged)?;
     if header != header_of(code) {
@@ -166,11 +167,8 @@ fn write_entry(path: &Path, code: &[u8]) -> io::Result<()> {
     written
 }
 
-fn header_of(code: &[u8]) -> [u8; HEADER_BYTES] {
-    let mut header = [0; HEADER_BYTES];
-    header[..MAGIC.len()].copy_from_slice(&MAGIC);
-    header[MAGIC.len()..].copy_from_slice(&Sha256::digest(code));
-    header
+fn header_of(code: &[u8]) -> Vec<u8> {
+    [&MAGIC[..], &Sha256::digest(code)].concat()
 }
 
 #[allow(

@@ -1,35 +1,26 @@
-//! The settings of wasmtime that make results equal on all nodes.
+//! Compiles components, unless a cache or the program itself has their native code.
 
 use std::collections::VecDeque;
+use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
 
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use wasmtime::Config;
 use wasmtime::component::{Component, Linker};
-use wasmtime::{Config, Inlining, OperatorCost, OptLevel, Strategy};
 
-use super::bindings::{self, INTERFACE, StoreData};
+use super::bindings::{self, StoreData};
 use super::cache::CompiledCache;
-use super::limits::{CHUNK_FUEL, MAX_RESPONSE_BYTES, TABLES};
 use super::messages::Messages;
-use super::module::Module;
 use super::refusal::{ModuleError, explain};
+use super::settings::{config, fingerprint};
 use super::stored;
-use super::thread::GUEST_STACK_BYTES;
 use super::{precompiled, probation};
 use rkv_types::ModuleId;
-
-/// The full version of wasmtime. Compiled code must not be reused by another patch release.
-pub const WASMTIME_VERSION: &str = "48.0.12";
-
-/// The fuel that each operator costs. Must be the same on all nodes, so a test compares it with the
-/// values that belong to [`FUEL_TABLE`].
-const FUEL_COSTS: OperatorCost = OperatorCost::new();
-
-/// The version of [`FUEL_COSTS`]. Change it with the costs.
-const FUEL_TABLE: u32 = 1;
 
 /// The number of interpreters that stay loaded. Each version of `rkv` has its own, with about 13 MB of native code.
 const INTERPRETERS: usize = 4;
@@ -43,7 +34,7 @@ pub struct Engine {
     shared: Arc<Shared>,
     messages: Messages,
     /// Whether a module is compiled in another process first.
-    is_wary: bool,
+    pub(super) is_wary: bool,
 }
 
 struct Shared {
@@ -67,7 +58,7 @@ pub enum EngineError {
         /// The directory.
         path: PathBuf,
         /// The error.
-        source: std::io::Error,
+        source: io::Error,
     },
 }
 
@@ -93,13 +84,11 @@ impl Engine {
         let mut linker = Linker::new(&wasmtime);
         bindings::add_imports(&mut linker).map_err(setup_error)?;
         stored::add_imports(&mut linker).map_err(setup_error)?;
-        let cache = match cache_dir {
-            None => None,
-            Some(path) => match CompiledCache::open(path.clone(), &wasmtime) {
-                Ok(cache) => Some(cache),
-                Err(source) => return Err(EngineError::CacheDir { path, source }),
-            },
+        let open = |path: PathBuf| {
+            let cache = CompiledCache::open(path.clone(), &wasmtime);
+            cache.map_err(|source| EngineError::CacheDir { path, source })
         };
+        let cache = cache_dir.map(open).transpose()?;
         let shared = Shared {
             wasmtime,
             linker,
@@ -123,21 +112,6 @@ impl Engine {
         }
     }
 
-    /// Checks and compiles `wasm`, or reads the compiled module from the cache. Modules with more
-    /// than `max_bytes` are refused.
-    pub fn load(&self, wasm: &[u8], max_bytes: usize) -> Result<Module, ModuleError> {
-        Module::load(self, wasm, max_bytes)
-    }
-
-    /// Like [`Self::load`], for a module that no node has compiled yet. Such a module cannot end this process.
-    pub fn load_upload(&self, wasm: &[u8], max_bytes: usize) -> Result<Module, ModuleError> {
-        let wary = Self {
-            is_wary: true,
-            ..self.clone()
-        };
-        wary.load(wasm, max_bytes)
-    }
-
     /// Identifies everything that affects results. Nodes with equal fingerprints compute the same
     /// from the same entries. The version of wasmtime and the processor are not part of it.
     pub fn fingerprint(&self) -> [u8; 32] {
@@ -154,10 +128,6 @@ impl Engine {
         self.shared.compilations.load(Ordering::Relaxed)
     }
 
-    pub(super) fn wasmtime(&self) -> &wasmtime::Engine {
-        &self.shared.wasmtime
-    }
-
     pub(super) fn linker(&self) -> &Linker<StoreData> {
         &self.shared.linker
     }
@@ -169,7 +139,7 @@ impl Engine {
         wasm: &[u8],
     ) -> Result<Component, ModuleError> {
         let interpreter = self.interpreter(id);
-        let mut loaded = interpreter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = interpreter.lock();
         if let Some(component) = &*loaded {
             return Ok(component.clone());
         }
@@ -179,11 +149,10 @@ impl Engine {
     }
 
     fn interpreter(&self, id: ModuleId) -> Interpreter {
-        let all = self.shared.interpreters.lock();
-        let mut all = all.unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.shared.interpreters.lock();
         let position = all.iter().position(|(known, _)| *known == id);
         let known = position.and_then(|position| all.remove(position));
-        let interpreter = known.map(|(_, it)| it).unwrap_or_default();
+        let (_, interpreter) = known.unwrap_or_default();
         all.push_front((id, Arc::clone(&interpreter)));
         all.truncate(INTERPRETERS);
         interpreter
@@ -238,102 +207,21 @@ impl std::fmt::Debug for Engine {
     }
 }
 
+/// Compiles the module on standard input into `cache_dir`. An invalid module is no error here: the parent finds the cause.
+///
+/// # Errors
+/// If the input cannot be read, or the compiler cannot be started.
+pub fn compile_input(cache_dir: Option<PathBuf>) -> io::Result<()> {
+    let mut wasm = Vec::new();
+    io::stdin().read_to_end(&mut wasm)?;
+    let engine = Engine::new(cache_dir).map_err(io::Error::other)?;
+    let id = ModuleId(Sha256::digest(&wasm).into());
+    let compiler = thread::Builder::new().stack_size(probation::STACK_BYTES);
+    let compiler = compiler.spawn(move || drop(engine.compile(id, &wasm)))?;
+    let ended = compiler.join();
+    ended.map_err(|_| io::Error::other("the compiler panicked"))
+}
+
 fn setup_error(error: wasmtime::Error) -> EngineError {
     EngineError::Setup(format!("{error:#}"))
-}
-
-/// Threads, GC, exceptions and component-model async are not compiled into this wasmtime
-/// (`default-features = false`).
-pub(super) fn config() -> Config {
-    let mut config = Config::new();
-    config
-        // The bits of a NaN differ between processors otherwise, and a guest can read them.
-        .cranelift_nan_canonicalization(true)
-        // Limits the run time by counting operators, which is deterministic. Epochs depend on time.
-        .consume_fuel(true)
-        .operator_cost(FUEL_COSTS)
-        // Larger than the guest's own stack: see GUEST_STACK_BYTES. wasmtime requires its async
-        // stack, which is not used, to be at least as large.
-        .max_wasm_stack(GUEST_STACK_BYTES)
-        .async_stack_size(GUEST_STACK_BYTES)
-        // Relaxed SIMD allows different results on different processors.
-        .wasm_relaxed_simd(false)
-        // GC would allocate in the host, with collections at times that differ between nodes.
-        .wasm_gc(false)
-        // Not needed by toolchains, and the memory limit expects 32-bit memories.
-        .wasm_memory64(false)
-        // The adapters between the nested components of a module access the memories of both.
-        .wasm_multi_memory(true)
-        // Copying a data segment costs fuel, and a copy-on-write image does not. Which one is used
-        // would depend on the platform.
-        .memory_init_cow(false)
-        // Other compilers and inlining count fuel differently.
-        .strategy(Strategy::Cranelift)
-        .compiler_inlining(Inlining::No)
-        .cranelift_opt_level(OptLevel::Speed)
-        // Reserves the address space of a 32-bit memory, so that growing it never copies it.
-        .memory_reservation(4 << 30)
-        .memory_may_move(false);
-    config
-}
-
-/// The sha256 of the rules that affect results. `memories 1` is no longer the limit, but stays in
-/// the text: builds with that limit refuse modules with more memories before they can be activated.
-/// `rkvd/tests/wasm/rules.rs` fails if an update of wasmtime changes a rule. Nodes with different
-/// fingerprints cannot run in one cluster, so a changed rule must be supported beside the old one.
-fn fingerprint() -> [u8; 32] {
-    let rules = format!(
-        "interface {INTERFACE}\n\
-         floats have canonical NaNs\n\
-         fuel table {FUEL_TABLE}\n\
-         stack bytes {GUEST_STACK_BYTES}\n\
-         tables {TABLES}, memories 1\n\
-         response bytes {}\n\
-         chunk fuel {}\n",
-        MAX_RESPONSE_BYTES, CHUNK_FUEL,
-    );
-    Sha256::digest(rules).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_version_is_the_one_in_the_lock_file() {
-        let lock = include_str!("../../../../Cargo.lock");
-        let entry = format!("name = \"wasmtime\"\nversion = \"{WASMTIME_VERSION}\"\n");
-        assert!(
-            lock.contains(&entry),
-            "WASMTIME_VERSION is not what Cargo.lock has"
-        );
-    }
-
-    #[test]
-    fn the_interface_is_the_one_in_the_wit_package() {
-        let wit = include_str!("../../../../wit/fsm.wit");
-        assert!(wit.contains(&format!("package {INTERFACE};")));
-    }
-
-    /// A different value would split clusters during an upgrade.
-    #[test]
-    fn the_fingerprint_does_not_change() {
-        let fingerprint = ModuleId(fingerprint()).to_string();
-        assert_eq!(
-            fingerprint,
-            "93bed60cd679eba59f5b7ef93aa530948f5ebfea298a21357b47c4654cc8ed70"
-        );
-    }
-
-    /// The features decide which modules are accepted, which must be the same on all nodes.
-    #[test]
-    fn the_wasm_features_do_not_change() {
-        let engine = wasmtime::Engine::new(&config()).unwrap();
-        let features = engine.get_wasm_features();
-        let names: Vec<&str> = features.iter_names().map(|(name, _)| name).collect();
-        let expected = "MUTABLE_GLOBAL SATURATING_FLOAT_TO_INT SIGN_EXTENSION REFERENCE_TYPES \
-                        MULTI_VALUE BULK_MEMORY SIMD TAIL_CALL FLOATS MULTI_MEMORY EXTENDED_CONST \
-                        COMPONENT_MODEL FUNCTION_REFERENCES";
-        assert_eq!(names.join(" "), expected);
-    }
 }

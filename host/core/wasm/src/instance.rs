@@ -1,3 +1,5 @@
+//! Instances of memory machines (`rkv:fsm`), whose state is in their heap.
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use wasmtime::Store;
@@ -86,14 +88,15 @@ pub struct Restore {
 impl Instance {
     pub(super) fn new(
         pre: &FsmPre<StoreData>,
-        (around, wasi): (&Surroundings, Need),
+        around: &Surroundings,
         limits: &Limits,
     ) -> Result<Self, StartError> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
-        let (mut store, instance) = start(pre.instance_pre(), around, limits)?;
+        let (mut store, instance) = start(pre.instance_pre(), StoreData::new(around, limits))?;
         let fsm = Fsm::new(&mut store, &instance).map_err(StartError::WrongTypes)?;
         let ordinary = around.ordinary_stacks.clone();
         store.data_mut().inputs.watch_seeding(ordinary);
+        let needs_inputs = around.wasi == Need::Inputs;
         Ok(Self {
             live: Some(Live { store, fsm }),
             serial: SERIAL.fetch_add(1, Ordering::Relaxed),
@@ -103,7 +106,7 @@ impl Instance {
             memory_refused: false,
             may_have_seeded: false,
             wake_ms: None,
-            max_batch: if wasi == Need::Inputs { 1 } else { usize::MAX },
+            max_batch: if needs_inputs { 1 } else { usize::MAX },
         })
     }
 
@@ -141,20 +144,17 @@ impl Instance {
         let entries: Vec<Entry<'_>> = batch
             .iter()
             .map(|entry| Entry {
-                context: RawContext {
-                    caller: entry.caller,
-                    ..entry.context.into()
-                },
+                context: RawContext::new(entry.context, entry.caller),
                 command: entry.command,
             })
             .collect();
-        let now = batch.first().map(|it| (Purpose::Command, it.context));
-        let salt = batch.first().and_then(|entry| entry.salt);
-        let applied = self.call_at(
-            (now, salt),
-            self.allowance.fuel_per_entry,
-            |store, guest| guest.call_apply(store, &entries),
-        )?;
+        let first = batch.first();
+        let now = first.map(|entry| (Purpose::Command, entry.context));
+        let salt = first.and_then(|entry| entry.salt);
+        let fuel = self.allowance.fuel_per_entry;
+        let applied = self.call_at(now, salt, fuel, |store, guest| {
+            guest.call_apply(store, &entries)
+        })?;
         self.check_count(applied.outcomes.len(), batch.len())?;
         self.wake_ms = applied.wake_ms;
         self.may_have_seeded |= self.last_call_may_have_seeded();
@@ -203,13 +203,10 @@ impl Instance {
             return one_by_one(batch, |query| self.query_as(caller, now, query));
         }
         let at = Some((Purpose::Query, now));
-        let now = RawContext {
-            caller,
-            ..now.into()
-        };
+        let now = RawContext::new(now, caller);
         let fuel = self.allowance.fuel_per_entry;
         let ask = |this: &mut Self| {
-            this.call_at((at, None), fuel, |store, guest| {
+            this.call_at(at, None, fuel, |store, guest| {
                 guest.call_query(store, now.clone(), batch)
             })
         };
@@ -218,10 +215,8 @@ impl Instance {
             results = ask(self)?;
         }
         self.check_count(results.len(), batch.len())?;
-        Ok(results
-            .into_iter()
-            .map(|result| result.map_err(Failure::from))
-            .collect())
+        let results = results.into_iter();
+        Ok(results.map(|result| result.map_err(Into::into)).collect())
     }
 
     /// Starts a snapshot of the current state. Commands can be applied while it is read.
@@ -340,13 +335,10 @@ impl Instance {
     }
 
     fn chunk_fuel(&self) -> u64 {
-        let Allowance {
-            fuel_per_entry,
-            fuel_per_byte,
-            ..
-        } = self.allowance;
-        let for_size = fuel_per_byte.saturating_mul(self.memory_bytes());
-        fuel_per_entry.max(CHUNK_FUEL).saturating_add(for_size)
+        let allowance = self.allowance;
+        let for_size = allowance.fuel_per_byte.saturating_mul(self.memory_bytes());
+        let base = allowance.fuel_per_entry.max(CHUNK_FUEL);
+        base.saturating_add(for_size)
     }
 
     /// A call that nodes make at different log indexes.
@@ -355,13 +347,14 @@ impl Instance {
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
     ) -> Result<R, Fault> {
-        self.call_at((None, None), fuel, run)
+        self.call_at(None, None, fuel, run)
     }
 
     /// All calls into the guest go through here.
     fn call_at<R>(
         &mut self,
-        (now, salt): (Option<(Purpose, Context)>, Option<u128>),
+        now: Option<(Purpose, Context)>,
+        salt: Option<u128>,
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>, &Guest) -> wasmtime::Result<R>,
     ) -> Result<R, Fault> {

@@ -7,7 +7,7 @@
 //!                              --instantiate_stored--> StoredInstance --adopt, apply, wake, query, on a map
 //! ```
 //!
-//! All nodes must compute the same state from the same log, whatever the module does. `engine.rs`
+//! All nodes must compute the same state from the same log, whatever the module does. `settings.rs`
 //! has the settings for that, and [`Fault`] separates errors that happen on every node from those
 //! of one node.
 
@@ -24,6 +24,7 @@ mod precompiled;
 mod probation;
 mod refusal;
 mod script;
+mod settings;
 mod stored;
 mod thread;
 mod trace;
@@ -33,14 +34,15 @@ mod wasi;
 
 pub use access::{Access, MAX_WRITTEN_BYTES};
 pub use bindings::INTERFACE;
-pub use engine::{Engine, EngineError, WASMTIME_VERSION};
+pub use engine::{Engine, EngineError, compile_input};
 pub use instance::{Allowance, Instance, Restore, Snapshot};
 pub use limits::MAX_RESPONSE_BYTES;
 pub use messages::{Message, Messages};
 pub use module::{MAX_MODULE_BYTES, Module};
 pub use precompiled::Precompiled;
-pub use probation::{compile_input, offer_compiler};
+pub use probation::offer_compiler;
 pub use refusal::ModuleError;
+pub use settings::WASMTIME_VERSION;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
 pub use thread::{
     THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,

@@ -73,10 +73,10 @@ impl Limiter {
     /// that memory, so nothing that the instance has done since counts as a result, not even a
     /// trap.
     pub(super) fn check_system(&self) -> Result<(), Fault> {
-        match self.system_refused {
-            true => Err(Fault::Node("the system has no memory left".to_owned())),
-            false => Ok(()),
+        if self.system_refused {
+            return Err(Fault::Node("the system has no memory left".to_owned()));
         }
+        Ok(())
     }
 }
 

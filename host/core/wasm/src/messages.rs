@@ -1,8 +1,9 @@
 //! The newest messages that modules have logged on this node.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rkv_types::ModuleId;
 use rkv_types::clock::now_ms;
 use serde::Serialize;
@@ -41,13 +42,9 @@ impl Message {
 pub struct Messages(Arc<Mutex<VecDeque<Message>>>);
 
 impl Messages {
-    fn kept(&self) -> MutexGuard<'_, VecDeque<Message>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a message of a module, or about it.
     pub fn add(&self, module: ModuleId, level: &'static str, text: &str) {
-        let (time_ms, mut kept) = (now_ms(), self.kept());
+        let (time_ms, mut kept) = (now_ms(), self.0.lock());
         if kept.len() == MAX_KEPT {
             kept.pop_front();
         }
@@ -65,12 +62,12 @@ impl Messages {
     pub fn cause_of_first_trap(&self) -> Option<String> {
         let all = self.after(0);
         let is_cause = |pair: &&[Message]| pair[0].is_own_error() && pair[1].text.starts_with(TRAP);
-        all.windows(2).find(is_cause).map(|it| it[0].text.clone())
+        Some(all.windows(2).find(is_cause)?[0].text.clone())
     }
 
     /// The messages after the one with the id `id`, oldest first.
     pub fn after(&self, id: u64) -> Vec<Message> {
-        let kept = self.kept();
+        let kept = self.0.lock();
         let first = kept.partition_point(|message| message.id <= id);
         kept.range(first..).cloned().collect()
     }

@@ -30,11 +30,9 @@ pub struct Module {
 }
 
 struct Shared {
-    id: ModuleId,
     size: usize,
     description: Description,
     pre: Pre,
-    wasi: Need,
 }
 
 /// A component with its imports resolved. There is one variant for each kind of machine.
@@ -44,12 +42,10 @@ enum Pre {
     Stored(InstancePre<StoreData>, Box<[u8]>),
 }
 
-impl Module {
-    pub(super) fn load(
-        engine: &Engine,
-        wasm: &[u8],
-        max_bytes: usize,
-    ) -> Result<Self, ModuleError> {
+impl Engine {
+    /// Checks and compiles `wasm`, or reads the compiled module from the cache. Modules with more
+    /// than `max_bytes` are refused.
+    pub fn load(&self, wasm: &[u8], max_bytes: usize) -> Result<Module, ModuleError> {
         if wasm.len() > max_bytes {
             return Err(ModuleError::TooLarge {
                 size: wasm.len(),
@@ -63,44 +59,50 @@ impl Module {
         // Compiling an interpreter takes seconds, so all its scripts share its native code.
         let (code, script) = script::split_script(wasm);
         let component = if code.len() == wasm.len() {
-            engine.compile(id, code)
+            self.compile(id, code)
         } else {
-            engine.compile_interpreter(ModuleId(Sha256::digest(code).into()), code)
+            self.compile_interpreter(ModuleId(Sha256::digest(code).into()), code)
         }?;
         check_resources(&component)?;
-        let pre = link(engine, &component, wasi)?;
+        let pre = link(self, &component, wasi)?;
         let pre = if is_stored {
             let pre = pre.map_err(|error| ModuleError::WrongStoredTypes(explain(&error)))?;
             Pre::Stored(pre, script.into())
         } else {
-            check_exports(engine, &component)?;
+            check_exports(&component)?;
             let pre = pre.and_then(FsmPre::new);
             Pre::Memory(pre.map_err(|error| ModuleError::WrongTypes(explain(&error)))?)
         };
         let around = Surroundings {
             module: id,
-            messages: engine.messages().clone(),
+            messages: self.messages().clone(),
+            wasi,
             ..Surroundings::default()
         };
-        let description = describe(&pre, (&around, wasi))?;
+        let description = describe(&pre, &around)?;
         check_description(&description)?;
         if !script.is_empty() && !description.has_script() {
             return Err(ModuleError::BadDescription(
                 "it has a script, so it must list the protocol rkv:script@1",
             ));
         }
-        Ok(Self {
-            shared: Arc::new(Shared {
-                id,
-                size: wasm.len(),
-                description,
-                pre,
-                wasi,
-            }),
-            around,
-        })
+        let shared = Arc::new(Shared {
+            size: wasm.len(),
+            description,
+            pre,
+        });
+        Ok(Module { shared, around })
     }
 
+    /// Like [`Self::load`], for a module that no node has compiled yet. Such a module cannot end this process.
+    pub fn load_upload(&self, wasm: &[u8], max_bytes: usize) -> Result<Module, ModuleError> {
+        let mut wary = self.clone();
+        wary.is_wary = true;
+        wary.load(wasm, max_bytes)
+    }
+}
+
+impl Module {
     /// The same module, logging to the messages of `engine`.
     #[must_use]
     pub fn logging_with(&self, engine: &Engine) -> Self {
@@ -123,12 +125,12 @@ impl Module {
 
     /// Whether the module imports anything of WASI.
     pub fn uses_wasi(&self) -> bool {
-        self.shared.wasi != Need::Nothing
+        self.around.wasi != Need::Nothing
     }
 
     /// The sha256 of the module's bytes.
     pub fn id(&self) -> ModuleId {
-        self.shared.id
+        self.around.module
     }
 
     /// The size of the module in bytes.
@@ -145,11 +147,7 @@ impl Module {
     /// [`THREAD_STACK_BYTES`](super::THREAD_STACK_BYTES).
     pub fn instantiate(&self, limits: &Limits) -> Result<Instance, Fault> {
         match &self.shared.pre {
-            Pre::Memory(pre) => Ok(Instance::new(
-                pre,
-                (&self.around, self.shared.wasi),
-                limits,
-            )?),
+            Pre::Memory(pre) => Ok(Instance::new(pre, &self.around, limits)?),
             Pre::Stored(..) => Err(Fault::Node("it is a stored machine".to_owned())),
         }
     }
@@ -159,7 +157,7 @@ impl Module {
         let Pre::Stored(pre, script) = &self.shared.pre else {
             return Err(Halt::Node("it is a memory machine".to_owned()));
         };
-        let instance = StoredInstance::new((pre, script), &self.around, limits);
+        let instance = StoredInstance::new(pre, script, &self.around, limits);
         Ok(instance.map_err(Fault::from)?)
     }
 }
@@ -178,7 +176,7 @@ impl From<StartError> for Fault {
 impl std::fmt::Debug for Module {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Module")
-            .field("id", &self.shared.id)
+            .field("id", &self.around.module)
             .field("description", &self.shared.description)
             .finish_non_exhaustive()
     }
@@ -203,19 +201,19 @@ fn link(
 }
 
 /// Calls `describe` on a temporary instance with the default limits.
-fn describe(pre: &Pre, (around, wasi): (&Surroundings, Need)) -> Result<Description, ModuleError> {
+fn describe(pre: &Pre, around: &Surroundings) -> Result<Description, ModuleError> {
     let failed = |error, wrong_types: fn(String) -> ModuleError| match error {
         StartError::Fault(fault) => fault.into(),
         StartError::WrongTypes(error) => wrong_types(explain(&error)),
     };
     let described = with_guest_stack(|| match pre {
         Pre::Memory(pre) => {
-            let instance = Instance::new(pre, (around, wasi), &Limits::DEFAULT);
+            let instance = Instance::new(pre, around, &Limits::DEFAULT);
             let mut instance = instance.map_err(|error| failed(error, ModuleError::WrongTypes))?;
             Ok(instance.describe()?)
         }
         Pre::Stored(pre, script) => {
-            let instance = StoredInstance::new((pre, script), around, &Limits::DEFAULT);
+            let instance = StoredInstance::new(pre, script, around, &Limits::DEFAULT);
             let mut instance =
                 instance.map_err(|error| failed(error, ModuleError::WrongStoredTypes))?;
             instance.describe().map_err(|halt| match halt {

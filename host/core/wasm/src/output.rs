@@ -63,10 +63,8 @@ impl Output {
 
     fn log_lines(&mut self, level: u32, bytes: &[u8]) {
         let lines = bytes.split(|byte| *byte == b'\n');
-        for line in lines
-            .map(<[u8]>::trim_ascii_end)
-            .filter(|it| !it.is_empty())
-        {
+        let lines = lines.map(<[u8]>::trim_ascii_end);
+        for line in lines.filter(|line| !line.is_empty()) {
             if !self.has_room() {
                 return;
             }
@@ -85,7 +83,8 @@ impl Output {
                 Stream::Output => &mut self.line,
                 Stream::Error => &mut self.errors,
             };
-            let begun = pending.iter().rev().take_while(|it| **it != b'\n').count();
+            let last_line = pending.iter().rev().take_while(|byte| **byte != b'\n');
+            let begun = last_line.count();
             pending.extend(&text[..text.len().min(MESSAGE_BYTES - begun)]);
             if ends_line {
                 pending.push(b'\n');
@@ -100,7 +99,7 @@ impl Output {
             // Leave room for one more line.
             Stream::Error if self.errors.len() > TRAP_BYTES - MESSAGE_BYTES => {
                 let older = &self.errors[..self.errors.len() - 2 * MESSAGE_BYTES];
-                let end = older.iter().rposition(|it| *it == b'\n');
+                let end = older.iter().rposition(|byte| *byte == b'\n');
                 let end = end.map_or(older.len(), |at| at + 1);
                 (WARN, self.errors.drain(..end).collect())
             }
@@ -170,7 +169,7 @@ mod tests {
         let messages = Messages::default();
         call(&mut Output::new(ModuleId::default(), messages.clone()));
         let all = messages.after(0).into_iter();
-        all.map(|it| (it.level, it.text)).collect()
+        all.map(|message| (message.level, message.text)).collect()
     }
 
     #[test]

@@ -10,9 +10,9 @@ use object::{Endianness, Object, ObjectSection, ReadCache};
 use sha2::{Digest, Sha256};
 use wasmtime::component::Component;
 
-use super::engine::{WASMTIME_VERSION, config};
 use super::refusal::ModuleError;
 use super::script::split_script;
+use super::settings::{WASMTIME_VERSION, config};
 use rkv_types::ModuleId;
 
 /// The file of the running program, even if another file has taken its name.

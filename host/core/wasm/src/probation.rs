@@ -3,19 +3,15 @@
 //! A few hundred bytes can overflow the stack of the compiler, or make it take all memory. Neither can be caught within a
 //! process. The child leaves the native code in the cache, so the node does not compile the module again.
 
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use sha2::{Digest, Sha256};
-
-use super::engine::Engine;
 use super::precompiled::PROGRAM;
 use super::refusal::ModuleError;
-use rkv_types::ModuleId;
 
 const MAX_TIME: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(10);
@@ -25,28 +21,14 @@ const MEMORY_BYTES: usize = 1 << 30;
 const MEMORY_PER_BYTE: usize = 100;
 
 /// Half of what the threads of a node have, so that a module that passes here passes on every node.
-const STACK_BYTES: usize = 1 << 20;
+pub(super) const STACK_BYTES: usize = 1 << 20;
 
 static ARGUMENTS: OnceLock<&[&str]> = OnceLock::new();
 
-/// Declares that this program calls [`compile_input`] when it is started with `arguments` and, optionally, a folder.
+/// Declares that this program calls [`crate::compile_input`] when it is started with `arguments` and, optionally, a
+/// folder.
 pub fn offer_compiler(arguments: &'static [&'static str]) {
     ARGUMENTS.get_or_init(|| arguments);
-}
-
-/// Compiles the module on standard input into `cache_dir`. An invalid module is no error here: the parent finds the cause.
-///
-/// # Errors
-/// If the input cannot be read, or the compiler cannot be started.
-pub fn compile_input(cache_dir: Option<PathBuf>) -> io::Result<()> {
-    let mut wasm = Vec::new();
-    io::stdin().read_to_end(&mut wasm)?;
-    let engine = Engine::new(cache_dir).map_err(io::Error::other)?;
-    let id = ModuleId(Sha256::digest(&wasm).into());
-    let compiler = thread::Builder::new().stack_size(STACK_BYTES);
-    let compiler = compiler.spawn(move || drop(engine.compile(id, &wasm)))?;
-    let ended = compiler.join();
-    ended.map_err(|_| io::Error::other("the compiler panicked"))
 }
 
 /// Fails unless the compiler comes to an end on `wasm`, with or without a result.
@@ -56,9 +38,8 @@ pub(super) fn pass(wasm: &[u8], cache_dir: Option<&Path>) -> Result<(), ModuleEr
     };
     let of_node = |error| ModuleError::Node(format!("cannot run the compiler: {error}"));
     // A chroot may lack `/proc` and `/dev/null`.
-    let name = env::args_os()
-        .next()
-        .filter(|_| !Path::new(PROGRAM).exists());
+    let has_proc = Path::new(PROGRAM).exists();
+    let name = env::args_os().next().filter(|_| !has_proc);
     let mut command = Command::new(name.unwrap_or_else(|| PROGRAM.into()));
     command.args(*arguments).args(cache_dir).env_clear();
     // The child prints a few lines at most, so nobody has to read these pipes.

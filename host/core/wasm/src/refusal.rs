@@ -5,7 +5,6 @@ use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
 
 use super::bindings::INTERFACE;
-use super::engine::Engine;
 use super::limits::{MEMORIES, TABLES};
 use super::stored::STORED_INTERFACE;
 use super::trap::{Fault, shorten};
@@ -182,16 +181,12 @@ fn names(wasm: &[u8], side: Side) -> impl Iterator<Item = &str> {
             (Payload::Version { .. }, _) => depth += 1,
             (Payload::End(_), _) => depth -= 1,
             (Payload::ComponentImportSection(all), Side::Imports) if depth == 1 => {
-                return all
-                    .into_iter()
-                    .map_while(|it| Some(it.ok()?.name.name))
-                    .collect();
+                let imports = all.into_iter().map_while(Result::ok);
+                return imports.map(|import| import.name.name).collect();
             }
             (Payload::ComponentExportSection(all), Side::Exports) if depth == 1 => {
-                return all
-                    .into_iter()
-                    .map_while(|it| Some(it.ok()?.name.name))
-                    .collect();
+                let exports = all.into_iter().map_while(Result::ok);
+                return exports.map(|export| export.name.name).collect();
             }
             _ => {}
         }
@@ -199,23 +194,19 @@ fn names(wasm: &[u8], side: Side) -> impl Iterator<Item = &str> {
     })
 }
 
-pub(super) fn check_exports(engine: &Engine, component: &Component) -> Result<(), ModuleError> {
-    let wasmtime = engine.wasmtime();
+pub(super) fn check_exports(component: &Component) -> Result<(), ModuleError> {
+    let wasmtime = component.engine();
     let ty = component.component_type();
+    let is_machine = |name: &str| name.starts_with("rkv:fsm/state-machine@");
     let machine = ty
         .exports(wasmtime)
         .find_map(|(name, export)| match export.ty {
-            ComponentItem::ComponentInstance(machine)
-                if name.starts_with("rkv:fsm/state-machine@") =>
-            {
-                Some(machine)
-            }
+            ComponentItem::ComponentInstance(machine) if is_machine(name) => Some(machine),
             _ => None,
         });
     let Some(machine) = machine else {
-        return Err(ModuleError::MissingExports(vec![
-            "the interface rkv:fsm/state-machine".into(),
-        ]));
+        let interface = "the interface rkv:fsm/state-machine".to_owned();
+        return Err(ModuleError::MissingExports(vec![interface]));
     };
     let missing: Vec<String> = EXPORTS
         .into_iter()
@@ -256,7 +247,8 @@ impl From<Fault> for ModuleError {
 }
 
 pub(super) fn check_description(description: &Description) -> Result<(), ModuleError> {
-    let printable = |text: &str| !text.contains(char::is_control);
+    let has_control = |text: &String| text.contains(char::is_control);
+    let has_wrong_size = |text: &String| text.is_empty() || text.len() > MAX_NAME_BYTES;
     let Description {
         name,
         version,
@@ -265,22 +257,15 @@ pub(super) fn check_description(description: &Description) -> Result<(), ModuleE
         protocols,
         stored: _,
     } = description;
-    let reason = if name.is_empty() || name.len() > MAX_NAME_BYTES {
+    let reason = if has_wrong_size(name) {
         "the name must have 1 to 64 bytes"
     } else if version.len() > MAX_NAME_BYTES {
         "the version may have 64 bytes at most"
     } else if reads_schemas.len() > MAX_LIST || protocols.len() > MAX_LIST {
         "there may be 64 schemas to read and 64 protocols at most"
-    } else if protocols
-        .iter()
-        .any(|protocol| protocol.is_empty() || protocol.len() > MAX_NAME_BYTES)
-    {
+    } else if protocols.iter().any(has_wrong_size) {
         "a protocol must have 1 to 64 bytes"
-    } else if ![name, version]
-        .into_iter()
-        .chain(protocols)
-        .all(|text| printable(text))
-    {
+    } else if has_control(name) || has_control(version) || protocols.iter().any(has_control) {
         "names, versions and protocols may not contain control characters"
     } else {
         return Ok(());

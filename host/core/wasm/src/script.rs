@@ -22,12 +22,8 @@ fn find(wasm: &[u8]) -> Option<(&[u8], &[u8])> {
         let mut content = sections.read_reader().ok()?;
         if sections.eof() {
             let is_script = id == CUSTOM_SECTION && content.read_string().ok()? == SECTION;
-            return is_script.then(|| {
-                (
-                    &wasm[..start],
-                    &wasm[wasm.len() - content.bytes_remaining()..],
-                )
-            });
+            let script = &wasm[wasm.len() - content.bytes_remaining()..];
+            return is_script.then_some((&wasm[..start], script));
         }
     }
 }

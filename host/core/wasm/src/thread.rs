@@ -48,8 +48,9 @@ pub fn with_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<
 
 /// Runs `work` on this thread if that has enough stack, or else on a new one.
 pub fn on_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<R> {
-    match has_guest_stack() {
-        true => Ok(work()),
-        false => with_guest_stack(work),
+    if has_guest_stack() {
+        Ok(work())
+    } else {
+        with_guest_stack(work)
     }
 }

@@ -51,12 +51,8 @@ impl Reads {
         }
         // Keep the gaps between keys with the shortest common prefix, such as those between two tables.
         let shared = |at: usize| {
-            ranges[at - 1]
-                .0
-                .iter()
-                .zip(&ranges[at].0)
-                .take_while(|(a, b)| a == b)
-                .count()
+            let pairs = ranges[at - 1].0.iter().zip(&ranges[at].0);
+            pairs.take_while(|(before, after)| before == after).count()
         };
         let mut firsts: Vec<usize> = (1..ranges.len()).collect();
         firsts.sort_by_cached_key(|at| shared(*at));
@@ -91,10 +87,8 @@ pub struct Written {
 
 impl Written {
     pub(crate) fn add(&mut self, key: &[u8]) {
-        if self
-            .keys
-            .as_mut()
-            .is_some_and(|keys| keys.insert(key.into()))
+        if let Some(keys) = &mut self.keys
+            && keys.insert(key.into())
         {
             self.bytes += key.len() + KEY_BYTES;
             self.keys.take_if(|_| self.bytes > MAX_WRITTEN_BYTES);
@@ -122,22 +116,17 @@ mod tests {
     fn the_ranges_are_bounded_and_cover_every_key_that_was_read() {
         for (count, padding) in [(100_u16, 0), (5_000, 0), (300, 200)] {
             let key = |number: u16| {
-                [
-                    &[(number % 3 * 2) as u8][..],
-                    &number.to_be_bytes(),
-                    &vec![0xff; padding],
-                ]
-                .concat()
+                let table = [(number % 3 * 2) as u8];
+                [&table[..], &number.to_be_bytes(), &vec![0xff; padding]].concat()
             };
             let mut reads = Reads::default();
             for number in 0..count {
                 reads.add(&key(number), Some(&[&key(number)[..], &[0]].concat()));
             }
             let ranges = reads.into_ranges();
-            assert!((0..count).all(|it| covers(&ranges, &key(it))));
-            assert!(
-                ranges.len() <= MAX_RANGES && ranges.iter().all(|it| it.0.len() <= MAX_BOUND_BYTES)
-            );
+            assert!((0..count).all(|number| covers(&ranges, &key(number))));
+            let is_short = |(start, _): &Range| start.len() <= MAX_BOUND_BYTES;
+            assert!(ranges.len() <= MAX_RANGES && ranges.iter().all(is_short));
             assert!(!covers(&ranges, &[1]) && !covers(&ranges, &[3]));
         }
     }
@@ -166,7 +155,7 @@ mod tests {
         assert_eq!(written.take(), None);
         written.add(b"a");
         assert_eq!(written.take().unwrap().len(), 1);
-        (0..200_000_u32).for_each(|it| written.add(&it.to_be_bytes()));
+        (0..200_000_u32).for_each(|number| written.add(&number.to_be_bytes()));
         assert_eq!(written.take(), None);
     }
 }

@@ -138,7 +138,7 @@ impl Machine {
         failpoint::crash_at("activate-with-state");
         let dropped = next.dropped;
         shelf.trim(&activation.keeping);
-        self.switch_to(next, (active, shelf), activation, entry.rules());
+        self.switch_to(next, active, shelf, activation, entry.rules());
         failpoint::crash_at("activate-after");
         tracing::info!(
             machine = self.context.label(),
@@ -209,23 +209,17 @@ impl Machine {
     /// Builds the state that the activation asks for, for the new module, and secures the states of `shelf`. Does not
     /// replace the active state.
     fn prepare(&mut self, attempt: Attempt<'_>, shelf: &mut Shelf) -> Result<Next, NoSwitch> {
-        let Attempt {
-            activation, entry, ..
-        } = attempt;
-        let dropped = attempt
-            .source
-            .as_ref()
-            .map_or(0, |kept| self.meta.commands_since(kept));
+        let (activation, entry) = (attempt.activation, attempt.entry);
+        let source = attempt.source.as_ref();
+        let dropped = source.map_or(0, |kept| self.meta.commands_since(kept));
         if self.hand_over_map(&attempt, shelf)? {
             return Ok(Next {
                 dropped,
                 ..Next::default()
             });
         }
-        let (setup, opening) = (
-            attempt.setup,
-            Opening::Activation(entry.rules(), attempt.now),
-        );
+        let setup = attempt.setup;
+        let opening = Opening::Activation(entry.rules(), attempt.now);
         let mut present = None;
         let next = match (activation.state, attempt.source) {
             (_, Some(kept)) => {
@@ -250,10 +244,8 @@ impl Machine {
             && entry.rules().keeps_states
             && !activation.keeping.may_drop_commands
         {
-            return Err(NoSwitch::Refused(
-                drops(next.dropped),
-                Rejection::DropsCommands(next.dropped),
-            ));
+            let cause = Rejection::DropsCommands(next.dropped);
+            return Err(NoSwitch::Refused(drops(next.dropped), cause));
         }
         self.set_aside(shelf, present, entry)?;
         Ok(next)
@@ -305,7 +297,7 @@ impl Machine {
                 .filter(|since| find(*since).is_none())
                 .collect(),
         };
-        stored.switch(setup.clone(), (entry.rules(), *now), how)?;
+        stored.switch(setup.clone(), entry.rules(), *now, how)?;
         Ok(true)
     }
 
@@ -341,7 +333,8 @@ impl Machine {
     fn switch_to(
         &mut self,
         next: Next,
-        (active, shelf): (ActiveModule, Shelf),
+        active: ActiveModule,
+        shelf: Shelf,
         activation: &Activation,
         rules: Rules,
     ) {
@@ -367,42 +360,34 @@ impl Machine {
 
 // The texts are part of the digest that nodes compare, so they must not change.
 
+fn refusal(message: String) -> Failure {
+    Failure { code: 0, message }
+}
+
 /// The failure of an activation that has crashed the process of every node.
 pub(super) fn crashed() -> Failure {
-    Failure {
-        code: 0,
-        message: format!("the activation failed: {}", TrapKind::Crash),
-    }
+    refusal(format!("the activation failed: {}", TrapKind::Crash))
 }
 
 /// The failure of a replay in which commands have trapped.
 fn drops(commands: u64) -> Failure {
-    Failure {
-        code: 0,
-        message: format!(
-            "{commands} acknowledged commands trap in the new module, and would lose their effect"
-        ),
-    }
+    refusal(format!(
+        "{commands} acknowledged commands trap in the new module, and would lose their effect"
+    ))
 }
 
 /// The failure when the active module traps while its state is read for the new one.
 fn unreadable(kind: TrapKind) -> Failure {
-    Failure {
-        code: 0,
-        message: format!(
-            "the active module failed when it was asked for its state ({kind}): activate with \
+    refusal(format!(
+        "the active module failed when it was asked for its state ({kind}): activate with \
              from=snapshot, which does not ask it and keeps every write"
-        ),
-    }
+    ))
 }
 
 /// The failure when the active module traps while its state is saved as the rollback state.
 fn not_kept(kind: TrapKind) -> Failure {
-    Failure {
-        code: 0,
-        message: format!(
-            "the state of the active module cannot be kept, as the module failed when it was asked for it \
+    refusal(format!(
+        "the state of the active module cannot be kept, as the module failed when it was asked for it \
              ({kind}): from=snapshot keeps every write, and force=true gives the state up for good"
-        ),
-    }
+    ))
 }

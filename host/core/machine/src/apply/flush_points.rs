@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use rkv_map::{EncodeMeta, FlushPoint, Undo};
-use rkv_state::Recording;
+use rkv_map::{EncodeMeta, FlushPoint, Map, Undo};
+use rkv_state::{Recording, State};
 use rkv_types::{LogIndex, failpoint};
 use rkv_wire::{LogId, Proposal, Wire, WireError, put, take};
 
@@ -50,12 +50,9 @@ struct FlushedMeta {
 
 /// Encodes machine metadata for a map's file, with the calls that lead to the map.
 pub(crate) fn meta_for_map(meta: &MachineMeta, recording: Recording) -> Vec<u8> {
+    let applied = meta.applied.map(|id| id.to_wire());
     let stored_meta = FlushedMeta {
-        applied: meta
-            .applied
-            .map(|id| id.to_wire())
-            .unwrap_or_default()
-            .into(),
+        applied: applied.unwrap_or_default().into(),
         stored_meta: meta.to_wire().into(),
         calls: saved_calls::save(recording),
     };
@@ -151,11 +148,8 @@ impl Machine {
     /// Adds a flush point after entries that already count as applied. Returns only fatal errors: any other error halts
     /// the machine.
     pub(super) fn add_flush_point_or_halt(&mut self) -> Result<(), MachineError> {
-        match self.add_flush_point() {
-            Err(error) if !error.is_fatal() => self.halt(error),
-            added => added?,
-        }
-        Ok(())
+        let added = self.add_flush_point();
+        self.halt_on_error(added).map(drop)
     }
 
     /// The map's last flush point, and the machine metadata at that and at earlier flush points.
@@ -165,21 +159,13 @@ impl Machine {
 
     /// Copies two changes from the map's stats into the metadata: a paused clock, and dropped rollback states.
     pub(super) fn follow_map(&mut self) {
-        let Some(stats) = self
-            .state
-            .as_ref()
-            .and_then(|state| Some(state.map()?.stats()))
-        else {
+        let map = self.state.as_deref().and_then(State::map);
+        let Some(stats) = map.map(Map::stats) else {
             return;
         };
         self.meta.paused_ms = stats.paused_ms;
-        let stays = |kept: &KeptState| {
-            !kept.is_in_map()
-                || stats
-                    .rollbacks
-                    .iter()
-                    .any(|state| state.since == kept.until)
-        };
+        let has_state = |since| stats.rollbacks.iter().any(|state| state.since == since);
+        let stays = |kept: &KeptState| !kept.is_in_map() || has_state(kept.until);
         if !self.meta.kept().all(stays) {
             let mut shelf = self.meta.shelf();
             shelf.retain(stays);

@@ -4,10 +4,10 @@
 //! A halted node does not know which commands have trapped. The leader therefore lists all commands without an effect
 //! in the activation entry, and every node skips the commands in that list.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
-use rkv_state::{Command, Opening, Outcome, Rules, Setup, StateError};
-use rkv_types::{LogIndex, TrapKind, failpoint};
+use rkv_state::{Opening, Rules, Setup};
+use rkv_types::{LogIndex, failpoint};
 use rkv_wire::{Activation, Proposal, Reply, StateSource};
 
 use crate::apply::activation::{Next, NoSwitch};
@@ -15,17 +15,18 @@ use crate::apply::{Machine, MachineContext, REPLAY_RUN};
 use crate::catalog::{EntryReader, Part};
 use crate::cluster::MachineEntry;
 use crate::error::MachineError;
-use crate::meta::{Executor, Handled, MachineMeta};
+use crate::meta::{Handled, MachineMeta, execute_in, execute_nothing};
 
 /// Returns the machine's state after the entry `base`, and a reader for its entries from there up to `end` (exclusive).
 /// `live` is the machine's current metadata.
 fn open(
     context: &MachineContext,
     live: &MachineMeta,
-    (base, end): (LogIndex, LogIndex),
+    base: LogIndex,
+    end: LogIndex,
 ) -> Result<(Part, EntryReader), MachineError> {
     let Some(contents) = context.catalog.with_part_at(context.since, base)? else {
-        return open_at_reset(context, live, (base, end));
+        return open_at_reset(context, live, base, end);
     };
     let reader = EntryReader::open(&context.catalog, context.since, Some(&contents), end)?;
     Ok((contents.part(context.since)?, reader))
@@ -36,7 +37,8 @@ fn open(
 fn open_at_reset(
     context: &MachineContext,
     live: &MachineMeta,
-    (base, end): (LogIndex, LogIndex),
+    base: LogIndex,
+    end: LogIndex,
 ) -> Result<(Part, EntryReader), MachineError> {
     let newest = context.catalog.newest()?;
     let mut reader = EntryReader::open(&context.catalog, context.since, newest.as_ref(), end)?;
@@ -100,7 +102,7 @@ impl Machine {
         entry: &MachineEntry,
         setup: Setup,
     ) -> Result<Next, NoSwitch> {
-        let (part, reader) = open(&self.context, &self.meta, (base, entry.index()))?;
+        let (part, reader) = open(&self.context, &self.meta, base, entry.index())?;
         let (mut meta, rules) = (part.meta, entry.rules());
         let mut now = self.meta.at_activation(activation, entry.id, entry.seed);
         // The replayed commands ran at the snapshot's time and on the snapshot's state, so start with that context.
@@ -122,7 +124,7 @@ impl Machine {
                 isolates_draws,
                 ..rules
             };
-            let handled = meta.admit(run, rules, Some(&mut state), left_out)?;
+            let handled = meta.admit(run, rules, Some(execute_in(&mut state)), left_out)?;
             if let Some(last) = handled.last().filter(|last| last.was_executed)
                 && matches!(last.reply, Reply::Trapped(_))
             {
@@ -137,40 +139,24 @@ impl Machine {
     }
 }
 
-/// A stand-in for the module, for when its responses do not matter.
-struct Silent;
-
-impl Executor for Silent {
-    fn execute(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
-        let outcome = Outcome {
-            response: Ok(Vec::new()),
-            events: Vec::new(),
-        };
-        Ok(vec![outcome; run.len()])
-    }
-}
-
-/// The commands that a replay must skip: those after the snapshot at `base` and before `end` that had no effect.
+/// The commands that a replay must skip: those after the snapshot at `base` that had no effect.
 pub(crate) fn left_out_after(
-    (context, live): (&MachineContext, &MachineMeta),
-    (base, end): (LogIndex, LogIndex),
-    traps: &BTreeMap<LogIndex, TrapKind>,
+    machine: &Machine,
+    base: LogIndex,
 ) -> Result<Vec<LogIndex>, MachineError> {
-    let (Part { mut meta, .. }, reader) = open(context, live, (base, end))?;
-    let left_out = |entry: &MachineEntry| {
-        let trap = || traps.get(&entry.index()).copied().map(Reply::Trapped);
-        entry.cluster_reply.clone().or_else(trap)
-    };
+    let end = machine.meta.applied.map_or(0, |id| id.index + 1);
+    let traps = machine.traps.first_traps();
+    let (Part { mut meta, .. }, reader) = open(&machine.context, &machine.meta, base, end)?;
+    let left_out = |entry: &MachineEntry| entry.settled_reply(traps.get(&entry.index()).copied());
     // A replay detects reused idempotency keys by itself, except for the keys of the commands that it skips.
     let mut trapped_keys = HashSet::new();
     let mut indexes = Vec::new();
     for_each_run(reader, |run| {
-        let handled = meta.admit(run, run[0].rules(), Some(&mut Silent), left_out)?;
+        let handled = meta.admit(run, run[0].rules(), Some(execute_nothing), left_out)?;
         for (entry, Handled { reply, .. }) in run.iter().zip(&handled) {
             let key = || {
-                entry
-                    .command()
-                    .map(|command| (command.caller.clone(), command.idempotency_key.clone()))
+                let command = entry.command()?;
+                Some((command.caller.clone(), command.idempotency_key.clone()))
             };
             let is_listed = match reply {
                 Reply::RightsChanged => !failpoint::is_armed("refused-commands-replayed"),

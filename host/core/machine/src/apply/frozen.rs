@@ -39,14 +39,8 @@ pub(crate) struct Fresh {
 impl Machine {
     /// As [`Self::freeze`], with the answers to the recent queries.
     pub(crate) fn freeze_for_snapshot(&mut self) -> Result<FrozenMachine, MachineError> {
-        let answered = match self.answer_recent_queries() {
-            Ok(answered) => answered,
-            Err(error) if error.is_fatal() => return Err(error),
-            Err(error) => {
-                self.halt(error);
-                Answered::default()
-            }
-        };
+        let answered = self.answer_recent_queries();
+        let answered = self.halt_on_error(answered)?.unwrap_or_default();
         Ok(FrozenMachine {
             answered,
             ..self.freeze()?
@@ -55,14 +49,8 @@ impl Machine {
 
     /// Freezes the present state. An error means that the node has to stop.
     pub(crate) fn freeze(&mut self) -> Result<FrozenMachine, MachineError> {
-        let fresh = match self.fresh() {
-            Ok(fresh) => Some(fresh),
-            Err(error) if error.is_fatal() => return Err(error),
-            Err(error) => {
-                self.halt(error);
-                None
-            }
-        };
+        let fresh = self.fresh();
+        let fresh = self.halt_on_error(fresh)?;
         let fresh = fresh.filter(|_| self.halt.is_none()).ok_or_else(|| {
             let reason = self.halted().map(|quarantine| quarantine.reason.clone());
             MachineError::Quarantined(reason.unwrap_or_default())

@@ -66,15 +66,25 @@ impl Machine {
         self.crashes.give_up();
     }
 
+    /// Passes a fatal error on. Any other error halts the machine, and becomes `None`.
+    pub(super) fn halt_on_error<T>(
+        &mut self,
+        result: Result<T, MachineError>,
+    ) -> Result<Option<T>, MachineError> {
+        match result {
+            Err(error) if !error.is_fatal() => {
+                self.halt(error);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
     /// Halts the machine if damage has been found in its map's file. Fails if the file cannot be written any more.
     pub(crate) fn check_file(&mut self) -> Result<(), MachineError> {
-        let failure = self.map().and_then(|map| map.file()?.check().err());
-        match failure.map(MachineError::from) {
-            Some(error) if error.is_fatal() => return Err(error),
-            Some(error) => self.halt(error),
-            None => {}
-        }
-        Ok(())
+        let file = self.map().and_then(|map| map.file());
+        let checked = file.map_or(Ok(()), |file| file.check());
+        self.halt_on_error(checked.map_err(Into::into)).map(drop)
     }
 
     /// Applies an entry to a halted machine.
@@ -101,7 +111,10 @@ impl Machine {
         activation: &Activation,
         entry: &MachineEntry,
     ) -> Result<Option<Reply>, MachineError> {
-        let knows_module = self.halt.as_ref().is_some_and(|it| !it.passed_activation);
+        let knows_module = self
+            .halt
+            .as_ref()
+            .is_some_and(|halt| !halt.passed_activation);
         let can_resume = match activation.state {
             StateSource::Snapshot(_) => knows_module,
             StateSource::Reset if activation.only_first => knows_module,

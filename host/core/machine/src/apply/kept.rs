@@ -57,10 +57,8 @@ impl Machine {
     /// The kept states whose data this node lacks, or has found to be damaged.
     pub(crate) fn missing(&self) -> Vec<LogIndex> {
         let is_there = |id| self.kept.get(&id).is_some_and(Data::is_sound);
-        let missing = self
-            .meta
-            .kept()
-            .filter(|kept| kept.data_id().is_some_and(|id| !is_there(id)));
+        let is_missing = |kept: &&KeptState| kept.data_id().is_some_and(|id| !is_there(id));
+        let missing = self.meta.kept().filter(is_missing);
         missing.map(|kept| kept.until).collect()
     }
 
@@ -161,15 +159,12 @@ impl Machine {
     /// Drops the data of the states that the metadata no longer has.
     pub(super) fn follow_shelf(&mut self) {
         let meta = &self.meta;
-        self.kept
-            .retain(|id, _| meta.kept().any(|kept| kept.data_id() == Some(*id)));
+        self.kept.retain(|id, _| meta.needs_data(*id));
         if let Some(stored) = self.state.as_mut().and_then(|state| state.stored()) {
-            let in_map = stored.map().stats().rollbacks.clone();
-            for state in in_map
-                .iter()
-                .filter(|state| meta.kept().all(|kept| kept.until != state.since))
-            {
-                stored.drop_rollback_state(state.since);
+            for state in stored.map().stats().rollbacks.clone() {
+                if meta.kept().all(|kept| kept.until != state.since) {
+                    stored.drop_rollback_state(state.since);
+                }
             }
         }
         self.follow_map();

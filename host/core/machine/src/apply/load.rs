@@ -3,12 +3,12 @@
 use rkv_state::{Opening, Saved, StateError, Stored};
 use rkv_storage::{ANY_MODULE, PurgeFloor, SnapshotFile};
 use rkv_types::{LogIndex, TrapKind};
-use rkv_wire::{LogId, versions};
+use rkv_wire::LogId;
 
 use super::flush_points::read_head;
 use super::{FlushPoints, Machine, saved_calls};
 use crate::catalog::{Contents, EntryReader, KeptData, MapName, Part, unpack};
-use crate::error::MachineError;
+use crate::error::{MachineError, expect_log_version};
 
 impl Machine {
     /// Rebuilds the state up to and including the entry `upto`. Starts from the snapshot `base`, or else from the
@@ -29,11 +29,8 @@ impl Machine {
         // Likewise, delete the old map before a new one takes disk space.
         self.context.catalog.retain_maps();
         if let Some(base) = base {
-            match self.resume(base, reader.log_version(), part.state, part.map) {
-                Ok(()) => {}
-                Err(error) if error.is_fatal() => return Err(error),
-                Err(error) => self.halt(error),
-            }
+            let resumed = self.resume(base, reader.log_version(), part.state, part.map);
+            self.halt_on_error(resumed)?;
         }
         if let Some(applied) = self.meta.applied {
             self.crashes.done(applied.index + 1);
@@ -52,10 +49,7 @@ impl Machine {
         saved: Option<Saved>,
         map: Option<MapName>,
     ) -> Result<(), MachineError> {
-        if log_version > versions::newest_log() {
-            let needed = log_version;
-            return Err(MachineError::OldBuild { needed });
-        }
+        expect_log_version(log_version)?;
         let maps = &self.context.catalog.stores.maps;
         self.kept = base.kept_data(self.context.since, &self.meta, maps)?;
         unpack(&mut self.kept, &self.meta, maps)?;
@@ -90,8 +84,7 @@ impl Machine {
             active.ok_or_else(|| MachineError::Damaged("a map has no module".to_owned()))?;
         let setup = self.context.lasting(self.context.setup_of(active)?);
         // Only the activation that created the map can have put kept states outside of it, so the snapshot has them all.
-        self.kept
-            .retain(|id, _| meta.kept().any(|kept| kept.data_id() == Some(*id)));
+        self.kept.retain(|id, _| meta.needs_data(*id));
         self.resumed_at = Some(in_file);
         self.flush_points = Some(FlushPoints {
             last: meta.clone(),
@@ -100,11 +93,8 @@ impl Machine {
         });
         meta.applied = meta.applied.max(self.meta.applied);
         self.meta = meta;
-        self.state = Some(Box::new(Stored::resume(
-            setup,
-            map,
-            saved_calls::restore(calls),
-        )));
+        let recording = saved_calls::restore(calls);
+        self.state = Some(Box::new(Stored::resume(setup, map, recording)));
         Ok(())
     }
 

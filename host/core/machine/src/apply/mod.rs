@@ -17,10 +17,10 @@ mod saved_calls;
 use std::sync::Arc;
 
 use rkv_map::Map;
-use rkv_state::{Setup, State, Usage};
+use rkv_state::{Calls, Setup, State, Stored, Usage};
 use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
 use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind, failpoint};
-use rkv_wire::{Checkpoint, LogId, Proposal, Reply, versions};
+use rkv_wire::{Checkpoint, LogId, Proposal, Reply};
 
 pub use activation::Rejection;
 pub use flush_points::meta_of_map;
@@ -35,9 +35,9 @@ pub(crate) use recent_queries::{Answered, RecentQueries};
 
 use crate::catalog::{KeptData, SnapshotCatalog};
 use crate::cluster::{MachineEntry, Seeds};
-use crate::error::MachineError;
+use crate::error::{MachineError, expect_log_version};
 use crate::events::EmittedEvent;
-use crate::meta::{ActiveModule, Executor, MachineMeta};
+use crate::meta::{ActiveModule, MachineMeta, digest_at, execute_in};
 
 /// The maximum number of commands in one call of a replay. Small enough for the fuel of one entry to suffice.
 pub(crate) const REPLAY_RUN: usize = 256;
@@ -83,10 +83,10 @@ impl MachineContext {
 
     /// Fails unless this node has the engine that a module was activated for.
     fn expect_engine(&self, module: ModuleId, fingerprint: [u8; 32]) -> Result<(), MachineError> {
-        match fingerprint == self.catalog.stores.registry.fingerprint() {
-            true => Ok(()),
-            false => Err(MachineError::Fingerprint { module }),
+        if fingerprint != self.catalog.stores.registry.fingerprint() {
+            return Err(MachineError::Fingerprint { module });
         }
+        Ok(())
     }
 
     pub(crate) fn setup_of(&self, active: &ActiveModule) -> Result<Setup, MachineError> {
@@ -164,7 +164,7 @@ impl Machine {
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        self.state.as_ref().map(|it| it.usage()).unwrap_or_default()
+        self.state.as_deref().map(State::usage).unwrap_or_default()
     }
 
     /// Whether the next call is probably short enough for a thread of the runtime.
@@ -177,7 +177,7 @@ impl Machine {
         self.state.as_ref()?.map()
     }
 
-    pub(crate) fn calls(&self) -> Option<std::sync::Arc<rkv_state::Calls>> {
+    pub(crate) fn calls(&self) -> Option<Arc<Calls>> {
         Some(self.state.as_ref()?.calls())
     }
 
@@ -212,11 +212,9 @@ impl Machine {
                     applied.events.clear();
                     applied.resumed_at = Some(first.index());
                 }
-            } else if let Err(error) = self.apply_run(rest, &mut applied) {
-                if error.is_fatal() {
-                    return Err(error);
-                }
-                self.halt(error);
+            } else {
+                let result = self.apply_run(rest, &mut applied);
+                self.halt_on_error(result)?;
             }
         }
         Ok(applied)
@@ -230,20 +228,11 @@ impl Machine {
         applied: &mut Applied,
     ) -> Result<(), MachineError> {
         let (first, before) = (&entries[0], applied.replies.len());
-        if first.log_version > versions::newest_log() {
-            let needed = first.log_version;
-            return Err(MachineError::OldBuild { needed });
-        }
-        if let (Some(Proposal::Activate(activation)), None) =
-            (&first.proposal, &first.cluster_reply)
-        {
+        expect_log_version(first.log_version)?;
+        if let Some(module) = first.activated_module() {
             // Compile before the crash record marks the entry as running. Compiling is slow, and a node that is stopped
             // meanwhile has not crashed at this entry.
-            self.context
-                .catalog
-                .stores
-                .registry
-                .load(activation.module)?;
+            self.context.catalog.stores.registry.load(module)?;
         }
         let run = self.begin_run(entries)?;
         let uses_memory = matches!(
@@ -263,12 +252,8 @@ impl Machine {
             return Ok(());
         }
         self.follow_map();
-        let is_due = |state: &mut Box<dyn State>| {
-            state
-                .stored()
-                .is_some_and(|stored| stored.is_flush_point_due())
-        };
-        if first.is_flush_point() || self.state.as_mut().is_some_and(is_due) {
+        let is_due = |stored: &mut Stored| stored.is_flush_point_due();
+        if first.is_flush_point() || self.stored().is_some_and(is_due) {
             self.add_flush_point_after(first)?;
         }
         Ok(())
@@ -308,12 +293,10 @@ impl Machine {
             return Err(MachineError::Fault(reason.to_owned()));
         }
         let (since, fuel) = (self.meta.active_since(), self.usage().fuel_burnt);
-        let left_out = |entry: &MachineEntry| {
-            let trap = || self.traps.get(since, entry.index()).map(Reply::Trapped);
-            entry.cluster_reply.clone().or_else(trap)
-        };
-        let executor = self.state.as_mut().map(|state| state as &mut dyn Executor);
-        let handled = self.meta.admit(run, run[0].rules(), executor, left_out)?;
+        let left_out =
+            |entry: &MachineEntry| entry.settled_reply(self.traps.get(since, entry.index()));
+        let execute = self.state.as_mut().map(execute_in);
+        let handled = self.meta.admit(run, run[0].rules(), execute, left_out)?;
         applied.fuel += self.usage().fuel_burnt - fuel;
         for (entry, one) in run.iter().zip(handled) {
             let index = entry.index();
@@ -325,7 +308,8 @@ impl Machine {
                 self.record_trap(since, index, *kind)?;
             }
             // The node that proposed the command logs the request id together with the index.
-            match entry.command().and_then(|it| it.request_id.as_deref()) {
+            let command = entry.command();
+            match command.and_then(|command| command.request_id.as_deref()) {
                 Some(request_id) => tracing::debug!(request_id, index, "applied a command"),
                 None => tracing::debug!(index, "applied a command"),
             }
@@ -381,7 +365,7 @@ impl Machine {
 
     fn compare(&mut self, checkpoint: &Checkpoint) {
         if let Some(theirs) = checkpoint.outcomes
-            && let Some(ours) = self.meta.digest_at(theirs.index)
+            && let Some(ours) = digest_at(&self.meta.marks, theirs.index)
             && ours != theirs.digest
         {
             self.leader_digests.push(LeaderDigest::Outcomes(theirs));

@@ -73,12 +73,8 @@ impl Machine {
             .query(caller, &[query], 0)
             .and_then(|mut answers| answers.remove(0));
         let reads = self.stored().into_iter().flat_map(Stored::take_reads);
-        (
-            answer,
-            reads
-                .map(|(start, end)| KeyRange::between(start, end))
-                .collect(),
-        )
+        let ranges = reads.map(|(start, end)| KeyRange::between(start, end));
+        (answer, ranges.collect())
     }
 
     /// The state of a stored machine.

@@ -108,9 +108,8 @@ impl Machine {
             })?;
             let Ok(hash) = answer else {
                 // Each trap costs a rebuild.
-                self.recent_queries
-                    .0
-                    .retain(|recent| recent.bytes != query.bytes);
+                let RecentQueries(recent) = &mut self.recent_queries;
+                recent.retain(|recent| recent.bytes != query.bytes);
                 break;
             };
             answered.answers.push((query, hash));
@@ -142,21 +141,15 @@ impl Answered {
                 caller: query.caller.clone(),
                 bytes: query.bytes.clone(),
             };
-            let (stores, module) = (&context.catalog.stores, active.module);
-            if let Err(error) = stores
-                .folders
-                .set_note(context.since, &telling.encode_to_vec())
-            {
+            let (folders, module) = (&context.catalog.stores.folders, active.module);
+            if let Err(error) = folders.set_note(context.since, &telling.encode_to_vec()) {
                 tracing::warn!(%error, "cannot record which query has shown a snapshot to be incomplete");
             }
             let shown = query.bytes[..query.bytes.len().min(200)].escape_ascii();
             let text =
                 format!("this query has another answer after a snapshot is restored: {shown}");
-            context
-                .setup_of(active)?
-                .module
-                .messages()
-                .add(module, "warn", &text);
+            let setup = context.setup_of(active)?;
+            setup.module.messages().add(module, "warn", &text);
             return Err(MachineError::Incomplete { module });
         }
         Ok(())

@@ -81,7 +81,9 @@ pub(super) fn save(mut recording: Recording) -> Bytes {
 /// Calls that cannot be read are dropped, and the next dry run says that it has none.
 pub(super) fn restore(saved: Bytes) -> Recording {
     let SavedCalls { calls } = rkv_wire::take(saved).unwrap_or_default();
-    let (mut recording, data) = (Recording::default(), |it: Bytes| Data::from(&it[..]));
+    let mut recording = Recording::default();
+    let data = |bytes: Bytes| Data::from(&bytes[..]);
+    let kind_of = |is_query| if is_query { Kind::Query } else { Kind::Command };
     for saved in calls {
         let mut changes = Changes::default();
         for SavedChange { key, old, new } in saved.changes {
@@ -89,10 +91,7 @@ pub(super) fn restore(saved: Bytes) -> Recording {
             changes.add(&key, Change { old, new });
         }
         let call = Call {
-            kind: saved.is_query.map(|is_query| match is_query {
-                true => Kind::Query,
-                false => Kind::Command,
-            }),
+            kind: saved.is_query.map(kind_of),
             context: Context {
                 index: saved.index,
                 term: saved.term,

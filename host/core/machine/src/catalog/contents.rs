@@ -10,7 +10,7 @@ use rkv_storage::{Chunks, SnapshotFile, StorageError};
 use rkv_types::{Description, LogIndex, ModuleId};
 use rkv_wire::{LogId, Wire};
 
-use super::{Kind, Label, LogSuffixReader, MapName};
+use super::{Kind, Label, MapName};
 use crate::cluster::{ClusterState, MAIN};
 use crate::meta::{Header, MachineMeta};
 use crate::registry::Registry;
@@ -109,11 +109,16 @@ impl Contents {
         self.sections.iter().cloned()
     }
 
+    /// The labels of all sections, in their order.
+    pub(crate) fn labels(&self) -> Vec<Label> {
+        self.sections.iter().map(|section| section.label).collect()
+    }
+
     /// A section of the machine that was added at `since`.
     pub(crate) fn section(&self, since: LogIndex, kind: Kind) -> Option<Section> {
-        let is_it =
-            |it: &&Section| it.label.kind == kind && it.label.machine.unwrap_or(MAIN) == since;
-        self.sections.iter().find(is_it).cloned()
+        let is_wanted = |label: Label| label.kind == kind && label.machine.unwrap_or(MAIN) == since;
+        let mut sections = self.sections.iter();
+        sections.find(|section| is_wanted(section.label)).cloned()
     }
 
     pub(crate) fn header(&self) -> Result<Header, StorageError> {
@@ -133,30 +138,21 @@ impl Contents {
         Ok(cluster)
     }
 
-    pub(crate) fn modules(&self) -> impl Iterator<Item = (ModuleId, Section)> {
-        self.sections()
-            .filter_map(|section| match section.label.kind {
-                Kind::Module(module) => Some((module, section)),
-                _ => None,
-            })
-    }
-
     /// The modules of the cluster at the snapshot's last entry. Empty if the header is damaged.
     pub(crate) fn listed_modules(&self) -> &[ModuleId] {
         self.listed_modules.get_or_init(|| {
-            let modules = self
-                .header()
-                .map(|header| header.cluster.modules)
-                .unwrap_or_default();
-            modules.keys().copied().collect()
+            let header = self.header().unwrap_or_default();
+            header.cluster.modules.keys().copied().collect()
         })
     }
 
     /// Stores all modules of the file in the registry.
     pub(crate) fn store_modules(&self, registry: &Registry) -> Result<(), StorageError> {
         let index = self.covered().map_or(0, |id| id.index);
-        for (_, section) in self.modules() {
-            registry.store(&section.read_all()?, index)?;
+        for section in self.sections() {
+            if let Kind::Module(_) = section.label.kind {
+                registry.store(&section.read_all()?, index)?;
+            }
         }
         Ok(())
     }
@@ -201,16 +197,20 @@ impl Contents {
 
     /// The maps of this node that the snapshot refers to.
     pub(crate) fn maps(&self) -> Result<Vec<MapName>, StorageError> {
-        let sections = self.sections().filter(|it| it.label.kind == Kind::Map);
+        let is_map = |section: &Section| section.label.kind == Kind::Map;
+        let sections = self.sections().filter(is_map);
         sections.map(|section| self.map_name(section)).collect()
     }
 
-    /// The retired maps of this node that the snapshot refers to.
-    pub(crate) fn retired_maps(&self) -> Result<Vec<MapName>, StorageError> {
-        let sections = self
-            .sections()
-            .filter(|section| matches!(section.label.kind, Kind::KeptMap(_)));
-        sections.map(|section| self.map_name(section)).collect()
+    /// As [`Self::maps`], followed by the retired maps.
+    pub(crate) fn all_maps(&self) -> Result<Vec<MapName>, StorageError> {
+        let mut names = self.maps()?;
+        for section in self.sections() {
+            if let Kind::KeptMap(_) = section.label.kind {
+                names.push(self.map_name(section)?);
+            }
+        }
+        Ok(names)
     }
 
     pub(super) fn map_name(&self, section: Section) -> Result<MapName, StorageError> {
@@ -229,14 +229,14 @@ impl Contents {
         })
     }
 
-    /// The log suffix of a machine: its entries after [`Self::part_at`], up to the snapshot's last entry.
-    pub(crate) fn log_suffix(&self, since: LogIndex) -> LogSuffixReader {
-        LogSuffixReader::new(self.file.clone(), self.section(since, Kind::LogSuffix))
-    }
-
     fn decode<T: Wire>(&self, bytes: Bytes) -> Result<T, StorageError> {
         T::read(bytes).map_err(|error| damaged(&self.file, error))
     }
+}
+
+/// The maps without which a snapshot is incomplete.
+pub fn maps_of(file: &SnapshotFile) -> Result<Vec<MapName>, StorageError> {
+    Contents::of(file.clone())?.all_maps()
 }
 
 pub(super) fn damaged(file: &SnapshotFile, reason: impl Display) -> StorageError {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use rkv_map::{Export, MapError, Maps, Retired};
-use rkv_state::{CHUNK_BYTES, Rules, Saved, StateError};
-use rkv_storage::{SnapshotWriter, StorageError};
+use rkv_map::{Maps, Retired};
+use rkv_state::Saved;
+use rkv_storage::StorageError;
 use rkv_types::LogIndex;
 
-use super::{Contents, Kind, Label, MapName};
+use super::{Contents, Kind};
 use crate::error::MachineError;
 use crate::meta::{MachineMeta, Place};
 
@@ -32,6 +32,12 @@ impl Data {
 }
 
 impl Contents {
+    /// The section that has the saved state or the pairs with the key `id`, if there is one.
+    pub(crate) fn kept_kind(&self, since: LogIndex, id: LogIndex) -> Option<Kind> {
+        let mut kinds = [Kind::Kept(id), Kind::Previous].into_iter();
+        kinds.find(|kind| self.section(since, *kind).is_some())
+    }
+
     /// The saved state or the pairs with the key `id`, if the file has all of them. `meta` is the machine's metadata.
     pub(crate) fn saved_kept(
         &self,
@@ -40,14 +46,8 @@ impl Contents {
         id: LogIndex,
     ) -> Option<Saved> {
         let kept = meta.kept().find(|kept| kept.data_id() == Some(id))?;
-        let kind = [Kind::Kept(id), Kind::Previous]
-            .into_iter()
-            .find(|kind| self.section(since, *kind).is_some());
-        let saved = self.saved(
-            since,
-            kind.unwrap_or(Kind::Kept(id)),
-            &kept.active.description,
-        );
+        let kind = self.kept_kind(since, id).unwrap_or(Kind::Kept(id));
+        let saved = self.saved(since, kind, &kept.active.description);
         (saved.bytes() == kept.bytes).then_some(saved)
     }
 
@@ -62,10 +62,8 @@ impl Contents {
         let mut all = KeptData::new();
         for id in meta.kept().filter_map(|kept| kept.data_id()) {
             let Some(section) = self.section(since, Kind::KeptMap(id)) else {
-                all.extend(
-                    self.saved_kept(since, meta, id)
-                        .map(|saved| (id, Data::Saved(saved))),
-                );
+                let saved = self.saved_kept(since, meta, id);
+                all.extend(saved.map(|saved| (id, Data::Saved(saved))));
                 continue;
             };
             match maps.retired(self.map_name(section)?.id) {
@@ -93,70 +91,4 @@ pub(crate) fn unpack(
         }
     }
     Ok(())
-}
-
-/// Writes the kept states of one machine into a snapshot file.
-pub(crate) struct KeptWriter<'a> {
-    pub(crate) writer: &'a mut SnapshotWriter,
-    pub(crate) since: LogIndex,
-    /// The rules of the file's log version.
-    pub(crate) rules: Rules,
-    /// Whether the file may refer to the files of retired maps.
-    pub(crate) refers: bool,
-}
-
-impl KeptWriter<'_> {
-    /// Writes the data of the states that `meta` has, except for damaged maps.
-    pub(crate) fn write(mut self, meta: &MachineMeta, data: &KeptData) -> Result<(), MachineError> {
-        let is_needed = |id: LogIndex| meta.kept().any(|kept| kept.data_id() == Some(id));
-        for (id, data) in data
-            .iter()
-            .filter(|(id, data)| is_needed(**id) && data.is_sound())
-        {
-            let from = self.writer.position();
-            match self.write_one(*id, data) {
-                Err(MachineError::Damaged(reason)) => {
-                    tracing::error!(id, reason, "a snapshot lacks a kept state");
-                    self.writer.rewind(from)?;
-                }
-                written => written?,
-            }
-        }
-        Ok(())
-    }
-
-    fn write_one(&mut self, id: LogIndex, data: &Data) -> Result<(), MachineError> {
-        let machine = Some(self.since);
-        let kind = if self.rules.keeps_states {
-            Kind::Kept(id)
-        } else {
-            Kind::Previous
-        };
-        let map = match data {
-            Data::Map(map) => map,
-            Data::Saved(saved) => {
-                for chunk in saved.chunks() {
-                    Label { machine, kind }
-                        .write(self.writer, &chunk.map_err(StateError::from)?)?;
-                }
-                return Ok(());
-            }
-        };
-        let file: Result<_, MapError> = if self.refers { map.flushed() } else { Ok(None) };
-        if let Some(file) = file? {
-            let (kind, name) = (
-                Kind::KeptMap(id),
-                MapName {
-                    id: file,
-                    flush_point: 0,
-                },
-            );
-            return Ok(Label { machine, kind }.write(self.writer, &name.encode())?);
-        }
-        let mut export = Export::new(map.view());
-        while let Some(chunk) = export.read(CHUNK_BYTES as usize)? {
-            Label { machine, kind }.write(self.writer, &chunk)?;
-        }
-        Ok(())
-    }
 }

@@ -7,7 +7,7 @@ use rkv_storage::{SnapshotFile, SnapshotWriter, StorageError};
 use rkv_types::LogIndex;
 use rkv_wire::Wire;
 
-use super::contents::{Section, damaged};
+use super::contents::{Contents, Section, damaged};
 use super::{Kind, Label};
 use crate::cluster::MachineEntry;
 
@@ -21,15 +21,18 @@ pub(crate) struct LogSuffixReader {
     unread: BytesMut,
 }
 
-impl LogSuffixReader {
-    pub(super) fn new(file: SnapshotFile, section: Option<Section>) -> Self {
-        Self {
-            file,
-            section,
+impl Contents {
+    /// The log suffix of a machine: its entries after [`Self::part_at`], up to the snapshot's last entry.
+    pub(crate) fn log_suffix(&self, since: LogIndex) -> LogSuffixReader {
+        LogSuffixReader {
+            file: self.file.clone(),
+            section: self.section(since, Kind::LogSuffix),
             unread: BytesMut::new(),
         }
     }
+}
 
+impl LogSuffixReader {
     /// The next entries. Empty at the end.
     pub(crate) fn next(&mut self) -> Result<Vec<MachineEntry>, StorageError> {
         let mut entries = Vec::new();
@@ -47,10 +50,8 @@ impl LogSuffixReader {
             }
         }
         if entries.is_empty() && !self.unread.is_empty() {
-            return Err(damaged(
-                &self.file,
-                "the steps of a state machine are cut off",
-            ));
+            let reason = "the steps of a state machine are cut off";
+            return Err(damaged(&self.file, reason));
         }
         Ok(entries)
     }
@@ -69,10 +70,7 @@ impl<'a> LogSuffixWriter<'a> {
     pub(crate) fn new(writer: &'a mut SnapshotWriter, since: LogIndex) -> Self {
         Self {
             writer,
-            label: Label {
-                machine: Some(since),
-                kind: Kind::LogSuffix,
-            },
+            label: Label::of(since, Kind::LogSuffix),
             unwritten: Vec::new(),
         }
     }

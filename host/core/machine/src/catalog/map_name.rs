@@ -1,10 +1,8 @@
 //! How a node's own snapshots refer to the map of a stored machine.
 
 use rkv_map::MapId;
-use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::LogIndex;
 
-use super::Contents;
 use crate::error::MachineError;
 use crate::meta::MachineMeta;
 
@@ -40,12 +38,10 @@ impl MapName {
         in_snapshot: &MachineMeta,
     ) -> Result<MachineMeta, MachineError> {
         self.expect_reached(&in_file)?;
-        Ok(
-            match in_file.applied.map(|id| id.index) == Some(self.flush_point) {
-                true => in_snapshot.clone(),
-                false => in_file,
-            },
-        )
+        if in_file.applied.map(|id| id.index) == Some(self.flush_point) {
+            return Ok(in_snapshot.clone());
+        }
+        Ok(in_file)
     }
 
     /// Fails if the map's file, whose metadata is `stored_meta`, is older than the snapshot requires. The log entries
@@ -61,10 +57,4 @@ impl MapName {
             ))),
         }
     }
-}
-
-/// The maps without which a snapshot is incomplete.
-pub fn maps_of(file: &SnapshotFile) -> Result<Vec<MapName>, StorageError> {
-    let contents = Contents::of(file.clone())?;
-    Ok([contents.maps()?, contents.retired_maps()?].concat())
 }

@@ -12,11 +12,12 @@ mod map_name;
 mod section;
 mod snapshot_catalog;
 
+pub use contents::maps_of;
 pub(crate) use contents::{Contents, Part};
 pub(crate) use entry_reader::EntryReader;
-pub(crate) use kept_data::{Data, KeptData, KeptWriter, unpack};
+pub(crate) use kept_data::{Data, KeptData, unpack};
 pub(crate) use log_suffix::{LogSuffixReader, LogSuffixWriter};
-pub use map_name::{MapName, maps_of};
+pub use map_name::MapName;
 pub(crate) use section::{Kind, Label};
 pub(crate) use snapshot_catalog::SnapshotCatalog;
 pub use snapshot_catalog::Stores;

@@ -77,6 +77,12 @@ impl From<Kind> for Label {
 impl Label {
     pub(crate) const MAX_BYTES: usize = 1 + 8 + 1 + 32;
 
+    /// A section of the machine that was added at `since`.
+    pub(crate) fn of(since: LogIndex, kind: Kind) -> Self {
+        let machine = Some(since);
+        Self { machine, kind }
+    }
+
     /// A chunk of this section.
     pub(crate) fn encode(self, bytes: &[u8]) -> Vec<u8> {
         let mut chunk = Vec::with_capacity(Self::MAX_BYTES + bytes.len());

@@ -178,11 +178,10 @@ impl SnapshotCatalog {
         };
         let mut lowest = floor.index;
         for contents in self.unverified() {
-            for suffix_start in contents
-                .sections()
-                .filter(|section| section.label.kind == Kind::SuffixStart)
-            {
-                lowest = lowest.min(contents.part_at(suffix_start.label.machine?).ok()??.index);
+            for label in contents.labels() {
+                if label.kind == Kind::SuffixStart {
+                    lowest = lowest.min(contents.part_at(label.machine?).ok()??.index);
+                }
             }
         }
         Some(lowest)
@@ -191,24 +190,16 @@ impl SnapshotCatalog {
     /// The machines that have a section in any snapshot, as the indexes of the entries that added them. May contain
     /// duplicates.
     pub(crate) fn machines(&self) -> impl Iterator<Item = LogIndex> {
-        self.unverified().flat_map(|contents| {
-            let machines = contents.sections().filter_map(|it| it.label.machine);
-            machines.collect::<Vec<_>>()
-        })
+        self.labels().filter_map(|label| label.machine)
     }
 
     /// The keys of the [`KeptData`](super::KeptData) that the snapshots have of a machine. May contain duplicates.
     pub(crate) fn kept_ids(&self, since: LogIndex) -> Vec<LogIndex> {
-        let sections = self
-            .unverified()
-            .flat_map(|contents| contents.sections().collect::<Vec<_>>());
         let id_of = |label: Label| match label.kind {
             Kind::Kept(id) | Kind::KeptMap(id) if label.machine == Some(since) => Some(id),
             _ => None,
         };
-        sections
-            .filter_map(|section| id_of(section.label))
-            .collect()
+        self.labels().filter_map(id_of).collect()
     }
 
     /// The modules in the cluster states of the snapshots that end at or before `upto`. A snapshot may contain further
@@ -232,9 +223,8 @@ impl SnapshotCatalog {
     pub(crate) fn named_maps(&self) -> Result<BTreeSet<MapId>, StorageError> {
         let mut named = BTreeSet::new();
         for file in self.stores.snapshots.unverified() {
-            let contents = self.contents(file)?;
-            let names = [contents.maps()?, contents.retired_maps()?];
-            named.extend(names.iter().flatten().map(|name| name.id));
+            let names = self.contents(file)?.all_maps()?;
+            named.extend(names.iter().map(|name| name.id));
         }
         Ok(named)
     }
@@ -252,10 +242,8 @@ impl SnapshotCatalog {
         let Some(covered) = newest.covered() else {
             return Ok(());
         };
-        let entries = self
-            .stores
-            .log
-            .read_blocking(covered.index, covered.index + 1)?;
+        let log = &self.stores.log;
+        let entries = log.read_blocking(covered.index, covered.index + 1)?;
         if entries.first().map(|entry| entry.log_id) != Some(covered) {
             self.stores.snapshots.delete_before(covered)?;
             self.retain_maps();
@@ -265,13 +253,18 @@ impl SnapshotCatalog {
 
     /// Whether the newest snapshot refers to the map `id`, and no snapshot has a full copy of the machine's state.
     pub(crate) fn is_named(&self, since: LogIndex, id: MapId) -> bool {
-        let names = |it: &Contents| {
-            it.maps()
-                .is_ok_and(|all| all.iter().any(|map| map.id == id))
+        let names = |snapshot: &Contents| {
+            let maps = snapshot.maps().unwrap_or_default();
+            maps.iter().any(|map| map.id == id)
         };
         let snapshots: Vec<Contents> = self.unverified().collect();
-        let has_state = |it: &Contents| it.section(since, Kind::State).is_some();
+        let has_state = |snapshot: &Contents| snapshot.section(since, Kind::State).is_some();
         snapshots.last().is_some_and(names) && !snapshots.iter().any(has_state)
+    }
+
+    /// The labels of the sections of all snapshots.
+    fn labels(&self) -> impl Iterator<Item = Label> {
+        self.unverified().flat_map(|contents| contents.labels())
     }
 
     fn unverified(&self) -> impl Iterator<Item = Contents> {

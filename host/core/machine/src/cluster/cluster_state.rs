@@ -151,11 +151,10 @@ impl ClusterState {
 
     /// Removes the allowed origins of a machine, and returns them.
     pub(crate) fn take_origins(&mut self, machine: &MachineName) -> Vec<String> {
-        let origins = self.auth.origins_of(machine.as_str()).to_vec();
-        if self.auth.origins.contains_key(machine.as_str()) {
-            Arc::make_mut(&mut self.auth)
-                .origins
-                .remove(machine.as_str());
+        let name = machine.as_str();
+        let origins = self.auth.origins_of(name).to_vec();
+        if self.auth.origins.contains_key(name) {
+            Arc::make_mut(&mut self.auth).origins.remove(name);
         }
         origins
     }
@@ -224,7 +223,6 @@ mod tests {
     use openraft::Membership;
 
     use super::*;
-    use rkv_types::NodeInfo;
 
     #[test]
     fn interrupted_uploads_do_not_block_the_next_one() {
@@ -234,10 +232,8 @@ mod tests {
             ..ClusterState::default()
         };
         for id in 0..=MAX_UPLOADS as u8 {
-            assert_eq!(
-                cluster.add_chunk(ModuleId([id; 32]), 0, b"a part", 100),
-                Ok(())
-            );
+            let module = ModuleId([id; 32]);
+            cluster.add_chunk(module, 0, b"a part", 100).unwrap();
         }
         assert_eq!(cluster.uploads.len(), 1);
     }
@@ -261,12 +257,8 @@ mod tests {
     }
 
     fn membership(ids: &[NodeId]) -> StoredMembership {
-        let nodes: BTreeMap<_, _> = ids.iter().map(|id| (*id, NodeInfo::default())).collect();
-        let voters = ids.iter().copied().collect();
-        StoredMembership::new(
-            None,
-            Membership::new_with_defaults(vec![voters], nodes.into_keys()),
-        )
+        let voters = vec![ids.iter().copied().collect()];
+        StoredMembership::new(None, Membership::new_with_defaults(voters, ids.to_vec()))
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::{Message, Oneof};
 use rkv_state::Rules;
-use rkv_types::{Failure, LogIndex, Secret};
+use rkv_types::{Failure, LogIndex, ModuleId, Secret, TrapKind};
 use rkv_wire::{Command, LogId, Proposal, Reply, WireError, array, impl_wire, schema, versions};
 
 /// A log entry as one state machine receives it. Applying it needs neither the cluster state nor the cluster id, so a
@@ -31,12 +31,38 @@ pub(crate) struct MachineEntry {
 }
 
 impl MachineEntry {
+    /// An entry with neither a proposal nor a reply.
+    pub(crate) fn empty(id: LogId, log_version: u32) -> Self {
+        Self {
+            id,
+            log_version,
+            proposal: None,
+            cluster_reply: None,
+            seed: 0,
+            timer_seed: None,
+            secret: None,
+        }
+    }
+
     pub(crate) fn index(&self) -> LogIndex {
         self.id.index
     }
 
     pub(crate) fn command(&self) -> Option<&Command> {
         self.proposal.as_ref()?.command()
+    }
+
+    /// The module of an activation that the cluster has not rejected.
+    pub(crate) fn activated_module(&self) -> Option<ModuleId> {
+        match (&self.proposal, &self.cluster_reply) {
+            (Some(Proposal::Activate(activation)), None) => Some(activation.module),
+            _ => None,
+        }
+    }
+
+    /// The reply to a command that must not reach the module: the cluster has rejected it, or it has trapped before.
+    pub(crate) fn settled_reply(&self, trap: Option<TrapKind>) -> Option<Reply> {
+        self.cluster_reply.clone().or(trap.map(Reply::Trapped))
     }
 
     /// Whether a stored machine adds a flush point after this entry.
@@ -171,13 +197,8 @@ mod tests {
     #[test]
     fn an_unknown_proposal_is_damage_only_at_a_known_log_version() {
         let entry = |log_version| MachineEntry {
-            id: LogId::new_term_index(1, 2),
-            log_version,
             proposal: Some(Proposal::Unknown),
-            cluster_reply: None,
-            seed: 0,
-            timer_seed: None,
-            secret: None,
+            ..MachineEntry::empty(LogId::new_term_index(1, 2), log_version)
         };
         let read = |log_version| MachineEntry::read(entry(log_version).to_wire().into());
         let known = versions::newest_log();

@@ -185,7 +185,7 @@ impl Router {
         proposal: Proposal,
     ) -> Result<Routed, MachineError> {
         let cluster = &self.cluster;
-        let mut machine_entry = self.machine_entry(id);
+        let mut machine_entry = MachineEntry::empty(id, cluster.log_version);
         match &proposal {
             Proposal::Command(command) => {
                 // A revision of 0 means that no rights had to be checked.
@@ -201,10 +201,8 @@ impl Router {
             }
             Proposal::Activate(activation) if cluster.rules().seeds_activations => {
                 let secret = cluster.secret.as_ref();
-                machine_entry.seed = self
-                    .seeds
-                    .of_entry(cluster, id.index, activation.time_ms)?
-                    .own;
+                let seeds = self.seeds.of_entry(cluster, id.index, activation.time_ms)?;
+                machine_entry.seed = seeds.own;
                 machine_entry.secret = secret.map(|secret| Box::new(machine_secret(secret, since)));
             }
             // In tests, this build can pose as the next release, which knows the entry.
@@ -229,22 +227,10 @@ impl Router {
             to,
             machine_entry: MachineEntry {
                 cluster_reply: Some(reply.clone()),
-                ..self.machine_entry(id)
+                ..MachineEntry::empty(id, self.cluster.log_version)
             },
             reply: Some(reply),
             upload: None,
-        }
-    }
-
-    fn machine_entry(&self, id: LogId) -> MachineEntry {
-        MachineEntry {
-            id,
-            log_version: self.cluster.log_version,
-            proposal: None,
-            cluster_reply: None,
-            seed: 0,
-            timer_seed: None,
-            secret: None,
         }
     }
 }

@@ -8,14 +8,14 @@ use rkv_state::{Command, Outcome, Rules, Saved, StateError};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, ModuleId, TrapKind};
 use rkv_wasm::Context;
-use rkv_wire::{Proposal, Reply, StateSource};
+use rkv_wire::{Proposal, StateSource};
 
 use super::MachineCopy;
 use crate::apply::{FlushPoints, REPLAY_RUN};
 use crate::catalog::{Contents, EntryReader, Part};
 use crate::cluster::MachineEntry;
 use crate::error::MachineError;
-use crate::meta::{Executor, Handled, MachineMeta};
+use crate::meta::{Handled, MachineMeta};
 
 /// An earlier state of the active module, and the log after it.
 #[derive(Debug, Clone)]
@@ -46,14 +46,6 @@ impl From<MachineError> for NoEarlier {
 impl From<StorageError> for NoEarlier {
     fn from(error: StorageError) -> Self {
         Self::Node(error.into())
-    }
-}
-
-struct Execute<F>(F);
-
-impl<F: FnMut(&[Command], Rules) -> Result<Vec<Outcome>, StateError>> Executor for Execute<F> {
-    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
-        self.0(run, rules)
     }
 }
 
@@ -124,13 +116,10 @@ impl Earlier {
         let mut handled = Vec::new();
         match &entries[0].proposal {
             Some(Proposal::Command(_)) => {
-                let left_out = |entry: &MachineEntry| {
-                    let trap = || traps.get(&entry.index()).copied().map(Reply::Trapped);
-                    entry.cluster_reply.clone().or_else(trap)
-                };
+                let left_out =
+                    |entry: &MachineEntry| entry.settled_reply(traps.get(&entry.index()).copied());
                 let run = &entries[..most.min(REPLAY_RUN).min(entries.len())];
-                let executor = &mut Execute(execute);
-                handled = (self.meta).admit(run, run[0].rules(), Some(executor), left_out)?;
+                handled = (self.meta).admit(run, run[0].rules(), Some(execute), left_out)?;
             }
             Some(Proposal::PauseClock { steady_ms }) => self.meta.paused_ms = Some(*steady_ms),
             _ => {}
@@ -225,10 +214,7 @@ impl Earlier {
         state: StateSource,
     ) -> Result<Self, NoEarlier> {
         let (live, since) = (&copy.meta, copy.active.since);
-        let is_kept = live
-            .previous
-            .as_ref()
-            .is_some_and(|kept| kept.until == since);
+        let is_kept = live.previous.as_ref().map(|kept| kept.until) == Some(since);
         self.state = match state {
             StateSource::Reset => None,
             StateSource::Migrate if is_kept && copy.previous.is_some() => copy.previous.clone(),

@@ -51,8 +51,8 @@ impl Machines {
             ..Unsent::default()
         };
         for (entry, responder) in entries {
-            if is_command(&entry) {
-                self.route(dispatch, &mut unsent, (entry, responder))?;
+            if command_of(&entry).is_some() {
+                self.route(dispatch, &mut unsent, entry, responder)?;
                 continue;
             }
             if let Some(&Proposal::RemoveModule { module }) = proposal_of(&entry)
@@ -62,7 +62,7 @@ impl Machines {
                 self.remove_unless_main_needs(dispatch, module).await;
             }
             unsent.has_news = true;
-            let route = || self.route_other(dispatch, &mut unsent, (entry, responder));
+            let route = || self.route_other(dispatch, &mut unsent, entry, responder);
             block_in_place(route)?;
         }
         self.send(dispatch, unsent);
@@ -79,17 +79,18 @@ impl Machines {
         &self,
         dispatch: &mut Dispatch,
         unsent: &mut Unsent,
-        (entry, mut responder): (Entry, Option<Responder>),
+        entry: Entry,
+        mut responder: Option<Responder>,
     ) -> Result<bool, MachineError> {
         let index = entry.log_id.index;
         let mut routed = dispatch.router.route(entry)?;
         if let Some(bytes) = routed.upload.take() {
             self.store(dispatch, bytes, index)?;
         }
-        if let Some(reply) = routed.reply.take() {
-            unsent
-                .replies
-                .extend(responder.take().map(|responder| (responder, reply)));
+        if let Some(reply) = routed.reply.take()
+            && let Some(responder) = responder.take()
+        {
+            unsent.replies.push((responder, reply));
         }
         let asks_for_snapshot = routed.asks_for_snapshot();
         let mut push = |since, machine_entry, responder| {
@@ -115,10 +116,11 @@ impl Machines {
         &self,
         dispatch: &mut Dispatch,
         unsent: &mut Unsent,
-        applicable: (Entry, Option<Responder>),
+        entry: Entry,
+        responder: Option<Responder>,
     ) -> Result<(), MachineError> {
         let rules = dispatch.router.cluster.rules();
-        let removed = match proposal_of(&applicable.0) {
+        let removed = match proposal_of(&entry) {
             Some(Proposal::ModuleChunk { .. }) => {
                 failpoint::crash_at("module-chunk");
                 None
@@ -135,7 +137,7 @@ impl Machines {
         };
         let machines = Arc::clone(&dispatch.router.cluster.machines);
         let log_version = dispatch.router.cluster.log_version;
-        let asks_for_snapshot = self.route(dispatch, unsent, applicable)?;
+        let asks_for_snapshot = self.route(dispatch, unsent, entry, responder)?;
         if log_version != dispatch.router.cluster.log_version {
             self.note_log_version(dispatch)?;
         }
@@ -236,7 +238,7 @@ impl Machines {
         }
         for (name, since) in cluster.machines.iter() {
             if !dispatch.machines.contains_key(since) {
-                let added = start(catalog, *pace, neighbourhood, (name.clone(), *since))?;
+                let added = start(catalog, *pace, neighbourhood, name.clone(), *since)?;
                 dispatch.machines.insert(*since, added);
             }
         }
@@ -324,10 +326,6 @@ pub(crate) fn command_of(entry: &Entry) -> Option<&rkv_wire::Command> {
         Proposal::Machine { content, .. } => content.proposal().command(),
         proposal => proposal.command(),
     }
-}
-
-fn is_command(entry: &Entry) -> bool {
-    command_of(entry).is_some()
 }
 
 /// Whether the entry, once applied, must be applied again after a restart before the node serves.

@@ -104,7 +104,7 @@ impl Machines {
     pub fn open(stores: Stores, pace: Pace) -> Result<Self, StorageError> {
         let (catalog, neighbourhood) = (SnapshotCatalog::new(stores), Arc::default());
         catalog.retain_maps();
-        let main = start(&catalog, pace, &neighbourhood, (MachineName::main(), MAIN))?;
+        let main = start(&catalog, pace, &neighbourhood, MachineName::main(), MAIN)?;
         let dispatch = Dispatch {
             router: catalog.router(ClusterState::default()),
             machines: BTreeMap::from([(MAIN, main.clone())]),
@@ -166,7 +166,7 @@ impl Machines {
     }
 
     /// Whether the snapshots are pinned: this node adds no snapshot until a checkpoint asks for one.
-    pub fn pins_snapshots(&self) -> bool {
+    pub(crate) fn pins_snapshots(&self) -> bool {
         self.0.pin.is_pinned()
     }
 
@@ -203,8 +203,8 @@ impl Machines {
     /// Waits until a state machine cannot go on, so that the node must stop. Returns why.
     pub async fn failed(&self) -> String {
         let mut failure = self.0.neighbourhood.failure.subscribe();
-        let failure = failure.wait_for(Option::is_some).await;
-        failure.ok().and_then(|it| it.clone()).unwrap_or_default()
+        let reason = failure.wait_for(Option::is_some).await.ok();
+        reason.and_then(|reason| reason.clone()).unwrap_or_default()
     }
 
     /// Fails if a state machine cannot go on.
@@ -312,17 +312,15 @@ fn start(
     catalog: &SnapshotCatalog,
     pace: Pace,
     neighbourhood: &Arc<Neighbourhood>,
-    (name, since): (MachineName, LogIndex),
+    name: MachineName,
+    since: LogIndex,
 ) -> Result<MachineHandle, StorageError> {
-    let catalog = catalog.for_machine();
-    let machine = MachineHandle::new(
-        MachineContext {
-            name,
-            since,
-            catalog,
-        },
-        Arc::clone(neighbourhood),
-    )?;
+    let context = MachineContext {
+        name,
+        since,
+        catalog: catalog.for_machine(),
+    };
+    let machine = MachineHandle::new(context, Arc::clone(neighbourhood))?;
     if pace == Pace::Tasks {
         #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
         tokio::spawn(machine.clone().serve());

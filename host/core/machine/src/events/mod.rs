@@ -201,11 +201,6 @@ impl Ring {
         }
     }
 
-    /// Records that all events up to the entry at `index` were pushed.
-    fn advance(&mut self, index: LogIndex) {
-        self.seen = self.seen.max(EventId::end_of(index));
-    }
-
     /// Records that the events up to the entry at `index` are unknown, because a snapshot replaced the entries.
     fn jump(&mut self, index: LogIndex) {
         let end = EventId::end_of(index);
@@ -216,11 +211,16 @@ impl Ring {
         }
     }
 
-    fn read(&self, after: EventId, range: &KeyRange) -> Result<Batch, EventsGone> {
-        if after < self.floor {
-            let oldest = self.floor;
+    fn expect_complete(&self, after: EventId) -> Result<(), EventsGone> {
+        let oldest = self.floor;
+        if after < oldest {
             return Err(EventsGone { after, oldest });
         }
+        Ok(())
+    }
+
+    fn read(&self, after: EventId, range: &KeyRange) -> Result<Batch, EventsGone> {
+        self.expect_complete(after)?;
         let first = self.events.partition_point(|event| event.id <= after);
         let mut batch = Batch {
             events: Vec::new(),
@@ -238,11 +238,8 @@ impl Ring {
                 }
             }
         }
-        if self
-            .events
-            .back()
-            .is_none_or(|newest| newest.id <= batch.upto)
-        {
+        let newest = self.events.back();
+        if newest.is_none_or(|newest| newest.id <= batch.upto) {
             batch.complete = true;
             batch.upto = batch.upto.max(self.seen);
         }
@@ -291,7 +288,8 @@ impl Events {
 
     /// Records that all events up to the entry at `index` were pushed.
     pub(crate) fn advance(&self, index: LogIndex) {
-        self.0.ring.write().advance(index);
+        let mut ring = self.0.ring.write();
+        ring.seen = ring.seen.max(EventId::end_of(index));
     }
 
     /// Records that the events up to the entry at `index` are unknown, unless they were pushed.
@@ -312,12 +310,7 @@ impl Events {
     pub fn read(&self, after: Option<EventId>, range: KeyRange) -> Result<EventReader, EventsGone> {
         let ring = self.0.ring.read();
         let cursor = after.unwrap_or(ring.seen);
-        if cursor < ring.floor {
-            return Err(EventsGone {
-                after: cursor,
-                oldest: ring.floor,
-            });
-        }
+        ring.expect_complete(cursor)?;
         Ok(EventReader {
             events: self.clone(),
             subscription: self.subscribe(range),

@@ -87,9 +87,10 @@ impl<T> RangeMap<T> {
     }
 
     fn groups(&mut self, range: &KeyRange) -> &mut ByStem<T> {
-        match range.is_single() {
-            true => &mut self.keys,
-            false => self.ranges.entry(range.stem().len()).or_default(),
+        if range.is_single() {
+            &mut self.keys
+        } else {
+            self.ranges.entry(range.stem().len()).or_default()
         }
     }
 }

@@ -39,8 +39,26 @@ async fn drain(reader: &mut EventReader) -> Vec<String> {
     found
 }
 
+fn reader_after(events: &Events, from: &str) -> EventReader {
+    events.read(Some(id(from)), KeyRange::prefix("")).unwrap()
+}
+
+fn gone_after(events: &Events, from: &str) -> EventsGone {
+    let reader = events.read(Some(id(from)), KeyRange::prefix(""));
+    reader.unwrap_err()
+}
+
+/// An event with this many bytes of data.
+fn sized(index: LogIndex, bytes: usize) -> EmittedEvent {
+    let data = vec![0; bytes];
+    EmittedEvent {
+        data,
+        ..event(index, 0, "a")
+    }
+}
+
 async fn after(events: &Events, from: &str) -> Vec<String> {
-    drain(&mut events.read(Some(id(from)), KeyRange::prefix("")).unwrap()).await
+    drain(&mut reader_after(events, from)).await
 }
 
 #[test]
@@ -66,7 +84,7 @@ async fn a_reader_gets_what_comes_after_its_id_in_order() {
     assert_eq!(after(&events, "3.0").await, ["3.1", "5.0", "5.1", "5.2"]);
     assert_eq!(after(&events, "3").await, ["5.0", "5.1", "5.2"]);
     // An id from a node that is ahead of this one.
-    let mut ahead = events.read(Some(id("6.0")), KeyRange::prefix("")).unwrap();
+    let mut ahead = reader_after(&events, "6.0");
     assert!(drain(&mut ahead).await.is_empty());
     apply(&events, 6, 2, "a");
     assert_eq!(drain(&mut ahead).await, ["6.1"]);
@@ -114,9 +132,7 @@ async fn the_oldest_events_are_dropped_above_the_maximum_number() {
     apply(&events, 1, 2, "a");
     assert_eq!(after(&events, "0").await, ["1.0", "1.1"]);
     apply(&events, 2, 2, "a");
-    let gone = events
-        .read(Some(id("0")), KeyRange::prefix(""))
-        .unwrap_err();
+    let gone = gone_after(&events, "0");
     assert_eq!(gone.oldest, id("1.0"));
     assert!(gone.to_string().ends_with("is 1.0"), "{gone}");
     assert_eq!(after(&events, "1.0").await, ["1.1", "2.0", "2.1"]);
@@ -124,10 +140,7 @@ async fn the_oldest_events_are_dropped_above_the_maximum_number() {
 
 #[tokio::test]
 async fn the_oldest_events_are_dropped_above_the_maximum_size() {
-    let big = |index| EmittedEvent {
-        data: vec![0; 400],
-        ..event(index, 0, "a")
-    };
+    let big = |index| sized(index, 400);
     let limits = RingLimits {
         bytes: 2 * big(1).size() + 10,
         ..ROOMY
@@ -137,13 +150,8 @@ async fn the_oldest_events_are_dropped_above_the_maximum_size() {
     assert_eq!(after(&events, "1.0").await, ["2.0", "3.0"]);
     assert!(events.read(Some(id("0")), KeyRange::prefix("")).is_err());
     // An event larger than the ring is dropped as well.
-    events.push(vec![EmittedEvent {
-        data: vec![0; 2_000],
-        ..event(4, 0, "a")
-    }]);
-    let gone = events
-        .read(Some(id("3.0")), KeyRange::prefix(""))
-        .unwrap_err();
+    events.push(vec![sized(4, 2_000)]);
+    let gone = gone_after(&events, "3.0");
     assert_eq!(gone.oldest, id("4.0"));
     assert_eq!(events.0.ring.read().bytes, 0);
 }
@@ -162,17 +170,11 @@ async fn a_slow_reader_gets_one_missed_message_and_continues() {
 async fn a_snapshot_in_place_of_entries_leaves_a_gap() {
     let events = Events::with(ROOMY);
     apply(&events, 3, 1, "a");
-    let mut reader = events.read(Some(id("0")), KeyRange::prefix("")).unwrap();
+    let mut reader = reader_after(&events, "0");
     assert_eq!(drain(&mut reader).await, ["3.0"]);
     events.jump(9);
     assert_eq!(drain(&mut reader).await, ["missed 9"]);
-    assert_eq!(
-        events
-            .read(Some(id("9.5")), KeyRange::prefix(""))
-            .unwrap_err()
-            .oldest,
-        id("9")
-    );
+    assert_eq!(gone_after(&events, "9.5").oldest, id("9"));
     apply(&events, 10, 1, "a");
     assert_eq!(drain(&mut reader).await, ["10.0"]);
     assert_eq!(after(&events, "9").await, ["10.0"]);
@@ -214,12 +216,9 @@ async fn a_reader_gets_the_events_of_its_keys_and_its_cursor_moves_past_others()
 #[tokio::test]
 async fn one_read_returns_a_bounded_number_of_bytes() {
     let events = Events::with(RING);
-    let big = |index| EmittedEvent {
-        data: vec![0; READ_BYTES / 2],
-        ..event(index, 0, "a")
-    };
+    let big = |index| sized(index, READ_BYTES / 2);
     events.push((1..=4).map(big).collect());
-    let mut reader = events.read(Some(id("0")), KeyRange::prefix("")).unwrap();
+    let mut reader = reader_after(&events, "0");
     let Some(EventNews::Events(first)) = reader.next(Duration::ZERO).await else {
         panic!("there are events");
     };

@@ -16,26 +16,14 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn count_batch(&self, replies: &[Reply]) {
-        let commands = replies
-            .iter()
-            .filter(|reply| !matches!(reply, Reply::Done | Reply::Unapplied(_)));
-        let traps = replies
-            .iter()
-            .filter(|reply| matches!(reply, Reply::Trapped(_)));
-        add(&self.commands, commands.count());
+        let is_command = |reply: &&Reply| !matches!(reply, Reply::Done | Reply::Unapplied(_));
+        let is_trap = |reply: &&Reply| matches!(reply, Reply::Trapped(_));
+        add(&self.commands, replies.iter().filter(is_command).count());
         add(&self.batches, 1);
-        add(&self.traps, traps.count());
-    }
-
-    pub(crate) fn count_queries(&self, queries: usize) {
-        add(&self.queries, queries);
-    }
-
-    pub(crate) fn count_repair(&self) {
-        add(&self.repairs, 1);
+        add(&self.traps, replies.iter().filter(is_trap).count());
     }
 }
 
-fn add(counter: &AtomicU64, count: usize) {
+pub(super) fn add(counter: &AtomicU64, count: usize) {
     counter.fetch_add(count as u64, Ordering::Relaxed);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rkv_map::Operation;
+use rkv_map::{Operation, RollbackState};
 use rkv_types::LogIndex;
 
 use super::MachineHandle;
@@ -16,13 +16,9 @@ impl MachineHandle {
             return BTreeMap::new();
         }
         let sizes = self.call(|machine| {
-            let states = machine
-                .map()
-                .into_iter()
-                .flat_map(|map| &map.stats().rollbacks);
-            Ok(states
-                .map(|state| (state.since, state.tally.used_bytes()))
-                .collect())
+            let states = machine.map().map(|map| &map.stats().rollbacks);
+            let size = |state: &RollbackState| (state.since, state.tally.used_bytes());
+            Ok(states.into_iter().flatten().map(size).collect())
         });
         sizes.await.unwrap_or_default()
     }

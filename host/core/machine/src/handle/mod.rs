@@ -317,15 +317,7 @@ impl MachineHandle {
     /// # Errors
     /// If this node does not have that snapshot, or the state machine has stopped.
     pub async fn left_out_after(&self, base: LogIndex) -> Result<Vec<LogIndex>, MachineError> {
-        let list = self.call(|machine| {
-            let end = machine.meta.applied.map_or(0, |id| id.index + 1);
-            left_out_after(
-                (&machine.context, &machine.meta),
-                (base, end),
-                &machine.traps.first_traps(),
-            )
-        });
-        list.await
+        self.call(|machine| left_out_after(machine, base)).await
     }
 
     /// Replaces this node's snapshots with a peer's snapshot, and rebuilds the state from it.
@@ -342,7 +334,7 @@ impl MachineHandle {
         };
         self.call(repair).await?;
         self.set_diverged(None);
-        self.0.published.counters.count_repair();
+        counters::add(&self.0.published.counters.repairs, 1);
         Ok(())
     }
 }

@@ -74,14 +74,11 @@ impl Published {
 
 fn check_memory(machine: &Machine) {
     let available = machine.context.catalog.stores.registry.memory().each;
-    let limit = machine
-        .meta
-        .active
-        .as_ref()
-        .map(|active| active.limits.memory_bytes);
-    if let Some(limit) = limit.filter(|limit| *limit > available) {
+    if let Some(active) = &machine.meta.active
+        && active.limits.memory_bytes > available
+    {
         tracing::warn!(
-            limit,
+            limit = active.limits.memory_bytes,
             available,
             "the active module may use more memory than this node has for it: give the node more, or \
              activate the module again with a smaller memory_mb"

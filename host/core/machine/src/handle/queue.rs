@@ -109,9 +109,10 @@ impl Waiting {
 
     /// The index up to which the machine has done all its work. Never decreases.
     fn done(&self) -> Option<LogIndex> {
-        match self.is_idle() {
-            true => self.dispatched.last().max(self.done),
-            false => self.done,
+        if self.is_idle() {
+            self.dispatched.last().max(self.done)
+        } else {
+            self.done
         }
     }
 

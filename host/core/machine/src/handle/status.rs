@@ -105,7 +105,8 @@ impl MapStatus {
     /// `None` for a memory machine.
     pub fn of(view: &View) -> Option<Self> {
         let map = view.usage.map?;
-        let file = view.file.as_ref().map(|it| it.usage()).unwrap_or_default();
+        let file = view.file.as_ref().map(|file| file.usage());
+        let file = file.unwrap_or_default();
         Some(Self {
             pairs: map.pairs,
             used_bytes: map.used_bytes,

@@ -9,7 +9,7 @@ use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
 
 use crate::apply::{Machine, Quarantine, Rejection};
-use crate::meta::{ActiveModule, Cause, KeptState, WayBack};
+use crate::meta::{ActiveModule, Cause, KeptState, WayBack, add_mark, digest_at};
 
 /// Commands are refused above this share of the module's memory limit, or of its quota. The rest is for entries that are already
 /// in the log.
@@ -120,7 +120,7 @@ impl View {
         let meta = &machine.meta;
         let (applied, usage) = (meta.applied.map(|id| id.index), machine.usage());
         let has_same_tables = (self.commands, self.loads) == (meta.commands, machine.loads)
-            && self.active.as_ref().map_or(0, |it| it.since) == meta.active_since();
+            && self.active.as_ref().map_or(0, |active| active.since) == meta.active_since();
         Self {
             applied,
             active: meta.active.clone(),
@@ -148,10 +148,11 @@ impl View {
             wall_ms: meta.time.wall_ms,
             paused_ms: meta.paused_ms,
             snapshot_fault: self.snapshot_fault.clone(),
-            of_tables: match has_same_tables {
-                true => Arc::clone(&self.of_tables),
+            of_tables: if has_same_tables {
+                Arc::clone(&self.of_tables)
+            } else {
                 // Damage is reported by the module's next call, which reads the catalog too.
-                false => Arc::new(status_of_tables(machine).unwrap_or_default()),
+                Arc::new(status_of_tables(machine).unwrap_or_default())
             },
             proven_since: self.proven_since,
             usage,
@@ -225,12 +226,9 @@ impl View {
     /// Whether a module is active, or needed for a rollback.
     pub fn needs(&self, module: ModuleId) -> bool {
         let way = self.way_back();
-        let needed = [
-            way.active,
-            way.earlier_module(),
-            way.previous.map(|previous| &previous.active),
-        ];
-        needed.into_iter().flatten().any(|it| it.module == module)
+        let kept = way.previous.map(|previous| &previous.active);
+        let needed = [way.active, way.earlier_module(), kept];
+        needed.iter().flatten().any(|used| used.module == module)
     }
 
     /// The rules for rollbacks, at this state.
@@ -283,28 +281,35 @@ impl View {
                  `rkv upgrade store`"
             )
         });
-        let [used, limit] = <[u64; 2]>::from(self.room()).map(|bytes| bytes.div_ceil(1 << 20));
-        let full = self.is_full().then(|| match self.is_stored() {
-            true if self.has_tables() => format!(
-                "quota: the state has {used} of {limit} MiB, so commands that exceed the quota are refused, and timers and \
-                 jobs may wait: delete rows, or activate the module again with a higher quota_mb"
-            ),
-            true => format!(
-                "quota: the state has {used} of {limit} MiB, so puts of keys and all that exceeds the quota are \
-                 refused: delete data (for keys, then run `rkv compact`), or activate the module again with a higher \
-                 quota_mb"
-            ),
-            false => format!(
-                "memory: the module uses {used} of {limit} MiB, so commands are refused, except deletes of keys: \
-                 activate it again with a higher memory_mb"
-            ),
-        });
+        let full = self.is_full().then(|| self.lack_of_room());
         let file = self.file.as_ref();
         let damage = file.and_then(|file| Some(format!("disk: {}", file.warning()?)));
         let missing = (!self.missing.is_empty()).then(|| format!("kept states: the data of {:?} is missing or damaged on this node, so its backups and the nodes that copy from it lack that data: replace this node, or delete the states with `rkv kept rm`", self.missing));
         let warnings = [missing, timers, self.snapshot_fault.clone(), full, damage];
         let warnings = warnings.into_iter().flatten();
         warnings.chain(self.of_tables.warnings.clone()).collect()
+    }
+
+    /// The warning of a machine that [is full](Self::is_full).
+    fn lack_of_room(&self) -> String {
+        let [used, limit] = <[u64; 2]>::from(self.room()).map(|bytes| bytes.div_ceil(1 << 20));
+        if self.is_stored() && self.has_tables() {
+            format!(
+                "quota: the state has {used} of {limit} MiB, so commands that exceed the quota are refused, and timers and \
+                 jobs may wait: delete rows, or activate the module again with a higher quota_mb"
+            )
+        } else if self.is_stored() {
+            format!(
+                "quota: the state has {used} of {limit} MiB, so puts of keys and all that exceeds the quota are \
+                 refused: delete data (for keys, then run `rkv compact`), or activate the module again with a higher \
+                 quota_mb"
+            )
+        } else {
+            format!(
+                "memory: the module uses {used} of {limit} MiB, so commands are refused, except deletes of keys: \
+                 activate it again with a higher memory_mb"
+            )
+        }
     }
 
     /// The digest of all outcomes at the checkpoint at `index`, if it is remembered.
@@ -328,10 +333,7 @@ impl View {
     }
 
     pub(crate) fn add_snapshot(&mut self, mark: Mark) {
-        let snapshots = Arc::make_mut(&mut self.snapshots);
-        snapshots.push(mark);
-        let surplus = snapshots.len().saturating_sub(MAX_SNAPSHOT_DIGESTS);
-        snapshots.drain(..surplus);
+        add_mark(&mut self.snapshots, mark, MAX_SNAPSHOT_DIGESTS);
     }
 
     /// Records why the state differs from the majority's state. Clears the snapshot digests, which may belong to a
@@ -353,9 +355,4 @@ fn status_of_tables(machine: &Machine) -> Result<Status, MapError> {
         timers.as_deref(),
         outboxes.as_deref(),
     ))
-}
-
-fn digest_at(marks: &[Mark], index: LogIndex) -> Option<StateDigest> {
-    let mark = marks.iter().find(|mark| mark.index == index);
-    mark.map(|mark| mark.digest)
 }

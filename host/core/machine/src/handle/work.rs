@@ -16,8 +16,8 @@ use rkv_wire::{LogId, Reply};
 use tokio::sync::{MutexGuard, watch};
 use tokio::task::block_in_place;
 
-use super::MachineHandle;
 use super::queue::{Batch, Dispatched, Responder, Work};
+use super::{MachineHandle, counters};
 use crate::apply::{Answers, Machine};
 use crate::error::{MachineError, with_module_stack};
 
@@ -204,7 +204,7 @@ impl MachineHandle {
             let (started, published) = (Instant::now(), &self.0.published);
             let answers = machine.query(caller, queries, ahead_ms);
             published.metrics.answered(started);
-            published.counters.count_queries(queries.len());
+            counters::add(&published.counters.queries, queries.len());
             Ok(answers)
         })
     }

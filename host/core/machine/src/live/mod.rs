@@ -127,15 +127,11 @@ impl Live {
 
     /// Fails while reruns are late.
     pub(crate) fn expect_room(&self) -> Result<(), LiveError> {
-        match self
-            .queries
-            .lock()
-            .late_at
-            .is_some_and(|at| at.elapsed() < BEHIND)
-        {
-            true => Err(LiveError::Behind),
-            false => Ok(()),
+        let late_at = self.queries.lock().late_at;
+        if late_at.is_some_and(|at| at.elapsed() < BEHIND) {
+            return Err(LiveError::Behind);
         }
+        Ok(())
     }
 
     /// Runs a query for a new subscriber. The machine has applied the log up to `index`.
@@ -147,7 +143,7 @@ impl Live {
         payer: Payer,
     ) -> Result<LiveQuery, LiveError> {
         self.queries.lock().match_writes(machine);
-        let run = run(machine, index, (&source, &payer), &self.costs);
+        let run = run(machine, index, &source, &payer, &self.costs);
         let subscribed = self.queries.lock().subscribe(source, payer, run);
         // The writes may have made other queries stale.
         self.note_change();
@@ -176,7 +172,7 @@ impl Live {
                 .next_stale(|payer, message| calls.wait(payer, message))
         };
         while let Some((id, source, payer)) = next() {
-            let run = run(machine, index, (&source, &payer), &self.costs);
+            let run = run(machine, index, &source, &payer, &self.costs);
             self.queries.lock().finish(id, run);
             if started.elapsed() >= SLICE {
                 self.wake.notify_one();
@@ -202,7 +198,8 @@ struct Run {
 fn run(
     machine: &mut Machine,
     index: LogIndex,
-    (source, payer): (&Source, &Payer),
+    source: &Source,
+    payer: &Payer,
     costs: &Mutex<Costs>,
 ) -> Run {
     let before = machine.usage().fuel_burnt;

@@ -79,10 +79,9 @@ impl Queries {
         let is_matched = written.filter(|_| is_same_module).is_some_and(|keys| {
             keys.iter().all(|key| {
                 for &id in self.readers.get(key) {
-                    self.all
-                        .get_mut(&id)
-                        .into_iter()
-                        .for_each(|query| mark(id, query));
+                    if let Some(query) = self.all.get_mut(&id) {
+                        mark(id, query);
+                    }
                 }
                 now.elapsed() < MAX_MATCHING
             })
@@ -93,7 +92,7 @@ impl Queries {
     }
 
     pub(super) fn due_at(&self) -> Option<Instant> {
-        self.deferred.first().map(|it| it.0)
+        self.deferred.first().map(|(due_at, _)| *due_at)
     }
 
     /// Takes the query that runs next. Defers a query for as long as `wait` says for its payer and its message. Ends the queries
@@ -103,7 +102,9 @@ impl Queries {
         wait: impl Fn(&str, &[u8]) -> Duration,
     ) -> Option<(u64, Source, Payer)> {
         let now = Instant::now();
-        while let Some((_, id)) = self.deferred.first().copied().filter(|it| it.0 <= now) {
+        while let Some(&(due_at, id)) = self.deferred.first()
+            && due_at <= now
+        {
             self.deferred.pop_first();
             let rank = self.all.get(&id).and_then(Query::rank);
             self.stale.extend(rank.map(|rank| (rank, id)));
@@ -172,7 +173,7 @@ impl Queries {
             return;
         };
         (query.fuel, query.stale_since, query.due_at) = (run.fuel, None, None);
-        if !query.reads.iter().map(|it| &it.1).eq(&run.reads) {
+        if !query.reads.iter().map(|(_, range)| range).eq(&run.reads) {
             for (place, range) in query.reads.drain(..) {
                 self.readers.remove(place, &range);
             }
@@ -233,14 +234,6 @@ mod tests {
 
     fn subscribe(
         queries: &mut Queries,
-        name: &'static str,
-        fuel: u64,
-    ) -> (u64, watch::Receiver<Outcome>) {
-        subscribe_for(queries, None, name, fuel)
-    }
-
-    fn subscribe_for(
-        queries: &mut Queries,
         payer: Option<&str>,
         name: &'static str,
         fuel: u64,
@@ -254,16 +247,9 @@ mod tests {
             reads: vec![KeyRange::key(name)],
             fuel,
         };
-        queries
-            .subscribe(
-                Source::Query {
-                    caller: None,
-                    message: name.into(),
-                },
-                payer.map(Into::into),
-                run,
-            )
-            .unwrap()
+        let (caller, message) = (None, name.into());
+        let (source, payer) = (Source::Query { caller, message }, payer.map(Into::into));
+        queries.subscribe(source, payer, run).unwrap()
     }
 
     fn make_stale(queries: &mut Queries, id: u64, since: Instant) {
@@ -275,26 +261,22 @@ mod tests {
     #[test]
     fn equal_queries_share_an_entry_and_the_last_subscriber_leaves_nothing_behind() {
         let mut queries = Queries::default();
-        let [first, second] = [(); 2].map(|()| subscribe(&mut queries, "a", 0).0);
+        let [first, second] = [(); 2].map(|()| subscribe(&mut queries, None, "a", 0).0);
         assert_eq!((first, queries.totals().queries), (second, 1));
         make_stale(&mut queries, first, Instant::now());
         queries.unsubscribe(first);
         assert_eq!(queries.totals().queries, 1);
         queries.unsubscribe(second);
-        assert!(
-            queries.all.is_empty()
-                && queries.ids.is_empty()
-                && queries.readers.is_empty()
-                && queries.stale.is_empty()
-        );
+        assert!(queries.all.is_empty() && queries.ids.is_empty());
+        assert!(queries.readers.is_empty() && queries.stale.is_empty());
     }
 
     #[test]
     fn cheap_queries_run_first_and_a_query_that_has_waited_too_long_ends() {
         let (mut queries, now) = (Queries::default(), Instant::now());
-        let (costly, _) = subscribe(&mut queries, "costly", 100_000_000);
-        let (cheap, _) = subscribe(&mut queries, "cheap", 1_000);
-        let (late, outcomes) = subscribe(&mut queries, "late", 1_000);
+        let (costly, _) = subscribe(&mut queries, None, "costly", 100_000_000);
+        let (cheap, _) = subscribe(&mut queries, None, "cheap", 1_000);
+        let (late, outcomes) = subscribe(&mut queries, None, "late", 1_000);
         for (id, waited) in [
             (costly, Duration::from_secs(1)),
             (cheap, Duration::ZERO),
@@ -303,7 +285,7 @@ mod tests {
             make_stale(&mut queries, id, now - waited);
         }
         let order: Vec<u64> = std::iter::from_fn(|| queries.next_stale(|_, _| MAX_WAIT))
-            .map(|it| it.0)
+            .map(|(id, ..)| id)
             .collect();
         assert_eq!(order, [cheap, costly]);
         assert!(matches!(*outcomes.borrow(), Err(LiveError::Behind)) && queries.late_at.is_some());
@@ -312,10 +294,10 @@ mod tests {
     #[test]
     fn a_payer_without_fuel_delays_only_the_queries_that_nobody_shares() {
         let (mut queries, since) = (Queries::default(), Instant::now() - BEHIND);
-        let (own, _) = subscribe_for(&mut queries, Some("ann"), "own", 0);
-        let (costly, outcomes) = subscribe_for(&mut queries, Some("ann"), "costly", 0);
+        let (own, _) = subscribe(&mut queries, Some("ann"), "own", 0);
+        let (costly, outcomes) = subscribe(&mut queries, Some("ann"), "costly", 0);
         let [shared, _] =
-            ["ann", "bob"].map(|user| subscribe_for(&mut queries, Some(user), "all", 0).0);
+            ["ann", "bob"].map(|user| subscribe(&mut queries, Some(user), "all", 0).0);
         for (id, since) in [(own, since), (costly, since), (shared, Instant::now())] {
             make_stale(&mut queries, id, since);
         }
@@ -323,10 +305,13 @@ mod tests {
             b"costly" => MAX_WAIT,
             _ => Duration::from_millis(1),
         };
-        assert_eq!(queries.next_stale(wait).map(|it| it.0), Some(shared));
+        assert_eq!(queries.next_stale(wait).map(|(id, ..)| id), Some(shared));
         assert!(matches!(*outcomes.borrow(), Err(LiveError::Unpaid(_))));
         std::thread::sleep(queries.due_at().unwrap() - Instant::now());
         let next = queries.next_stale(|_, _| Duration::ZERO);
-        assert_eq!((next.map(|it| it.0), queries.late_at), (Some(own), None));
+        assert_eq!(
+            (next.map(|(id, ..)| id), queries.late_at),
+            (Some(own), None)
+        );
     }
 }

@@ -14,22 +14,30 @@ use rkv_wire::{LogId, Reply};
 use super::MachineMeta;
 use crate::cluster::MachineEntry;
 
-/// Applies commands, as [`State::apply`] does.
-pub(crate) trait Executor {
-    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError>;
-}
+/// The result of [`State::apply`].
+type Outcomes = Result<Vec<Outcome>, StateError>;
 
 /// If a test has armed `poisoned-command`, a command with this ending crashes the process.
 const POISON: &[u8] = b" poison";
 
-impl Executor for Box<dyn State> {
-    fn execute(&mut self, run: &[Command], rules: Rules) -> Result<Vec<Outcome>, StateError> {
+/// Executes commands in a module.
+pub(crate) fn execute_in(state: &mut Box<dyn State>) -> impl FnOnce(&[Command], Rules) -> Outcomes {
+    move |run, rules| {
         if cfg!(feature = "failpoints") && run.iter().any(|command| command.bytes.ends_with(POISON))
         {
             failpoint::crash_at("poisoned-command");
         }
-        self.apply(run, rules)
+        state.apply(run, rules)
     }
+}
+
+/// Stands in for a module whose responses do not matter.
+pub(crate) fn execute_nothing(run: &[Command], _: Rules) -> Outcomes {
+    let outcome = Outcome {
+        response: Ok(Vec::new()),
+        events: Vec::new(),
+    };
+    Ok(vec![outcome; run.len()])
 }
 
 /// The result of handling a command.
@@ -63,22 +71,23 @@ struct Planned<'a> {
 
 impl MachineMeta {
     /// Handles commands from the start of `entries`: at least one, and none after a command that traps. `left_out`
-    /// returns the reply for a command that must not reach the module. After an error, the metadata is unchanged.
+    /// returns the reply for a command that must not reach the module. `execute` is `None` without a module. After an
+    /// error, the metadata is unchanged.
     pub(crate) fn admit(
         &mut self,
         entries: &[MachineEntry],
         rules: Rules,
-        executor: Option<&mut dyn Executor>,
+        execute: Option<impl FnOnce(&[Command], Rules) -> Outcomes>,
         left_out: impl Fn(&MachineEntry) -> Option<Reply>,
     ) -> Result<Vec<Handled>, StateError> {
-        let plan = match executor {
+        let plan = match execute {
             Some(_) => self.plan(entries, left_out),
             None => self.plan(entries, |_| Some(Reply::NoModule)),
         };
         let admitted = plan.iter().filter(|planned| planned.reply.is_none());
         let run: Vec<Command> = admitted.map(Planned::for_module).collect();
-        let outcomes = match executor {
-            Some(executor) if !run.is_empty() => executor.execute(&run, rules)?,
+        let outcomes = match execute {
+            Some(execute) if !run.is_empty() => execute(&run, rules)?,
             _ => Vec::new(),
         };
         let mut outcomes = outcomes.into_iter();
@@ -133,7 +142,10 @@ impl MachineMeta {
         let mut plan = Vec::with_capacity(entries.len());
         let mut keys = HashSet::new();
         let mut time = self.time;
-        for (entry, command) in entries.iter().map_while(|it| Some((it, it.command()?))) {
+        for entry in entries {
+            let Some(command) = entry.command() else {
+                break;
+            };
             time.advance(command.time());
             let context = self.context(entry.id, time, entry.seed);
             let key_ms = if entry.rules().ages_keys_by_cluster_time {
@@ -188,9 +200,10 @@ impl Planned<'_> {
             context: self.context,
             timer_seed: self.timer_seed,
             caller: self.command.caller.clone(),
-            bytes: match failpoint::is_armed("command-garbled") {
-                true => Bytes::new(),
-                false => self.command.bytes.clone(),
+            bytes: if failpoint::is_armed("command-garbled") {
+                Bytes::new()
+            } else {
+                self.command.bytes.clone()
             },
             pressure: match (self.command.disk_room, self.command.limits_growth) {
                 (None, _) => DiskPressure::None,
@@ -224,19 +237,7 @@ mod tests {
     use rkv_wire::Proposal;
 
     use super::*;
-    use crate::meta::replies::KEPT_MS;
-
-    struct Done;
-
-    impl Executor for Done {
-        fn execute(&mut self, run: &[Command], _: Rules) -> Result<Vec<Outcome>, StateError> {
-            let done = |_| Outcome {
-                response: Ok(Vec::new()),
-                events: Vec::new(),
-            };
-            Ok(run.iter().map(done).collect())
-        }
-    }
+    use crate::meta::bare_keys::KEPT_MS;
 
     fn is_executed(meta: &mut MachineMeta, index: u64, log_version: u32) -> bool {
         send(meta, index, log_version, 3_600_000, Some("key"))
@@ -256,15 +257,10 @@ mod tests {
             ..Default::default()
         };
         let entry = MachineEntry {
-            id: LogId::new_term_index(1, index),
-            log_version,
             proposal: Some(Proposal::Command(command)),
-            cluster_reply: None,
-            seed: 0,
-            timer_seed: None,
-            secret: None,
+            ..MachineEntry::empty(LogId::new_term_index(1, index), log_version)
         };
-        let handled = meta.admit(&[entry], Rules::NEWEST, Some(&mut Done), |_| None);
+        let handled = meta.admit(&[entry], Rules::NEWEST, Some(execute_nothing), |_| None);
         handled.unwrap()[0].was_executed
     }
 

@@ -11,11 +11,24 @@ use rkv_types::{Failure, LogIndex, TrapKind};
 use rkv_wire::{Reply, WireError};
 use sha2::{Digest, Sha256};
 
-use super::replies::{KEPT_MS, KnownReply};
+/// How long a key is kept while there is room, in steady time.
+pub(super) const KEPT_MS: u64 = 10 * 60 * 1_000;
 
 const ENCODED_BYTES: usize = 16 + 8 + 8 + 8 + 1 + 4;
 
 type KeyHash = [u8; 16];
+
+/// The reply to a command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct KnownReply {
+    /// The log entry of the command.
+    pub(super) index: LogIndex,
+    /// The steady time of that entry.
+    pub(super) steady_ms: u64,
+    /// The sha256 of the command.
+    pub(super) command: [u8; 32],
+    pub(super) reply: Reply,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Bare {

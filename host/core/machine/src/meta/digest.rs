@@ -72,20 +72,24 @@ impl MachineMeta {
         self.marks = Arc::default();
     }
 
-    /// The digest at the checkpoint at `index`, if it is remembered.
-    pub(crate) fn digest_at(&self, index: LogIndex) -> Option<StateDigest> {
-        let mark = self.marks.iter().find(|mark| mark.index == index);
-        mark.map(|mark| mark.digest)
-    }
-
     /// Remembers the present digest as that of the checkpoint at `index`.
     pub(crate) fn remember_digest(&mut self, index: LogIndex) {
         let digest = self.digest;
-        let marks = Arc::make_mut(&mut self.marks);
-        marks.push(Mark { index, digest });
-        let surplus = marks.len().saturating_sub(MAX_MARKS);
-        marks.drain(..surplus);
+        add_mark(&mut self.marks, Mark { index, digest }, MAX_MARKS);
     }
+}
+
+/// The digest of the mark at `index`.
+pub(crate) fn digest_at(marks: &[Mark], index: LogIndex) -> Option<StateDigest> {
+    let mark = marks.iter().find(|mark| mark.index == index);
+    mark.map(|mark| mark.digest)
+}
+
+/// Appends a mark, and keeps only the last `most`.
+pub(crate) fn add_mark(marks: &mut Arc<Vec<Mark>>, mark: Mark, most: usize) {
+    let marks = Arc::make_mut(marks);
+    marks.push(mark);
+    marks.drain(..marks.len().saturating_sub(most));
 }
 
 fn update(hash: &mut Sha256, bytes: &[u8]) {

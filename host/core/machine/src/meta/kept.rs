@@ -222,6 +222,11 @@ impl MachineMeta {
         self.older.iter().chain(self.previous.as_deref())
     }
 
+    /// Whether a kept state has this [`KeptState::data_id`].
+    pub(crate) fn needs_data(&self, id: LogIndex) -> bool {
+        self.kept().any(|kept| kept.data_id() == Some(id))
+    }
+
     pub(crate) fn shelf(&self) -> Shelf {
         Shelf {
             previous: self.previous.as_deref().cloned(),

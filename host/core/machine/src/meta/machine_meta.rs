@@ -11,7 +11,8 @@ use rkv_types::{
 use rkv_wasm::Context;
 use rkv_wire::{Activation, LogId, StateSource};
 
-use super::replies::{KEPT_MS, KnownReplies};
+use super::bare_keys::KEPT_MS;
+use super::replies::KnownReplies;
 use super::way_back::{Fate, WayBack};
 use crate::cluster::MachineEntry;
 
@@ -141,7 +142,8 @@ impl MachineMeta {
 
     /// Counts the command in `entry`.
     pub(crate) fn count(&mut self, entry: &MachineEntry) {
-        let is_tick = entry.command().is_some_and(|it| it.bytes.is_empty());
+        let command = entry.command();
+        let is_tick = command.is_some_and(|command| command.bytes.is_empty());
         self.commands += 1;
         self.ticks += u64::from(is_tick && entry.rules().has_full_history);
     }
@@ -296,7 +298,7 @@ impl MachineMeta {
         }
         if self.history.len() > MAX_HISTORY {
             // Changes of limits must not push out the module of a rollback.
-            let earlier = self.way_back().earlier_module().map(|it| it.since);
+            let earlier = self.way_back().earlier_module().map(|module| module.since);
             let is_needed = earlier == Some(self.history[0].since) && rules.spares_rollback_state;
             Arc::make_mut(&mut self.history).remove(usize::from(is_needed));
         }

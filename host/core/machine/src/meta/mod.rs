@@ -10,8 +10,9 @@ mod machine_meta;
 mod replies;
 mod way_back;
 
-pub(crate) use admission::Executor;
 pub use admission::{Handled, reply_of};
+pub(crate) use admission::{execute_in, execute_nothing};
+pub(crate) use digest::{add_mark, digest_at};
 pub use encoding::Header;
 pub(crate) use kept::Shelf;
 pub use kept::{Cause, KEPT_FOR_MS, KeptState, Place};

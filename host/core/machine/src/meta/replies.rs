@@ -11,15 +11,12 @@ use imbl::OrdMap;
 use prost::{Message, Oneof};
 use sha2::{Digest, Sha256};
 
-use super::bare_keys::BareKeys;
+use super::bare_keys::{BareKeys, KEPT_MS, KnownReply};
 use rkv_state::Rules;
-use rkv_types::{Failure, LogIndex, TrapKind, failpoint};
+use rkv_types::{Failure, LogIndex, failpoint};
 use rkv_wire::Reply;
 use rkv_wire::schema::{FailureMessage, Trap};
 use rkv_wire::{WireError, array, take};
-
-/// How long a key is kept while there is room, in steady time.
-pub(super) const KEPT_MS: u64 = 10 * 60 * 1_000;
 
 /// How long a key is kept in any case.
 const GUARANTEED_MS: u64 = 60 * 1_000;
@@ -42,18 +39,6 @@ const OVERHEAD_BYTES: usize = 128;
 /// The maximum number of replies in one message, because a message may only have a limited number of fields.
 const REPLIES_PER_MESSAGE: usize = 1_000;
 
-/// The reply to a command.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct KnownReply {
-    /// The log entry of the command.
-    pub(super) index: LogIndex,
-    /// The steady time of that entry.
-    pub(super) steady_ms: u64,
-    /// The sha256 of the command.
-    pub(super) command: [u8; 32],
-    pub(super) reply: Reply,
-}
-
 /// The replies to the last commands with an idempotency key. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct KnownReplies {
@@ -75,9 +60,10 @@ impl KnownReplies {
         }
         let is_same = known.command == Sha256::digest(command)[..]
             || failpoint::is_armed("replays-for-another-body");
-        Some(match is_same {
-            true => known.reply.clone(),
-            false => Reply::KeyReused,
+        Some(if is_same {
+            known.reply.clone()
+        } else {
+            Reply::KeyReused
         })
     }
 
@@ -186,12 +172,11 @@ impl KnownReplies {
             })
         });
         let replies: Vec<ReplyMessage> = replies.collect();
-        let lists = replies
-            .chunks(REPLIES_PER_MESSAGE)
-            .map(|replies| ReplyList {
-                replies: replies.to_vec(),
-            });
-        lists.map(|list| list.encode_to_vec().into()).collect()
+        let encode = |replies: &[ReplyMessage]| {
+            let replies = replies.to_vec();
+            ReplyList { replies }.encode_to_vec().into()
+        };
+        replies.chunks(REPLIES_PER_MESSAGE).map(encode).collect()
     }
 
     /// Reads what [`Self::to_messages`] and [`Self::bare_keys`] wrote.
@@ -268,9 +253,7 @@ impl Kind {
                 code: *code,
                 message: message.clone(),
             })),
-            Reply::Trapped(kind) => Some(Self::Trapped(Trap {
-                code: kind.code().into(),
-            })),
+            Reply::Trapped(kind) => Some(Self::Trapped(kind.into())),
             _ => None,
         }
     }
@@ -281,10 +264,7 @@ impl Kind {
             Self::Refused(FailureMessage { code, message }) => {
                 Reply::Refused(Failure { code, message })
             }
-            Self::Trapped(Trap { code }) => {
-                let kind = u8::try_from(code).ok().and_then(TrapKind::from_code);
-                Reply::Trapped(kind.ok_or(WireError::UnknownKind("a trap"))?)
-            }
+            Self::Trapped(trap) => Reply::Trapped(trap.try_into()?),
         })
     }
 }

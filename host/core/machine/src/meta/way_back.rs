@@ -34,7 +34,9 @@ impl<'a> WayBack<'a> {
     /// The module of a plain rollback: the newest one that is not active, with the limits that it had last.
     pub fn earlier_module(self) -> Option<&'a ActiveModule> {
         let active = self.active?.module;
-        self.history.iter().rfind(|it| it.module != active)
+        self.history
+            .iter()
+            .rfind(|earlier| earlier.module != active)
     }
 
     /// Whether a reset or a return to an earlier state has set the rollback state aside, with writes that the present
@@ -63,7 +65,7 @@ impl<'a> WayBack<'a> {
 
     /// What `activation` does to the rollback state, if the activation succeeds.
     pub fn fate(self, activation: &Activation, rules: Rules) -> Fate {
-        let is_active = self.active.is_some_and(|it| it.module == activation.module);
+        let is_active = self.active.map(|active| active.module) == Some(activation.module);
         match activation.state {
             _ if !activation.keep_previous => Fate::Dropped,
             _ if !rules.spares_rollback_state || self.active.is_none() => Fate::Replaced,
@@ -115,18 +117,13 @@ mod tests {
     /// `2` activates that module, `r2` with a reset and `s2` from a snapshot. `back` is a plain rollback.
     fn step_of(word: &str, way: WayBack<'_>) -> Activation {
         let module = word.as_bytes()[word.len() - 1].wrapping_sub(b'0');
+        let number = |active: &ActiveModule| active.module.0[0];
         match word {
             "back" => Activation {
                 is_rollback: true,
-                ..activation(
-                    way.earlier_module().unwrap().module.0[0],
-                    StateSource::Migrate,
-                )
+                ..activation(number(way.earlier_module().unwrap()), StateSource::Migrate)
             },
-            "previous" => activation(
-                way.previous.unwrap().active.module.0[0],
-                StateSource::Previous,
-            ),
+            "previous" => activation(number(&way.previous.unwrap().active), StateSource::Previous),
             _ if word.starts_with('r') => activation(module, StateSource::Reset),
             _ if word.starts_with('s') => activation(module, StateSource::Snapshot(0)),
             _ => activation(module, StateSource::Migrate),
@@ -166,7 +163,7 @@ mod tests {
             meta.activate(next, &step, shelf, rules);
         }
         let active = meta.active.unwrap().module.0[0];
-        (active, meta.previous.map(|it| it.until - 2), loses)
+        (active, meta.previous.map(|kept| kept.until - 2), loses)
     }
 
     #[test]
@@ -209,9 +206,7 @@ mod tests {
 
     #[test]
     fn changes_of_limits_do_not_push_the_earlier_module_out_of_the_history() {
-        assert_eq!(
-            run(&format!("{}back", "2 ".repeat(200)), Rules::NEWEST).0,
-            1
-        );
+        let steps = format!("{}back", "2 ".repeat(200));
+        assert_eq!(run(&steps, Rules::NEWEST).0, 1);
     }
 }

@@ -14,7 +14,7 @@ use crate::error::MachineError;
 use crate::meta::{Header, KeptState, MachineMeta};
 use rkv_map::{ImportCheck, MapError};
 use rkv_storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError};
-use rkv_types::{LogIndex, MachineName, NodeId, NodeInfo, Secret};
+use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, NodeInfo, Secret};
 use rkv_wire::{LogId, Proposal, SnapshotMeta, StoredMembership};
 use rkv_wire::{Wire, versions};
 
@@ -71,95 +71,25 @@ impl Backup {
     pub fn verify(file: SnapshotFile, mut on_read: impl FnMut(u64)) -> Result<Self, BackupError> {
         file.verify_checksum(&mut on_read)?;
         let contents = Contents::of(file)?;
-        let incomplete = |reason: String| BackupError::Parts {
-            path: contents.file.path().display().to_string(),
-            reason,
-        };
         let covered = contents.covered();
-        let covered = covered.ok_or_else(|| incomplete("it covers no log entry".into()))?;
+        let covered = covered.ok_or_else(|| incomplete(&contents, "it covers no log entry"))?;
         let cluster = contents.cluster()?;
-        let mut modules = BTreeMap::new();
-        for section in contents.sections() {
-            let (kind, bytes, mut sha256) = (section.label.kind, section.bytes, Sha256::new());
-            let since = section.label.machine.unwrap_or(MAIN);
-            let mut map = has_map(&contents, since, kind)?.then(ImportCheck::default);
-            let wrong_map = |error: MapError| incomplete(format!("a stored machine: {error}"));
-            for piece in section {
-                let piece = piece?;
-                on_read(piece.len() as u64);
-                if matches!(kind, Kind::Module(_)) {
-                    sha256.update(&piece);
-                }
-                if let Some(map) = &mut map {
-                    map.write(&piece).map_err(wrong_map)?;
-                }
-            }
-            map.map_or(Ok(()), ImportCheck::finish).map_err(wrong_map)?;
-            if let Kind::Module(module) = kind {
-                if sha256.finalize()[..] != module.0 {
-                    let reason = format!("module {module} does not match its checksum");
-                    return Err(incomplete(reason));
-                }
-                modules.insert(module, bytes);
-            }
-        }
+        let modules = verify_sections(&contents, on_read)?;
         let is_there = |(module, size)| modules.get(module) == Some(size);
         if !cluster.modules.iter().all(is_there) {
-            return Err(incomplete("its modules are not those in its head".into()));
+            let reason = "its modules are not those in its head";
+            return Err(incomplete(&contents, reason));
         }
         let mut metas = BTreeMap::new();
         for (name, since) in cluster.machines.iter() {
-            let of = |reason: String| match name.beside_main() {
-                Some(name) => incomplete(format!("the state machine {name}: {reason}")),
-                None => incomplete(reason),
-            };
-            if *since != MAIN && contents.section(*since, Kind::Meta).is_none() {
-                return Err(of("it is missing".into()));
-            }
-            let part = contents.part(*since)?;
-            let mut needed: Vec<_> = part.meta.active.iter().map(|it| it.module).collect();
-            let mut unknown = None;
-            for_each_entry(&contents, *since, |entry| {
-                if entry.proposal == Some(Proposal::Unknown) && !versions::is_next() {
-                    unknown = Some(entry.log_version);
-                }
-                if let (Some(Proposal::Activate(it)), None) = (entry.proposal, entry.cluster_reply)
-                {
-                    needed.push(it.module);
-                }
-                Ok(())
-            })?;
-            // A restore writes the entries again, and would lose the content of this one.
-            if let Some(needed) = unknown {
-                return Err(MachineError::OldBuild { needed }.into());
-            }
-            if let Some(module) = needed.iter().find(|module| !modules.contains_key(module)) {
-                return Err(of(format!("the active module {module} is missing")));
-            }
-            // A missing kept state is allowed, because the writing node may not have had it. A partial one is not.
-            let is_cut = |id| {
-                let is_there = [Kind::Kept(id), Kind::Previous]
-                    .into_iter()
-                    .any(|kind| contents.section(*since, kind).is_some());
-                is_there && contents.saved_kept(*since, &part.meta, id).is_none()
-            };
-            if let Some(id) = part
-                .meta
-                .kept()
-                .filter_map(KeptState::data_id)
-                .find(|id| is_cut(*id))
-            {
-                return Err(of(format!(
-                    "the state from before the activation at log index {id} is truncated"
-                )));
-            }
-            metas.insert(*since, part.meta);
+            metas.insert(*since, verify_machine(&contents, name, *since, &modules)?);
         }
         let provenance = match contents.section(MAIN, Kind::Provenance) {
             Some(section) => Provenance::read(section.read_all()?.into()).map(Some),
             None => Ok(None),
         };
-        let unreadable = |error| incomplete(format!("its origin cannot be read: {error}"));
+        let unreadable =
+            |error| incomplete(&contents, format!("its origin cannot be read: {error}"));
         Ok(Self {
             provenance: provenance.map_err(unreadable)?,
             contents,
@@ -182,15 +112,12 @@ impl Backup {
     /// # Errors
     /// What to do instead.
     pub fn expect_whole(&self) -> Result<(), BackupError> {
-        if self.maps()?.is_empty() && self.contents.retired_maps()?.is_empty() {
+        if self.contents.all_maps()?.is_empty() {
             return Ok(());
         }
-        Err(BackupError::Parts {
-            path: self.file().path().display().to_string(),
-            reason: "it is a node's own snapshot, whose state is in that node's folder `maps`: restore a file of `rkv \
-                     backup`, or run `rkvd recover` on a copy of the whole data directory"
-                .to_owned(),
-        })
+        let reason = "it is a node's own snapshot, whose state is in that node's folder `maps`: restore a file of `rkv \
+                     backup`, or run `rkvd recover` on a copy of the whole data directory";
+        Err(incomplete(&self.contents, reason))
     }
 
     /// The last entry that the backup covers.
@@ -312,8 +239,8 @@ impl Backup {
         let mut writer = snapshots.begin(meta, Header::of(cluster).to_wire())?;
         for (since, meta) in &self.metas {
             let lags = contents.section(*since, Kind::SuffixStart).is_some();
-            let (machine, kind) = (Some(*since), Kind::Meta);
-            Label { machine, kind }.write(&mut writer, &founding.meta(meta, lags).to_wire())?;
+            let meta = founding.meta(meta, lags);
+            Label::of(*since, Kind::Meta).write(&mut writer, &meta.to_wire())?;
         }
         for section in contents.sections() {
             let (mut label, since) = (section.label, section.label.machine.unwrap_or(MAIN));
@@ -348,15 +275,8 @@ impl Backup {
             }
             log_suffix.add(&entry)
         })?;
-        log_suffix.add(&MachineEntry {
-            id: founding.last,
-            log_version: self.cluster.log_version,
-            proposal: None,
-            cluster_reply: None,
-            seed: 0,
-            timer_seed: None,
-            secret: None,
-        })?;
+        let log_version = self.cluster.log_version;
+        log_suffix.add(&MachineEntry::empty(founding.last, log_version))?;
         log_suffix.finish()
     }
 }
@@ -389,6 +309,91 @@ impl Founding {
         meta.set_shelf(shelf);
         meta
     }
+}
+
+fn incomplete(contents: &Contents, reason: impl Into<String>) -> BackupError {
+    BackupError::Parts {
+        path: contents.file.path().display().to_string(),
+        reason: reason.into(),
+    }
+}
+
+/// Reads all sections, and checks the modules and maps among them. Returns the size of each module.
+fn verify_sections(
+    contents: &Contents,
+    mut on_read: impl FnMut(u64),
+) -> Result<BTreeMap<ModuleId, u64>, BackupError> {
+    let mut modules = BTreeMap::new();
+    for section in contents.sections() {
+        let (kind, bytes, mut sha256) = (section.label.kind, section.bytes, Sha256::new());
+        let since = section.label.machine.unwrap_or(MAIN);
+        let mut map = has_map(contents, since, kind)?.then(ImportCheck::default);
+        let wrong_map =
+            |error: MapError| incomplete(contents, format!("a stored machine: {error}"));
+        for piece in section {
+            let piece = piece?;
+            on_read(piece.len() as u64);
+            if matches!(kind, Kind::Module(_)) {
+                sha256.update(&piece);
+            }
+            if let Some(map) = &mut map {
+                map.write(&piece).map_err(wrong_map)?;
+            }
+        }
+        map.map_or(Ok(()), ImportCheck::finish).map_err(wrong_map)?;
+        if let Kind::Module(module) = kind {
+            if sha256.finalize()[..] != module.0 {
+                let reason = format!("module {module} does not match its checksum");
+                return Err(incomplete(contents, reason));
+            }
+            modules.insert(module, bytes);
+        }
+    }
+    Ok(modules)
+}
+
+/// Checks that the file has all that a machine needs, and returns the machine's metadata.
+fn verify_machine(
+    contents: &Contents,
+    name: &MachineName,
+    since: LogIndex,
+    modules: &BTreeMap<ModuleId, u64>,
+) -> Result<MachineMeta, BackupError> {
+    let of = |reason: String| match name.beside_main() {
+        Some(name) => incomplete(contents, format!("the state machine {name}: {reason}")),
+        None => incomplete(contents, reason),
+    };
+    if since != MAIN && contents.section(since, Kind::Meta).is_none() {
+        return Err(of("it is missing".into()));
+    }
+    let part = contents.part(since)?;
+    let mut needed = Vec::from_iter(part.meta.active.as_ref().map(|active| active.module));
+    let mut unknown = None;
+    for_each_entry(contents, since, |entry| {
+        if entry.proposal == Some(Proposal::Unknown) && !versions::is_next() {
+            unknown = Some(entry.log_version);
+        }
+        needed.extend(entry.activated_module());
+        Ok(())
+    })?;
+    // A restore writes the entries again, and would lose the content of this one.
+    if let Some(needed) = unknown {
+        return Err(MachineError::OldBuild { needed }.into());
+    }
+    if let Some(module) = needed.iter().find(|module| !modules.contains_key(module)) {
+        return Err(of(format!("the active module {module} is missing")));
+    }
+    // A missing kept state is allowed, because the writing node may not have had it. A partial one is not.
+    let is_cut = |id: &LogIndex| {
+        contents.kept_kind(since, *id).is_some()
+            && contents.saved_kept(since, &part.meta, *id).is_none()
+    };
+    if let Some(id) = part.meta.kept().filter_map(KeptState::data_id).find(is_cut) {
+        return Err(of(format!(
+            "the state from before the activation at log index {id} is truncated"
+        )));
+    }
+    Ok(part.meta)
 }
 
 /// Whether a section has the pairs of a map.

@@ -36,7 +36,7 @@ impl super::Backup {
         let services = || {
             self.machines()
                 .filter(|(_, meta)| meta.has_tables())
-                .map(|it| it.0)
+                .map(|(name, _)| name)
         };
         let Some(name) = services().find(|service| service.as_str() == name) else {
             let names = rkv_schema::listed(services().map(|name| name.as_str()));
@@ -47,7 +47,7 @@ impl super::Backup {
         let since = self.cluster().machines[name];
         let mut has_pending = false;
         let part = for_each_entry(&self.contents, since, |entry| {
-            let is_call = entry.command().is_some_and(|it| !it.bytes.is_empty());
+            let is_call = entry.command().is_some_and(|call| !call.bytes.is_empty());
             has_pending |= is_call || matches!(entry.proposal, Some(Proposal::Activate(_)));
             Ok(())
         });

@@ -110,10 +110,8 @@ impl FirstSnapshot<'_> {
         };
         let mut writer = snapshots.begin(covered, Header::of(cluster).to_wire())?;
         Label::from(Kind::Module(module.id())).write(&mut writer, bytes)?;
-        for (kind, bytes) in [(Kind::Meta, meta.to_wire()), (Kind::Map, map.encode())] {
-            let machine = Some(MAIN);
-            Label { machine, kind }.write(&mut writer, &bytes)?;
-        }
+        Label::of(MAIN, Kind::Meta).write(&mut writer, &meta.to_wire())?;
+        Label::of(MAIN, Kind::Map).write(&mut writer, &map.encode())?;
         Ok(writer.finish()?)
     }
 }

@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 
 use rkv_state::{Piece, frozen_map};
 use rkv_types::{LogIndex, ModuleId, TrapKind};
-use rkv_wire::{Proposal, Reply, StateSource, Wire, versions};
+use rkv_wire::{Proposal, Reply, StateSource, Wire};
 
-use super::part::Stepped;
+use super::output::{Output, Stepped};
 use super::plan::LastGoodMap;
-use super::write::Output;
 use crate::apply::{MachineContext, meta_of_map};
-use crate::catalog::{Contents, EntryReader, Kind, Label, LogSuffixWriter};
-use crate::error::MachineError;
+use crate::catalog::{Contents, EntryReader, Kind, LogSuffixWriter};
+use crate::error::{MachineError, expect_log_version};
 use crate::meta::MachineMeta;
 
 /// Writes the part of a machine that lags.
@@ -27,11 +26,6 @@ fn end_of(output: &Output) -> LogIndex {
 }
 
 impl LaggingPart<'_> {
-    fn label(&self, kind: Kind) -> Label {
-        let machine = Some(self.context.since);
-        Label { machine, kind }
-    }
-
     /// Copies the machine's part from the newest snapshot, and adds the entries since then. `reason` is why the
     /// machine has failed.
     pub(super) fn write_last_good(
@@ -62,20 +56,17 @@ impl LaggingPart<'_> {
                 (meta, pairs) = (stored_meta, Some(frozen_map(view)));
             }
         }
-        self.label(Kind::Meta)
-            .write(output.writer()?, &meta.to_wire())?;
-        output
-            .kept(since, maps == LastGoodMap::Ref)?
-            .write(&meta, &kept)?;
-        let writer = output.writer()?;
+        output.write_meta(since, &meta, &kept)?;
         for kind in kinds {
             let section = base.as_ref().and_then(|base| base.section(since, kind));
             for piece in section.into_iter().flatten() {
-                self.label(kind).write(writer, &piece?)?;
+                output.write(since, kind, &piece?)?;
             }
         }
-        while let Some(Piece::Chunk(chunk)) = pairs.as_mut().map(|it| it.read()).transpose()? {
-            self.label(Kind::State).write(writer, &chunk)?;
+        while let Some(pairs) = &mut pairs
+            && let Piece::Chunk(chunk) = pairs.read()?
+        {
+            output.write(since, Kind::State, &chunk)?;
         }
         self.write_log_suffix_from(output, base, &meta)
     }
@@ -101,30 +92,22 @@ impl LaggingPart<'_> {
         if newest.max(meta.applied.map(|id| id.index)) >= Some(end) {
             return Ok(Stepped::Outdated);
         }
-        let writer = output.writer()?;
         let at = meta.applied.map(|id| id.to_wire()).unwrap_or_default();
-        self.label(Kind::SuffixStart).write(writer, &at)?;
+        output.write(since, Kind::SuffixStart, &at)?;
 
         let mut modules: BTreeSet<ModuleId> =
             meta.active.iter().map(|active| active.module).collect();
         let mut reader = EntryReader::open(catalog, since, base.as_ref(), end)?.after(meta.applied);
-        let mut log_suffix = LogSuffixWriter::new(writer, since);
+        let mut log_suffix = LogSuffixWriter::new(output.writer()?, since);
         while let Some(entries) = reader.next()? {
             for mut entry in entries {
-                if entry.log_version > versions::newest_log() {
-                    let needed = entry.log_version;
-                    return Err(MachineError::OldBuild { needed });
-                }
+                expect_log_version(entry.log_version)?;
                 if self.crashing.contains(&entry.index()) {
                     entry
                         .cluster_reply
                         .get_or_insert(Reply::Trapped(TrapKind::Crash));
                 }
-                if let (Some(Proposal::Activate(it)), None) =
-                    (&entry.proposal, &entry.cluster_reply)
-                {
-                    modules.insert(it.module);
-                }
+                modules.extend(entry.activated_module());
                 log_suffix.add(&entry)?;
             }
         }

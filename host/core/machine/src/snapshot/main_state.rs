@@ -40,9 +40,12 @@ impl MainState {
         self,
         mut visit: impl FnMut(&[u8]) -> io::Result<()> + Send,
     ) -> Result<(), MachineError> {
-        let visit = |chunk: &[u8]| match self.machine.is_alive() {
-            true => visit(chunk),
-            false => Err(io::Error::other(MachineError::Ended)),
+        let visit = |chunk: &[u8]| {
+            if self.machine.is_alive() {
+                visit(chunk)
+            } else {
+                Err(io::Error::other(MachineError::Ended))
+            }
         };
         with_module_stack(|| Ok(read_portable(&self.saved, visit)?))
     }

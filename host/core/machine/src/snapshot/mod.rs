@@ -17,6 +17,7 @@ mod first;
 mod log_suffix;
 mod main_state;
 mod of_kept;
+mod output;
 mod part;
 mod plan;
 mod policy;

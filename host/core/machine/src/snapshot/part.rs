@@ -9,14 +9,13 @@ use rkv_map::{FlushPoint, MapError};
 use rkv_state::{Piece, Proof, StateError, frozen_map};
 use rkv_storage::WriterPosition;
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest, failpoint};
-use rkv_wire::Wire;
 use sha2::{Digest, Sha256};
 
 use super::log_suffix::LaggingPart;
+use super::output::{Output, Stepped};
 use super::plan::{Condition, Content, Plan, Purpose, SinceFlushPoint, Suffix, plan};
-use super::write::Output;
 use crate::apply::{Fresh, FrozenMachine};
-use crate::catalog::{Contents, Data, Kind, Label, MapName};
+use crate::catalog::{Contents, Data, Kind, MapName};
 use crate::error::MachineError;
 use crate::handle::MachineHandle;
 use crate::meta::MachineMeta;
@@ -24,12 +23,6 @@ use crate::meta::MachineMeta;
 /// States that take no more memory than this are always read back: about a second of work. A larger one is read back once
 /// for each activation.
 const ALWAYS_READ_BYTES: u64 = 64 << 20;
-
-pub(super) enum Stepped {
-    Pending,
-    Done,
-    Outdated,
-}
 
 /// The part of one state machine.
 #[derive(Debug)]
@@ -184,8 +177,7 @@ impl PartWriter {
         if view.loads > self.frozen.loads {
             return Ok(Stepped::Outdated);
         }
-        let machine = Some(self.machine.since());
-        let label = |kind| Label { machine, kind };
+        let since = self.machine.since();
         let Some(writing) = &mut self.writing else {
             if let Some(active) = &fresh.meta.active {
                 // The leader never removes an active module. Add the module anyway, because the file must never lack
@@ -199,9 +191,7 @@ impl PartWriter {
                 digest,
                 proof,
             });
-            label(Kind::Meta).write(output.writer()?, &fresh.meta.to_wire())?;
-            let kept = output.kept(self.machine.since(), matches!(self.purpose, Purpose::Keep))?;
-            kept.write(&fresh.meta, &fresh.kept)?;
+            output.write_meta(since, &fresh.meta, &fresh.kept)?;
             if let (Content::MapRef, Some((flush_point, in_file))) =
                 (self.plan.content, &self.flush_point)
             {
@@ -219,7 +209,7 @@ impl PartWriter {
                     id,
                     flush_point: *in_file,
                 };
-                label(Kind::Map).write(output.writer()?, &name.encode())?;
+                output.write(since, Kind::Map, &name.encode())?;
                 return Ok(Stepped::Done);
             }
             let is_proven = view.proven_since == Some(fresh.meta.active_since());
@@ -240,7 +230,7 @@ impl PartWriter {
         match state.read()? {
             Piece::Chunk(chunk) => {
                 writing.digest.update(&chunk);
-                label(Kind::State).write(output.writer()?, &chunk)?;
+                output.write(since, Kind::State, &chunk)?;
                 output.busy = started.elapsed();
                 if let Some(proof) = &mut writing.proof {
                     proof.write(&chunk).map_err(unreadable)?;

@@ -115,10 +115,12 @@ pub(super) fn plan(purpose: &Purpose, condition: Condition) -> Option<Plan> {
 
         (Failed { has_suffix, .. }, _) if has_suffix => return None,
         (Failed { .. }, Keep) => (Content::LastGood(LastGoodMap::Ref), Suffix::Last),
-        (Failed { is_map_wrong, .. }, Copy(_) | Transfer) => match is_map_wrong {
-            true => (Content::LastGood(LastGoodMap::Unusable), Suffix::Last),
-            false => (Content::LastGood(LastGoodMap::Pairs), Suffix::Last),
-        },
+        (Failed { is_map_wrong, .. }, Copy(_) | Transfer) if is_map_wrong => {
+            (Content::LastGood(LastGoodMap::Unusable), Suffix::Last)
+        }
+        (Failed { .. }, Copy(_) | Transfer) => {
+            (Content::LastGood(LastGoodMap::Pairs), Suffix::Last)
+        }
     };
     Some(Plan { content, suffix })
 }

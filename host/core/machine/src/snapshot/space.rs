@@ -64,7 +64,8 @@ impl Machines {
     /// Estimates the size of a complete snapshot in bytes.
     pub fn copy_bytes(&self) -> u64 {
         let modules: u64 = self.cluster().modules.values().sum();
-        let states: u64 = self.all().iter().map(|it| self.part_bytes(it)).sum();
+        let all = self.all();
+        let states: u64 = all.iter().map(|machine| self.part_bytes(machine)).sum();
         modules + states
     }
 
@@ -73,8 +74,9 @@ impl Machines {
     pub fn snapshot_growth(&self, snapshot: Option<LogIndex>) -> u64 {
         let (catalog, all) = (self.catalog(), self.all());
         let logged = || catalog.stores.log.bytes_after(snapshot).unwrap_or_default();
-        let heaps = all.iter().filter(|it| !it.view().is_stored()).map(|it| {
-            (catalog.state_bytes(it.since()) + logged()).min(it.view().usage.memory_bytes)
+        let in_memory = all.iter().filter(|machine| !machine.view().is_stored());
+        let heaps = in_memory.map(|machine| {
+            (catalog.state_bytes(machine.since()) + logged()).min(machine.view().usage.memory_bytes)
         });
         let kept = all.iter().map(|machine| kept_bytes(machine, false));
         let next: u64 = heaps

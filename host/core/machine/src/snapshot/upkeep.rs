@@ -44,6 +44,8 @@ impl Machines {
         let map_bytes = maps.map(|map| map.used_bytes).sum();
         let log_bytes = stores.log.bytes_after(None)?;
         let requested = *self.snapshots_due().borrow();
+        let switches = all.iter().map(|machine| machine.view().last_switch());
+        let refills = all.iter().filter_map(|machine| self.refill_bytes(machine));
         Ok(Observed {
             is_leader: false,
             is_sending: false,
@@ -53,7 +55,7 @@ impl Machines {
             snapshot,
             older,
             requested,
-            last_switch: all.iter().filter_map(|it| it.view().last_switch()).max(),
+            last_switch: switches.flatten().max(),
             log_bytes,
             bytes_after_older: stores.log.bytes_after(older)?,
             new_bytes: stores.log.bytes_after(policy.covered(snapshot))?,
@@ -61,7 +63,7 @@ impl Machines {
             interval: smallest.snapshot_interval(),
             snapshot_bytes: stores.snapshots.sizes().pop().unwrap_or_default(),
             map_bytes,
-            refill_bytes: all.iter().filter_map(|it| self.refill_bytes(it)).max(),
+            refill_bytes: refills.max(),
         })
     }
 
@@ -85,12 +87,8 @@ impl Machines {
             let has_ended = |id: &LogIndex| {
                 Some(*id) <= view.applied && view.kept().all(|kept| kept.data_id() != Some(*id))
             };
-            !view.is_halted()
-                && self
-                    .catalog()
-                    .kept_ids(machine.since())
-                    .iter()
-                    .any(has_ended)
+            let kept_ids = || self.catalog().kept_ids(machine.since());
+            !view.is_halted() && kept_ids().iter().any(has_ended)
         };
         self.all().iter().any(keeps_ended)
             || self.catalog().machines().any(is_removed)

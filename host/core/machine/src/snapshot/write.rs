@@ -1,23 +1,21 @@
 //! Writes snapshot files, a chunk at a time, while more entries are applied.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use rkv_storage::{SnapshotFile, SnapshotWriter, StorageError};
-use rkv_types::{LogIndex, ModuleId};
-use rkv_wire::{SnapshotMeta, Wire, versions};
+use rkv_storage::{SnapshotFile, StorageError};
+use rkv_wire::{SnapshotMeta, Wire};
 use tokio::sync::oneshot::error::TryRecvError;
 
-use super::part::{PartWriter, Stepped};
+use super::output::{Output, Stepped};
+use super::part::PartWriter;
 use super::plan::Purpose;
 use super::space::Reserved;
 use crate::apply::FrozenMachine;
-use crate::catalog::{KeptWriter, Kind, Label};
-use crate::cluster::ClusterState;
+use crate::catalog::{Kind, Label};
 use crate::dispatch::Machines;
-use crate::error::{MachineError, on_thread, with_module_stack};
+use crate::error::{MachineError, expect_log_version, on_thread, with_module_stack};
 use crate::meta::Header;
-use crate::registry::Registry;
 
 /// The maximum number of attempts to write a snapshot. An attempt fails if another snapshot replaces the states
 /// meanwhile.
@@ -56,52 +54,6 @@ pub struct SnapshotJob {
     is_outdated: bool,
 }
 
-/// The file of a job.
-#[derive(Debug)]
-pub(super) struct Output {
-    pub(super) cluster: ClusterState,
-    /// `None` before the first step and after the last.
-    writer: Option<SnapshotWriter>,
-    modules: BTreeSet<ModuleId>,
-    /// How long the last step may have blocked commands.
-    pub(super) busy: Duration,
-}
-
-impl Output {
-    pub(super) fn writer(&mut self) -> Result<&mut SnapshotWriter, MachineError> {
-        self.writer.as_mut().ok_or(MachineError::Ended)
-    }
-
-    /// A writer for the kept states of the machine that was added at `since`.
-    pub(super) fn kept(
-        &mut self,
-        since: LogIndex,
-        refers: bool,
-    ) -> Result<KeptWriter<'_>, MachineError> {
-        let rules = self.cluster.rules();
-        Ok(KeptWriter {
-            writer: self.writer()?,
-            since,
-            rules,
-            refers,
-        })
-    }
-
-    /// Adds a module, unless the file has it.
-    pub(super) fn add_module(
-        &mut self,
-        registry: &Registry,
-        module: ModuleId,
-    ) -> Result<(), MachineError> {
-        if self.modules.insert(module) {
-            let missing = || StorageError::Refused(format!("module {module} is not on disk"));
-            let bytes = registry.bytes(module)?.ok_or_else(missing)?;
-            Label::from(Kind::Module(module)).write(self.writer()?, &bytes)?;
-        }
-        Ok(())
-    }
-}
-
 impl Machines {
     /// Begins a snapshot by freezing all machines after the same entry. Each machine first applies its queued entries
     /// up to there.
@@ -111,11 +63,9 @@ impl Machines {
     /// the log version.
     pub async fn begin_snapshot(&self, purpose: Purpose) -> Result<SnapshotJob, MachineError> {
         let reserved = Reserved::of(self, &purpose)?;
-        let freezing = self.freeze(matches!(purpose, Purpose::Keep)).await?;
-        let needed = freezing.cluster.log_version;
-        if needed > versions::newest_log() {
-            return Err(MachineError::OldBuild { needed });
-        }
+        let is_kept = matches!(purpose, Purpose::Keep);
+        let freezing = self.freeze(is_kept).await?;
+        expect_log_version(freezing.cluster.log_version)?;
         let (mut unwritten, mut is_outdated) = (VecDeque::new(), false);
         for (machine, mut answer) in freezing.machines {
             let frozen = loop {
@@ -131,16 +81,16 @@ impl Machines {
             }
         }
         self.expect_running()?;
+        let output = Output {
+            cluster: freezing.cluster,
+            refers_to_maps: is_kept,
+            ..Output::default()
+        };
         Ok(SnapshotJob {
             machines: self.clone(),
             purpose,
             reserved,
-            output: Output {
-                cluster: freezing.cluster,
-                writer: None,
-                modules: BTreeSet::new(),
-                busy: Duration::ZERO,
-            },
+            output,
             unwritten,
             written: Vec::new(),
             is_outdated,
@@ -275,13 +225,8 @@ impl SnapshotJob {
         if matches!(admitted, Some(None)) {
             return Ok(Progress::Outdated);
         }
-        let file = match self
-            .output
-            .writer
-            .take()
-            .ok_or(MachineError::Ended)?
-            .finish()
-        {
+        let writer = self.output.writer.take().ok_or(MachineError::Ended)?;
+        let file = match writer.finish() {
             // A repair has replaced a state after its last chunk was read.
             Err(StorageError::Superseded) => return Ok(Progress::Outdated),
             finished => finished?,

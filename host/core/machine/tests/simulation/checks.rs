@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::collections::btree_map::Entry as Slot;
 use std::fmt::Debug;
-use std::sync::mpsc::channel;
 
+use anyhow::{Context, bail, ensure};
 use openraft::EntryPayload;
 use rkv_types::{LogIndex, NodeId, TrapKind};
 use rkv_wire::{Command, Entry, LogId, Proposal, Reply};
@@ -13,7 +13,7 @@ use crate::Checked;
 use crate::model::{Machine, Name, State};
 use crate::node::{Node, Transfer};
 use crate::rows::{Op, SUMMARY, is_summary};
-use crate::store::{Store, text};
+use crate::store::Store;
 use crate::world::{Record, addressed, at};
 
 /// The number of log indexes that a restored cluster skips.
@@ -25,21 +25,20 @@ fn short(value: &impl Debug) -> String {
 }
 
 fn equal<T: PartialEq + Debug>(what: &str, found: &T, expected: &T) -> Checked {
-    match found == expected {
-        true => Ok(()),
-        false => Err(format!(
-            "{what} is {}, not {}",
-            short(found),
-            short(expected)
-        )),
-    }
+    ensure!(
+        found == expected,
+        "{what} is {}, not {}",
+        short(found),
+        short(expected)
+    );
+    Ok(())
 }
 
 pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> Checked {
     let expected = &record.expected[at(index)];
     if !expected.allows(reply) {
         let (reply, expected) = (short(reply), short(expected));
-        return Err(format!("the reply to #{index} is {reply}, not {expected}"));
+        bail!("the reply to #{index} is {reply}, not {expected}");
     }
     record.history.count(match reply {
         Reply::Done => "Done",
@@ -63,7 +62,8 @@ pub(crate) fn reply(index: LogIndex, reply: &Reply, record: &mut Record<'_>) -> 
 pub(crate) fn settled(
     node: &mut Node,
     id: NodeId,
-    (index, is_replaying): (LogIndex, bool),
+    index: LogIndex,
+    is_replaying: bool,
     record: &mut Record<'_>,
 ) -> Checked {
     let state = &record.states[at(index)];
@@ -72,26 +72,19 @@ pub(crate) fn settled(
     for (name, machine) in &state.machines {
         let status = node.status(name)?;
         if machine.is_quarantined {
-            equal(
-                &format!("the quarantine of {name}"),
-                &status.quarantine.is_some(),
-                &true,
-            )?;
+            ensure!(status.quarantine.is_some(), "{name} is not quarantined");
             continue;
         }
         // A machine answers no query until its replay has reached the digest of its crash record.
         if !is_replaying || node.answers(name, SUMMARY)? {
             same_state(node, name, machine)?;
         }
-        if let Some(divergence) = status.divergence {
-            return Err(format!("{name} differs from the leader: {divergence}"));
+        if let Some(divergence) = node.divergence(name)? {
+            bail!("{name} differs from the leader: {divergence:?}");
         }
-        let mark = status.digest.ok_or(format!("{name} has no digest"))?;
-        equal(
-            &format!("the index of the digest of {name}"),
-            &mark.index,
-            &index,
-        )?;
+        let mark = status.digest.context(format!("{name} has no digest"))?;
+        let what = format!("the index of the digest of {name}");
+        equal(&what, &mark.index, &index)?;
         match record.digests.entry((machine.since, index)) {
             Slot::Vacant(slot) => drop(slot.insert((id, mark.digest))),
             Slot::Occupied(slot) if slot.get().1 == mark.digest => {
@@ -99,9 +92,7 @@ pub(crate) fn settled(
             }
             Slot::Occupied(slot) => {
                 let (other, _) = slot.get();
-                return Err(format!(
-                    "the digest of {name} at #{index} is not the one that node {other} had"
-                ));
+                bail!("the digest of {name} at #{index} is not the one that node {other} had");
             }
         }
     }
@@ -124,46 +115,33 @@ fn same_machines(node: &Node, state: &State) -> Checked {
 
 fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
     let status = node.status(name)?;
+    let of = |what: &str| format!("the {what} of {name}");
     if let Some(reason) = status.quarantine {
-        return Err(format!("{name} is quarantined: {reason}"));
+        bail!("{name} is quarantined: {reason}");
     }
-    if status.is_loading {
-        return Err(format!("{name} is still loading"));
-    }
-    equal(
-        &format!("the module of {name}"),
-        &status.module,
-        &machine.module,
-    )?;
+    ensure!(!status.loading, "{name} is still loading");
+    equal(&of("module"), &status.module, &machine.module)?;
+    let (view, rows) = (node.view(name)?, &machine.rows);
     if machine.module.is_some() {
-        let answer = node
-            .query(name, SUMMARY)
-            .map_err(|error| format!("{name}: {error}"))?;
-        let expected = machine.rows.summary(0);
-        if !is_summary(&answer, &expected) {
-            return Err(format!(
-                "the state of {name} is {answer:?}, not {expected:?}"
-            ));
-        }
+        let (answer, expected) = (node.query(name, SUMMARY).context(name)?, rows.summary(0));
+        ensure!(
+            is_summary(&answer, &expected),
+            "the state of {name} is {answer:?}, not {expected:?}"
+        );
     }
-    equal(
-        &format!("the wake time of {name}"),
-        &status.wake_ms,
-        &machine.rows.wake_ms(),
-    )?;
-    equal(
-        &format!("the held clock of {name}"),
-        &status.paused_ms,
-        &machine.rows.paused_ms,
-    )?;
-    if let Some(lost) = machine
-        .protected()
-        .find(|kept| !status.protected.contains(&kept.until))
-    {
-        return Err(format!("{name} lacks the kept state {}", lost.until));
+    equal(&of("wake time"), &view.usage.wake_ms, &rows.wake_ms())?;
+    equal(&of("held clock"), &view.paused_ms, &rows.paused_ms)?;
+    for id in machine.protected().map(|kept| kept.until) {
+        let is_protected = view
+            .kept()
+            .any(|kept| kept.until == id && kept.is_protected());
+        ensure!(
+            is_protected && !view.missing.contains(&id),
+            "{name} lacks the kept state {id}"
+        );
     }
     let kept = machine.kept.as_ref().map(|kept| kept.until);
-    equal(&format!("the kept state of {name}"), &status.kept, &kept)
+    equal(&of("kept state"), &status.previous, &kept)
 }
 
 /// Restores a backup into a new directory. Each machine must have the expected state, and must
@@ -171,8 +149,7 @@ fn same_state(node: &mut Node, name: Name, machine: &Machine) -> Checked {
 pub(crate) fn restores(backup: &Transfer, record: &Record<'_>) -> Checked {
     let (state, engine) = (&record.states[at(backup.index())], &record.modules.engine);
     // Prefer a file system in memory, because a restore syncs a dozen times.
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
-    let folder = folder.map_err(text)?;
+    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     let path = folder.path().join("node");
     let mut last = record.entries[at(backup.index())].log_id;
     last.index += RESTORE_GAP;
@@ -202,16 +179,9 @@ fn counts_on(node: &mut Node, name: Name, machine: &Machine, log_id: LogId) -> C
         ..Command::default()
     });
     let payload = EntryPayload::Normal(addressed(name, note).into());
-    let entries = [Entry { log_id, payload }];
-    let (sender, replies) = channel();
-    node.store.append(&entries)?;
-    node.hand_over(&entries, move |_, reply| drop(sender.send(reply)))?;
-    node.settle()?;
     let count = format!(r#"{{"count":{},"#, machine.rows.count + 1);
-    match replies.try_recv() {
-        Ok(Reply::Response(response)) if response.starts_with(count.as_bytes()) => Ok(()),
-        reply => Err(format!(
-            "{name} answers its next command with {reply:?}, not with {count}"
-        )),
+    match node.apply(Entry { log_id, payload })? {
+        Reply::Response(response) if response.starts_with(count.as_bytes()) => Ok(()),
+        reply => bail!("{name} answers its next command with {reply:?}, not with {count}"),
     }
 }

@@ -1,5 +1,6 @@
 //! Steps that send commands.
 
+use anyhow::ensure;
 use rkv_state::DiskPressure;
 use rkv_wire::{Command, Proposal};
 
@@ -44,15 +45,13 @@ impl World<'_> {
         } else {
             name
         };
-        let op = match self.model.machine(name).rows.is_stored() && self.chance(35) {
-            true => self.some_stored_op(name),
-            false => self.some_op(name),
-        };
-        let mut request = Request::plain(if self.is_predictable(name, op) {
-            op
+        let op = if self.model.machine(name).rows.is_stored() && self.chance(35) {
+            self.some_stored_op(name)
         } else {
-            Op::Note
-        });
+            self.some_op(name)
+        };
+        let is_predictable = self.is_predictable(name, op);
+        let mut request = Request::plain(if is_predictable { op } else { Op::Note });
         if request.op != Op::Tick {
             request.caller = self.rng.choice([None, Some("ann"), Some("bob")]).unwrap();
             request.auth_revision = self.some_revision(name, request);
@@ -154,10 +153,8 @@ impl World<'_> {
 
     /// Sends an earlier key again, mostly with the same command.
     fn repeat(&mut self) {
-        let recent = self
-            .sent
-            .len()
-            .saturating_sub(if self.rng.bool() { 4 } else { 40 });
+        let window = if self.rng.bool() { 4 } else { 40 };
+        let recent = self.sent.len().saturating_sub(window);
         let Some(&(name, mut request)) = self.rng.choice(&self.sent[recent..]) else {
             return;
         };
@@ -189,9 +186,11 @@ impl World<'_> {
         }
         let soft_limit = TIGHT / 100 * 90;
         while self.lead()?.status(name)?.memory_bytes <= soft_limit {
-            if self.model.machine(name).rows.bytes() > soft_limit {
-                return Err(format!("{name} reports less memory than its rows have"));
-            }
+            let bytes = self.model.machine(name).rows.bytes();
+            ensure!(
+                bytes <= soft_limit,
+                "{name} reports less memory than its rows have"
+            );
             self.send(name, Request::plain(FILLING));
         }
         self.record.history.add("full", name);
@@ -251,23 +250,16 @@ impl World<'_> {
         if pressure == DiskPressure::Room(0) && kept.is_some_and(|kept| kept.is_newer) {
             return;
         }
-        self.record
-            .history
-            .add("disk pressure", format!("{pressure:?}"));
-        self.send(
-            name,
-            Request {
-                pressure,
-                ..Request::plain(op)
-            },
-        );
+        let details = format!("{pressure:?}");
+        self.record.history.add("disk pressure", details);
+        let mut request = Request::plain(op);
+        request.pressure = pressure;
+        self.send(name, request);
     }
 
     fn pause(&mut self) {
-        let ms = self
-            .rng
-            .choice([1_000, 25_000, 50_000, LONGEST_MS])
-            .unwrap();
+        let pauses = [1_000, 25_000, 50_000, LONGEST_MS];
+        let ms = self.rng.choice(pauses).unwrap();
         self.steady_ms += ms;
         self.record.history.add("pause", format!("{ms} ms"));
     }

@@ -1,5 +1,7 @@
 //! Steps that only the runs with faulty disks have. In these runs the real policy also decides about snapshots.
 
+use anyhow::{bail, ensure};
+
 use crate::Checked;
 use crate::world::World;
 
@@ -25,11 +27,8 @@ impl World<'_> {
             8..18 => replica.fill_disk(rng, record),
             18..28 if is_follower => {
                 let transfer = self.donation()?;
-                self.replicas[place].install_on_full_disk(
-                    &transfer,
-                    &mut self.rng,
-                    &mut self.record,
-                )
+                let (rng, record) = (&mut self.rng, &mut self.record);
+                self.replicas[place].install_on_full_disk(&transfer, rng, record)
             }
             28..38 if may_repair => {
                 replica.flip_bit(rng, record)?;
@@ -73,14 +72,14 @@ impl World<'_> {
                 self.replicas[place].finish_job(&mut self.record)?;
             }
             if !is_busy {
-                return match self.lead()?.observe()? {
-                    leader if leader.keeps_removed => Err(format!(
-                        "the leader keeps a removed machine or module: {leader:?}"
-                    )),
-                    _ => Ok(()),
-                };
+                let leader = self.lead()?.observe()?;
+                ensure!(
+                    !leader.keeps_removed,
+                    "the leader keeps a removed machine or module: {leader:?}"
+                );
+                return Ok(());
             }
         }
-        Err("the snapshot policy does not come to rest".to_owned())
+        bail!("the snapshot policy does not come to rest")
     }
 }

@@ -67,7 +67,8 @@ impl World<'_> {
                 return Ok(());
             }
         }
-        let id = self.replicas.iter().map(|it| it.id).max().unwrap() + 1;
+        let ids = self.replicas.iter().map(|replica| replica.id);
+        let id = ids.max().unwrap() + 1;
         let old = std::mem::replace(&mut self.replicas[place], Replica::new(id)).id;
         let kind = if needs_snapshot {
             "join by snapshot"
@@ -78,9 +79,9 @@ impl World<'_> {
         self.record.history.add(kind, details);
         self.append_membership();
         self.replicas[place].start(&mut self.record)?;
-        match needs_snapshot {
-            true => self.install(place),
-            false => Ok(()),
+        if needs_snapshot {
+            self.install(place)?;
         }
+        Ok(())
     }
 }

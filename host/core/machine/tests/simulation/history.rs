@@ -71,10 +71,8 @@ impl History {
 
     /// The last lines, or all of them.
     pub(crate) fn end(&self, is_whole: bool) -> String {
-        let skipped = match is_whole {
-            true => 0,
-            false => self.lines.len().saturating_sub(SHORT),
-        };
+        let shown = if is_whole { usize::MAX } else { SHORT };
+        let skipped = self.lines.len().saturating_sub(shown);
         self.lines[skipped..].join("\n")
     }
 }

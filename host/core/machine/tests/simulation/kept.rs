@@ -1,10 +1,10 @@
 //! Steps that keep, restore and delete states, and their model.
 
 use rkv_types::{LogIndex, MAIN_MACHINE};
-use rkv_wire::{Activation, Keeping, Proposal, Reply, StateSource};
+use rkv_wire::{Keeping, Proposal, Reply, StateSource};
 
 use crate::model::{Expected, Kept, Machine, Name};
-use crate::world::{World, addressed};
+use crate::world::World;
 
 /// Only an entry ends a protected state, so the time has no effect.
 pub(crate) const END_MS: Option<u64> = Some(u64::MAX);
@@ -45,8 +45,8 @@ impl World<'_> {
         match (self.rng.u32(..4), chosen) {
             (0, Some(kept)) => {
                 self.model.machine(name).delete_kept(kept.until);
-                let proposal = addressed(name, Proposal::DropKept(kept.until));
-                self.propose("delete kept", name, proposal, Expected::DONE);
+                let proposal = Proposal::DropKept(kept.until);
+                self.propose_to(name, "delete kept", proposal, Expected::DONE);
             }
             (1 | 2, Some(kept)) => self.go_back(name, kept, StateSource::Kept(kept.until)),
             _ if name != MAIN_MACHINE && machine.module.is_some() => self.set_aside(name),
@@ -72,15 +72,8 @@ impl World<'_> {
         } else {
             "restore kept"
         };
-        let expect = machine.module;
-        self.activate(
-            kind,
-            name,
-            Activation {
-                expect,
-                ..activation
-            },
-        );
+        activation.expect = machine.module;
+        self.activate(kind, name, activation);
     }
 
     fn set_aside(&mut self, name: Name) {
@@ -97,7 +90,6 @@ impl World<'_> {
             time_ms: self.steady_ms,
             ..Keeping::default()
         };
-        let proposal = addressed(name, Proposal::SetAside(keeping));
-        self.propose("set aside", name, proposal, expected);
+        self.propose_to(name, "set aside", Proposal::SetAside(keeping), expected);
     }
 }

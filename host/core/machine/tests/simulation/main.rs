@@ -41,10 +41,9 @@ use std::time::{Duration, Instant};
 
 use history::{History, KINDS, KINDS_WITH_DISKS, KINDS_WITH_MAPS};
 use modules::Modules;
-use world::{FIRST_WITH_DISKS, FIRST_WITH_MAPS, World, simulate};
+use world::{FIRST_WITH_DISKS, FIRST_WITH_MAPS, Walk, simulate};
 
-/// The error is one line about what went wrong.
-type Checked<T = ()> = Result<T, String>;
+type Checked<T = ()> = anyhow::Result<T>;
 
 /// The seeds of `hack/test.sh --all`: with memory machines only, with both kinds of machine, and with faulty disks too.
 const GATE: Range<u64> = 0..16;
@@ -62,20 +61,25 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 fn passing(seed: u64, modules: &Modules) -> History {
-    passing_by(World::walk, seed, modules)
+    passing_by(|world| world.walk(), seed, modules)
 }
 
-fn passing_by<'a>(walk: fn(&mut World<'a>) -> Checked, seed: u64, modules: &'a Modules) -> History {
+fn passing_by(walk: Walk, seed: u64, modules: &Modules) -> History {
     simulate(seed, modules, walk).unwrap_or_else(|report| panic!("{report}"))
+}
+
+/// Runs a scripted scenario with stored machines.
+fn scene(walk: Walk) -> History {
+    passing_by(walk, FIRST_WITH_MAPS, &Modules::new())
 }
 
 /// Runs all seeds even after a failure, since several failures tell more than one. Returns the kinds of events that
 /// occurred.
-fn run(seeds: impl Iterator<Item = u64>) -> BTreeSet<&'static str> {
+fn run(seeds: impl IntoIterator<Item = u64>) -> BTreeSet<&'static str> {
     let modules = Modules::new();
     let (mut kinds, mut failed) = (BTreeSet::new(), Vec::new());
     for seed in seeds {
-        match simulate(seed, &modules, World::walk) {
+        match simulate(seed, &modules, |world| world.walk()) {
             Ok(history) => kinds.extend(history.kinds()),
             Err(report) => {
                 eprintln!("{report}");
@@ -133,38 +137,22 @@ fn a_snapshot_before_a_gap_in_the_log_is_no_base_of_a_replay() {
 
 #[test]
 fn batches_do_not_move_a_flush_point() {
-    passing_by(
-        World::walk_with_flush_point_before_refusal,
-        FIRST_WITH_MAPS,
-        &Modules::new(),
-    );
+    scene(|world| world.walk_with_flush_point_before_refusal());
 }
 
 #[test]
 fn a_map_is_never_ahead_of_the_log_after_a_power_failure() {
-    passing_by(
-        World::walk_with_power_failures_after_flushes,
-        FIRST_WITH_MAPS,
-        &Modules::new(),
-    );
+    scene(|world| world.walk_with_power_failures_after_flushes());
 }
 
 #[test]
 fn newer_snapshots_do_not_outdate_one_for_a_peer() {
-    passing_by(
-        World::walk_with_slow_transfer,
-        FIRST_WITH_MAPS,
-        &Modules::new(),
-    );
+    scene(|world| world.walk_with_slow_transfer());
 }
 
 #[test]
 fn a_node_starts_from_a_mixed_copy_whose_files_fit_together() {
-    let history = passing_by(
-        World::walk_with_harmless_mixed_copy,
-        FIRST_WITH_MAPS,
-        &Modules::new(),
-    );
+    let history = scene(|world| world.walk_with_harmless_mixed_copy());
     assert!(history.kinds().any(|kind| kind == "mixed copy"));
 }
 
@@ -193,16 +181,14 @@ fn chosen_seeds() {
             run(seeds.inspect(|seed| println!("seed {seed}")));
         }
         (Some(seed), None) => println!("{}", passing(seed, &Modules::new()).lines().join("\n")),
-        (None, None) => drop(run(
-            [GATE.end, GATE_WITH_MAPS.end + 1, GATE_WITH_DISKS.end].into_iter()
-        )),
+        (None, None) => drop(run([GATE.end, GATE_WITH_MAPS.end + 1, GATE_WITH_DISKS.end])),
     }
 }
 
 #[test]
 #[ignore = "needs much time"]
 fn a_state_of_600_000_rows_is_restored_and_activated() {
-    passing_by(World::walk_with_many_rows, 0, &Modules::new());
+    passing_by(|world| world.walk_with_many_rows(), 0, &Modules::new());
 }
 
 /// Reintroduces fixed bugs through failpoints, to show that the fixed seeds would find them again.
@@ -215,25 +201,19 @@ mod deliberate_bugs {
     /// Set in the process that arms the failpoint.
     const CHILD: &str = "RKV_SIMULATE_BUG";
 
-    type Walk = fn(&mut World<'_>) -> Checked;
-
-    fn is_found(test: &str, failpoint: &str, first: u64) {
-        is_found_by(|world| world.walk(), test, failpoint, first);
+    fn is_found(failpoint: &str, first: u64) {
+        is_found_by(|world| world.walk(), failpoint, first);
     }
 
-    /// Failpoints are global, so the test `test` runs once more in a process of its own. The search begins at the seed
-    /// `first`, to save time.
-    fn is_found_by(walk: Walk, test: &str, failpoint: &str, first: u64) {
+    /// Failpoints are global, so the test that is named after the failpoint runs once more in a process of its own. The
+    /// search begins at the seed `first`, to save time.
+    fn is_found_by(walk: Walk, failpoint: &str, first: u64) {
         if env::var_os(CHILD).is_some() {
             return find(walk, failpoint, first);
         }
+        let test = format!("deliberate_bugs::{}", failpoint.replace('-', "_"));
         let child = Command::new(env::current_exe().unwrap())
-            .args([
-                "--exact",
-                &format!("deliberate_bugs::{test}"),
-                "--nocapture",
-                "--include-ignored",
-            ])
+            .args(["--exact", &test, "--nocapture", "--include-ignored"])
             .env(CHILD, failpoint)
             .output()
             .unwrap();
@@ -262,39 +242,30 @@ mod deliberate_bugs {
     #[test]
     #[ignore = "needs much time"]
     fn refused_commands_replayed() {
-        is_found("refused_commands_replayed", "refused-commands-replayed", 0);
+        is_found("refused-commands-replayed", 0);
     }
 
     #[test]
     fn activation_overtakes_upload() {
-        is_found(
-            "activation_overtakes_upload",
-            "activation-overtakes-upload",
-            0,
-        );
+        is_found("activation-overtakes-upload", 0);
     }
 
     #[test]
     #[ignore = "needs much time"]
     fn snapshots_not_held() {
-        is_found("snapshots_not_held", "snapshots-not-held", 0);
+        is_found("snapshots-not-held", 0);
     }
 
     #[test]
     #[ignore = "needs much time"]
     fn replay_begins_before_machine() {
-        is_found(
-            "replay_begins_before_machine",
-            "replay-begins-before-machine",
-            14,
-        );
+        is_found("replay-begins-before-machine", 14);
     }
 
     #[test]
     fn flush_overtakes_log() {
         is_found_by(
             |world| world.walk_with_power_failures_after_flushes(),
-            "flush_overtakes_log",
             "flush-overtakes-log",
             FIRST_WITH_MAPS,
         );
@@ -303,10 +274,6 @@ mod deliberate_bugs {
     #[test]
     #[ignore = "needs much time"]
     fn flushed_steps_applied_again() {
-        is_found(
-            "flushed_steps_applied_again",
-            "flushed-steps-applied-again",
-            1_000,
-        );
+        is_found("flushed-steps-applied-again", 1_000);
     }
 }

@@ -1,5 +1,7 @@
 //! Steps that only runs with stored machines have.
 
+use anyhow::Context;
+
 use crate::Checked;
 use crate::model::DAY_MS;
 use crate::node::{Purpose, Transfer};
@@ -48,7 +50,7 @@ impl World<'_> {
             self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;
         }
         let transfer = self.lead()?.snapshot_for_peer()?;
-        transfer.ok_or_else(|| "the leader has no snapshot for a repair".to_owned())
+        transfer.context("the leader has no snapshot for a repair")
     }
 
     /// Repairs a replica from the leader's snapshot, while the log keeps growing.

@@ -173,9 +173,9 @@ impl Machine {
     pub(crate) fn remove(&mut self, index: LogIndex) {
         let present = self.take_present(index, Rows::default());
         self.displace_kept();
-        self.others
-            .iter_mut()
-            .for_each(|other| other.is_in_map = false);
+        for other in &mut self.others {
+            other.is_in_map = false;
+        }
         self.kept = present.map(|kept| Kept {
             is_protected: true,
             ..kept
@@ -224,18 +224,19 @@ impl Machine {
     }
 
     fn earlier(&self) -> Option<&(ModuleId, LogIndex)> {
-        self.history.iter().rfind(|it| Some(it.0) != self.module)
+        let mut history = self.history.iter();
+        history.rfind(|(module, _)| Some(*module) != self.module)
     }
 
     /// The module of a plain rollback.
     pub(crate) fn before(&self) -> Option<ModuleId> {
-        self.earlier().map(|it| it.0)
+        self.earlier().map(|(module, _)| *module)
     }
 
     fn has_last_copy(&self) -> bool {
         let kept = self.kept.as_ref().filter(|kept| !kept.was_empty);
         kept.is_some_and(|kept| {
-            kept.is_set_aside || self.earlier().is_some_and(|it| it.1 >= kept.until)
+            kept.is_set_aside || self.earlier().is_some_and(|(_, at)| *at >= kept.until)
         })
     }
 
@@ -274,10 +275,10 @@ impl Machine {
             (StateSource::Migrate | StateSource::Snapshot(_), _) => Ok(self.rows.clone()),
         };
         let rows = rows?.adopted(quota);
-        match rows.refuses_adopt || rows.fits(Op::Note) == Some(false) {
-            true => Err(Expected::Refused),
-            false => Ok(rows),
+        if rows.refuses_adopt || rows.fits(Op::Note) == Some(false) {
+            return Err(Expected::Refused);
         }
+        Ok(rows)
     }
 }
 
@@ -363,10 +364,8 @@ impl Model {
         if machine.module.is_none() {
             return Expected::Exactly(Reply::NoModule);
         }
-        match request
-            .key()
-            .and_then(|key| keys.known(key, of_keys.steady_ms))
-        {
+        let known = |key| keys.known(key, of_keys.steady_ms);
+        match request.key().and_then(known) {
             Some(first) if first.op != request.op => return Expected::Exactly(Reply::KeyReused),
             Some(first) => return Expected::Repeated(first.index, first.reply.clone()),
             None => {}
@@ -411,10 +410,7 @@ impl Model {
         let (until, dropped) = source.map_or((0, 0), |kept| {
             (kept.until, machine.commands - kept.commands)
         });
-        let is_previous = machine
-            .kept
-            .as_ref()
-            .is_some_and(|kept| kept.until == until);
+        let is_previous = machine.kept.as_ref().map(|kept| kept.until) == Some(until);
         let is_empty = match activation.state {
             StateSource::Reset => true,
             StateSource::Migrate => machine.is_empty || machine.module.is_none(),

@@ -41,9 +41,10 @@ impl Modules {
 
     /// A name for the history.
     pub(crate) fn label(&self, module: ModuleId) -> String {
-        let (prefix, versions) = match self.is_stored(module) {
-            true => ("stored v", &self.stored_versions),
-            false => ("v", &self.versions),
+        let (prefix, versions) = if self.is_stored(module) {
+            ("stored v", &self.stored_versions)
+        } else {
+            ("v", &self.versions)
         };
         let number = versions.iter().position(|(id, _)| *id == module);
         format!("{prefix}{}", number.unwrap())

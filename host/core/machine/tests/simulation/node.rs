@@ -4,31 +4,31 @@ use std::fs;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::mpsc::channel;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
+use anyhow::{Context as _, bail};
 use bytes::Bytes;
-pub(crate) use rkv_machine::Actions;
+pub(crate) use rkv_machine::{Actions, Mismatch};
 use rkv_machine::{
-    Backup, MachineError, MachineHandle, MachineStatus, Machines, NodeMemory, Observed, Pace,
-    Policy, Provenance, QueryError, Registry, Responder, SnapshotJob, Stores, maps_of,
+    Backup, Divergence, MachineError, MachineHandle, MachineStatus, Machines, NodeMemory, Observed,
+    Pace, Policy, Progress, Provenance, QueryError, Registry, Responder, SnapshotJob, Stores, View,
+    maps_of,
 };
 use rkv_storage::{
     MachineFolders, ModuleStore, Restoration, SnapshotFile, SnapshotId, SnapshotStore,
 };
 use rkv_types::config::{MAX_MODULE_BYTES, SnapshotPolicy};
-use rkv_types::{LogIndex, Mark, ModuleId, NodeInfo};
+use rkv_types::{LogIndex, NodeInfo};
 use rkv_wasm::Engine;
-use rkv_wire::{Activation, Checkpoint, Entry, LogId, Reply};
+use rkv_wire::{Checkpoint, Entry, LogId, Reply};
 
 use crate::Checked;
-use crate::store::{CLUSTER, Store, text};
+use crate::store::{CLUSTER, Store};
 
 /// Far more steps than any snapshot here has chunks.
 pub(crate) const MAX_JOB_STEPS: usize = 10_000;
-
-/// The beginning of the error of a node whose files do not belong together.
-pub(crate) const MISMATCH: &str = "its files do not match";
 
 /// Small limits, so that several snapshots become due in each run.
 const SNAPSHOTS: SnapshotPolicy = SnapshotPolicy {
@@ -36,27 +36,6 @@ const SNAPSHOTS: SnapshotPolicy = SnapshotPolicy {
     bytes: 256 << 10,
     keep_entries: 0,
 };
-
-/// A node's status for one of its machines.
-#[derive(Debug)]
-pub(crate) struct Status {
-    /// The digest of all outcomes. Once the node is settled, its index is that of the last entry handed over.
-    pub(crate) digest: Option<Mark>,
-    pub(crate) quarantine: Option<String>,
-    /// The difference from the leader that a checkpoint has shown, if any.
-    pub(crate) divergence: Option<String>,
-    pub(crate) module: Option<ModuleId>,
-    pub(crate) memory_bytes: u64,
-    pub(crate) wake_ms: Option<u64>,
-    pub(crate) paused_ms: Option<u64>,
-    /// The activation whose rollback state this node has.
-    pub(crate) kept: Option<LogIndex>,
-    /// The protected states that this node has.
-    pub(crate) protected: Vec<LogIndex>,
-    /// The bases that this node offers for `from=snapshot`.
-    pub(crate) snapshots: Vec<LogIndex>,
-    pub(crate) is_loading: bool,
-}
 
 /// What a snapshot is written for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,8 +53,8 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     fn of(file: &SnapshotFile) -> Checked<Self> {
-        let mut bytes = vec![0; usize::try_from(file.size()).map_err(text)?];
-        file.read_at(0, &mut bytes).map_err(text)?;
+        let mut bytes = vec![0; usize::try_from(file.size())?];
+        file.read_at(0, &mut bytes)?;
         let id = file.id();
         Ok(Self { id, bytes })
     }
@@ -91,7 +70,7 @@ impl Transfer {
 }
 
 /// The result of a step of a [`Job`].
-pub(crate) enum Progress {
+pub(crate) enum JobStep {
     Pending,
     Done(Transfer),
     /// The node may add no snapshot at present.
@@ -103,11 +82,11 @@ pub(crate) enum Progress {
 pub(crate) struct Job {
     purpose: Purpose,
     machines: Machines,
-    writing: Checked<SnapshotJob>,
+    writing: Result<SnapshotJob, String>,
 }
 
 impl Job {
-    fn begin(machines: &Machines, purpose: Purpose) -> Checked<SnapshotJob> {
+    fn begin(machines: &Machines, purpose: Purpose) -> Result<SnapshotJob, String> {
         let purpose = match purpose {
             Purpose::Kept => rkv_machine::Purpose::Keep,
             Purpose::Peer => rkv_machine::Purpose::Transfer,
@@ -118,36 +97,35 @@ impl Job {
                 version: "simulated".to_owned(),
             })),
         };
-        block_on(machines.begin_snapshot(purpose)).map_err(text)
+        block_on(machines.begin_snapshot(purpose)).map_err(|error| error.to_string())
     }
 
     /// Writes the rest of a snapshot for a peer.
     pub(crate) fn finish(mut self) -> Checked<Transfer> {
         for _ in 0..MAX_JOB_STEPS {
             match self.step() {
-                Progress::Pending | Progress::Pinned => {}
-                Progress::Done(transfer) => return Ok(transfer),
-                Progress::Failed(reason) => {
-                    return Err(format!("no snapshot for a peer: {reason}"));
-                }
+                JobStep::Pending | JobStep::Pinned => {}
+                JobStep::Done(transfer) => return Ok(transfer),
+                JobStep::Failed(reason) => bail!("no snapshot for a peer: {reason}"),
             }
         }
-        Err("a snapshot for a peer does not end".to_owned())
+        bail!("a snapshot for a peer does not end")
     }
 
-    pub(crate) fn step(&mut self) -> Progress {
+    pub(crate) fn step(&mut self) -> JobStep {
         let writing = self.writing.as_mut().map_err(|reason| reason.clone());
-        match writing.and_then(|writing| writing.step().map_err(text)) {
-            Ok(rkv_machine::Progress::Pending) => Progress::Pending,
-            Ok(rkv_machine::Progress::Outdated) => {
+        match writing.and_then(|writing| writing.step().map_err(|error| error.to_string())) {
+            Ok(Progress::Pending) => JobStep::Pending,
+            Ok(Progress::Outdated) => {
                 self.writing = Self::begin(&self.machines, self.purpose);
-                Progress::Pending
+                JobStep::Pending
             }
-            Ok(rkv_machine::Progress::Done(file)) => {
-                Transfer::of(&file).map_or_else(Progress::Failed, Progress::Done)
+            Ok(Progress::Done(file)) => {
+                let failed = |error: anyhow::Error| JobStep::Failed(error.to_string());
+                Transfer::of(&file).map_or_else(failed, JobStep::Done)
             }
-            Err(reason) if reason == MachineError::Pinned.to_string() => Progress::Pinned,
-            Err(reason) => Progress::Failed(reason),
+            Err(reason) if reason == MachineError::Pinned.to_string() => JobStep::Pinned,
+            Err(reason) => JobStep::Failed(reason),
         }
     }
 }
@@ -163,37 +141,32 @@ pub(crate) struct Node {
 impl Node {
     /// Starts from the newest snapshot. Also returns the last entry that the snapshot covers.
     pub(crate) fn open(store: Store, engine: &Engine) -> Checked<(Self, Option<LogIndex>)> {
-        let (_, last) = store.bounds()?;
-        let modules = ModuleStore::open(&store.dir).map_err(text)?;
-        let snapshots = SnapshotStore::open(&store.dir).map_err(text)?;
+        let last = store.log.last().map(|id| id.index);
+        let modules = ModuleStore::open(&store.dir)?;
+        let snapshots = SnapshotStore::open(&store.dir)?;
         store.purge(None, snapshots.purge_floor())?;
         let engine = engine.with_own_messages();
+        let memory = NodeMemory {
+            each: u64::MAX,
+            total: u64::MAX,
+        };
         let stores = Stores {
-            registry: Registry::new(
-                engine,
-                modules,
-                MAX_MODULE_BYTES,
-                NodeMemory {
-                    each: u64::MAX,
-                    total: u64::MAX,
-                },
-            ),
+            registry: Registry::new(engine, modules, MAX_MODULE_BYTES, memory),
             snapshots: snapshots.clone(),
             maps: store.maps.clone(),
             log: store.log.clone(),
             database: store.database.clone(),
             folders: MachineFolders::new(&store.dir, last),
         };
-        let checked = stores.check_files();
-        checked.map_err(|mismatch| format!("{MISMATCH}: {mismatch}"))?;
-        let machines = Machines::open(stores, Pace::ByHand).map_err(text)?;
+        stores.check_files()?;
+        let machines = Machines::open(stores, Pace::ByHand)?;
         let node = Self {
             policy: Policy::new(&SNAPSHOTS),
             machines,
             snapshots,
             store,
         };
-        let newest = node.snapshots.newest_good().map_err(text)?;
+        let newest = node.snapshots.newest_good()?;
         let applied = newest.as_ref().and_then(|file| file.meta().last_log_id);
         if let Some(file) = newest {
             node.take_state(file)?;
@@ -204,20 +177,12 @@ impl Node {
     /// Creates a data directory at `path` as `rkvd restore` does. Its log continues after `last`.
     pub(crate) fn restore(backup: &Transfer, path: &Path, last: LogId, engine: &Engine) -> Checked {
         let file = path.with_extension("backup");
-        fs::write(&file, &backup.bytes).map_err(text)?;
-        let backup = Backup::open(&file, |_| {}).map_err(text)?;
-        let restoration = Restoration::begin(path, 1).map_err(text)?;
+        fs::write(&file, &backup.bytes)?;
+        let backup = Backup::open(&file, |_| {})?;
+        let restoration = Restoration::begin(path, 1)?;
         let (node, fingerprint) = ((1, NodeInfo::default()), engine.fingerprint());
         let first = backup.found(restoration.snapshots(), node, last, fingerprint, |_| {});
-        restoration.finish(&first.map_err(text)?).map_err(text)
-    }
-
-    /// Marks the first activation of `PUT /machines/NAME`.
-    pub(crate) fn only_if_new(activation: Activation) -> Activation {
-        Activation {
-            only_first: true,
-            ..activation
-        }
+        Ok(restoration.finish(&first?)?)
     }
 
     /// Shuts down cleanly.
@@ -240,23 +205,30 @@ impl Node {
             let responder: Responder = Box::new(move |reply| on_reply(index, reply));
             (entry.clone(), Some(responder))
         };
-        let applied = self
-            .machines
-            .apply(entries.iter().map(applicable).collect());
-        block_on(applied).map_err(text)
+        let entries = entries.iter().map(applicable).collect();
+        Ok(block_on(self.machines.apply(entries))?)
+    }
+
+    /// Appends one entry, applies it, and returns its reply.
+    pub(crate) fn apply(&mut self, entry: Entry) -> Checked<Reply> {
+        let (entries, (sender, replies)) = ([entry], channel());
+        self.store.append(&entries)?;
+        self.hand_over(&entries, move |_, reply| drop(sender.send(reply)))?;
+        self.settle()?;
+        Ok(replies.try_recv()?)
     }
 
     /// Lets one machine apply one batch. Returns whether a batch was queued.
     pub(crate) fn work(&mut self, machine: &str) -> Checked<bool> {
         let has_worked = block_on(self.machine(machine)?.work());
-        self.machines.expect_running().map_err(text)?;
+        self.machines.expect_running()?;
         Ok(has_worked)
     }
 
     /// Lets all machines apply all their queued entries.
     pub(crate) fn settle(&mut self) -> Checked {
         block_on(self.machines.settle());
-        self.machines.expect_running().map_err(text)
+        Ok(self.machines.expect_running()?)
     }
 
     pub(crate) fn begin_snapshot(&mut self, purpose: Purpose) -> Job {
@@ -268,10 +240,8 @@ impl Node {
     }
 
     pub(crate) fn observe(&self) -> Checked<Observed> {
-        let observed =
-            self.machines
-                .observe(&self.policy, self.covered(), self.machines.budget().disk());
-        observed.map_err(text)
+        let disk = self.machines.budget().disk();
+        Ok(self.machines.observe(&self.policy, self.covered(), disk)?)
     }
 
     /// One decision of the snapshot policy.
@@ -287,7 +257,7 @@ impl Node {
 
     /// Purges the log as a node does after a snapshot.
     pub(crate) fn purge(&mut self) -> Checked {
-        let newest = self.snapshots.newest_good().map_err(text)?;
+        let newest = self.snapshots.newest_good()?;
         let upto = newest.and_then(|file| file.meta().last_log_id);
         self.store.purge(upto, self.snapshots.purge_floor())
     }
@@ -299,10 +269,10 @@ impl Node {
 
     /// The snapshot that this node would send to a node that is behind.
     pub(crate) fn snapshot_for_peer(&mut self) -> Checked<Option<Transfer>> {
-        let Some(file) = self.snapshots.newest_good().map_err(text)? else {
+        let Some(file) = self.snapshots.newest_good()? else {
             return Ok(None);
         };
-        if maps_of(&file).map_err(text)?.is_empty() {
+        if maps_of(&file)?.is_empty() {
             return Transfer::of(&file).map(Some);
         }
         self.begin_snapshot(Purpose::Peer).finish().map(Some)
@@ -313,7 +283,7 @@ impl Node {
     pub(crate) fn named_maps(&self) -> Checked<Vec<String>> {
         let mut names = Vec::new();
         for file in self.snapshots.unverified() {
-            let maps = maps_of(&file).map_err(text)?;
+            let maps = maps_of(&file)?;
             names.extend(maps.iter().map(|map| map.id.file_name()));
         }
         Ok(names)
@@ -332,28 +302,28 @@ impl Node {
 
     /// Rebuilds a machine from a snapshot, which must not be ahead of any machine.
     pub(crate) fn repair(&mut self, machine: &str, transfer: &Transfer) -> Checked {
-        block_on(self.machine(machine)?.repair(self.receive(transfer)?)).map_err(text)
+        let (machine, file) = (self.machine(machine)?, self.receive(transfer)?);
+        Ok(block_on(machine.repair(file))?)
     }
 
     fn receive(&self, transfer: &Transfer) -> Checked<SnapshotFile> {
         if let Some(covered) = transfer.id.last_log_id {
             self.store.follow_leader_of(covered)?;
         }
-        let mut incoming = self.snapshots.incoming(transfer.id).map_err(text)?;
-        incoming.write_at_end(&transfer.bytes).map_err(text)?;
-        incoming.finish().map_err(text)
+        let mut incoming = self.snapshots.incoming(transfer.id)?;
+        incoming.write_at_end(&transfer.bytes)?;
+        Ok(incoming.finish()?)
     }
 
     fn take_state(&self, file: SnapshotFile) -> Checked {
-        let installed = block_on(self.machines.install(file));
-        installed.map_err(text)
+        Ok(block_on(self.machines.install(file))?)
     }
 
     pub(crate) fn query(&mut self, machine: &str, query: &'static [u8]) -> Checked<Bytes> {
         let machine = self.machine(machine)?;
         let answers = machine.query(None, vec![Bytes::from_static(query)], 0);
-        let mut answers = block_on(answers).map_err(text)?;
-        answers.remove(0).map_err(text)
+        let mut answers = block_on(answers)?;
+        Ok(answers.remove(0)?)
     }
 
     /// False if a machine that is not quarantined refuses queries.
@@ -363,42 +333,32 @@ impl Node {
         Ok(!matches!(answers, Err(QueryError::Quarantined(_))) || machine.quarantine().is_some())
     }
 
-    /// The names of all machines.
     pub(crate) fn alarms(&self) -> std::collections::BTreeSet<u64> {
         (*self.machines.cluster().alarms).clone()
     }
 
+    /// The names of all machines.
     pub(crate) fn names(&self) -> Vec<String> {
         let all = self.machines.all();
         all.iter().map(|handle| handle.name().to_string()).collect()
     }
 
-    pub(crate) fn status(&self, machine: &str) -> Checked<Status> {
-        let machine = self.machine(machine)?;
-        let status = MachineStatus::of(&machine);
-        let divergence = *machine.divergences().borrow();
-        let view = machine.view();
-        let protected = view
-            .kept()
-            .filter(|kept| kept.is_protected() && !view.missing.contains(&kept.until));
-        Ok(Status {
-            digest: status.digest,
-            quarantine: status.quarantine,
-            divergence: divergence.map(|divergence| format!("{divergence:?}")),
-            module: status.module,
-            memory_bytes: status.memory_bytes,
-            wake_ms: machine.view().usage.wake_ms,
-            paused_ms: machine.view().paused_ms,
-            kept: status.previous,
-            protected: protected.map(|kept| kept.until).collect(),
-            snapshots: status.snapshots,
-            is_loading: status.loading,
-        })
+    pub(crate) fn status(&self, machine: &str) -> Checked<MachineStatus> {
+        Ok(MachineStatus::of(&self.machine(machine)?))
+    }
+
+    pub(crate) fn view(&self, machine: &str) -> Checked<Arc<View>> {
+        Ok(self.machine(machine)?.view())
+    }
+
+    /// The difference from the leader that a checkpoint has shown, if any.
+    pub(crate) fn divergence(&self, machine: &str) -> Checked<Option<Divergence>> {
+        Ok(*self.machine(machine)?.divergences().borrow())
     }
 
     /// The digests that a leader puts into a checkpoint for this machine.
     pub(crate) fn checkpoint(&self, machine: &str) -> Checked<Checkpoint> {
-        let view = self.machine(machine)?.view();
+        let view = self.view(machine)?;
         let is_correct = view.quarantine().is_none();
         Ok(Checkpoint {
             outcomes: view.newest_checkpoint().filter(|_| is_correct),
@@ -407,24 +367,25 @@ impl Node {
         })
     }
 
-    /// The list that a leader puts into [`Activation::skip`].
+    /// The list that a leader puts into [`rkv_wire::Activation::skip`].
     pub(crate) fn left_out_after(
         &mut self,
         machine: &str,
         base: LogIndex,
     ) -> Checked<Vec<LogIndex>> {
         let machine = self.machine(machine)?;
-        block_on(machine.left_out_after(base)).map_err(text)
+        Ok(block_on(machine.left_out_after(base))?)
     }
 
     fn machine(&self, name: &str) -> Checked<MachineHandle> {
         let mut all = self.machines.all().into_iter();
         let found = all.find(|handle| handle.name().as_str() == name);
-        found.ok_or_else(|| format!("there is no machine {name}"))
+        found.with_context(|| format!("there is no machine {name}"))
     }
 }
 
-/// Waits for a future without a runtime. Only the log writer has its own thread.
+/// Waits for a future without a runtime. Only the log writer has its own thread. The `block_on` of `futures` cannot be
+/// nested, and a flush calls it.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use crate::kept::END_MS;
-use rkv_auth::{Change, Kind};
+use rkv_auth::Kind;
 use rkv_types::{Limits, LogIndex, MAIN_MACHINE, ModuleId};
-use rkv_wire::{Activation, Checkpoint, Keeping, Proposal, StateSource, versions};
+use rkv_wire::{Activation, Checkpoint, Proposal, StateSource, versions};
 
 use crate::Checked;
 use crate::model::{Expected, Name};
-use crate::node::{Node, Purpose};
+use crate::node::Purpose;
 use crate::rows::Op;
-use crate::world::{World, addressed};
+use crate::world::{World, addressed, plain_activation};
 
 /// The machines that come and go.
 const NAMES: [Name; 3] = ["a", "b", "c"];
@@ -73,12 +73,7 @@ impl World<'_> {
             86..92 => return self.checkpoint_with_snapshot(),
             _ => {
                 let checkpoint = Proposal::Checkpoint(self.lead()?.checkpoint(name)?);
-                self.propose(
-                    "checkpoint",
-                    name,
-                    addressed(name, checkpoint),
-                    Expected::DONE,
-                );
+                self.propose_to(name, "checkpoint", checkpoint, Expected::DONE);
             }
         }
         Ok(())
@@ -92,18 +87,10 @@ impl World<'_> {
     }
 
     pub(crate) fn change_rights(&mut self) {
-        let kind = Some(Kind::AddRole(format!("role-{}", self.record.end())));
+        let change = Kind::AddRole(format!("role-{}", self.record.end())).into();
         self.model.auth_revision += 1;
         let details = format!("revision {}", self.model.auth_revision);
-        self.propose(
-            "rights",
-            details,
-            Proposal::Auth(Change {
-                kind,
-                if_revision: None,
-            }),
-            Expected::DONE,
-        );
+        self.propose("rights", details, Proposal::Auth(change), Expected::DONE);
     }
 
     fn switch_alarm(&mut self) {
@@ -125,31 +112,29 @@ impl World<'_> {
     /// Simulates `PUT /machines/NAME`, which may be interrupted before its activation.
     pub(crate) fn add_machine(&mut self) -> Checked {
         let name = self.rng.choice(NAMES).unwrap();
-        let active = self.model.state.machines.get(name).and_then(|it| it.module);
+        let known = self.model.state.machines.get(name);
+        let active = known.and_then(|machine| machine.module);
         self.model.add_machine(name, self.record.end());
         let machine = name.parse().unwrap();
-        self.propose(
-            "add machine",
-            name,
-            Proposal::AddMachine { machine },
-            Expected::DONE,
-        );
+        let proposal = Proposal::AddMachine { machine };
+        self.propose("add machine", name, proposal, Expected::DONE);
         match active {
             None if self.chance(85) => self.give_first_module(name)?,
             // A leader whose machine is still loading mistakes it for a new machine.
             Some(module) if self.troubles.repeated_additions && self.model.state.has_new_rules => {
                 let is_quarantined = self.model.machine(name).is_quarantined;
-                let activation = Node::only_if_new(Activation {
+                let activation = Activation {
+                    only_first: true,
                     keep_previous: !is_quarantined,
                     ..self.activation(module, StateSource::Reset, 0)
-                });
+                };
                 let expected = if is_quarantined {
                     Expected::Anything
                 } else {
                     Expected::Rejected
                 };
-                let proposal = addressed(name, Proposal::Activate(activation));
-                self.propose("add machine again", name, proposal, expected);
+                let proposal = Proposal::Activate(activation);
+                self.propose_to(name, "add machine again", proposal, expected);
             }
             _ => {}
         }
@@ -159,9 +144,7 @@ impl World<'_> {
     pub(crate) fn give_first_module(&mut self, name: Name) -> Checked {
         let module = self.some_module()?;
         let mut activation = self.activation(module, StateSource::Reset, 0);
-        if self.model.state.has_new_rules {
-            activation = Node::only_if_new(activation);
-        }
+        activation.only_first = self.model.state.has_new_rules;
         self.activate("first module", name, activation);
         Ok(())
     }
@@ -170,12 +153,8 @@ impl World<'_> {
         let name = self.rng.choice(NAMES).unwrap();
         self.model.remove_machine(name);
         let machine = name.parse().unwrap();
-        self.propose(
-            "remove machine",
-            name,
-            Proposal::RemoveMachine { machine },
-            Expected::DONE,
-        );
+        let proposal = Proposal::RemoveMachine { machine };
+        self.propose("remove machine", name, proposal, Expected::DONE);
     }
 
     pub(crate) fn migrate(&mut self, name: Name) -> Checked {
@@ -228,16 +207,9 @@ impl World<'_> {
         let machine = self.model.machine(name);
         let (expect, bytes) = (machine.module, machine.rows.peak_bytes);
         if let Some(module) = machine.before() {
-            let activation = self.activation(module, StateSource::Migrate, bytes);
-            self.activate(
-                "roll back",
-                name,
-                Activation {
-                    expect,
-                    is_rollback: true,
-                    ..activation
-                },
-            );
+            let mut activation = self.activation(module, StateSource::Migrate, bytes);
+            (activation.expect, activation.is_rollback) = (expect, true);
+            self.activate("roll back", name, activation);
         }
     }
 
@@ -249,12 +221,8 @@ impl World<'_> {
 
     fn drop_previous(&mut self, name: Name) {
         self.model.machine(name).displace_kept();
-        self.propose(
-            "drop previous",
-            name,
-            addressed(name, Proposal::DropPrevious),
-            Expected::DONE,
-        );
+        let proposal = Proposal::DropPrevious;
+        self.propose_to(name, "drop previous", proposal, Expected::DONE);
     }
 
     /// No node can run the module, so the machine is quarantined on all of them until a forced reset.
@@ -267,12 +235,7 @@ impl World<'_> {
             spares_last_copy: false,
             ..self.activation(module, StateSource::Migrate, 0)
         });
-        self.propose(
-            "foreign engine",
-            name,
-            addressed(name, activation),
-            Expected::Unapplied,
-        );
+        self.propose_to(name, "foreign engine", activation, Expected::Unapplied);
     }
 
     fn replay_from_snapshot(&mut self, name: Name) -> Checked {
@@ -364,26 +327,14 @@ impl World<'_> {
             // A trap is charged the full fuel limit, so a flush point comes a few commands after each trap.
             limits.fuel_per_entry = CUT_FUEL - self.rng.u64(..2_000_000);
         }
-        Activation {
-            only_first: false,
-            is_rollback: false,
-            spares_last_copy: self.record.end().is_multiple_of(3),
-            user: self.model.state.has_new_rules.then(|| "root".to_owned()),
-            module,
-            time_ms: self.steady_ms,
-            limits,
-            fingerprint: self.record.modules.engine.fingerprint(),
-            expect: None,
-            state,
-            keep_previous: true,
-            skip: Vec::new(),
-            keeping: Keeping {
-                ends_ms: END_MS.filter(|_| {
-                    self.model.state.has_new_rules && !self.record.end().is_multiple_of(4)
-                }),
-                ..Keeping::default()
-            },
-        }
+        let (index, has_new_rules) = (self.record.end(), self.model.state.has_new_rules);
+        let engine = &self.record.modules.engine;
+        let mut activation = plain_activation(module, state, limits, engine);
+        activation.time_ms = self.steady_ms;
+        activation.spares_last_copy = index.is_multiple_of(3);
+        activation.user = has_new_rules.then(|| "root".to_owned());
+        activation.keeping.ends_ms = END_MS.filter(|_| has_new_rules && !index.is_multiple_of(4));
+        activation
     }
 
     pub(crate) fn activate(&mut self, kind: &'static str, name: Name, activation: Activation) {
@@ -398,12 +349,8 @@ impl World<'_> {
             activation.limits.memory_bytes >> 20,
             activation.state,
         );
-        self.propose(
-            kind,
-            details,
-            addressed(name, Proposal::Activate(activation)),
-            expected,
-        );
+        let proposal = addressed(name, Proposal::Activate(activation));
+        self.propose(kind, details, proposal, expected);
     }
 }
 

@@ -178,9 +178,10 @@ impl Rows {
 
     pub(crate) fn summary(&self, padding: usize) -> Bytes {
         let (count, fired) = (self.count, self.fired);
-        let hash = match self.has_hidden {
-            true => ANY_HASH.to_string(),
-            false => self.hash.to_string(),
+        let hash = if self.has_hidden {
+            ANY_HASH.to_string()
+        } else {
+            self.hash.to_string()
         };
         let rows: u64 = self.added.iter().map(|(rows, _)| rows).sum();
         let padding = match padding {
@@ -279,8 +280,7 @@ impl Rows {
 
 /// Whether a summary matches the model's summary, which may have a wildcard for the hash.
 pub(crate) fn is_summary(found: &[u8], expected: &[u8]) -> bool {
-    let unknown = expected.iter().position(|it| char::from(*it) == ANY_HASH);
-    match unknown {
+    match expected.iter().position(|byte| *byte == ANY_HASH as u8) {
         Some(at) => found.starts_with(&expected[..at]) && found.ends_with(&expected[at + 1..]),
         None => found == expected,
     }

@@ -1,5 +1,6 @@
 //! Scripted scenarios with stored machines, which a random walk would seldom reach.
 
+use anyhow::ensure;
 use rkv_types::MAIN_MACHINE;
 
 use crate::Checked;
@@ -90,9 +91,8 @@ impl World<'_> {
             self.replicas[self.leader].write_now(Purpose::Kept, &mut self.record)?;
         }
         let transfer = job.finish()?;
-        if transfer.index() != begun {
-            return Err(format!("the snapshot of #{begun} had to begin again"));
-        }
+        let is_same = transfer.index() == begun;
+        ensure!(is_same, "the snapshot of #{begun} had to begin again");
         self.replicas[1].start(&mut self.record)?;
         self.replicas[1].install(&transfer, &mut self.record)?;
         self.finish()

@@ -1,13 +1,13 @@
 //! The directory, database and log of a node, used as openraft uses them.
 
-use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
+use openraft::LogIdOptionExt;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use rkv_map::{Flushing, Folder, Maps, OsFolder};
 use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore, Origin, PurgeFloor, TestDisk};
-use rkv_types::{ClusterId, LogIndex, NodeId};
+use rkv_types::{ClusterId, NodeId};
 use rkv_wire::{Entry, LogId, Vote};
 use tokio::runtime::{Builder, Runtime};
 
@@ -24,10 +24,6 @@ const LIMITS: LogLimits = LogLimits {
     ..LogLimits::DEFAULT
 };
 
-pub(crate) fn text(error: impl Display) -> String {
-    error.to_string()
-}
-
 /// Each call returns once the log's thread has nothing left to do, so that a crash finds the same disk in each run.
 pub(crate) struct Store {
     pub(crate) log: LogStore,
@@ -40,60 +36,48 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn on_test_disk(disk: &TestDisk, id: NodeId) -> Checked<Self> {
-        let (dir, database, log) = disk.open().map_err(text)?;
-        if database.identity().map_err(text)?.is_none() {
-            database.create_identity(id, Origin::Join).map_err(text)?;
-            database.adopt_cluster(CLUSTER).map_err(text)?;
+        let (dir, database, log) = disk.open()?;
+        if database.identity()?.is_none() {
+            database.create_identity(id, Origin::Join)?;
+            database.adopt_cluster(CLUSTER)?;
         }
         Self::new(dir, database, log, disk.maps())
     }
 
     pub(crate) fn in_folder(path: &Path) -> Checked<Self> {
-        let dir = DataDir::open(path).map_err(text)?;
-        let database = Database::open(dir.database()).map_err(text)?;
-        let log = LogFile::open(&dir, &database).map_err(text)?;
+        let dir = DataDir::open(path)?;
+        let database = Database::open(dir.database())?;
+        let log = LogFile::open(&dir, &database)?;
         let maps = Arc::new(OsFolder(dir.maps()));
         Self::new(dir, database, log, maps)
     }
 
     fn new(dir: DataDir, database: Database, log: LogFile, maps: Arc<dyn Folder>) -> Checked<Self> {
         Ok(Self {
-            log: LogStore::open(log, LIMITS).map_err(text)?,
+            log: LogStore::open(log, LIMITS)?,
             database,
             dir,
             maps: Maps::new(maps, Flushing::ByHand),
-            runtime: Builder::new_current_thread().build().map_err(text)?,
+            runtime: Builder::new_current_thread().build()?,
         })
-    }
-
-    /// The last entry that was purged, and the last one of the log.
-    pub(crate) fn bounds(&self) -> Checked<(Option<LogIndex>, Option<LogIndex>)> {
-        let state = self.runtime.block_on(self.log.clone().get_log_state());
-        let state = state.map_err(text)?;
-        let index = |id: Option<LogId>| id.map(|id| id.index);
-        Ok((index(state.last_purged_log_id), index(state.last_log_id)))
     }
 
     /// The log, ready for a write. Flushes the committed id first, because the log would otherwise add it to some
     /// writes depending on the clock.
     fn for_writing(&self) -> Checked<LogStore> {
-        let flushed = self.runtime.block_on(self.log.flush_committed());
-        flushed.map(|()| self.log.clone()).map_err(text)
+        self.runtime.block_on(self.log.flush_committed())?;
+        Ok(self.log.clone())
     }
 
     /// Stores the term of a leader, as a node does before it accepts anything from that leader.
     pub(crate) fn follow_leader_of(&self, entry: LogId) -> Checked {
         let vote = Vote::new(**entry.committed_leader_id(), 1);
-        if self
-            .log
-            .vote()
-            .is_some_and(|own| own.leader_id().term >= vote.leader_id().term)
-        {
+        let own = self.log.vote();
+        if own.is_some_and(|own| own.leader_id().term >= vote.leader_id().term) {
             return Ok(());
         }
         let mut log = self.for_writing()?;
-        let saved = self.runtime.block_on(log.save_vote(&vote));
-        saved.map_err(text)
+        Ok(self.runtime.block_on(log.save_vote(&vote))?)
     }
 
     pub(crate) fn append(&self, entries: &[Entry]) -> Checked {
@@ -101,30 +85,23 @@ impl Store {
             self.follow_leader_of(last.log_id)?;
         }
         let mut log = self.for_writing()?;
-        let appended = self.runtime.block_on(log.blocking_append(entries.to_vec()));
-        appended.map_err(text)
-    }
-
-    /// The last entry that the log knows to be committed.
-    pub(crate) fn committed(&self) -> Checked<Option<LogIndex>> {
-        let committed = self.runtime.block_on(self.log.clone().read_committed());
-        Ok(committed.map_err(text)?.map(|id| id.index))
+        let appending = log.blocking_append(entries.to_vec());
+        Ok(self.runtime.block_on(appending)?)
     }
 
     /// Sets the committed id, which becomes durable with the log's next write.
     pub(crate) fn commit(&self, id: LogId) -> Checked {
-        if Some(id.index) <= self.committed()? {
+        if Some(id.index) <= self.log.committed().index() {
             return Ok(());
         }
         let mut log = self.log.clone();
-        let saved = self.runtime.block_on(log.save_committed(Some(id)));
-        saved.map_err(text)
+        Ok(self.runtime.block_on(log.save_committed(Some(id)))?)
     }
 
     /// Purges up to a snapshot, as far as `floor` allows.
     pub(crate) fn purge(&self, upto: Option<LogId>, floor: PurgeFloor) -> Checked {
         let mut log = self.for_writing()?;
-        log.set_purge_floor(floor).map_err(text)?;
+        log.set_purge_floor(floor)?;
         let purge = async {
             if let Some(upto) = upto {
                 log.purge(upto).await?;
@@ -133,7 +110,7 @@ impl Store {
             let vote = log.vote().unwrap_or(Vote::new(1, 1));
             log.save_vote(&vote).await
         };
-        self.runtime.block_on(purge).map_err(text)
+        Ok(self.runtime.block_on(purge)?)
     }
 }
 

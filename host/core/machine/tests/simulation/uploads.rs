@@ -13,9 +13,10 @@ impl World<'_> {
     pub(crate) fn some_module(&mut self) -> Checked<ModuleId> {
         let modules = self.record.modules;
         let may_be_stored = self.record.has_maps && self.model.state.has_new_rules;
-        let versions = match may_be_stored && self.chance(70) {
-            true => &modules.stored_versions,
-            false => &modules.versions,
+        let versions = if may_be_stored && self.chance(70) {
+            &modules.stored_versions
+        } else {
+            &modules.versions
         };
         let (module, bytes) = self.rng.choice(versions).unwrap();
         let (module, size) = (*module, bytes.len() as u64);
@@ -50,12 +51,8 @@ impl World<'_> {
         if let Some(module) = self.rng.choice(unused) {
             self.model.modules.remove(&module);
             let label = self.record.modules.label(module);
-            self.propose(
-                "remove module",
-                label,
-                Proposal::RemoveModule { module },
-                Expected::DONE,
-            );
+            let proposal = Proposal::RemoveModule { module };
+            self.propose("remove module", label, proposal, Expected::DONE);
         }
     }
 }

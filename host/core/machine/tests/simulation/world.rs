@@ -5,11 +5,12 @@ use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::{env, thread};
 
+use anyhow::anyhow;
 use fastrand::Rng;
 use openraft::{EntryPayload, Membership};
-use rkv_types::{LogIndex, MAIN_MACHINE, NodeId, NodeInfo, StateDigest};
-use rkv_wasm::{THREAD_STACK_BYTES, mark_guest_stack};
-use rkv_wire::{Entry, LogId, Proposal};
+use rkv_types::{Limits, LogIndex, MAIN_MACHINE, ModuleId, NodeId, NodeInfo, StateDigest};
+use rkv_wasm::{Engine, THREAD_STACK_BYTES, mark_guest_stack};
+use rkv_wire::{Activation, Content, Entry, Keeping, LogId, Proposal, StateSource};
 
 use crate::Checked;
 use crate::history::History;
@@ -30,6 +31,8 @@ pub(crate) const FIRST_WITH_DISKS: u64 = 1_000_000;
 
 /// The log version that each cluster begins with: the first one with several machines.
 const OLD_VERSION: u32 = 5;
+
+pub(crate) type Payload = EntryPayload<Content, Membership<NodeId, NodeInfo>>;
 
 /// The log, and the expected reply and state for each entry.
 pub(crate) struct Record<'a> {
@@ -93,23 +96,22 @@ pub(crate) struct World<'a> {
     pub(crate) last_replay: Option<LogIndex>,
 }
 
+/// The steps of a run.
+pub(crate) type Walk = fn(&mut World<'_>) -> Checked;
+
 /// Runs `walk` in a new world. The error is a human-readable report.
-pub(crate) fn simulate<'a>(
-    seed: u64,
-    modules: &'a Modules,
-    walk: fn(&mut World<'a>) -> Checked,
-) -> Result<History, String> {
+pub(crate) fn simulate(seed: u64, modules: &Modules, walk: Walk) -> Result<History, String> {
     let run = || {
         mark_guest_stack();
         let mut world = World::new(seed, modules);
         let walked = catch_unwind(AssertUnwindSafe(|| walk(&mut world)));
-        match walked.unwrap_or_else(|_| Err("a panic, see above".to_owned())) {
+        match walked.unwrap_or_else(|_| Err(anyhow!("a panic, see above"))) {
             Ok(()) => Ok(world.record.history),
             Err(reason) => {
                 let end = world.record.history.end(env::var_os("RKV_SEED").is_some());
                 let (troubles, state) = (world.troubles, world.model.state);
                 Err(format!(
-                    "{end}\n{troubles:?}, new rules: {}\nseed {seed} failed: {reason}\n\
+                    "{end}\n{troubles:?}, new rules: {}\nseed {seed} failed: {reason:#}\n\
                      RKV_SEED={seed} ./hack/test.sh chosen_seeds repeats it, with the whole history\n",
                     state.has_new_rules
                 ))
@@ -236,23 +238,32 @@ impl<'a> World<'a> {
         self.append(Some(proposal), expected);
     }
 
+    /// As [`Self::propose`], for the machine `name`.
+    pub(crate) fn propose_to(
+        &mut self,
+        name: Name,
+        kind: &'static str,
+        proposal: Proposal,
+        expected: Expected,
+    ) {
+        self.propose(kind, name, addressed(name, proposal), expected);
+    }
+
     /// As [`Self::propose`], without a line in the history. `None` is the blank entry of a new leader.
     pub(crate) fn append(&mut self, proposal: Option<Proposal>, expected: Expected) {
-        let payload = proposal.map_or(EntryPayload::Blank, |it| EntryPayload::Normal(it.into()));
-        let log_id = LogId::new_term_index(self.term, self.record.end());
-        self.push(Entry { log_id, payload }, expected);
+        let normal = |proposal: Proposal| EntryPayload::Normal(proposal.into());
+        self.push(proposal.map_or(EntryPayload::Blank, normal), expected);
     }
 
     pub(crate) fn append_membership(&mut self) {
         let node = |replica: &Replica| (replica.id, NodeInfo::default());
         let nodes: BTreeMap<_, _> = self.replicas.iter().map(node).collect();
-        let payload = EntryPayload::Membership(Membership::from(nodes));
-        let log_id = LogId::new_term_index(self.term, self.record.end());
-        self.push(Entry { log_id, payload }, Expected::DONE);
+        self.push(EntryPayload::Membership(nodes.into()), Expected::DONE);
     }
 
-    fn push(&mut self, entry: Entry, expected: Expected) {
-        self.record.entries.push(entry);
+    fn push(&mut self, payload: Payload, expected: Expected) {
+        let log_id = LogId::new_term_index(self.term, self.record.end());
+        self.record.entries.push(Entry { log_id, payload });
         self.record.expected.push(expected);
         self.record.states.push(self.model.state.clone());
     }
@@ -283,4 +294,28 @@ impl<'a> World<'a> {
 pub(crate) fn addressed(name: Name, proposal: Proposal) -> Proposal {
     let name = (name != MAIN_MACHINE).then(|| name.parse().unwrap());
     proposal.for_machine(&name.unwrap_or_else(rkv_types::MachineName::main))
+}
+
+/// An activation that keeps the rollback state, and has no conditions.
+pub(crate) fn plain_activation(
+    module: ModuleId,
+    state: StateSource,
+    limits: Limits,
+    engine: &Engine,
+) -> Activation {
+    Activation {
+        module,
+        time_ms: 0,
+        limits,
+        fingerprint: engine.fingerprint(),
+        expect: None,
+        state,
+        keep_previous: true,
+        skip: Vec::new(),
+        only_first: false,
+        user: None,
+        is_rollback: false,
+        spares_last_copy: false,
+        keeping: Keeping::default(),
+    }
 }

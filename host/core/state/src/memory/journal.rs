@@ -180,13 +180,11 @@ mod tests {
         let mut journal = Journal::new(Some(folder.path().into()));
         for commands in &runs {
             let isolates_draws = commands.len() == 1;
-            journal.add(
-                Run {
-                    commands,
-                    isolates_draws,
-                },
-                &[],
-            );
+            let run = Run {
+                commands,
+                isolates_draws,
+            };
+            journal.add(run, &[]);
         }
         let mut read = Vec::new();
         let replayed = journal.replay(|run, _| {

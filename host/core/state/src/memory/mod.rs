@@ -187,8 +187,8 @@ impl Memory {
         }
         let fault = match answers {
             Ok(answers) => {
-                let answers = answers.into_iter();
-                return Ok(answers.map(|it| it.map_err(Failed::Refused)).collect());
+                let refused = |answer: Result<_, _>| answer.map_err(Failed::Refused);
+                return Ok(answers.into_iter().map(refused).collect());
             }
             Err(fault @ (Fault::Node(_) | Fault::Poisoned)) => return Err(StateError::Node(fault)),
             Err(fault) => fault,
@@ -217,7 +217,8 @@ impl State for Memory {
         for kind in [Some(Kind::Command), None] {
             let all = run.iter().zip(&outcomes);
             let of_kind = all.filter(|(command, _)| command.bytes.is_empty() == kind.is_none());
-            (self.calls).count(kind, of_kind.map(|(_, it)| it.response.as_ref().err()));
+            let failures = of_kind.map(|(_, outcome)| outcome.response.as_ref().err());
+            self.calls.count(kind, failures);
         }
         Ok(outcomes)
     }

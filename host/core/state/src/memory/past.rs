@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use rkv_wasm::{Fault, Instance};
 
-use super::calls::{Applied, Run};
+use super::calls::Run;
 use super::journal::{Journal, checksum};
 use super::{calls, room};
 use crate::{Outcome, Saved, Setup, StateError};
@@ -156,16 +156,14 @@ impl Past {
             None => instance.ask_wake().map_err(StateError::reading)?,
         }
         let (restore_fuel, mut commands) = (instance.fuel_burnt(), 0);
-        let sealed = self
-            .sealed
-            .iter()
-            .skip((route.moment - self.first) as usize);
+        let skipped = (route.moment - self.first) as usize;
+        let sealed = self.sealed.iter().skip(skipped);
         instance.allow(room::replay(&setup.limits, restore_fuel));
         // These commands have logged their messages already.
         instance.set_muted(true);
         for journal in sealed.chain([&self.open]) {
             journal.replay(|run, expected| {
-                let outcomes = route.apply(setup, &mut instance, (commands, run))?;
+                let outcomes = route.apply(setup, &mut instance, commands, run)?;
                 commands += run.commands.len();
                 if checksum(&outcomes.map_err(StateError::Node)?) == expected {
                     return Ok(());
@@ -175,7 +173,7 @@ impl Past {
             })?;
         }
         let applied = match route.next {
-            Some(run) => route.apply(setup, &mut instance, (commands, run))?,
+            Some(run) => route.apply(setup, &mut instance, commands, run)?,
             None => Ok(Vec::new()),
         };
         instance.set_muted(false);
@@ -194,7 +192,8 @@ impl Route<'_> {
         &self,
         setup: &Setup,
         instance: &mut Instance,
-        (position, run): (usize, Run<'_>),
+        position: usize,
+        run: Run<'_>,
     ) -> Result<Result<Vec<Outcome>, Fault>, Stop> {
         let warm_up = self.warm_ups.get(&position);
         if warm_up == Some(&true) {
@@ -208,10 +207,9 @@ impl Route<'_> {
         }
         let may_warm_up = warm_up.is_none() && self.warm_ups.len() < MAX_WARM_UPS;
         match calls::apply(instance, run) {
-            Ok(Applied {
-                may_have_seeded: true,
-                ..
-            }) if may_warm_up => Err(Stop::Again(position, true)),
+            Ok(applied) if applied.may_have_seeded && may_warm_up => {
+                Err(Stop::Again(position, true))
+            }
             applied => Ok(applied.map(|applied| applied.outcomes)),
         }
     }

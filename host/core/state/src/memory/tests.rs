@@ -1,67 +1,25 @@
-use rkv_guest_tools::{guest, link_compiled};
 use rkv_types::Limits;
-use rkv_types::clock::Time;
-use rkv_wasm::{Engine, MAX_MODULE_BYTES, with_guest_stack};
+use rkv_wasm::with_guest_stack;
 
 use super::*;
 use crate::Piece;
-
-const NOW: Context = Context {
-    index: 1,
-    term: 1,
-    time: Time {
-        wall_ms: 0,
-        steady_ms: 0,
-    },
-    state_since: 0,
-    seed: 0,
-};
+use crate::testing::{activation, command, setup, summary};
 
 /// Runs `test` with an empty state of `rkv-rows`, which has 16 MiB.
 fn with_rows(test: impl FnOnce(&Setup, Memory) + Send) {
-    let cache = tempfile::tempdir().unwrap();
-    link_compiled(cache.path());
-    let engine = Engine::new(Some(cache.path().into())).unwrap();
-    let setup = Setup {
-        module: engine.load(&guest("rkv-rows"), MAX_MODULE_BYTES).unwrap(),
-        limits: Limits {
-            memory_bytes: 16 << 20,
-            ..Limits::DEFAULT
-        },
-        maps: None,
-        scratch: None,
-        machine: None,
+    let limits = Limits {
+        memory_bytes: 16 << 20,
+        ..Limits::DEFAULT
     };
-    let empty = || {
-        Memory::open(
-            setup.clone(),
-            None,
-            Opening::Activation(Rules::NEWEST, Default::default()),
-        )
-        .unwrap()
-    };
+    let setup = setup("rkv-rows", limits);
+    let empty = || Memory::open(setup.clone(), None, activation(0)).unwrap();
     with_guest_stack(|| test(&setup, empty())).unwrap();
 }
 
-fn apply(state: &mut Memory, commands: &[&'static str]) -> Vec<Response> {
-    let command = |text: &&'static str| Command {
-        context: NOW,
-        caller: None,
-        bytes: (*text).into(),
-        pressure: crate::DiskPressure::None,
-        timer_seed: None,
-    };
-    let run: Vec<Command> = commands.iter().map(command).collect();
-    let outcomes = state.apply(&run, Rules::NEWEST).unwrap();
-    outcomes
-        .into_iter()
-        .map(|outcome| outcome.response)
-        .collect()
-}
-
-fn summary(state: &mut Memory) -> String {
-    let mut answers = state.query(NOW, None, &[br#""summary""#]).unwrap();
-    String::from_utf8(answers.remove(0).unwrap()).unwrap()
+fn apply(state: &mut Memory, commands: &[&str]) -> Vec<Response> {
+    let run: Vec<Command> = commands.iter().map(|text| command(1, text)).collect();
+    let outcomes = state.apply(&run, Rules::NEWEST).unwrap().into_iter();
+    outcomes.map(|outcome| outcome.response).collect()
 }
 
 const NINE_MEGABYTES: &str = r#"{"add":{"rows":900,"bytes":10000}}"#;

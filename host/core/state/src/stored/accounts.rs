@@ -31,20 +31,21 @@ impl Calls {
     /// How long a caller must wait before it sends this message.
     pub fn wait(&self, caller: &str, message: &[u8]) -> Duration {
         let function = calls::function_of(Some(caller), message);
-        (self.accounts.get()).map_or(Duration::ZERO, |it| it.wait(caller, function))
+        let accounts = self.accounts.get();
+        accounts.map_or(Duration::ZERO, |accounts| accounts.wait(caller, function))
     }
 
     /// `limit` is the machine's fuel for one call.
     pub(super) fn charge(
         &self,
-        (caller, function): (Option<&str>, &str),
+        caller: Option<&str>,
+        function: &str,
         failed: Option<&Failed>,
-        (burnt, limit): (u64, u64),
+        burnt: u64,
+        limit: u64,
     ) {
-        let Some((caller, accounts)) = caller
-            .filter(|_| is_outsider(caller))
-            .zip(self.accounts.get())
-        else {
+        let outsider = caller.filter(|_| is_outsider(caller));
+        let Some((caller, accounts)) = outsider.zip(self.accounts.get()) else {
             return;
         };
         let fuel = match failed {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rkv_schema::Kind;
+use rkv_schema::{Kind, is_name};
 use serde::Serialize;
 
 use super::{Accounts, Done};
@@ -61,7 +61,7 @@ pub fn function_of<'a>(caller: Option<&str>, message: &'a [u8]) -> &'a str {
     let start = &message[..message.len().min(256)];
     let name = start.split(|byte| *byte == b'"').nth(1).unwrap_or_default();
     let name = str::from_utf8(name).ok();
-    name.filter(|it| rkv_schema::is_name(it)).unwrap_or(OTHER)
+    name.filter(|name| is_name(name)).unwrap_or(OTHER)
 }
 
 impl Calls {
@@ -135,20 +135,21 @@ impl Calls {
         };
         let all = &mut guard.now;
         let failed = result.as_ref().err();
+        let code = match failed {
+            Some(Failed::Refused(failure)) => Some(failure.code),
+            _ => None,
+        };
         // A client must not be able to fill the list with names that the service does not have.
-        let may_be_made_up = matches!(failed, Some(Failed::Refused(it)) if it.code == rkv_schema::MALFORMED)
-            && function != OPERATOR;
+        let may_be_made_up = code == Some(rkv_schema::MALFORMED) && function != OPERATOR;
         let may_be_added = !may_be_made_up && all.len() < MAX_FUNCTIONS;
+        let new_name = if may_be_added { function } else { OTHER };
         let totals = match all.get_mut(function) {
             Some(totals) => totals,
-            None => {
-                (all.entry(if may_be_added { function } else { OTHER }.to_owned())).or_default()
-            }
+            None => all.entry(new_name.to_owned()).or_default(),
         };
         totals.calls += 1;
-        totals.refusals += u64::from(matches!(failed, Some(Failed::Refused(_))));
-        totals.exceptions +=
-            u64::from(matches!(failed, Some(Failed::Refused(it)) if it.code == EXCEPTION));
+        totals.refusals += u64::from(code.is_some());
+        totals.exceptions += u64::from(code == Some(EXCEPTION));
         totals.traps += u64::from(matches!(failed, Some(Failed::Trapped(_))));
         totals.time_us = totals.time_us.saturating_add(time.as_micros() as u64);
         totals.fuel = totals.fuel.saturating_add(fuel);

@@ -110,9 +110,10 @@ impl Stored {
 
     /// Whether a flush point must come before the next command. If the caller adds none, [`State::apply`] does.
     pub fn is_flush_point_due(&self) -> bool {
-        let max_fuel = match self.map().is_bounded() {
-            true => BOUNDED_FLUSH_POINT_FUEL,
-            false => FLUSH_POINT_FUEL,
+        let max_fuel = if self.map().is_bounded() {
+            BOUNDED_FLUSH_POINT_FUEL
+        } else {
+            FLUSH_POINT_FUEL
         };
         self.commands >= FLUSH_POINT_COMMANDS
             || self.fuel >= max_fuel
@@ -162,42 +163,30 @@ impl Stored {
         Ok(self.map().file().map_or(Ok(()), |file| file.check())?)
     }
 
-    /// As [`Self::attempt`], but undoes a call that fails.
-    fn transaction<T>(
-        &mut self,
-        quota_bytes: u64,
-        call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
-    ) -> Done<T> {
+    /// Undoes the writes of `work` if it fails.
+    fn transaction<T>(&mut self, work: impl FnOnce(&mut Self) -> Done<T>) -> Done<T> {
         let mark = self.access().map.mark();
-        let done = self.attempt(quota_bytes, call);
+        let done = work(self);
         if !matches!(done, Ok(Ok(_))) {
             self.access().map.undo(mark);
         }
         done
     }
 
-    /// As [`Self::transaction`]. Also undoes a command that replaces more values of protected rollback states than the
-    /// memory or the disks can take at once: these states cannot be given up instead.
+    /// As [`Self::attempt`], in a transaction. Also undoes a command that replaces more values of protected rollback
+    /// states than the memory or the disks can take at once: these states cannot be given up instead.
     fn command<T>(
         &mut self,
         quota_bytes: u64,
         call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
     ) -> Done<T> {
         let kept = |this: &Self| this.map().stats().rollback_bytes(true);
-        let room = self
-            .access()
-            .disk_room
-            .unwrap_or(u64::MAX)
-            .clamp(MIN_KEPT_ROOM, MAX_ROLLBACK_BYTES);
-        let (allowed, mark) = (kept(self) + room, self.access().map.mark());
-        let mut done = self.attempt(quota_bytes, call);
-        if matches!(done, Ok(Ok(_))) && kept(self) > allowed {
-            done = Ok(Err(Failed::Trapped(TrapKind::OverQuota)));
-        }
-        if !matches!(done, Ok(Ok(_))) {
-            self.access().map.undo(mark);
-        }
-        done
+        let room = self.access().disk_room.unwrap_or(u64::MAX);
+        let allowed = kept(self) + room.clamp(MIN_KEPT_ROOM, MAX_ROLLBACK_BYTES);
+        self.transaction(|this| match this.attempt(quota_bytes, call)? {
+            Ok(_) if kept(this) > allowed => Ok(Err(Failed::Trapped(TrapKind::OverQuota))),
+            result => Ok(result),
+        })
     }
 
     /// Calls the instance for commands. The call also fails if it grows the map beyond `quota_bytes`.
@@ -221,21 +210,29 @@ impl Stored {
         }
     }
 
-    fn wake_quota(&self) -> u64 {
+    /// One call of `wake`, which may exceed the quota by a tenth.
+    fn attempt_wake(&mut self, now: Context, traps: u32) -> Done<Vec<Event>> {
         let quota_bytes = self.setup.limits.quota_bytes;
-        quota_bytes.saturating_add(quota_bytes / 10)
+        let quota_bytes = quota_bytes.saturating_add(quota_bytes / 10);
+        self.attempt(quota_bytes, |instance, map| {
+            instance.wake(map, now, traps).map(Ok)
+        })
+    }
+
+    /// Calls the instance for queries. Also returns the fuel of the call.
+    fn ask(&mut self, now: Context, caller: Option<&str>, query: &[u8]) -> (Done<Vec<u8>>, u64) {
+        in_instance(&self.setup, &mut self.for_queries, |instance| {
+            instance.query(&mut self.access, now, caller, query)
+        })
     }
 
     /// Calls the module's `wake` to run the work that is due. After `WAKE_ATTEMPTS` failures, pauses the clock at
     /// `now`.
     fn wake(&mut self, now: Context) -> Result<Vec<Event>, StateError> {
-        let quota_bytes = self.wake_quota();
         self.access().map.wake_at(None);
         for traps in 0..WAKE_ATTEMPTS {
-            let wake = |this: &mut Self| {
-                this.transaction(quota_bytes, |it, map| it.wake(map, now, traps).map(Ok))
-            };
-            match self.recorded(None, ((now, None), &[]), wake)? {
+            let wake = |this: &mut Self| this.transaction(|this| this.attempt_wake(now, traps));
+            match self.recorded(None, now, None, &[], wake)? {
                 Ok(events) => return Ok(events),
                 Err(failed) => {
                     let (machine, index) = (self.setup.machine.as_deref(), now.index);
@@ -286,34 +283,35 @@ impl Stored {
             .age_rollback_states(now.time.steady_ms, ROLLBACK_MS);
         self.commands += 1;
         let is_due = wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
-        let mut events = match is_due && paused_ms.is_none() {
-            true => {
-                let seed = command.timer_seed.unwrap_or(now.seed);
-                self.wake(Context { seed, ..now })?
-            }
-            false => Vec::new(),
+        let mut events = if is_due && paused_ms.is_none() {
+            let seed = command.timer_seed.unwrap_or(now.seed);
+            self.wake(Context { seed, ..now })?
+        } else {
+            Vec::new()
         };
-        let (now, bytes) = ((now, command.caller.as_deref()), &command.bytes);
-        let done = match bytes.is_empty() {
-            true => Ok(Default::default()),
-            false => {
-                let mut quota_bytes = self.setup.limits.quota_bytes;
-                if let DiskPressure::LimitedGrowth(room) = command.pressure {
-                    let used = self.map().stats().live.used_bytes();
-                    quota_bytes = quota_bytes.min(used.saturating_add(room));
-                }
-                self.recorded(Some(Kind::Command), (now, bytes), |this| {
-                    this.command(quota_bytes, |instance, map| instance.apply(map, now, bytes))
-                })?
+        let (caller, bytes) = (command.caller.as_deref(), &command.bytes);
+        let done = if bytes.is_empty() {
+            Ok(Default::default())
+        } else {
+            let mut quota_bytes = self.setup.limits.quota_bytes;
+            if let DiskPressure::LimitedGrowth(room) = command.pressure {
+                let used = self.map().stats().live.used_bytes();
+                quota_bytes = quota_bytes.min(used.saturating_add(room));
             }
+            self.recorded(Some(Kind::Command), now, caller, bytes, |this| {
+                this.command(quota_bytes, |instance, map| {
+                    instance.apply(map, now, caller, bytes)
+                })
+            })?
         };
         let response = done.map(|(response, mut own)| {
-            match events.is_empty() {
-                true => events = own,
-                false => events.append(&mut own),
+            if events.is_empty() {
+                events = own;
+            } else {
+                events.append(&mut own);
             }
             if rkv_schema::reply_exception(&response).is_some() {
-                self.calls.add_exception(calls::function_of(now.1, bytes));
+                self.calls.add_exception(calls::function_of(caller, bytes));
             }
             response
         });
@@ -388,10 +386,8 @@ impl State for Stored {
         self.check()?;
         let started = Instant::now();
         let answers = queries.iter().map(|query| {
-            self.recorded(Some(Kind::Query), ((now, caller), query), |this| {
-                let (answer, fuel) = in_instance(&this.setup, &mut this.for_queries, |instance| {
-                    instance.query(&mut this.access, (now, caller), query)
-                });
+            self.recorded(Some(Kind::Query), now, caller, query, |this| {
+                let (answer, fuel) = this.ask(now, caller, query);
                 this.fuel_burnt = this.fuel_burnt.saturating_add(fuel);
                 answer
             })

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use rkv_map::Changes;
-use rkv_schema::Kind;
+use rkv_schema::{CATALOG_KEY, Kind};
 use rkv_wasm::Context;
 
 use super::calls;
@@ -96,11 +96,11 @@ impl Recording {
     /// Adds the next changes, with the call that has made them if that call is worth a replay. `None` stands for unknown changes.
     pub fn add(&mut self, call: Option<Call>, changes: Option<Changes>) {
         // The states before a job or an import has changed the catalog have another layout.
-        let Some(changes) = changes.filter(|it| it.get(rkv_schema::CATALOG_KEY).is_none()) else {
+        let Some(changes) = changes.filter(|changes| changes.get(CATALOG_KEY).is_none()) else {
             *self = Self::default();
             return;
         };
-        match call.filter(|it| !it.is_query() || it.message.len() <= MAX_QUERY_BYTES) {
+        match call.filter(|call| !call.is_query() || call.message.len() <= MAX_QUERY_BYTES) {
             Some(call) => {
                 self.expire(call.context.time.wall_ms);
                 self.push(Arc::new(Step { call, changes }));
@@ -142,9 +142,10 @@ impl Recording {
     pub fn thin_out(&mut self, max_age: usize) {
         let ages = self.ages();
         for (step, age) in std::mem::take(self).steps.into_iter().zip(ages) {
-            match age < max_age {
-                true => self.push(step),
-                false => self.join(&step.changes),
+            if age < max_age {
+                self.push(step);
+            } else {
+                self.join(&step.changes);
             }
         }
     }
@@ -214,7 +215,7 @@ mod tests {
             write(&mut recording, &mut map, "put", (&[key], &vec![0; 1 << 20]));
         }
         assert_eq!(recording.steps().len(), 7);
-        for (key, bytes) in [(&b"large"[..], 5 << 20), (rkv_schema::CATALOG_KEY, 2)] {
+        for (key, bytes) in [(&b"large"[..], 5 << 20), (CATALOG_KEY, 2)] {
             write(&mut recording, &mut map, "put", (b"a", key));
             write(&mut recording, &mut map, "", (key, &vec![0; bytes]));
             assert!(recording.steps().is_empty());

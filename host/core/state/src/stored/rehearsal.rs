@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use rkv_map::{Changes, Map};
-use rkv_schema::{Kind, is_row_or_entry};
+use rkv_schema::{Kind, describes_types, is_row_or_entry};
 use rkv_wasm::{Context, Event};
 
 use super::recording::{Call, Recording};
-use super::{Done, Stored, calls, in_instance};
+use super::{Done, Stored, calls};
 use crate::{Failed, Response, Rules, StateError};
 
 /// All that a call has done.
@@ -40,7 +40,9 @@ impl Stored {
     pub(super) fn recorded<T>(
         &mut self,
         kind: Option<Kind>,
-        ((context, caller), message): ((Context, Option<&str>), &[u8]),
+        context: Context,
+        caller: Option<&str>,
+        message: &[u8],
         call: impl FnOnce(&mut Self) -> Done<T>,
     ) -> Done<T> {
         if !self.is_service() {
@@ -55,14 +57,14 @@ impl Stored {
         let burnt = self.fuel_burnt - fuel;
         (self.calls).record(function, &done, started.elapsed(), burnt);
         let result = done?;
-        let fuel = (burnt, self.setup.limits.fuel_per_entry);
-        (self.calls).charge((caller, function), result.as_ref().err(), fuel);
+        let (failed, limit) = (result.as_ref().err(), self.setup.limits.fuel_per_entry);
+        self.calls.charge(caller, function, failed, burnt, limit);
         let changes = self.changes_of(&result);
         let is_worth_a_replay = match (&result, kind) {
             (Err(Failed::Trapped(_)), _) => false,
-            (Err(Failed::Refused(it)), _) if it.code == rkv_schema::MALFORMED => false,
+            (Err(Failed::Refused(error)), _) if error.code == rkv_schema::MALFORMED => false,
             // A wake that has run no timer changes only the library's own keys.
-            (_, None) => (changes.iter().flat_map(Changes::iter)).any(|it| is_row_or_entry(it.0)),
+            (_, None) => changes.as_ref().is_some_and(touches_rows),
             _ => caller != Some(rkv_schema::OPERATOR),
         };
         let call = is_worth_a_replay.then(|| Call {
@@ -87,10 +89,10 @@ impl Stored {
     /// Keeps the recording through an activation that has rewritten no row and no index. So the version that follows a
     /// rollback is compared on the same calls.
     pub(super) fn record_activation(&mut self, changes: Option<Changes>) {
-        let changes = changes.filter(|all| !all.iter().any(|it| is_row_or_entry(it.0)));
+        let changes = changes.filter(|all| !touches_rows(all));
         let without_types = changes.filter(|_| self.is_service()).map(|all| {
             let mut rest = Changes::default();
-            for (key, change) in all.iter().filter(|it| !rkv_schema::describes_types(it.0)) {
+            for (key, change) in all.iter().filter(|(key, _)| !describes_types(key)) {
                 rest.add(key, change.clone());
             }
             rest
@@ -103,22 +105,18 @@ impl Stored {
         self.follow(rules);
         let mark = self.map_mut().mark();
         self.map_mut().watch();
-        let (now, quota_bytes) = (
-            (call.context, call.caller.as_deref()),
-            self.setup.limits.quota_bytes,
-        );
+        let (now, caller, message) = (call.context, call.caller.as_deref(), &call.message);
+        let quota_bytes = self.setup.limits.quota_bytes;
         let result = match call.kind {
-            Some(Kind::Command) => {
-                self.attempt(quota_bytes, |it, map| it.apply(map, now, &call.message))?
-            }
+            Some(Kind::Command) => self.attempt(quota_bytes, |instance, map| {
+                instance.apply(map, now, caller, message)
+            })?,
             Some(Kind::Query) => {
-                let (answer, _) = in_instance(&self.setup, &mut self.for_queries, |it| {
-                    it.query(&mut self.access, now, &call.message)
-                });
+                let (answer, _) = self.ask(now, caller, message);
                 answer?.map(|answer| (answer, Vec::new()))
             }
             None => self
-                .attempt(self.wake_quota(), |it, map| it.wake(map, now.0, 0).map(Ok))?
+                .attempt_wake(now, 0)?
                 .map(|events| (Vec::new(), events)),
         };
         let changes = self.changes_of(&result);
@@ -133,4 +131,9 @@ impl Stored {
             changes,
         })
     }
+}
+
+/// Whether a row or an entry of an index has changed.
+fn touches_rows(changes: &Changes) -> bool {
+    changes.iter().any(|(key, _)| is_row_or_entry(key))
 }

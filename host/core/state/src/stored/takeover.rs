@@ -51,7 +51,7 @@ impl Stored {
             // Begin a transaction, because only writes in a transaction are counted. It is never undone: a refusal
             // drops the whole map.
             stored.access().map.mark();
-            stored.adopt((rules, now), saved.as_ref().map(Saved::description))?;
+            stored.adopt(rules, now, saved.as_ref().map(Saved::description))?;
         }
         stored.add_flush_point(None)?;
         Ok(stored)
@@ -70,7 +70,8 @@ impl Stored {
     pub fn switch(
         &mut self,
         setup: Setup,
-        (rules, now): (Rules, Context),
+        rules: Rules,
+        now: Context,
         how: Switch,
     ) -> Result<(), StateError> {
         self.check()?;
@@ -82,10 +83,8 @@ impl Stored {
         };
         let before = writer.module.description().clone();
         let map = &mut self.access().map;
-        let (mark, past) = (
-            map.mark(),
-            how.back_to.and_then(|since| map.view().past(since)),
-        );
+        let mark = map.mark();
+        let past = how.back_to.and_then(|since| map.view().past(since));
         map.watch();
         if how.protects_newest {
             map.protect_rollback_state();
@@ -100,7 +99,7 @@ impl Stored {
             map.go_back(&past)?;
         }
         let old = self.run_with(setup);
-        let adopted = self.adopt((rules, now), Some(&before));
+        let adopted = self.adopt(rules, now, Some(&before));
         let changes = self.map_mut().take_changes();
         if adopted.is_ok() {
             self.record_activation(changes);
@@ -121,7 +120,8 @@ impl Stored {
 
     fn adopt(
         &mut self,
-        (rules, now): (Rules, Context),
+        rules: Rules,
+        now: Context,
         before: Option<&Description>,
     ) -> Result<(), StateError> {
         self.access().map.pause_clock(None);

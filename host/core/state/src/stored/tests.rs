@@ -1,64 +1,37 @@
-use rkv_guest_tools::{guest, link_compiled};
+use rkv_map::RollbackState;
 use rkv_types::Limits;
-use rkv_types::clock::Time;
-use rkv_wasm::{Engine, MAX_MODULE_BYTES, with_guest_stack};
+use rkv_wasm::with_guest_stack;
 
 use super::*;
-use crate::{Opening, Refusal, open};
+use crate::testing::{activation, ask, at, command, setup, summary};
+use crate::{Refusal, open};
 
-/// `rkv-rows-stored` and `rkv-rows`.
-struct Modules {
-    stored: Setup,
-    memory: Setup,
+const LIMITS: Limits = Limits {
+    memory_bytes: 16 << 20,
+    quota_bytes: 1 << 20,
+    fuel_per_entry: 100_000_000,
+    ..Limits::DEFAULT
+};
+
+/// Runs `test` with an empty state of `rkv-rows-stored`.
+fn with_rows(test: impl FnOnce(&Setup, Stored) + Send) {
+    let setup = setup("rkv-rows-stored", LIMITS);
+    with_guest_stack(|| test(&setup, empty(&setup))).unwrap();
 }
 
-fn with_rows(test: impl FnOnce(&Modules, Stored) + Send) {
-    let cache = tempfile::tempdir().unwrap();
-    link_compiled(cache.path());
-    let engine = Engine::new(Some(cache.path().into())).unwrap();
-    let setup = |package| Setup {
-        module: engine.load(&guest(package), MAX_MODULE_BYTES).unwrap(),
-        limits: Limits {
-            memory_bytes: 16 << 20,
-            quota_bytes: 1 << 20,
-            fuel_per_entry: 100_000_000,
-            ..Limits::DEFAULT
-        },
-        maps: None,
-        scratch: None,
-        machine: None,
-    };
-    let modules = Modules {
-        stored: setup("rkv-rows-stored"),
-        memory: setup("rkv-rows"),
-    };
-    let empty = || Stored::open(modules.stored.clone(), None, activation(0)).unwrap();
-    with_guest_stack(|| test(&modules, empty())).unwrap();
+fn empty(setup: &Setup) -> Stored {
+    Stored::open(setup.clone(), None, activation(0)).unwrap()
 }
 
-fn at(steady_ms: u64) -> Context {
-    Context {
-        index: steady_ms,
-        time: Time {
-            wall_ms: 0,
-            steady_ms,
-        },
-        ..Context::default()
-    }
+/// A new process with the map of `state`.
+fn restarted(state: &Stored) -> Stored {
+    let map = state.map().view().into();
+    Stored::resume(state.setup.clone(), map, Recording::default())
 }
 
-fn activation(steady_ms: u64) -> Opening {
-    Opening::Activation(Rules::NEWEST, at(steady_ms))
-}
-
-fn command(steady_ms: u64, text: &str) -> Command {
-    Command {
-        context: at(steady_ms),
-        caller: None,
-        bytes: text.to_owned().into(),
-        pressure: DiskPressure::None,
-        timer_seed: None,
-    }
+fn switch_to(state: &mut Stored, setup: Setup, steady_ms: u64) {
+    let switched = state.switch(setup, Rules::NEWEST, at(steady_ms), Switch::default());
+    switched.unwrap();
 }
 
 fn apply(state: &mut dyn State, steady_ms: u64, text: &str) -> Outcome {
@@ -66,15 +39,14 @@ fn apply(state: &mut dyn State, steady_ms: u64, text: &str) -> Outcome {
     outcomes.unwrap().remove(0)
 }
 
-fn ask(state: &mut dyn State, query: &str) -> Response {
-    state
-        .query(at(0), None, &[query.as_bytes()])
-        .unwrap()
-        .remove(0)
-}
-
-fn summary(state: &mut dyn State) -> String {
-    String::from_utf8(ask(state, r#""summary""#).unwrap()).unwrap()
+/// Applies a command while the disks are short of space, and returns its trap.
+fn trap_under(pressure: DiskPressure, state: &mut Stored, text: &str) -> Option<TrapKind> {
+    let command = Command {
+        pressure,
+        ..command(3, text)
+    };
+    let outcomes = state.apply(&[command], Rules::NEWEST);
+    trap_of(outcomes.unwrap().remove(0).response)
 }
 
 fn trap_of(response: Response) -> Option<TrapKind> {
@@ -102,11 +74,8 @@ fn a_command_that_fails_in_any_way_is_undone() {
             let response = apply(&mut state, 2, text).response;
             assert!(response.is_err(), "{text}");
             assert_eq!(trap_of(response), trap, "{text}");
-            assert_eq!(
-                (summary(&mut state), state.map().stats().clone()),
-                before,
-                "{text}"
-            );
+            let after = (summary(&mut state), state.map().stats().clone());
+            assert_eq!(after, before, "{text}");
         }
     });
 }
@@ -125,36 +94,25 @@ fn the_rules_of_each_command_decide_whether_it_is_stopped_before_its_end() {
 
 #[test]
 fn a_map_above_its_quota_can_shrink() {
-    with_rows(|modules, mut state| {
+    with_rows(|setup, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":10,"bytes":50000}}"#);
-        let mut small = modules.stored.clone();
+        let mut small = setup.clone();
         small.limits.quota_bytes = 1_000;
-        state
-            .switch(small, (Rules::NEWEST, at(2)), Switch::default())
-            .unwrap();
+        switch_to(&mut state, small, 2);
         let added = apply(&mut state, 3, r#"{"add":{"rows":1}}"#).response;
         assert_eq!(trap_of(added), Some(TrapKind::OverQuota));
-        assert!(
-            apply(&mut state, 4, r#"{"remove":{"rows":1}}"#)
-                .response
-                .is_ok()
-        );
+        let outcome = apply(&mut state, 4, r#"{"remove":{"rows":1}}"#);
+        assert!(outcome.response.is_ok());
     });
 }
 
 #[test]
 fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() {
-    with_rows(|modules, mut state| {
-        let mut unasked = Stored::open(modules.stored.clone(), None, activation(0)).unwrap();
+    with_rows(|setup, mut state| {
+        let mut unasked = empty(setup);
         for number in 1..4 {
-            assert_eq!(
-                trap_of(ask(&mut state, r#""write""#)),
-                Some(TrapKind::ReadOnly)
-            );
-            assert_eq!(
-                trap_of(ask(&mut state, r#""panic""#)),
-                Some(TrapKind::Unreachable)
-            );
+            let traps = [r#""write""#, r#""panic""#].map(|query| trap_of(ask(&mut state, query)));
+            assert_eq!(traps, [TrapKind::ReadOnly, TrapKind::Unreachable].map(Some));
             let hidden = |state: &mut Stored| apply(state, number, r#""hidden""#);
             assert_eq!(hidden(&mut state), hidden(&mut unasked));
         }
@@ -163,7 +121,7 @@ fn a_query_cannot_write_and_its_trap_does_not_touch_the_instance_for_commands() 
 
 #[test]
 fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flush_point() {
-    with_rows(|modules, mut state| {
+    with_rows(|setup, mut state| {
         // Each trap is charged the full fuel limit, so a flush point is due after three traps.
         let text = |number| {
             if number % 3 == 0 {
@@ -177,24 +135,17 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flus
             .collect();
         let mut expected = Vec::new();
         while expected.len() < commands.len() {
-            expected.extend(
-                state
-                    .apply(&commands[expected.len()..], Rules::NEWEST)
-                    .unwrap(),
-            );
+            let rest = &commands[expected.len()..];
+            expected.extend(state.apply(rest, Rules::NEWEST).unwrap());
         }
-        let mut other = Stored::open(modules.stored.clone(), None, activation(0)).unwrap();
+        let mut other = empty(setup);
         let (mut starts, mut fuel) = (0, 0);
         for (command, expected) in commands.iter().zip(&expected) {
             let outcomes = other.apply(std::slice::from_ref(command), Rules::NEWEST);
             assert_eq!(outcomes.unwrap()[0], *expected);
             if other.is_flush_point_due() {
                 (starts, fuel) = (starts + 1, fuel + other.usage().fuel_burnt);
-                other = Stored::resume(
-                    modules.stored.clone(),
-                    other.map().view().into(),
-                    Recording::default(),
-                );
+                other = restarted(&other);
             }
         }
         assert_eq!(
@@ -206,7 +157,7 @@ fn hidden_state_and_fuel_are_the_same_in_any_batches_and_after_a_start_at_a_flus
 
 #[test]
 fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start() {
-    with_rows(|modules, mut state| {
+    with_rows(|_, mut state| {
         let panic = [command(1, r#""panic""#)];
         for _ in 0..19 {
             state.apply(&panic, Rules::of(9)).unwrap();
@@ -215,11 +166,7 @@ fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start(
         apply(&mut state, 2, r#""note""#);
         assert!(state.is_flush_point_due());
         state.add_flush_point(None).unwrap();
-        let started = Stored::resume(
-            modules.stored.clone(),
-            state.map().view().into(),
-            Recording::default(),
-        );
+        let started = restarted(&state);
         for mut state in [state, started] {
             for number in 1..=3 {
                 state.apply(&panic, Rules::NEWEST).unwrap();
@@ -231,7 +178,7 @@ fn new_rules_make_a_flush_point_due_only_after_a_command_and_also_after_a_start(
 
 #[test]
 fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activation() {
-    with_rows(|modules, mut state| {
+    with_rows(|setup, mut state| {
         apply(&mut state, 1, r#"{"bad_timer":{"in_ms":10,"traps":2}}"#);
         apply(&mut state, 2, r#"{"bad_timer":{"in_ms":20,"traps":3}}"#);
         // The timer keeps its effects, although the command after it traps.
@@ -243,13 +190,7 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
             assert_eq!((outcome.events.len(), outcome.response.is_ok()), (0, true));
             assert_eq!(state.map().stats().paused_ms, Some(30));
         }
-        state
-            .switch(
-                modules.stored.clone(),
-                (Rules::NEWEST, at(41)),
-                Switch::default(),
-            )
-            .unwrap();
+        switch_to(&mut state, setup.clone(), 41);
         assert_eq!(state.map().stats().paused_ms, None);
         assert!(state.usage().wake_ms.is_some_and(|wake_ms| wake_ms <= 41));
     });
@@ -257,18 +198,14 @@ fn a_timer_gets_three_attempts_and_then_the_clock_stands_still_until_an_activati
 
 #[test]
 fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pairs() {
-    with_rows(|modules, mut state| {
+    with_rows(|setup, mut state| {
         let switch = |state: &mut Stored, index, back_to| {
             let how = Switch {
                 back_to,
-                keeps: Some(rkv_map::RollbackState::new(
-                    index,
-                    false,
-                    rkv_map::MAX_ROLLBACK_BYTES,
-                )),
+                keeps: Some(RollbackState::new(index, false, MAX_ROLLBACK_BYTES)),
                 ..Switch::default()
             };
-            state.switch(modules.stored.clone(), (Rules::NEWEST, at(index)), how)
+            state.switch(setup.clone(), Rules::NEWEST, at(index), how)
         };
         apply(&mut state, 1, r#"{"add":{"rows":5}}"#);
         let first = state.map().stats().live;
@@ -298,28 +235,26 @@ fn a_refused_adoption_changes_nothing_and_a_rollback_returns_to_the_earlier_pair
 
 #[test]
 fn a_state_moves_to_memory_and_back() {
-    with_rows(|modules, mut state| {
+    let in_memory = setup("rkv-rows", LIMITS);
+    with_rows(|setup, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":2000}}"#);
         apply(&mut state, 2, r#"{"timer":{"in_ms":100}}"#);
         let take_over = |setup: &Setup, state: &mut dyn State| {
-            open(
-                setup.clone(),
-                Some(state.save(Rules::NEWEST).unwrap()),
-                activation(3),
-            )
+            let saved = state.save(Rules::NEWEST).unwrap();
+            open(setup.clone(), Some(saved), activation(3))
         };
-        let mut memory = take_over(&modules.memory, &mut state).unwrap();
+        let mut memory = take_over(&in_memory, &mut state).unwrap();
         assert_eq!(summary(&mut *memory), summary(&mut state));
-        let back = take_over(&modules.stored, &mut *memory).unwrap();
+        let back = take_over(setup, &mut *memory).unwrap();
         assert_eq!(back.map().unwrap().stats(), state.map().stats());
 
-        let mut small = modules.stored.clone();
+        let mut small = setup.clone();
         small.limits.quota_bytes = 10_000;
         let reason = |error: StateError| error.to_string();
         let too_large = take_over(&small, &mut *memory).map_err(reason).unwrap_err();
         assert!(too_large.contains("beyond its quota"), "{too_large}");
         apply(&mut state, 4, r#"{"break_writing":true}"#);
-        let broken = take_over(&modules.memory, &mut state)
+        let broken = take_over(&in_memory, &mut state)
             .map_err(reason)
             .unwrap_err();
         assert!(broken.contains("asked for its state"), "{broken}");
@@ -330,22 +265,12 @@ fn a_state_moves_to_memory_and_back() {
 fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":9,"bytes":900}}"#);
-        state
-            .access()
-            .map
-            .keep_rollback_state(rkv_map::RollbackState::new(
-                2,
-                false,
-                rkv_map::MAX_ROLLBACK_BYTES,
-            ));
+        let ordinary = RollbackState::new(2, false, MAX_ROLLBACK_BYTES);
+        state.access().map.keep_rollback_state(ordinary);
         let mut press = |pressure, text: &str| {
-            let command = Command {
-                pressure,
-                ..command(3, text)
-            };
-            let outcome = state.apply(&[command], Rules::NEWEST).unwrap().remove(0);
+            let trap = trap_under(pressure, &mut state, text);
             let has_rollback_state = !state.map().stats().rollbacks.is_empty();
-            (trap_of(outcome.response), has_rollback_state)
+            (trap, has_rollback_state)
         };
         let refused = press(DiskPressure::LimitedGrowth(0), r#"{"add":{"rows":1}}"#);
         assert_eq!(refused, (Some(TrapKind::OverQuota), true));
@@ -361,11 +286,8 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
             press(DiskPressure::LimitedGrowth(0), r#"{"remove":{"rows":1}}"#),
             (None, false)
         );
-        assert!(
-            apply(&mut state, 4, r#"{"add":{"rows":1}}"#)
-                .response
-                .is_ok()
-        );
+        let outcome = apply(&mut state, 4, r#"{"add":{"rows":1}}"#);
+        assert!(outcome.response.is_ok());
     });
 }
 
@@ -373,20 +295,11 @@ fn on_a_short_disk_a_map_may_shrink_and_gives_up_its_rollback_state() {
 fn a_command_is_undone_if_a_full_disk_cannot_take_the_old_values_of_a_protected_state() {
     with_rows(|_, mut state| {
         apply(&mut state, 1, r#"{"add":{"rows":100,"bytes":900}}"#);
-        let protected = rkv_map::RollbackState::new(2, true, 0);
+        let protected = RollbackState::new(2, true, 0);
         state.access().map.keep_rollback_state(protected);
         let mut remove = |pressure, rows: u32| {
-            let command = Command {
-                pressure,
-                ..command(3, &format!(r#"{{"remove":{{"rows":{rows}}}}}"#))
-            };
-            trap_of(
-                state
-                    .apply(&[command], Rules::NEWEST)
-                    .unwrap()
-                    .remove(0)
-                    .response,
-            )
+            let text = format!(r#"{{"remove":{{"rows":{rows}}}}}"#);
+            trap_under(pressure, &mut state, &text)
         };
         assert_eq!(remove(DiskPressure::Room(0), 90), Some(TrapKind::OverQuota));
         assert_eq!(remove(DiskPressure::Room(0), 5), None);

@@ -80,10 +80,10 @@ pub(crate) fn for_memory(saved: Saved, max_bytes: u64, rules: Rules) -> Result<S
     let mut spool = Spool::new(scratch);
     read_map(&saved, rules, |chunk| {
         spool.push(chunk);
-        match spool.bytes() <= max_bytes {
-            true => Ok(()),
-            false => Err(StateError::refused(Failed::Trapped(TrapKind::OutOfMemory))),
+        if spool.bytes() > max_bytes {
+            return Err(StateError::refused(Failed::Trapped(TrapKind::OutOfMemory)));
         }
+        Ok(())
     })?;
     let mut description = saved.description().clone();
     description.stored = false;

@@ -118,12 +118,10 @@ impl<'a> Exports<'a> {
         P: ComponentNamedList + Lower,
         R: ComponentNamedList + Lift,
     {
-        let Self {
-            store, instance, ..
-        } = self;
-        let index = instance.get_export_index(&mut **store, Some(&self.interface), name);
+        let (store, instance) = (&mut *self.store, self.instance);
+        let index = instance.get_export_index(&mut *store, Some(&self.interface), name);
         let index = index.ok_or_else(|| wasmtime::format_err!("`{name}` is not exported"))?;
-        let func = instance.get_typed_func(&mut **store, index);
+        let func = instance.get_typed_func(store, index);
         func.map_err(|error| error.context(format!("`{name}`")))
     }
 
@@ -166,11 +164,12 @@ pub struct Transferring(ResourceAny);
 
 impl StoredInstance {
     pub(crate) fn new(
-        (pre, script): (&InstancePre<StoreData>, &[u8]),
+        pre: &InstancePre<StoreData>,
+        script: &[u8],
         around: &Surroundings,
         limits: &Limits,
     ) -> Result<Self, StartError> {
-        let (mut store, instance) = start(pre, around, limits)?;
+        let (mut store, instance) = start(pre, StoreData::new(around, limits))?;
         if !script.is_empty() {
             start_script(&mut store, instance, script)?;
         }
@@ -197,8 +196,8 @@ impl StoredInstance {
     /// Calls `describe`.
     pub fn describe(&mut self) -> Result<Description, Halt> {
         let describe = self.machine.describe;
-        let (described,) = self.call(&mut None, (Call::Read, None), DESCRIBE_FUEL, |it| {
-            describe.call(it, ())
+        let (described,) = self.call(&mut None, Call::Read, None, DESCRIBE_FUEL, |store| {
+            describe.call(store, ())
         })?;
         Ok(Description {
             stored: true,
@@ -213,16 +212,14 @@ impl StoredInstance {
         now: Context,
         before: Option<&Description>,
     ) -> Called<()> {
-        let (adopt, fuel) = (
-            self.machine.adopt,
-            self.fuel_per_call.saturating_mul(ADOPT_FACTOR),
-        );
-        let call = (Call::Write, Some((Purpose::Adopt, now)));
-        refusable(self.call(map, call, fuel, |store| match before {
+        let (adopt, context) = (self.machine.adopt, RawContext::new(now, None));
+        let fuel = self.fuel_per_call.saturating_mul(ADOPT_FACTOR);
+        let at = Some((Purpose::Adopt, now));
+        refusable(self.call(map, Call::Write, at, fuel, |store| match before {
             Some(before) => {
-                with_description(before, |it| adopt.call(store, (now.into(), Some(it))))
+                with_description(before, |before| adopt.call(store, (context, Some(before))))
             }
-            None => adopt.call(store, (now.into(), None)),
+            None => adopt.call(store, (context, None)),
         }))
     }
 
@@ -230,29 +227,23 @@ impl StoredInstance {
     pub fn apply(
         &mut self,
         map: Lent<'_>,
-        (now, caller): (Context, Option<&str>),
+        now: Context,
+        caller: Option<&str>,
         command: &[u8],
     ) -> Called<(Vec<u8>, Vec<Event>)> {
-        let call = (Call::Write, Some((Purpose::Command, now)));
-        let (apply, now) = (
-            self.machine.apply,
-            RawContext {
-                caller,
-                ..now.into()
-            },
-        );
-        let done = self.call(map, call, fuel_of(caller, self.fuel_per_call), |it| {
-            apply.call(it, (now, command))
+        let (apply, at) = (self.machine.apply, Some((Purpose::Command, now)));
+        let fuel = fuel_of(caller, self.fuel_per_call);
+        let done = self.call(map, Call::Write, at, fuel, |store| {
+            apply.call(store, (RawContext::new(now, caller), command))
         });
         Ok(refusable(done)?.map(|done| (done.response, events(done.events))))
     }
 
     /// Calls `wake`.
     pub fn wake(&mut self, map: Lent<'_>, now: Context, traps: u32) -> Result<Vec<Event>, Halt> {
-        let wake = self.machine.wake;
-        let call = (Call::Wake, Some((Purpose::Wake, now)));
-        let woken = self.call(map, call, self.fuel_per_call, |it| {
-            wake.call(it, (now.into(), traps))
+        let (wake, at) = (self.machine.wake, Some((Purpose::Wake, now)));
+        let woken = self.call(map, Call::Wake, at, self.fuel_per_call, |store| {
+            wake.call(store, (RawContext::new(now, None), traps))
         });
         Ok(events(woken?.0))
     }
@@ -261,27 +252,22 @@ impl StoredInstance {
     pub fn query(
         &mut self,
         map: Lent<'_>,
-        (now, caller): (Context, Option<&str>),
+        now: Context,
+        caller: Option<&str>,
         request: &[u8],
     ) -> Called<Vec<u8>> {
-        let call = (Call::Query, Some((Purpose::Query, now)));
-        let (query, now) = (
-            self.machine.query,
-            RawContext {
-                caller,
-                ..now.into()
-            },
-        );
-        refusable(
-            self.call(map, call, fuel_of(caller, self.fuel_per_call), |it| {
-                query.call(it, (now, request))
-            }),
-        )
+        let (query, at) = (self.machine.query, Some((Purpose::Query, now)));
+        let fuel = fuel_of(caller, self.fuel_per_call);
+        refusable(self.call(map, Call::Query, at, fuel, |store| {
+            query.call(store, (RawContext::new(now, caller), request))
+        }))
     }
 
     /// Begins a snapshot.
     pub fn open_snapshot(&mut self, map: Lent<'_>) -> Result<Transferring, Halt> {
-        let opened = self.transfer(map, Call::Read, |it, store| it.snapshot.call(store, ()));
+        let opened = self.transfer(map, Call::Read, |exports, store| {
+            exports.snapshot.call(store, ())
+        });
         Ok(Transferring(opened?.0))
     }
 
@@ -292,8 +278,8 @@ impl StoredInstance {
         Transferring(snapshot): Transferring,
         max_bytes: u32,
     ) -> Result<Vec<u8>, Halt> {
-        match self.transfer(map, Call::Read, |it, store| {
-            it.read.call(store, (snapshot, max_bytes))
+        match self.transfer(map, Call::Read, |exports, store| {
+            exports.read.call(store, (snapshot, max_bytes))
         })? {
             (chunk,) if chunk.len() > max_bytes as usize => Err(Halt::Trap(TrapKind::Interface)),
             (chunk,) => Ok(chunk),
@@ -306,8 +292,8 @@ impl StoredInstance {
         map: Lent<'_>,
         saved: &Description,
     ) -> Result<Transferring, Halt> {
-        let begun = self.transfer(map, Call::Write, |it, store| {
-            with_description(saved, |saved| it.restore.call(store, (saved,)))
+        let begun = self.transfer(map, Call::Write, |exports, store| {
+            with_description(saved, |saved| exports.restore.call(store, (saved,)))
         });
         Ok(Transferring(begun?.0))
     }
@@ -319,10 +305,12 @@ impl StoredInstance {
         Transferring(restore): Transferring,
         chunk: Option<&[u8]>,
     ) -> Called<()> {
-        refusable(self.transfer(map, Call::Write, |it, store| match chunk {
-            Some(chunk) => it.write.call(store, (restore, chunk)),
-            None => it.finish.call(store, (restore,)),
-        }))
+        refusable(
+            self.transfer(map, Call::Write, |exports, store| match chunk {
+                Some(chunk) => exports.write.call(store, (restore, chunk)),
+                None => exports.finish.call(store, (restore,)),
+            }),
+        )
     }
 
     /// The size of the linear memory in bytes.
@@ -344,14 +332,15 @@ impl StoredInstance {
     ) -> Result<R, Halt> {
         let transfer = self.transfer.ok_or(Halt::Trap(TrapKind::Interface))?;
         let fuel = self.fuel_per_call.max(CHUNK_FUEL);
-        self.call(map, (call, None), fuel, |store| run(transfer, store))
+        self.call(map, call, None, fuel, |store| run(transfer, store))
     }
 
     /// All calls into the guest go through here.
     fn call<R>(
         &mut self,
         map: Lent<'_>,
-        (call, now): (Call, Option<(Purpose, Context)>),
+        call: Call,
+        now: Option<(Purpose, Context)>,
         fuel: u64,
         run: impl FnOnce(&mut Store<StoreData>) -> wasmtime::Result<R>,
     ) -> Result<R, Halt> {
@@ -390,13 +379,9 @@ fn start_script(
     instance: component::Instance,
     script: &[u8],
 ) -> Result<(), StartError> {
-    let start =
-        Exports::of(store, instance, INTERPRETER).map(|mut it| it.get::<(&[u8],), ()>("start"));
-    let start = start.unwrap_or_else(|| {
-        Err(wasmtime::format_err!(
-            "it has a script, and does not export {INTERPRETER}"
-        ))
-    });
+    let missing = || wasmtime::format_err!("it has a script, and does not export {INTERPRETER}");
+    let exports = Exports::of(store, instance, INTERPRETER).ok_or_else(missing);
+    let start = exports.and_then(|mut exports| exports.get::<(&[u8],), ()>("start"));
     let start = start.map_err(StartError::WrongTypes)?;
     let started = store
         .set_fuel(CHUNK_FUEL)

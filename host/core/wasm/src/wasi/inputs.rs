@@ -7,7 +7,7 @@ use rkv_types::clock::Time;
 use rkv_types::{LogIndex, Secret};
 use sha2::Sha256;
 
-use super::seeding::{OrdinaryStacks, Seeding, Stack};
+use super::seeding::{OrdinaryStacks, Request, Seeding, Stack};
 use crate::Context;
 
 const BLOCK_BYTES: usize = 32;
@@ -20,16 +20,6 @@ pub(crate) enum Purpose {
     Wake = 3,
     Adopt = 4,
 }
-
-/// The interface through which a module asks for random bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
-    Secure = 1,
-    Insecure = 2,
-}
-
-/// The source and the size of a request for random bytes.
-pub(super) type Request = (Source, usize);
 
 /// What WASI tells a module during the present call.
 #[derive(Debug)]
@@ -128,6 +118,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::wasi::seeding::Source;
 
     fn during(secret: Secret, call: Option<(Purpose, LogIndex)>) -> Inputs {
         let mut inputs = Inputs::new(secret);

@@ -6,6 +6,7 @@
 //! The results and the fuel of these functions are part of log version 12.
 
 mod inputs;
+mod need;
 mod plain;
 mod seeding;
 
@@ -16,15 +17,16 @@ use wasmtime::{AsContext, Result, StoreContextMut, Trap};
 
 pub use inputs::machine_secret;
 pub(crate) use inputs::{Inputs, Purpose};
+pub(crate) use need::Need;
 pub(crate) use seeding::OrdinaryStacks;
 
 use crate::bindings::StoreData;
 use crate::output::Stream;
 use crate::trap::Denied;
-use inputs::{Request, Source};
+use need::interface_of;
 use plain::Plain;
 use rkv_types::TrapKind;
-use seeding::Stack;
+use seeding::{Request, Source, Stack};
 
 const CALL_FUEL: u64 = 2_000;
 const RANDOM_BYTE_FUEL: u64 = 20;
@@ -48,36 +50,6 @@ const STDERR: u32 = 2;
 const OTHER: u32 = 3;
 
 type Caller<'a> = StoreContextMut<'a, StoreData>;
-
-/// How much of WASI a module imports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Need {
-    Nothing,
-    /// Only functions whose results are the same in every call.
-    Constants,
-    /// A clock or random bytes.
-    Inputs,
-}
-
-impl Need {
-    /// What an import with this name needs. `None` if the import is no interface of WASI 0.2.
-    pub(crate) fn of(import: &str) -> Option<Self> {
-        Some(match interface_of(import)? {
-            "clocks/wall-clock" | "clocks/monotonic-clock" => Self::Inputs,
-            "random/random" | "random/insecure" => Self::Inputs,
-            _ => Self::Constants,
-        })
-    }
-}
-
-/// `io/streams` for `wasi:io/streams@0.2.3`. Proposals such as `wasi:keyvalue` have other versions, and only get errors.
-fn interface_of(import: &str) -> Option<&str> {
-    let name = import.strip_prefix("wasi:")?;
-    Some(match name.split_once('@') {
-        Some((interface, version)) if version.starts_with("0.2.") => interface,
-        _ => name,
-    })
-}
 
 /// Defines all that `component` imports of WASI.
 pub(crate) fn add_imports(linker: &mut Linker<StoreData>, component: &Component) -> Result<()> {
@@ -106,15 +78,15 @@ fn define(linker: &mut LinkerInstance<'_, StoreData>, interface: &str, name: &st
     let method = name.strip_prefix("[method]").unwrap_or(name);
     let plain = match (interface, method) {
         ("clocks/wall-clock", "now") => {
-            return constant_or_input(linker, name, |it| Datetime::at(it.time().wall_ms));
+            return constant_or_input(linker, name, |inputs| Datetime::at(inputs.time().wall_ms));
         }
         ("clocks/wall-clock", "resolution") => {
             return constant_or_input(linker, name, |_| Datetime::at(1));
         }
         // Never 0, which the runtime of Go takes for a broken clock.
         ("clocks/monotonic-clock", "now") => {
-            return constant_or_input(linker, name, |it| {
-                (it.time().steady_ms.saturating_mul(NANOSECONDS_PER_MS)).max(1)
+            return constant_or_input(linker, name, |inputs| {
+                (inputs.time().steady_ms.saturating_mul(NANOSECONDS_PER_MS)).max(1)
             });
         }
         ("clocks/monotonic-clock", "resolution") => {

@@ -69,8 +69,10 @@ impl Plain {
         Ok(match (self, ty, arguments) {
             (Self::Empty, Type::List(_), _) => Some(Val::List(Vec::new())),
             (Self::Empty, Type::Option(_), _) => Some(Val::Option(None)),
-            (Self::Done, Type::Result(it), _) if it.ok().is_none() => Some(Val::Result(Ok(None))),
-            (Self::Permits(bytes), Type::Result(it), _) if it.ok() == Some(Type::U64) => {
+            (Self::Done, Type::Result(result), _) if result.ok().is_none() => {
+                Some(Val::Result(Ok(None)))
+            }
+            (Self::Permits(bytes), Type::Result(result), _) if result.ok() == Some(Type::U64) => {
                 Some(Val::Result(Ok(Some(Val::U64(bytes).into()))))
             }
             (Self::Opens(representation), Type::Own(_), _) => {
@@ -82,10 +84,10 @@ impl Plain {
                 Self::Opens(super::OTHER).value(store, ty, arguments)?
             }
             (Self::Ready, Type::Bool, _) => Some(Val::Bool(true)),
-            (Self::Ready, Type::List(it), [Val::List(all)]) if it.ty() == Type::U32 => {
+            (Self::Ready, Type::List(list), [Val::List(all)]) if list.ty() == Type::U32 => {
                 Some(Val::List((0..all.len() as u32).map(Val::U32).collect()))
             }
-            (Self::Denied, Type::Result(it), _) => refusal(it),
+            (Self::Denied, Type::Result(result), _) => refusal(result),
             _ => None,
         })
     }
@@ -115,7 +117,7 @@ fn refusal(ty: &ResultType) -> Option<Val> {
             Val::Enum(code.to_owned())
         }
         Some(Type::Variant(codes)) => {
-            let mut codes = codes.cases().filter(|it| it.ty.is_none());
+            let mut codes = codes.cases().filter(|case| case.ty.is_none());
             let code = codes.find(|code| REFUSALS.contains(&code.name))?;
             Val::Variant(code.name.to_owned(), None)
         }

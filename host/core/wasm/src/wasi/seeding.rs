@@ -8,11 +8,20 @@
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use wasmtime::{AsContext, WasmBacktrace};
 
-use super::inputs::Request;
+/// The interface through which a module asks for random bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Secure = 1,
+    Insecure = 2,
+}
+
+/// The source and the size of a request for random bytes.
+pub(super) type Request = (Source, usize);
 
 /// The frames that identify a stack. Adapters take about four of them.
 const FRAMES: usize = 12;
@@ -40,12 +49,6 @@ impl Stack {
 /// The stacks of a module that have asked twice in one instance, and so take no seed. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OrdinaryStacks(Arc<Mutex<HashSet<Stack>>>);
-
-impl OrdinaryStacks {
-    fn lock(&self) -> MutexGuard<'_, HashSet<Stack>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The stacks from which one instance has asked for random bytes.
 #[derive(Debug)]
@@ -84,7 +87,7 @@ impl Seeding {
             return;
         }
         self.newcomers.retain(|(newcomer, ..)| *newcomer != stack);
-        let mut ordinary = self.ordinary.lock();
+        let mut ordinary = self.ordinary.0.lock();
         if ordinary.len() < MAX_STACKS {
             ordinary.insert(stack);
         }
@@ -93,7 +96,7 @@ impl Seeding {
     /// Whether a request that may have been for a seed has shifted another one. `total` counts the requests of a kind.
     pub(super) fn may_have_shifted(&self, total: impl Fn(Request) -> u64) -> bool {
         self.newcomers.iter().any(|(stack, request, number)| {
-            total(*request) > *number && !self.ordinary.lock().contains(stack)
+            total(*request) > *number && !self.ordinary.0.lock().contains(stack)
         })
     }
 }

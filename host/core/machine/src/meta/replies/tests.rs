@@ -1,7 +1,18 @@
+use rkv_types::TrapKind;
+
 use super::*;
 
 fn response(text: &str) -> Reply {
     Reply::Response(Bytes::copy_from_slice(text.as_bytes()))
+}
+
+fn filler(bytes: usize) -> Reply {
+    response(&"x".repeat(bytes))
+}
+
+fn refused() -> Reply {
+    let message = "no".to_owned();
+    Reply::Refused(Failure { code: 3, message })
 }
 
 #[test]
@@ -21,15 +32,10 @@ fn old_replies_are_dropped_by_age_and_by_size() {
     replies.add("old", b"", (1, 0), &response(""), Rules::of(5));
     replies.add("new", b"", (2, KEPT_MS), &response(""), Rules::of(5));
     assert_eq!(replies.by_key.len(), 1);
-    let large = response(&"x".repeat(MAX_RESPONSE_BYTES));
+    let large = filler(MAX_RESPONSE_BYTES);
     for index in 3..3_000 {
-        replies.add(
-            &index.to_string(),
-            b"",
-            (index, KEPT_MS),
-            &large,
-            Rules::of(5),
-        );
+        let key = index.to_string();
+        replies.add(&key, b"", (index, KEPT_MS), &large, Rules::of(5));
     }
     assert!(replies.bytes <= MAX_BYTES && replies.by_key.len() > 400);
     assert_eq!(replies.by_key.len(), replies.by_index.len());
@@ -41,7 +47,7 @@ fn old_replies_are_dropped_by_age_and_by_size() {
 #[test]
 fn the_response_to_a_command_can_be_too_large_to_be_kept() {
     let mut replies = KnownReplies::default();
-    let large = response(&"x".repeat(MAX_RESPONSE_BYTES + 1));
+    let large = filler(MAX_RESPONSE_BYTES + 1);
     replies.add("k", b"", (7, 0), &large, Rules::of(5));
     let known = replies.find("k", b"", 0);
     assert_eq!(known, Some(Reply::AlreadyApplied { index: 7 }));
@@ -50,24 +56,15 @@ fn the_response_to_a_command_can_be_too_large_to_be_kept() {
 #[test]
 fn replies_are_read_back() {
     let mut replies = KnownReplies::default();
-    let failure = Failure {
-        code: 3,
-        message: "no".to_owned(),
-    };
     let others = [
-        Reply::Refused(failure),
+        refused(),
         Reply::Trapped(TrapKind::OutOfFuel),
-        response(&"x".repeat(MAX_RESPONSE_BYTES + 1)),
+        filler(MAX_RESPONSE_BYTES + 1),
     ];
     let many = (0..2_500).map(|number| response(&number.to_string()));
     for (reply, index) in others.into_iter().chain(many).zip(1..) {
-        replies.add(
-            &format!("key {index}"),
-            b"c",
-            (index, index),
-            &reply,
-            Rules::of(5),
-        );
+        let key = format!("key {index}");
+        replies.add(&key, b"c", (index, index), &reply, Rules::of(5));
     }
     let messages = replies.to_messages();
     assert_eq!(messages.len(), 3);
@@ -81,23 +78,16 @@ fn a_command_that_no_module_got_can_be_repeated() {
     assert_eq!(replies, KnownReplies::default());
 }
 
-fn large() -> Reply {
-    response(&"x".repeat(15_000))
-}
-
 #[test]
 fn a_key_outlasts_its_response() {
     let mut replies = KnownReplies::default();
-    let refused = Reply::Refused(Failure {
-        code: 3,
-        message: "no".to_owned(),
-    });
     let trapped = Reply::Trapped(TrapKind::OutOfFuel);
     replies.add("applied", b"add", (1, 0), &response("1"), Rules::NEWEST);
-    replies.add("refused", b"add", (2, 0), &refused, Rules::NEWEST);
+    replies.add("refused", b"add", (2, 0), &refused(), Rules::NEWEST);
     replies.add("trapped", b"add", (3, 0), &trapped, Rules::NEWEST);
+    let large = filler(15_000);
     for index in 4..804 {
-        replies.add(&index.to_string(), b"", (index, 0), &large(), Rules::NEWEST);
+        replies.add(&index.to_string(), b"", (index, 0), &large, Rules::NEWEST);
     }
     let read = KnownReplies::read(replies.to_messages(), &replies.bare_keys()).unwrap();
     assert_eq!(read, replies);
@@ -122,27 +112,17 @@ fn a_key_outlasts_its_response() {
 #[ignore = "needs much time"]
 fn keys_are_guaranteed_for_a_minute_and_only_then_new_ones_are_refused() {
     let mut replies = KnownReplies::default();
-    let mut index = 0;
+    let (mut index, empty) = (0, response(""));
     // 25,000 a second.
     while !replies.is_full(index / 25) {
-        replies.add(
-            &index.to_string(),
-            b"",
-            (index, index / 25),
-            &response(""),
-            Rules::NEWEST,
-        );
+        let key = index.to_string();
+        replies.add(&key, b"", (index, index / 25), &empty, Rules::NEWEST);
         index += 1;
     }
     assert!(index >= 20_000 * GUARANTEED_MS / 1_000);
     assert!(replies.find("0", b"", GUARANTEED_MS - 1).is_some());
     assert!(!replies.is_full(GUARANTEED_MS));
-    replies.add(
-        "late",
-        b"",
-        (index, 3 * GUARANTEED_MS),
-        &response(""),
-        Rules::NEWEST,
-    );
+    let late = (index, 3 * GUARANTEED_MS);
+    replies.add("late", b"", late, &empty, Rules::NEWEST);
     assert_eq!(replies.by_key.len() + replies.bare.len(), ROOM);
 }

@@ -66,28 +66,28 @@ fn each_reason_leads_to_its_action() {
     };
     #[rustfmt::skip]
     let table = [
-        ("no entry", changed(idle, |it| it.new_bytes = u64::MAX), NOTHING),
+        ("no entry", changed(idle, |node| node.new_bytes = u64::MAX), NOTHING),
         ("below the minimum", leader(9, 63, 1), NOTHING),
         ("the minimum", busy, CHECKPOINT),
         ("below a large snapshot", leader(9, 699, 700), NOTHING),
         ("a large snapshot", leader(9, 700, 700), CHECKPOINT),
         ("too few entries", leader(999_999, 100, 4_000), NOTHING),
         ("enough entries", leader(1_000_000, 100, 4_000), CHECKPOINT),
-        ("below the share of the maps", changed(busy, |it| it.map_bytes = 260 * MIB), NOTHING),
-        ("a peer needs the log", changed(busy, |it| it.is_sending = true), NOTHING),
-        ("a switch", changed(leader(1, 0, 1), |it| it.last_switch = Some(21)), CHECKPOINT),
-        ("a covered switch", changed(idle, |it| it.last_switch = Some(20)), NOTHING),
-        ("a hold", changed(idle, |it| it.is_pinned = true), CHECKPOINT),
-        ("a removed machine", changed(idle, |it| it.keeps_removed = true), CHECKPOINT),
+        ("below the share of the maps", changed(busy, |node| node.map_bytes = 260 * MIB), NOTHING),
+        ("a peer needs the log", changed(busy, |node| node.is_sending = true), NOTHING),
+        ("a switch", changed(leader(1, 0, 1), |node| node.last_switch = Some(21)), CHECKPOINT),
+        ("a covered switch", changed(idle, |node| node.last_switch = Some(20)), NOTHING),
+        ("a hold", changed(idle, |node| node.is_pinned = true), CHECKPOINT),
+        ("a removed machine", changed(idle, |node| node.keeps_removed = true), CHECKPOINT),
         ("a follower waits", follower(9, 1_399, 700), NOTHING),
         ("a follower at twice the size", follower(9, 1_400, 700), SNAPSHOT),
         ("a follower at twice the entries", follower(2_000_000, 1, 700), SNAPSHOT),
-        ("a checkpoint", changed(follower(1, 0, 1), |it| it.requested = Some(21)), SNAPSHOT),
-        ("a missed removal", changed(follower(1, 0, 1), |it| it.keeps_removed = true), SNAPSHOT),
-        ("a small new map", changed(follower(1, 0, 1), |it| it.refill_bytes = Some(MIB)), NOTHING),
-        ("a large new map", changed(follower(1, 0, 1), |it| it.refill_bytes = Some(4 * MIB)), SNAPSHOT),
-        ("few entries for followers", changed(idle, |it| it.log_bytes = 64 * MIB), NOTHING),
-        ("large entries for followers", changed(idle, |it| it.log_bytes = 65 * MIB), purge),
+        ("a checkpoint", changed(follower(1, 0, 1), |node| node.requested = Some(21)), SNAPSHOT),
+        ("a missed removal", changed(follower(1, 0, 1), |node| node.keeps_removed = true), SNAPSHOT),
+        ("a small new map", changed(follower(1, 0, 1), |node| node.refill_bytes = Some(MIB)), NOTHING),
+        ("a large new map", changed(follower(1, 0, 1), |node| node.refill_bytes = Some(4 * MIB)), SNAPSHOT),
+        ("few entries for followers", changed(idle, |node| node.log_bytes = 64 * MIB), NOTHING),
+        ("large entries for followers", changed(idle, |node| node.log_bytes = 65 * MIB), purge),
     ];
     for (reason, node, expected) in table {
         assert_eq!(policy().decide(&node).0, expected, "{reason}");
@@ -96,17 +96,17 @@ fn each_reason_leads_to_its_action() {
 
 #[test]
 fn a_small_disk_lowers_the_minimum() {
-    let small = |new_mib| changed(leader(9, new_mib, 1), |it| it.interval = 8 * MIB);
+    let small = |new_mib| changed(leader(9, new_mib, 1), |node| node.interval = 8 * MIB);
     assert_eq!(policy().decide(&small(7)).0, NOTHING);
     assert_eq!(policy().decide(&small(8)).0, CHECKPOINT);
 }
 
 #[test]
 fn a_request_is_repeated_only_after_another_snapshot_has_ended() {
-    let node = changed(follower(9, 0, 1), |it| it.requested = Some(25));
+    let node = changed(follower(9, 0, 1), |node| node.requested = Some(25));
     let (first, policy) = policy().decide(&node);
     let (second, policy) = policy.decide(&node);
-    let (third, _) = policy.decide(&changed(node, |it| it.snapshot = Some(22)));
+    let (third, _) = policy.decide(&changed(node, |node| node.snapshot = Some(22)));
     assert_eq!([first, second, third], [SNAPSHOT, NOTHING, SNAPSHOT]);
 }
 
@@ -129,6 +129,6 @@ fn a_full_log_is_freed_without_new_entries_and_after_a_failed_snapshot() {
     }
     assert_eq!(checkpoints, [0, RETRY_ROUNDS + 1]);
 
-    let freed = changed(full, |it| it.bytes_after_older = 31 * MIB);
+    let freed = changed(full, |node| node.bytes_after_older = 31 * MIB);
     assert_eq!(policy.decide(&freed).0.purge, Some(10));
 }

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::mpsc::channel;
 
+use anyhow::Context;
 use bytes::Bytes;
 use openraft::{EntryPayload, Membership};
-use rkv_auth::{Change, Kind};
+use rkv_auth::Kind;
 use rkv_guest_tools::guest;
 use rkv_storage::TestDisk;
-use rkv_types::{
-    Limits, LogIndex, MAIN_MACHINE as MAIN, ModuleId, NodeId, NodeInfo, Secret, StateDigest,
-};
+use rkv_types::{Limits, LogIndex, MAIN_MACHINE as MAIN, ModuleId, NodeInfo, Secret, StateDigest};
 use rkv_wasm::Engine;
 use rkv_wire::{
-    Activation, Checkpoint, Command, Content, Entry, LogId, Proposal, Reply, StateSource, versions,
+    Activation, Checkpoint, Command, Entry, LogId, Proposal, Reply, StateSource, versions,
 };
 use sha2::{Digest, Sha256};
 
@@ -22,8 +20,8 @@ use crate::Checked;
 use crate::model::Name;
 use crate::node::{Node, Purpose};
 use crate::rows::Op;
-use crate::store::{Store, text};
-use crate::world::addressed;
+use crate::store::Store;
+use crate::world::{Payload, addressed, plain_activation};
 
 const MEMORY: &[u8] = include_bytes!("rows.wasm");
 const STORED: &[u8] = include_bytes!("rows-stored.wasm");
@@ -37,9 +35,9 @@ const LIMITS: Limits = Limits {
 };
 
 /// A node that applies the log, and a line for each result.
-pub(super) struct Log {
+pub(super) struct Log<'a> {
     node: Node,
-    fingerprint: [u8; 32],
+    engine: &'a Engine,
     version: u32,
     next: LogIndex,
     lines: String,
@@ -61,14 +59,14 @@ fn shown(reply: &Reply) -> String {
     }
 }
 
-impl Log {
+impl<'a> Log<'a> {
     /// Applies the log of a version to a new node.
-    pub(super) fn transcript(version: u32, engine: &Engine) -> Checked<String> {
+    pub(super) fn transcript(version: u32, engine: &'a Engine) -> Checked<String> {
         let disk = TestDisk::default();
         let (node, _) = Node::open(Store::on_test_disk(&disk, 1)?, engine)?;
         let mut log = Self {
             node,
-            fingerprint: engine.fingerprint(),
+            engine,
             version,
             next: 0,
             lines: String::new(),
@@ -162,15 +160,8 @@ impl Log {
         }
         if self.version >= 3 {
             for role in ["a", "b", "b"] {
-                let kind = Some(Kind::AddRole(role.to_owned()));
-                self.pin(
-                    MAIN,
-                    "add role",
-                    Proposal::Auth(Change {
-                        kind,
-                        if_revision: None,
-                    }),
-                )?;
+                let change = Kind::AddRole(role.to_owned()).into();
+                self.pin(MAIN, "add role", Proposal::Auth(change))?;
             }
             let outdated = Proposal::Command(Command {
                 caller: Some("ann".to_owned()),
@@ -295,21 +286,22 @@ impl Log {
         for purpose in purposes {
             let file = self.node.begin_snapshot(purpose).finish()?;
             let (index, size) = (file.index(), file.bytes().len());
-            let hash = match purpose == Purpose::Kept && has_maps {
-                true => String::new(),
-                false => format!(", {}", StateDigest(sha256(file.bytes()))),
+            let hash = if purpose == Purpose::Kept && has_maps {
+                String::new()
+            } else {
+                format!(", {}", StateDigest(sha256(file.bytes())))
             };
             // Releases wrote the files of earlier versions in a layout that is only read today.
             if self.version < 6 {
                 continue;
             }
-            writeln!(self.lines, "{purpose:?} of #{index}: {size} bytes{hash}").map_err(text)?;
+            writeln!(self.lines, "{purpose:?} of #{index}: {size} bytes{hash}")?;
         }
         Ok(())
     }
 
     fn add_machine(&mut self, name: Name) -> Checked {
-        let machine = name.parse().map_err(text)?;
+        let machine = name.parse()?;
         self.pin(MAIN, "add machine", Proposal::AddMachine { machine })
     }
 
@@ -326,23 +318,13 @@ impl Log {
 
     fn activation(&self, module: &[u8], state: StateSource) -> Activation {
         let quota_bytes = if module == STORED { 16 << 20 } else { 0 };
+        let limits = Limits {
+            quota_bytes,
+            ..LIMITS
+        };
         Activation {
-            module: ModuleId(sha256(module)),
             time_ms: self.steady_ms(),
-            limits: Limits {
-                quota_bytes,
-                ..LIMITS
-            },
-            fingerprint: self.fingerprint,
-            expect: None,
-            state,
-            keep_previous: true,
-            skip: Vec::new(),
-            only_first: false,
-            is_rollback: false,
-            spares_last_copy: false,
-            keeping: rkv_wire::Keeping::default(),
-            user: None,
+            ..plain_activation(ModuleId(sha256(module)), state, limits, self.engine)
         }
     }
 
@@ -373,22 +355,16 @@ impl Log {
     fn pin(&mut self, name: Name, what: &str, proposal: Proposal) -> Checked {
         let index = self.next;
         let reply = self.apply(EntryPayload::Normal(addressed(name, proposal).into()))?;
-        let mark = self.node.status(name)?.digest.ok_or("there is no digest")?;
+        let status = self.node.status(name)?;
+        let mark = status.digest.context("there is no digest")?;
         let (digest, reply) = (mark.digest.to_string(), shown(&reply));
-        writeln!(self.lines, "{digest:.16} #{index} {name} {what}: {reply}").map_err(text)
+        writeln!(self.lines, "{digest:.16} #{index} {name} {what}: {reply}")?;
+        Ok(())
     }
 
-    fn apply(
-        &mut self,
-        payload: EntryPayload<Content, Membership<NodeId, NodeInfo>>,
-    ) -> Checked<Reply> {
+    fn apply(&mut self, payload: Payload) -> Checked<Reply> {
         let log_id = LogId::new_term_index(1, self.next);
         self.next += 1;
-        let (entries, (sender, replies)) = ([Entry { log_id, payload }], channel());
-        self.node.store.append(&entries)?;
-        self.node
-            .hand_over(&entries, move |_, reply| drop(sender.send(reply)))?;
-        self.node.settle()?;
-        replies.try_recv().map_err(text)
+        self.node.apply(Entry { log_id, payload })
     }
 }

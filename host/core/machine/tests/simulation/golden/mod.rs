@@ -39,14 +39,15 @@ fn compare(version: u32, engine: &Engine) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/simulation/golden");
     let path = folder.join(format!("version-{version}.txt"));
     let found = Log::transcript(version, engine);
-    let found = found.unwrap_or_else(|reason| panic!("version {version}: {reason}"));
+    let found = found.unwrap_or_else(|reason| panic!("version {version}: {reason:#}"));
     if version > RELEASED && env::var_os("RKV_WRITE_GOLDEN").is_some() {
         fs::write(&path, &found).unwrap();
     }
     let expected = fs::read_to_string(&path).unwrap_or_default();
-    let advice = match version > RELEASED {
-        true => "this version is not released: RKV_WRITE_GOLDEN=1 writes the file again",
-        false => "this version is released, and its results must not change",
+    let advice = if version > RELEASED {
+        "this version is not released: RKV_WRITE_GOLDEN=1 writes the file again"
+    } else {
+        "this version is released, and its results must not change"
     };
     for (found, expected) in found.lines().zip(expected.lines()) {
         assert_eq!(found, expected, "{}: {advice}", path.display());

@@ -1,13 +1,13 @@
 //! Faults of a replica's disk: it fills up, has a flipped bit, or is replaced with a copy.
 
+use anyhow::bail;
 use fastrand::Rng;
 use rkv_storage::TestDisk;
 use rkv_types::LogIndex;
 
 use super::{Process, Replica};
 use crate::Checked;
-use crate::node::{Actions, MISMATCH, Progress, Purpose, Transfer};
-use crate::store::text;
+use crate::node::{Actions, JobStep, Mismatch, Purpose, Transfer};
 use crate::world::{Record, at};
 
 /// The disk as it was at an earlier time.
@@ -31,9 +31,8 @@ impl Replica {
         self.hand_over(self.committed, self.committed, record)?;
         self.finish_job(record)?;
         let actions = self.node().decide(is_leader)?;
-        record
-            .history
-            .add("policy", format!("node {}: {actions:?}", self.id));
+        let details = format!("node {}: {actions:?}", self.id);
+        record.history.add("policy", details);
         if actions.purge.is_some() {
             self.node().purge()?;
         }
@@ -49,11 +48,11 @@ impl Replica {
     pub(crate) fn refuse_copies(&mut self, record: &mut Record<'_>) -> Checked {
         self.finish_job(record)?;
         self.disk.report_free(Some(1 << 20));
-        self.step(("short disk", ""), record, |process, _| {
+        self.step("short disk", "", record, |process, _| {
             for purpose in [Purpose::Backup, Purpose::Peer] {
                 match process.node.begin_snapshot(purpose).step() {
-                    Progress::Failed(reason) if reason.contains("MiB are available") => {}
-                    _ => return Err(format!("a copy ({purpose:?}) has begun on a short disk")),
+                    JobStep::Failed(reason) if reason.contains("MiB are available") => {}
+                    _ => bail!("a copy ({purpose:?}) has begun on a short disk"),
                 }
             }
             Ok(())
@@ -73,9 +72,9 @@ impl Replica {
         let operations = rng.usize(..24);
         self.disk.fill_after(operations);
         let details = format!("after {operations} operations");
-        self.step(("full disk", details), record, |process, _| {
+        self.step("full disk", details, record, |process, _| {
             process.node.flush();
-            if Some(process.handed) > process.node.covered().map_or(Some(0), |it| Some(it + 1)) {
+            if process.handed > process.node.covered().map_or(0, |index| index + 1) {
                 // The snapshot may succeed or fail. The following restart checks what is left on the disk.
                 drop(process.node.begin_snapshot(Purpose::Kept).finish());
             }
@@ -99,21 +98,14 @@ impl Replica {
         let operations = rng.usize(..16);
         self.disk.fill_after(operations);
         let details = format!("of #{} after {operations} operations", transfer.index());
-        self.step(("full install", details), record, |process, _| {
+        self.step("full install", details, record, |process, _| {
             process.writing = None;
-            drop(
-                process
-                    .node
-                    .install(transfer)
-                    .and_then(|()| process.node.settle()),
-            );
+            let installed = process.node.install(transfer);
+            drop(installed.and_then(|()| process.node.settle()));
             process.node.flush();
             Ok(())
         })?;
-        match rng.bool() {
-            true => self.kill(record)?,
-            false => self.lose_power(rng.u64(..), record)?,
-        }
+        self.crash(rng, record)?;
         self.start(record)
     }
 
@@ -123,19 +115,18 @@ impl Replica {
             return Ok(());
         };
         self.kill(record)?;
-        let file = self.disk.maps().open(&name).map_err(text)?;
-        let mut bytes = vec![0; at(file.len().map_err(text)?)];
-        file.read(0, &mut bytes).map_err(text)?;
+        let file = self.disk.maps().open(&name)?;
+        let mut bytes = vec![0; at(file.len()?)];
+        file.read(0, &mut bytes)?;
         // Pick a byte that matters: most of a file is unused, and most used bytes are the padding of rows.
         let is_telling = |at: &usize| ![0, b'v', 0xff].contains(&bytes[*at]);
         let places: Vec<usize> = (0..bytes.len()).filter(is_telling).collect();
         let (place, bit) = (rng.u64(..), rng.u8(..8));
         let place = places[at(place) % places.len()];
         let flipped = [bytes[place] ^ 1 << bit];
-        file.write(place as u64, &flipped).map_err(text)?;
-        record
-            .history
-            .add("flipped bit", format!("node {}", self.id));
+        file.write(place as u64, &flipped)?;
+        let details = format!("node {}", self.id);
+        record.history.add("flipped bit", details);
         self.start(record)?;
         self.process().is_damaged = true;
         self.hand_over(record.end(), record.end(), record)
@@ -148,15 +139,12 @@ impl Replica {
         self.finish_job(record)?;
         self.process().is_damaged = true;
         self.hand_over(record.end(), record.end(), record)?;
-        self.step(("small memory", ""), record, |process, record| {
+        self.step("small memory", "", record, |process, record| {
             let node = &mut process.node;
             rkv_types::failpoint::while_armed("no-system-memory", || node.settle())?;
             for name in node.names() {
-                if node
-                    .status(&name)?
-                    .quarantine
-                    .is_some_and(|quarantine| quarantine.contains("no memory left"))
-                {
+                let quarantine = node.status(&name)?.quarantine.unwrap_or_default();
+                if quarantine.contains("no memory left") {
                     record.history.count("halt for memory");
                 }
             }
@@ -204,15 +192,15 @@ impl Replica {
         let earlier = self.earlier.take().expect("the disk was copied");
         let mut mixed = self.disk.copy(rng.u64(..)).with_log_of(earlier.disk);
         // The purge also stores the committed marker, which the start may have raised.
-        let started = Process::start(&mixed, self.id, record).and_then(|mut it| it.node.purge());
-        let kind = match started {
+        let started = Process::start(&mixed, self.id, record);
+        let kind = match started.and_then(|mut process| process.node.purge()) {
             Ok(()) => {
                 mixed.kill();
                 (self.disk, self.committed) = (mixed, earlier.committed);
                 "mixed copy"
             }
-            Err(reason) if reason.starts_with(MISMATCH) => "refused copy",
-            Err(reason) => return Err(format!("node {} fails on a mixed copy: {reason}", self.id)),
+            Err(reason) if reason.is::<Mismatch>() => "refused copy",
+            Err(reason) => bail!("node {} fails on a mixed copy: {reason:#}", self.id),
         };
         record.history.add(kind, format!("node {}", self.id));
         self.start(record)

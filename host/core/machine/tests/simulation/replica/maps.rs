@@ -2,19 +2,19 @@
 
 use std::io;
 
+use anyhow::Context;
 use fastrand::Rng;
 use rkv_map::Folder;
 
 use super::Replica;
 use crate::model::Name;
 use crate::node::{Purpose, Transfer};
-use crate::store::text;
 use crate::world::{Record, at};
 use crate::{Checked, checks};
 
 impl Replica {
     pub(crate) fn flush(&mut self, record: &mut Record<'_>) -> Checked {
-        self.step(("flush", ""), record, |process, _| {
+        self.step("flush", "", record, |process, _| {
             process.node.flush();
             Ok(())
         })
@@ -26,14 +26,11 @@ impl Replica {
         let operations = rng.usize(..48);
         self.disk.fail_maps_after(operations);
         let details = format!("after {operations} operations");
-        self.step(("torn flush", details), record, |process, _| {
+        self.step("torn flush", details, record, |process, _| {
             process.node.flush();
             Ok(())
         })?;
-        match rng.bool() {
-            true => self.kill(record),
-            false => self.lose_power(rng.u64(..), record),
-        }
+        self.crash(rng, record)
     }
 
     /// Restarts with damage to a map that the snapshots refer to, and follows the log. A repair must come next.
@@ -43,7 +40,7 @@ impl Replica {
         };
         self.kill(record)?;
         let folder = self.disk.maps();
-        let how = damage(&*folder, &name, rng).map_err(text)?;
+        let how = damage(&*folder, &name, rng)?;
         let details = format!("node {}: {how}", self.id);
         record.history.add("lost map", details);
         self.start(record)?;
@@ -66,7 +63,7 @@ impl Replica {
     ) -> Checked {
         self.hand_over(record.end(), record.end(), record)?;
         let details = format!("{doubted} from #{}", transfer.index());
-        self.step(("repair", details), record, |process, record| {
+        self.step("repair", details, record, |process, record| {
             process.node.settle()?;
             process.check_replies(record)?;
             for (&name, machine) in &record.states[at(process.handed - 1)].machines {
@@ -75,7 +72,7 @@ impl Replica {
                 }
                 let repaired = process.node.repair(name, transfer);
                 if !machine.is_quarantined {
-                    repaired.map_err(|reason| format!("{name} is not repaired: {reason}"))?;
+                    repaired.with_context(|| format!("{name} is not repaired"))?;
                 }
             }
             (process.checked, process.is_damaged) = (None, false);
@@ -98,8 +95,8 @@ impl Replica {
         self.write_now(Purpose::Kept, record)?;
         // Finish the background work first, because a file that is being shrunk has a temporary copy.
         while self.node().flush() {}
-        let files = self.disk.maps().list().map_err(text)?;
-        self.step(("count files", files.len()), record, |process, _| {
+        let files = self.disk.maps().list()?;
+        self.step("count files", files.len(), record, |process, _| {
             checks::no_unused_maps(&process.node, files)
         })
     }

@@ -7,13 +7,15 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+use anyhow::{Context, anyhow, bail, ensure};
 use fastrand::Rng;
+use openraft::LogIdOptionExt;
 use rkv_storage::TestDisk;
 use rkv_types::{LogIndex, NodeId};
 use rkv_wire::Reply;
 
 use crate::model::Name;
-use crate::node::{Job, MAX_JOB_STEPS, Node, Progress, Purpose, Transfer};
+use crate::node::{Job, JobStep, MAX_JOB_STEPS, Node, Purpose, Transfer};
 use crate::rows::PANIC;
 use crate::store::Store;
 use crate::world::{Record, at};
@@ -90,7 +92,8 @@ impl Replica {
     /// Writes a line of the history, does `work`, and checks the replies that have arrived.
     fn step(
         &mut self,
-        (kind, details): (&'static str, impl Display),
+        kind: &'static str,
+        details: impl Display,
         record: &mut Record<'_>,
         work: impl FnOnce(&mut Process, &mut Record<'_>) -> Checked,
     ) -> Checked {
@@ -100,25 +103,24 @@ impl Replica {
         let done = process.check_replies(record).and(done);
         self.committed = self.committed.max(self.process().handed);
         self.furthest = self.furthest.max(self.committed);
-        done.map_err(|reason| format!("node {id}: {reason}"))
+        done.with_context(|| format!("node {id}"))
     }
 
     pub(crate) fn start(&mut self, record: &mut Record<'_>) -> Checked {
         let id = self.id;
         let started = Process::start(&self.disk, id, record);
-        let process = started.map_err(|reason| format!("node {id} does not start: {reason}"))?;
+        let process = started.with_context(|| format!("node {id} does not start"))?;
         let details = format!("node {id} at #{}", process.handed);
         record.history.add("start", details);
-        if process.logged < self.committed {
-            return Err(format!("node {id} has lost entries of its log"));
-        }
+        let has_all = process.logged >= self.committed;
+        ensure!(has_all, "node {id} has lost entries of its log");
         let resumed = process.resumed;
         self.process = Some(process);
         self.hand_over(resumed, resumed, record)
     }
 
     pub(crate) fn shut_down(&mut self, record: &mut Record<'_>) -> Checked {
-        self.step(("shutdown", ""), record, |process, _| {
+        self.step("shutdown", "", record, |process, _| {
             process.writing = None;
             process.node.shut_down();
             Ok(())
@@ -128,15 +130,24 @@ impl Replica {
     }
 
     pub(crate) fn kill(&mut self, record: &mut Record<'_>) -> Checked {
-        self.step(("kill", ""), record, |_, _| Ok(()))?;
+        self.step("kill", "", record, |_, _| Ok(()))?;
         // Kill the disk first, so that no destructor can clean up.
         self.disk.kill();
         self.process = None;
         Ok(())
     }
 
+    /// Kills the process, or cuts the power, at random.
+    fn crash(&mut self, rng: &mut Rng, record: &mut Record<'_>) -> Checked {
+        if rng.bool() {
+            self.kill(record)
+        } else {
+            self.lose_power(rng.u64(..), record)
+        }
+    }
+
     pub(crate) fn lose_power(&mut self, seed: u64, record: &mut Record<'_>) -> Checked {
-        self.step(("power failure", ""), record, |_, _| Ok(()))?;
+        self.step("power failure", "", record, |_, _| Ok(()))?;
         self.disk.kill();
         self.process = None;
         self.disk.power_failure(seed);
@@ -159,7 +170,7 @@ impl Replica {
             return Ok(());
         }
         let details = format!("#{from} to #{}", to - 1);
-        self.step(("hand over", details), record, |process, record| {
+        self.step("hand over", details, record, |process, record| {
             if process.logged < logged {
                 let entries = &record.entries[at(process.logged)..at(logged)];
                 process.node.store.append(entries)?;
@@ -170,9 +181,8 @@ impl Replica {
             let replies = process.replies.0.clone();
             // Ignore send errors: the receiver may be gone while the process is being dropped.
             let on_reply = move |index, reply| drop(replies.send((index, reply)));
-            process
-                .node
-                .hand_over(&record.entries[at(from)..at(to)], on_reply)
+            let entries = &record.entries[at(from)..at(to)];
+            process.node.hand_over(entries, on_reply)
         })
     }
 
@@ -180,7 +190,7 @@ impl Replica {
         if !self.node().names().iter().any(|name| name == machine) {
             return Ok(());
         }
-        self.step(("work", machine), record, |process, _| {
+        self.step("work", machine, record, |process, _| {
             process.node.work(machine).map(drop)
         })
     }
@@ -193,18 +203,13 @@ impl Replica {
             return Ok(());
         }
         let details = format!("at #{}", handed - 1);
-        self.step(("settle", details), record, |process, record| {
+        self.step("settle", details, record, |process, record| {
             process.node.settle()?;
             process.check_replies(record)?;
             process.checked = Some(handed);
-            checks::settled(
-                &mut process.node,
-                id,
-                (handed - 1, handed < furthest),
-                record,
-            )?;
+            checks::settled(&mut process.node, id, handed - 1, handed < furthest, record)?;
             match process.awaited.first() {
-                Some(index) => Err(format!("#{index} has no reply")),
+                Some(index) => bail!("#{index} has no reply"),
                 None => Ok(()),
             }
         })
@@ -232,10 +237,10 @@ impl Replica {
         machine: Name,
         record: &mut Record<'_>,
     ) -> Checked {
-        self.step(("trapping query", machine), record, |process, _| {
+        self.step("trapping query", machine, record, |process, _| {
             process.checked = None;
             match process.node.query(machine, PANIC) {
-                Ok(_) => Err(format!("{machine} has answered a query that traps")),
+                Ok(_) => bail!("{machine} has answered a query that traps"),
                 Err(_) => Ok(()),
             }
         })
@@ -246,20 +251,17 @@ impl Replica {
         if index < self.process().logged {
             return Ok(());
         }
-        self.step(
-            ("install", format!("of #{index}")),
-            record,
-            |process, record| {
-                process.writing = None;
-                process.node.install(transfer)?;
-                process.node.purge()?;
-                // The installation drops the entries that were still queued.
-                process.check_replies(record)?;
-                process.overtaken.append(&mut process.awaited);
-                (process.logged, process.handed) = (index + 1, index + 1);
-                Ok(())
-            },
-        )
+        let details = format!("of #{index}");
+        self.step("install", details, record, |process, record| {
+            process.writing = None;
+            process.node.install(transfer)?;
+            process.node.purge()?;
+            // The installation drops the entries that were still queued.
+            process.check_replies(record)?;
+            process.overtaken.append(&mut process.awaited);
+            (process.logged, process.handed) = (index + 1, index + 1);
+            Ok(())
+        })
     }
 
     pub(crate) fn begin_job(&mut self, purpose: Purpose, record: &mut Record<'_>) -> Checked {
@@ -276,7 +278,7 @@ impl Replica {
             return Ok(());
         }
         let details = format!("at #{}", process.handed - 1);
-        self.step((kind, details), record, |process, _| {
+        self.step(kind, details, record, |process, _| {
             let job = process.node.begin_snapshot(purpose);
             process.writing = Some(Writing { job, purpose, from });
             Ok(())
@@ -289,15 +291,15 @@ impl Replica {
         };
         let (progress, purpose, from) = (writing.job.step(), writing.purpose, writing.from);
         let transfer = match progress {
-            Progress::Pending => {
+            JobStep::Pending => {
                 self.process().writing = Some(writing);
                 return Ok(());
             }
-            Progress::Done(transfer) => transfer,
-            Progress::Pinned => return self.step(("snapshot held", ""), record, |_, _| Ok(())),
-            Progress::Failed(reason) => {
-                let failure = format!("cannot write a snapshot ({purpose:?}): {reason}");
-                return self.step(("no snapshot", ""), record, |_, _| Err(failure));
+            JobStep::Done(transfer) => transfer,
+            JobStep::Pinned => return self.step("snapshot held", "", record, |_, _| Ok(())),
+            JobStep::Failed(reason) => {
+                let failure = anyhow!("cannot write a snapshot ({purpose:?}): {reason}");
+                return self.step("no snapshot", "", record, |_, _| Err(failure));
             }
         };
         drop(writing);
@@ -307,16 +309,16 @@ impl Replica {
         } else {
             "restore"
         };
-        self.step((kind, format!("of #{index}")), record, |process, record| {
-            if !(from..process.handed).contains(&index) {
-                return Err(format!(
-                    "it has written #{index}, and #{from} was the least"
-                ));
-            }
+        self.step(kind, format!("of #{index}"), record, |process, record| {
+            let is_in_range = (from..process.handed).contains(&index);
+            ensure!(
+                is_in_range,
+                "it has written #{index}, and #{from} was the least"
+            );
             match purpose {
                 Purpose::Kept => process.node.purge(),
                 Purpose::Backup | Purpose::Peer => checks::restores(&transfer, record)
-                    .map_err(|reason| format!("its backup of #{index}, restored: {reason}")),
+                    .with_context(|| format!("its backup of #{index}, restored")),
             }
         })
     }
@@ -328,7 +330,7 @@ impl Replica {
             }
             self.step_job(record)?;
         }
-        Err(format!("node {}: a snapshot does not end", self.id))
+        bail!("node {}: a snapshot does not end", self.id)
     }
 
     /// Writes a snapshot or backup while nothing else happens.
@@ -342,18 +344,19 @@ impl Replica {
 impl Process {
     fn start(disk: &TestDisk, id: NodeId, record: &Record<'_>) -> Checked<Self> {
         let store = Store::on_test_disk(disk, id)?;
-        let (purged, last) = store.bounds()?;
+        let (purged, last) = (store.log.purged().index(), store.log.last().index());
         // Only stored machines need the log to be applied up to the committed marker. Read the marker before the start,
         // because the start would raise it to a map that was flushed too early, and so hide that bug.
-        let committed = store.committed()?.filter(|_| record.has_maps);
+        let committed = store.log.committed().index().filter(|_| record.has_maps);
         let (mut node, applied) = Node::open(store, &record.modules.engine)?;
         if applied > last {
             // Purge as openraft does if the last process ended between storing a snapshot and purging the log.
             node.purge()?;
         }
-        if purged > applied {
-            return Err(format!("it is at {applied:?}, and has purged {purged:?}"));
-        }
+        ensure!(
+            purged <= applied,
+            "it is at {applied:?}, and has purged {purged:?}"
+        );
         let next = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
         Ok(Self {
             writing: None,
@@ -375,9 +378,8 @@ impl Process {
         replies.sort_by_key(|(index, _)| *index);
         for (index, reply) in replies {
             let is_overtaken = self.overtaken.remove(&index);
-            if !self.awaited.remove(&index) && !is_overtaken {
-                return Err(format!("#{index} has a second reply"));
-            }
+            let is_awaited = self.awaited.remove(&index);
+            ensure!(is_awaited || is_overtaken, "#{index} has a second reply");
             let is_excused = match reply {
                 // A machine skips the entries that its map already reflects.
                 Reply::Unapplied(_) if index < self.resumed => true,

@@ -12,10 +12,13 @@ fn parse(resolve: &mut Resolve, text: &str) -> Result<PackageId> {
     resolve.push_str("fsm.wit", text)
 }
 
-fn canonical(text: &str) -> Result<String> {
+/// The version of a package, and its text without comments.
+fn canonical(text: &str) -> Result<(String, String)> {
     let mut resolve = Resolve::default();
     let package = parse(&mut resolve, text)?;
-    without_comments(&resolve, package)
+    let version = resolve.packages[package].name.version.as_ref();
+    let version = version.context("the package has no version")?;
+    Ok((version.to_string(), without_comments(&resolve, package)?))
 }
 
 fn without_comments(resolve: &Resolve, package: PackageId) -> Result<String> {
@@ -25,18 +28,13 @@ fn without_comments(resolve: &Resolve, package: PackageId) -> Result<String> {
     Ok(printer.output.to_string())
 }
 
-fn version(text: &str) -> Result<String> {
-    let mut resolve = Resolve::default();
-    let package = parse(&mut resolve, text)?;
-    let version = resolve.packages[package].name.version.as_ref();
-    Ok(version.context("the package has no version")?.to_string())
-}
-
 /// Checks that a component for the interface `published` runs on a host with `present`.
 fn check(published: &str, present: &str) -> Result<()> {
-    if version(published)? == version(present)? {
+    let (old_version, old_text) = canonical(published)?;
+    let (version, text) = canonical(present)?;
+    if version == old_version {
         ensure!(
-            canonical(published)? == canonical(present)?,
+            text == old_text,
             "a published version was changed: raise it, and add instead"
         );
         return Ok(());
