@@ -35,18 +35,13 @@ async fn a_batch_of_a_hundred_keys_is_written(steady: &SteadyCluster) {
         let body = entries(prefix, MAX_ENTRIES);
         node.follow(Method::POST, "/keys", body).await.expect(200);
         assert_eq!(listed(&node, prefix).await, MAX_ENTRIES);
-        assert_eq!(
-            node.value(&format!("{prefix}-042")).await.expect("written"),
-            "v42"
-        );
+        node.assert_value(&format!("{prefix}-042"), "v42").await;
     }
 }
 
 #[tokio::test]
 async fn a_batch_is_one_entry_of_the_log() {
-    let mut cluster = Cluster::start(1).await;
-    let leader = cluster.leader().await;
-    let node = cluster.client(leader);
+    let (_cluster, node) = Cluster::single(&[]).await;
     node.put("before", "x").await;
     let before = node.stats().await.last_log_index.expect("a log");
     node.post("/keys", entries("one-entry", MAX_ENTRIES))
@@ -112,6 +107,6 @@ async fn a_batch_overwrites_and_adds_keys(steady: &SteadyCluster) {
     node.put("mixed-old", "old").await;
     let batch = json!({"mixed-old": "new", "mixed/é": "also"}).to_string();
     node.post("/keys", batch).await.expect(200);
-    assert_eq!(node.value("mixed-old").await.expect("there"), "new");
-    assert_eq!(node.value("mixed/é").await.expect("there"), "also");
+    node.assert_value("mixed-old", "new").await;
+    node.assert_value("mixed/é", "also").await;
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::{SteadyCluster, key_path};
+use rkv_tests::{SteadyCluster, assert_contains, key_path};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -35,8 +35,7 @@ async fn a_body_that_is_not_the_whole_value_is_refused(steady: &SteadyCluster) {
             "{header:?}"
         );
     }
-    let value = leader.value("bodies-part").await;
-    assert_eq!(value.expect("unchanged"), "0123456789");
+    leader.assert_value("bodies-part", "0123456789").await;
 }
 
 async fn a_byte_order_mark_before_json_is_skipped(steady: &SteadyCluster) {
@@ -57,7 +56,7 @@ async fn a_key_may_have_slashes_in_the_path(steady: &SteadyCluster) {
         let path = format!("/keys/{key}");
         let written = follower.send(Method::PUT, &path, key.to_owned()).await;
         written.expect(200);
-        assert_eq!(leader.value(key).await.expect("written"), key);
+        leader.assert_value(key, &key).await;
         assert_eq!(leader.get(&path).await.expect(200).text(), key);
         assert_eq!(key_path(key).matches('/').count(), 2);
         leader.send(Method::DELETE, &path, "").await.expect(200);
@@ -92,10 +91,10 @@ async fn answers_are_not_kept_by_caches_and_proxies(steady: &SteadyCluster) {
     assert_eq!(answer.header("cache-control"), "no-cache");
     let missing = leader.get("/keys/bodies-none").await;
     assert_eq!(missing.header("cache-control"), "no-cache");
-    let node = steady.cluster().node(1).spec().http_addr;
+    let node = steady.cluster().http_addr(1);
     for path in ["/keys?watch=true&prefix=bodies-", "/fsm/events"] {
         let head = head_of(node, path).await;
-        assert!(head.contains("x-accel-buffering: no\r\n"), "{head}");
+        assert_contains!(head, "x-accel-buffering: no\r\n");
     }
 }
 

@@ -8,10 +8,6 @@ use serde_json::{Value, json};
 
 use crate::users::{log_in, secured};
 
-async fn get(node: &Client, path: &str) -> Value {
-    node.get(path).await.expect(200).json()
-}
-
 /// The folders and keys of a page.
 fn names(page: &Value) -> Vec<String> {
     let entries =
@@ -26,7 +22,7 @@ fn names(page: &Value) -> Vec<String> {
 async fn all_names(node: &Client, path: &str) -> Vec<String> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let page = get(node, &format!("{path}&after={after}")).await;
+        let page: Value = node.get_json(&format!("{path}&after={after}")).await;
         all.extend(names(&page));
         assert_eq!(page["more"], page["cursor"].is_object(), "{page}");
         match page["cursor"]["key"].as_str() {
@@ -38,8 +34,7 @@ async fn all_names(node: &Client, path: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn folders_and_searches_agree_with_a_plain_list_whatever_the_size_of_the_pages() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     let mut random = fastrand::Rng::with_seed(47);
     let mut word = || -> String {
         let length = random.usize(1..7);
@@ -75,40 +70,41 @@ async fn folders_and_searches_agree_with_a_plain_list_whatever_the_size_of_the_p
                 assert_eq!(found, hits, "{path} in {place}");
             }
         }
-        let counted = get(&node, &format!("/keys?prefix={prefix}&count=true")).await;
+        let counted: Value = node
+            .get_json(&format!("/keys?prefix={prefix}&count=true"))
+            .await;
         assert_eq!(counted["count"], within().count());
     }
 }
 
 #[tokio::test]
 async fn keys_and_prefixes_may_be_any_bytes() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     // ff/a, ff/ff, ff ff, and `..`
     let puts = ["/y9h", "/y//", "//8=", "Li4="]
         .map(|key| json!({ "put": { "key_base64": key, "value": "üü" } }));
     node.post("/txn", json!({ "then": puts }).to_string())
         .await
         .expect(200);
-    let root = get(&node, "/keys?delimiter=/").await;
+    let root: Value = node.get_json("/keys?delimiter=/").await;
     assert_eq!(root["folders"], json!([{ "key_base64": "/y8=" }]));
     assert_eq!(root["items"].as_array().expect("a list").len(), 2);
     assert!(root["items"][0].get("value").is_none(), "{root}");
     assert_eq!(
-        get(&node, "/keys?prefix=%FF/&after=%FF/a").await,
+        node.get_json::<Value>("/keys?prefix=%FF/&after=%FF/a")
+            .await,
         json!([{ "key_base64": "/y//" }])
     );
     // The last possible folder: no key sorts after it.
     assert_eq!(
-        get(&node, "/keys?delimiter=%FF&after=%FF").await["folders"],
+        node.get_json::<Value>("/keys?delimiter=%FF&after=%FF")
+            .await["folders"],
         json!([])
     );
-    let one = get(&node, "/keys?key=..&preview=3").await;
-    assert_eq!(
-        (&one["items"][0]["value"], &one["items"][0]["size"]),
-        (&json!("ü"), &json!(4))
-    );
-    assert_eq!(get(&node, "/keys?key=.").await, json!([]));
+    let one: Value = node.get_json("/keys?key=..&preview=3").await;
+    assert_eq!(one["items"][0]["value"], "ü");
+    assert_eq!(one["items"][0]["size"], 4);
+    assert_eq!(node.get_json::<Value>("/keys?key=.").await, json!([]));
     let delete = json!({ "then": [{ "delete": { "prefix_base64": "/y8=" } }] });
     let done: Value = node
         .post("/txn", delete.to_string())
@@ -191,8 +187,7 @@ async fn a_user_finds_only_what_it_may_read() {
 
 #[tokio::test]
 async fn the_history_of_a_key_has_its_versions_and_what_it_was_before_them() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     node.put("quiet", "old").await;
     for value in ["a", "b"] {
         node.put("key", value).await;
@@ -200,9 +195,14 @@ async fn the_history_of_a_key_has_its_versions_and_what_it_was_before_them() {
     node.remove("key").await;
     node.put("key", "c").await;
     let history = async |query: &str| {
-        let page = get(&node, &format!("/history/changes?{query}")).await;
-        let line =
-            |it: &Value| format!("{} {}", it["revision"], it["value"].as_str().unwrap_or("-"));
+        let page: Value = node.get_json(&format!("/history/changes?{query}")).await;
+        let line = |change: &Value| {
+            format!(
+                "{} {}",
+                change["revision"],
+                change["value"].as_str().unwrap_or("-")
+            )
+        };
         let lines: Vec<String> = page["changes"]
             .as_array()
             .expect("a list")
@@ -234,8 +234,7 @@ async fn the_history_of_a_key_has_its_versions_and_what_it_was_before_them() {
 
 #[tokio::test]
 async fn a_history_can_be_read_while_each_write_drops_its_oldest_revision() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     node.send(Method::PUT, "/history?max_changes=3", "")
         .await
         .expect(200);
@@ -247,7 +246,7 @@ async fn a_history_can_be_read_while_each_write_drops_its_oldest_revision() {
     }));
     let read = async {
         for _ in 0..100 {
-            let page = get(&node, "/history/changes?key=busy").await;
+            let page: Value = node.get_json("/history/changes?key=busy").await;
             assert_eq!(page["changes"][0]["type"], "put", "{page}");
         }
     };
@@ -259,8 +258,7 @@ async fn a_history_can_be_read_while_each_write_drops_its_oldest_revision() {
 
 #[tokio::test]
 async fn a_put_can_keep_the_lease_and_leases_come_in_pages() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     for (id, ttl) in [(3, "1h"), (1, "2h"), (2, "3h")] {
         node.post(&format!("/leases?ttl={ttl}&id={id}"), "")
             .await
@@ -272,11 +270,14 @@ async fn a_put_can_keep_the_lease_and_leases_come_in_pages() {
     let keep = json!({ "then": [{ "put": { "key": "held", "value": "b", "keep_lease": true } }] });
     node.post("/txn", keep.to_string()).await.expect(200);
     assert_eq!(
-        get(&node, "/keys?key=held&values=true").await["items"][0]["lease"],
+        node.get_json::<Value>("/keys?key=held&values=true").await["items"][0]["lease"],
         "2"
     );
-    assert_eq!(get(&node, "/leases?limit=2").await, json!(["1", "2"]));
-    let page = get(&node, "/leases?details=true&after=1&limit=1").await;
+    assert_eq!(
+        node.get_json::<Value>("/leases?limit=2").await,
+        json!(["1", "2"])
+    );
+    let page: Value = node.get_json("/leases?details=true&after=1&limit=1").await;
     let lease = &page["items"][0];
     assert_eq!(
         json!([

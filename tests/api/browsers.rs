@@ -87,9 +87,8 @@ async fn write_from(node: &Client, host: &str, origin: &str) -> Answer {
 
 #[tokio::test]
 async fn a_page_of_the_node_itself_can_write() {
-    let cluster = Cluster::start_with(1, &["--allowed-host", "rkv.example.com"]).await;
-    let node = cluster.client(1);
-    let own = cluster.node(1).spec().http_addr.to_string();
+    let (cluster, node) = Cluster::single(&["--allowed-host", "rkv.example.com"]).await;
+    let own = cluster.http_addr(1).to_string();
     write_from(&node, &own, &format!("http://{own}"))
         .await
         .expect(200);

@@ -1,8 +1,8 @@
 //! The limits for each end user, and for the visitors at each address.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Answer, Client, Cluster};
+use rkv_tests::wait::eventually;
+use rkv_tests::{Answer, Client, Cluster, assert_contains};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -44,7 +44,7 @@ async fn a_caller_above_its_rate_is_refused_and_others_are_not() {
     }
     let metrics = root.get("/metrics").await;
     let counted = r#"rkv_caller_refusals_total{limit="rate"} 1"#;
-    assert!(metrics.text().contains(counted), "{metrics}");
+    assert_contains!(metrics.text(), counted);
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn a_loop_pauses_only_that_function_for_its_caller_even_below_the_fuel_of_
     let (cluster, issuer) = start_with(1, &["--request-timeout-ms=60000"]).await;
     let (node, ann) = (cluster.client(1), issuer.bearer(1, json!({})));
     let refused = exhaust(&node, &[], "notes/commands/spin").await;
-    assert!(refused.text().contains("more fuel"), "{refused}");
+    assert_contains!(refused.text(), "more fuel");
     let work = async |headers: &[(&str, &str)]| {
         let path = "/machines/notes/commands/work";
         node.send_with(Method::POST, path, headers, r#"{"rounds":1000000}"#)
@@ -89,7 +89,7 @@ async fn a_loop_pauses_only_that_function_for_its_caller_even_below_the_fuel_of_
 
 /// Announces a body of a megabyte, and sends all but its last byte.
 async fn upload(cluster: &Cluster, path: &str) -> TcpStream {
-    let node = cluster.node(1).spec().http_addr;
+    let node = cluster.http_addr(1);
     let mut stream = TcpStream::connect(node).await.expect("connects");
     let head = format!("POST {path} HTTP/1.1\r\nhost: {node}\r\ncontent-length: 1000000\r\n\r\n");
     // The node may refuse the request before it has read all of this.
@@ -124,17 +124,13 @@ async fn unfinished_bodies_of_a_visitor_take_only_its_share_of_memory() {
     for _ in 0..30 {
         open.push(upload(&cluster, "/machines/notes/commands/taken").await);
     }
-    until("the share is used up", TIMEOUT, async || {
-        match refusals().await {
-            0 => Err("no refusal".to_owned()),
-            _ => Ok(()),
-        }
+    eventually("the share is used up", async || match refusals().await {
+        0 => Err("no refusal".to_owned()),
+        _ => Ok(()),
     })
     .await;
-    let (path, large) = (
-        "/machines/notes/queries/me",
-        format!("{{{}}}", " ".repeat(1_000_000)),
-    );
+    let path = "/machines/notes/queries/me";
+    let large = format!("{{{}}}", " ".repeat(1_000_000));
     for bearer in [&ann, &root.header] {
         let headers = [("authorization", &bearer[..])];
         node.send_with(Method::POST, path, &headers, large.clone())

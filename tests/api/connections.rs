@@ -1,6 +1,5 @@
 //! Broken clients do not affect others. `hostile/` tests slow and malicious ones.
 
-use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Connection, SteadyCluster};
 
 rkv_tests::on_one_cluster!(
@@ -11,16 +10,12 @@ rkv_tests::on_one_cluster!(
 
 async fn a_too_large_content_length_is_refused_before_the_body_is_sent(steady: &SteadyCluster) {
     for id in steady.role_ids() {
-        let address = steady.cluster().node(id).spec().http_addr;
+        let address = steady.cluster().http_addr(id);
         let mut connection = Connection::open(address).await;
         let head = format!(
             "POST /keys/announced HTTP/1.1\r\nhost: {address}\r\ncontent-length: 1000000000\r\n\r\n"
         );
-        connection.send(head.as_bytes()).await.expect("sent");
-        let answer = connection
-            .answer(TIMEOUT)
-            .await
-            .expect("an answer without the body");
+        let answer = connection.exchange(&head).await;
         // A follower may redirect without looking at the length.
         if answer.status != 307 {
             answer.problem(413);
@@ -44,27 +39,15 @@ async fn data_that_is_not_http_does_not_affect_other_clients(steady: &SteadyClus
         }
     }
     steady.leader().put("after-noise", "x").await;
-    assert_eq!(
-        steady
-            .follower()
-            .value("after-noise")
-            .await
-            .expect("written"),
-        "x"
-    );
+    steady.follower().assert_value("after-noise", "x").await;
 }
 
 async fn a_connection_serves_several_requests(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
-    let address = steady.cluster().node(leader).spec().http_addr;
+    let address = steady.cluster().http_addr(leader);
     let mut connection = Connection::open(address).await;
     let request = format!("GET /health HTTP/1.1\r\nhost: {address}\r\n\r\n");
     for _ in 0..3 {
-        connection.send(request.as_bytes()).await.expect("sent");
-        connection
-            .answer(TIMEOUT)
-            .await
-            .expect("an answer")
-            .expect(200);
+        connection.exchange(&request).await.expect(200);
     }
 }

@@ -1,8 +1,7 @@
 //! The routes that support the console. `tests/console` tests the page itself.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, SteadyCluster, guest};
+use rkv_tests::{Cluster, SteadyCluster};
 use serde_json::Value;
 
 use crate::users::secured;
@@ -17,7 +16,7 @@ async fn a_browser_is_led_to_the_console_and_runs_nothing_else() {
     for path in ["/", "/console"] {
         assert_eq!(open(path).await.expect(303).header("location"), "console/");
     }
-    assert!(node.get("/").await.expect(200).text().contains("/console/"));
+    assert!(node.get_text("/").await.contains("/console/"));
     let page = open("/console/").await.expect(200);
     assert!(
         page.header("content-security-policy")
@@ -38,8 +37,7 @@ async fn a_browser_is_led_to_the_console_and_runs_nothing_else() {
 
 #[tokio::test]
 async fn the_console_can_be_turned_off() {
-    let cluster = Cluster::start_with(1, &["--no-console"]).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&["--no-console"]).await;
     for path in ["/console", "/console/", "/console/main.js"] {
         assert_eq!(node.get(path).await.problem(404).code, "no_such_route");
     }
@@ -69,9 +67,9 @@ async fn a_script_is_not_offered_the_dialog_of_the_browser() {
 async fn one_node_tells_the_checks_requests_and_log_of_another() {
     let mut cluster = Cluster::start(3).await;
     let (asked, other) = (cluster.client(1), cluster.client(2));
-    asked.add_machine("faulty", guest("rkv-faulty"), "").await;
+    asked.add_guest("faulty", "rkv-faulty").await;
     let of_other = async || {
-        let all: Value = asked.get("/stats?scope=cluster").await.expect(200).json();
+        let all: Value = asked.get_json("/stats?scope=cluster").await;
         all["nodes"][1]["stats"].clone()
     };
     let count = |stats: &Value| {
@@ -97,12 +95,8 @@ async fn one_node_tells_the_checks_requests_and_log_of_another() {
             .problem(422);
     }
     assert_eq!(count(&of_other().await), count(&before) + 120);
-    let own: Vec<Value> = other.get("/machines/faulty/log").await.expect(200).json();
-    let fetched: Vec<Value> = asked
-        .get("/machines/faulty/log?node=2")
-        .await
-        .expect(200)
-        .json();
+    let own: Vec<Value> = other.get_json("/machines/faulty/log").await;
+    let fetched: Vec<Value> = asked.get_json("/machines/faulty/log?node=2").await;
     assert!(
         own.len() >= 120 && fetched == own,
         "{} of {}",
@@ -120,12 +114,8 @@ async fn one_node_tells_the_checks_requests_and_log_of_another() {
         asked.get("/fsm/log?node=2").await.problem(409).code,
         "unreachable"
     );
-    until("it tells its failed check", TIMEOUT, async || {
-        let all: Value = asked.get("/stats?scope=cluster").await.expect(200).json();
-        check(
-            all["nodes"][0]["stats"]["checks"]["quorum"].is_string(),
-            || all.to_string(),
-        )
-    })
-    .await;
+    let has_failed = |all: &Value| all["nodes"][0]["stats"]["checks"]["quorum"].is_string();
+    asked
+        .wait_for_json("/stats?scope=cluster", has_failed)
+        .await;
 }

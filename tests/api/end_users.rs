@@ -2,8 +2,8 @@
 
 use reqwest::Method;
 use rkv_etcd_api::SERVICES;
-use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Answer, Client, Cluster, guest};
+use rkv_tests::wait::{TIMEOUT, eventually};
+use rkv_tests::{Answer, Client, Cluster, assert_contains, guest};
 use serde_json::{Value, json};
 
 use crate::issuer::{Issuer, now_seconds};
@@ -18,10 +18,8 @@ async fn start(nodes: u64) -> (Cluster, Issuer) {
 }
 
 pub(crate) async fn start_with(nodes: u64, flags: &[&str]) -> (Cluster, Issuer) {
-    let (cluster, issuer) = (
-        Cluster::start_with(nodes, flags).await,
-        Issuer::start().await,
-    );
+    let cluster = Cluster::start_with(nodes, flags).await;
+    let issuer = Issuer::start().await;
     let node = cluster.client(1);
     for machine in ["notes", "other"] {
         node.add_machine(machine, guest("notes-ts"), "&fuel=1000000000")
@@ -34,12 +32,10 @@ pub(crate) async fn start_with(nodes: u64, flags: &[&str]) -> (Cluster, Issuer) 
     ];
     for (path, body) in &settings {
         let refused = node.send(Method::PUT, path, body.clone()).await.expect(409);
-        assert!(refused.text().contains("rkv auth on"), "{refused}");
+        assert_contains!(refused.text(), "rkv auth on");
     }
     node.post("/users/root", "root secret").await.expect(200);
-    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
-        node.send(Method::PUT, path, "").await.expect(200);
-    }
+    node.enable_auth().await;
     let root = log_in(&node, "root").await;
     for (path, body) in &settings {
         root.send(Method::PUT, path, body).await.expect(200);
@@ -129,6 +125,9 @@ async fn every_node_serves_a_good_token_and_refuses_bad_ones() {
         assert_eq!(posted.json::<String>(), format!("app:{id}"));
         let seen = me(&node, &bearer).await.expect(200);
         assert_eq!(seen.json::<String>(), format!("app:{id} ann@a.example"));
+        // An opaque token is not called a wrong password.
+        let refused = me(&node, "Bearer ya29.opaque").await.expect(401);
+        assert_contains!(refused.text(), "neither a JWT nor");
         for bad in [
             issuer.bearer(1, json!({ "exp": now_seconds() - 1 })),
             issuer.bearer(1, json!({ "aud": "other" })),
@@ -176,7 +175,7 @@ async fn keys_rotate_and_outlast_their_issuer_and_a_restart() {
 async fn a_live_query_ends_with_its_token() {
     let (cluster, issuer) = start(1).await;
     let node = cluster.client(1);
-    let ended = until("a stream that began in time", TIMEOUT, async || {
+    let ended = eventually("a stream that began in time", async || {
         let bearer = issuer.bearer(1, json!({ "exp": now_seconds() + 2 }));
         let answer = call(
             &node,
@@ -188,7 +187,7 @@ async fn a_live_query_ends_with_its_token() {
     })
     .await;
     for part in ["app:ann", "failed", "expired"] {
-        assert!(ended.text().contains(part), "{ended}");
+        assert_contains!(ended.text(), part);
     }
 }
 
@@ -233,11 +232,11 @@ async fn a_backend_acts_with_the_prefix_of_its_right() {
         .await
         .expect(200);
     let refused = act(&shop, "notes").await.expect(403);
-    assert!(refused.text().contains("different prefixes"), "{refused}");
+    assert_contains!(refused.text(), "different prefixes");
 }
 
 #[tokio::test]
-async fn a_visitor_sees_refusals_but_no_exceptions() {
+async fn a_visitor_sees_refusals_and_advice_but_no_exceptions() {
     let (cluster, _issuer) = start(1).await;
     let node = cluster.client(1);
     let taken: Value = call(&node, &[], "notes/commands/taken")
@@ -252,6 +251,15 @@ async fn a_visitor_sees_refusals_but_no_exceptions() {
         .node(1)
         .wait_for_log(broken.header("x-request-id"))
         .await;
+
+    // The advice does not tell whether the function exists.
+    for function in ["post", "closed", "unknown"] {
+        let refused = call(&node, &[], &format!("notes/commands/{function}")).await;
+        let refused = refused.expect(401);
+        assert_contains!(refused.text(), "sign in and send");
+    }
+    let other = node.get("/machines").await.expect(401);
+    assert_contains!(other.text(), "who asks");
 }
 
 #[tokio::test]
@@ -261,44 +269,18 @@ async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
     let (me, of_root) = ("/machines/notes/queries/me", &root.header[..]);
+    let (taken, apply) = ("/machines/notes/commands/taken", "/machines/notes/apply");
+    let (of_other, schema) = ("/machines/other/queries/me", "/machines/notes/schema");
     for (method, path, origin, bearer, status, is_shared) in [
         (Method::OPTIONS, me, PAGE, "", 204, true),
         (Method::POST, me, PAGE, "", 200, true),
         (Method::POST, me, PAGE, "Bearer a.b.c", 401, true),
         (Method::POST, me, PAGE, of_root, 403, true),
-        (
-            Method::POST,
-            "/machines/notes/commands/taken",
-            PAGE,
-            "",
-            422,
-            true,
-        ),
+        (Method::POST, taken, PAGE, "", 422, true),
         (Method::OPTIONS, me, "https://other.example", "", 403, false),
-        (
-            Method::POST,
-            "/machines/other/queries/me",
-            PAGE,
-            "",
-            403,
-            false,
-        ),
-        (
-            Method::OPTIONS,
-            "/machines/notes/apply",
-            PAGE,
-            "",
-            403,
-            false,
-        ),
-        (
-            Method::GET,
-            "/machines/notes/schema",
-            PAGE,
-            of_root,
-            403,
-            false,
-        ),
+        (Method::POST, of_other, PAGE, "", 403, false),
+        (Method::OPTIONS, apply, PAGE, "", 403, false),
+        (Method::GET, schema, PAGE, of_root, 403, false),
         (Method::GET, "/console/", PAGE, "", 403, false),
     ] {
         let headers = [("origin", origin), ("authorization", bearer)];
@@ -314,11 +296,20 @@ async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
                 .contains_key("access-control-allow-credentials")
         );
     }
+    // A preflight allows the headers of tracing.
+    let answer = node
+        .send_with(Method::OPTIONS, me, &[("origin", PAGE)], "")
+        .await;
+    let allowed = answer.header("access-control-allow-headers");
+    for name in ["traceparent", "tracestate", "baggage", "sentry-trace"] {
+        assert_contains!(allowed, name);
+    }
+
     let machine: Value = root.get("/machines").await.json();
     let listed = machine.as_array().into_iter().flatten();
     let module = listed
-        .filter(|it| it["machine"] == "notes")
-        .find_map(|it| it["module"].as_str());
+        .filter(|entry| entry["machine"] == "notes")
+        .find_map(|entry| entry["module"].as_str());
     root.send(Method::DELETE, "/machines/notes", "")
         .await
         .expect(200);
@@ -332,35 +323,9 @@ async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
 }
 
 #[tokio::test]
-async fn a_visitor_is_told_to_sign_in_whether_or_not_the_function_exists() {
-    let (cluster, _issuer) = start(1).await;
-    let node = cluster.client(1);
-    for function in ["post", "closed", "unknown"] {
-        let refused = call(&node, &[], &format!("notes/commands/{function}")).await;
-        let refused = refused.expect(401);
-        assert!(refused.text().contains("sign in and send"), "{refused}");
-    }
-    let other = node.get("/machines").await.expect(401);
-    assert!(other.text().contains("who asks"), "{other}");
-}
-
-#[tokio::test]
-async fn a_preflight_allows_the_headers_of_tracing() {
-    let (cluster, _issuer) = start(1).await;
-    let (node, path) = (cluster.client(1), "/machines/notes/queries/me");
-    let answer = node
-        .send_with(Method::OPTIONS, path, &[("origin", PAGE)], "")
-        .await;
-    let allowed = answer.header("access-control-allow-headers");
-    for name in ["traceparent", "tracestate", "baggage", "sentry-trace"] {
-        assert!(allowed.contains(name), "{allowed}");
-    }
-}
-
-#[tokio::test]
 async fn an_idle_stream_ends_with_its_origin_or_its_key() {
     let (cluster, issuer) = start(1).await;
-    let (node, addr) = (cluster.client(1), cluster.node(1).spec().http_addr);
+    let (node, addr) = (cluster.client(1), cluster.http_addr(1));
     let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
     let http = http.build().expect("a client");
     let open = async |name: &str, value: &str| {
@@ -374,11 +339,11 @@ async fn an_idle_stream_ends_with_its_origin_or_its_key() {
         .await
         .expect(200);
     let text = of_page.text().await.expect("an end");
-    assert!(text.contains("no longer allowed"), "{text}");
+    assert_contains!(text, "no longer allowed");
 
     let of_ann = open("authorization", &issuer.bearer(1, json!({}))).await;
     issuer.publish(2);
     me(&node, &issuer.bearer(2, json!({}))).await.expect(200);
     let text = of_ann.text().await.expect("an end");
-    assert!(text.contains("its key was removed"), "{text}");
+    assert_contains!(text, "its key was removed");
 }

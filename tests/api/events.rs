@@ -1,19 +1,22 @@
 //! `/fsm/events` before any event was emitted.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Cluster, SteadyCluster, assert_contains};
 
-#[tokio::test]
-async fn a_listener_first_gets_the_id_from_which_it_starts() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    a_listener_first_gets_the_id_from_which_it_starts,
+    an_invalid_event_id_is_refused_with_the_expected_format,
+);
+
+async fn a_listener_first_gets_the_id_from_which_it_starts(steady: &SteadyCluster) {
     for client in steady.roles() {
-        let mut from_now = client.listen("/fsm/events", None).await.expect("served");
+        let mut from_now = client.stream("/fsm/events").await;
         let start = from_now.next_block().await.expect("an id");
         assert!(!start.is_message(), "{start:?}");
         assert!(start.id.parse::<u64>().is_ok(), "{start:?}");
 
         let path = "/fsm/events?after=999999.3";
-        let mut later = client.listen(path, None).await.expect("served");
+        let mut later = client.stream(path).await;
         assert_eq!(later.next_block().await.expect("an id").id, "999999.3");
         // A browser that reconnects sends both. The header is the newer one.
         let mut again = client.listen(path, Some("1000000")).await.expect("served");
@@ -21,9 +24,7 @@ async fn a_listener_first_gets_the_id_from_which_it_starts() {
     }
 }
 
-#[tokio::test]
-async fn an_invalid_event_id_is_refused_with_the_expected_format() {
-    let steady = SteadyCluster::start().await;
+async fn an_invalid_event_id_is_refused_with_the_expected_format(steady: &SteadyCluster) {
     for client in steady.roles() {
         for bad in ["", "x", "-1", "1.", "1.2.3", "1.4294967296", "%ff"] {
             let path = format!("/fsm/events?after={bad}");
@@ -44,20 +45,17 @@ async fn an_invalid_event_id_is_refused_with_the_expected_format() {
 
 #[tokio::test]
 async fn listeners_over_the_limit_are_refused_until_another_one_leaves() {
-    let cluster = Cluster::start_with(1, &["--max-event-listeners", "2"]).await;
-    let client = cluster.client(1);
-    let first = client.listen("/fsm/events", None).await.expect("served");
-    let _second = client.listen("/fsm/events", None).await.expect("served");
+    let (_cluster, client) = Cluster::single(&["--max-event-listeners", "2"]).await;
+    let first = client.stream("/fsm/events").await;
+    let _second = client.stream("/fsm/events").await;
     let third = client.listen("/fsm/events", None).await;
     let problem = third.expect_err("there is no room").problem(429);
-    assert_eq!(
-        (problem.code.as_str(), problem.limit),
-        ("overloaded", Some(2))
-    );
+    assert_eq!(problem.code, "overloaded");
+    assert_eq!(problem.limit, Some(2));
     assert!(problem.retryable);
 
     drop(first);
-    until("there is room for another", TIMEOUT, async || {
+    eventually("there is room for another", async || {
         let served = client.listen("/fsm/events", None).await;
         check(served.is_ok(), || format!("{served:?}"))
     })

@@ -20,7 +20,7 @@ async fn a_repeated_write_has_the_first_answer_on_every_node() {
     }
     let problem = add(&leader, "first", 2).await.problem(422);
     assert_eq!(problem.code, "idempotency_key_reused");
-    assert_eq!(leader.value("idempotent").await.expect("a sum"), "2");
+    leader.assert_value("idempotent", "2").await;
     add(&leader, "", 1).await.problem(400);
 }
 
@@ -42,8 +42,7 @@ async fn the_answer_survives_a_restart_from_a_snapshot_and_a_failover() {
     );
     cluster.restart(leader).await;
     for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-        cluster.restart(id).await;
+        cluster.kill_and_restart(id).await;
     }
     let leader = cluster.leader().await;
     assert_eq!(

@@ -26,11 +26,11 @@ async fn a_value_comes_from_the_query_or_from_the_body(steady: &SteadyCluster) {
         node.follow(Method::POST, &format!("{path}?val=in%20the%20query"), "")
             .await
             .expect(200);
-        assert_eq!(node.get(&path).await.expect(200).text(), "in the query");
+        assert_eq!(node.get_text(&path).await, "in the query");
         node.follow(Method::POST, &path, "in the body")
             .await
             .expect(200);
-        assert_eq!(node.get(&path).await.expect(200).text(), "in the body");
+        assert_eq!(node.get_text(&path).await, "in the body");
     }
 }
 
@@ -72,7 +72,7 @@ async fn a_value_can_have_any_bytes(steady: &SteadyCluster) {
     let value: Vec<u8> = (0..=255).cycle().take(10_000).collect();
     steady.leader().put("any-bytes", value.clone()).await;
     for node in steady.roles() {
-        assert_eq!(node.value("any-bytes").await.expect("written"), value);
+        node.assert_value("any-bytes", &value).await;
     }
 }
 
@@ -80,7 +80,7 @@ async fn a_later_write_replaces_an_earlier_one(steady: &SteadyCluster) {
     for value in ["first", "second"] {
         steady.leader().put("replaced", value).await;
         for node in steady.roles() {
-            assert_eq!(node.value("replaced").await.expect("written"), value);
+            node.assert_value("replaced", &value).await;
         }
     }
 }
@@ -143,7 +143,7 @@ async fn key_and_keys_are_the_same_route(steady: &SteadyCluster) {
             .await
             .expect(200);
         for path in ["/key/both-spellings", "/keys/both-spellings"] {
-            assert_eq!(node.get(path).await.expect(200).text(), "x");
+            assert_eq!(node.get_text(path).await, "x");
         }
         node.follow(Method::DELETE, "/key/both-spellings", "")
             .await
@@ -178,7 +178,7 @@ async fn a_key_can_be_any_text_if_percent_encoded(steady: &SteadyCluster) {
 
 async fn dots_are_ordinary_keys(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
-    let address = steady.cluster().node(leader).spec().http_addr;
+    let address = steady.cluster().http_addr(leader);
     // Client libraries normalise these paths, so send them raw.
     for target in ["/keys/%2E", "/keys/%2E%2E"] {
         Connection::ask(address, "POST", &format!("{target}?val=dots"))
@@ -191,9 +191,7 @@ async fn dots_are_ordinary_keys(steady: &SteadyCluster) {
 }
 
 async fn a_key_that_is_not_utf8_is_refused(steady: &SteadyCluster) {
-    let [leader, follower] = steady
-        .role_ids()
-        .map(|id| steady.cluster().node(id).spec().http_addr);
+    let [leader, follower] = steady.role_ids().map(|id| steady.cluster().http_addr(id));
     for method in ["GET", "POST", "DELETE"] {
         Connection::ask(leader, method, "/keys/%FF%FE?val=x")
             .await

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use reqwest::Method;
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Client, Cluster, guest};
+use rkv_tests::{Client, Cluster, assert_contains, guest};
 use serde_json::Value;
 
 use crate::users::{As, log_in};
@@ -38,8 +38,7 @@ async fn start() -> (Cluster, Client, Client) {
     cluster.set_failpoints(Some("apply-before=sleep(200)".to_owned()));
     cluster.grow_to(3).await;
     let late = cluster.client(3);
-    let known = late.post_until_final("/machines/counter/query", "get");
-    known.await.expect(200);
+    late.query("counter", "get").await;
     let enable = leader.send(Method::PUT, "/auth?enabled=true", "");
     enable.await.expect(200);
     (cluster, leader, late)
@@ -143,7 +142,7 @@ async fn a_stream_begins_with_its_right_and_ends_with_its_token() {
     emit.await.expect(200);
     for stream in streams {
         let text = stream.text().await.expect("the stream ends");
-        assert!(text.contains("event: failed"), "{text}");
+        assert_contains!(text, "event: failed");
         assert!(!text.contains("news"), "{text}");
     }
 }
@@ -175,8 +174,7 @@ async fn a_module_can_be_tried_and_read_right_after_its_upload() {
     cluster.set_failpoints(Some("module-before-store=sleep(1000)".to_owned()));
     cluster.grow_to(3).await;
     let late = cluster.client(3);
-    let known = late.post_until_final("/machines/counter/query", "get");
-    known.await.expect(200);
+    late.query("counter", "get").await;
     let next = guest("next-rkv-faulty");
     let uploaded: Value = leader.post("/fsm/modules", next).await.expect(201).json();
     let id = uploaded["module"].as_str().expect("an id");

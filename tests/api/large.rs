@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use reqwest::Method;
-use rkv_tests::command_line::{addresses, said};
+use rkv_tests::command_line::said;
 use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, assert_contains};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ async fn fill(client: &Client, keys: usize, lease: Option<&str>) {
 }
 
 async fn history(client: &Client) -> Value {
-    client.get("/history").await.expect(200).json()
+    client.get_json("/history").await
 }
 
 fn delete_all() -> String {
@@ -39,17 +39,16 @@ fn delete_all() -> String {
 }
 
 async fn activate_with(client: &Client, limits: &str) {
-    let fsm: Value = client.get("/fsm").await.expect(200).json();
-    let module = fsm["active"]["module"].as_str().expect("a module");
+    let module = client.active_module().await;
     let path = format!("/fsm/activate?module={module}&{limits}");
     client.post(&path, "").await.expect(200);
 }
 
 async fn until_emptied(client: &Client) {
     until("the space is free", 4 * TIMEOUT, async || {
-        let stats: Value = client.get("/stats").await.expect(200).json();
+        let stats: Value = client.get_json("/stats").await;
         let used = &stats["fsm"]["map"]["used_bytes"];
-        check(used.as_u64().is_some_and(|it| it < 1_000), || {
+        check(used.as_u64().is_some_and(|bytes| bytes < 1_000), || {
             used.to_string()
         })
     })
@@ -94,7 +93,7 @@ async fn a_large_lease_is_revoked_and_a_watch_gets_every_key() {
     fill(&client, KEYS, Some("7")).await;
     let after = &history(&client).await["revision"];
     let path = format!("/keys?prefix=k&watch=true&after={after}");
-    let mut watch = client.listen(&path, None).await.expect("a stream");
+    let mut watch = client.stream(&path).await;
     client.delete("/leases/7").await.expect(200);
     assert_eq!(history(&client).await["keys"], 0);
     let mut deleted = BTreeSet::new();
@@ -119,7 +118,7 @@ async fn a_large_prefix_is_deleted_once_unless_the_delete_has_a_condition() {
         "then": [{ "delete": { "prefix": "k" } }],
     });
     let refused = client.post("/txn", guarded.to_string()).await;
-    assert!(refused.problem(422).detail.contains("16 MiB"), "{refused}");
+    assert_contains!(refused.problem(422).detail, "16 MiB");
 
     let headers = [("idempotency-key", "once")];
     let delete = || client.send_with(Method::POST, "/txn", &headers, delete_all());
@@ -148,18 +147,17 @@ async fn what_exceeds_the_memory_of_the_module_is_deleted_in_smaller_parts() {
 
 #[tokio::test]
 async fn the_history_gives_way_to_puts_and_rkv_compact_frees_the_rest() {
-    let cluster = Cluster::start(1).await;
-    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let (cluster, client) = Cluster::single(&[]).await;
     activate_with(&client, "quota_mb=2").await;
     for _ in 0..40 {
         let put = client.post("/keys/key", vec![b'x'; 200_000]);
         put.await.expect(200);
     }
-    said(&nodes, &["compact", "1000"], 1).await;
-    assert_eq!(said(&nodes, &["compact", "41"], 0).await, "42\n");
+    said(&cluster, "compact 1000", 1).await;
+    assert_eq!(said(&cluster, "compact 41", 0).await, "42\n");
     client.post("/txn", delete_all()).await.expect(200);
     for _ in 0..2 {
-        assert_eq!(said(&nodes, &["compact"], 0).await, "44\n");
+        assert_eq!(said(&cluster, "compact", 0).await, "44\n");
     }
     until_emptied(&client).await;
 }
@@ -181,7 +179,7 @@ async fn one_delete_and_a_compaction_free_a_short_disk() {
         }
     }
     client.post("/txn", delete_all()).await.expect(200);
-    said(&addresses(&cluster), &["compact"], 0).await;
+    said(&cluster, "compact", 0).await;
     until_emptied(&client).await;
     until("puts are accepted again", 4 * TIMEOUT, async || {
         client.post("/keys/again", "x").await.has_status(200)

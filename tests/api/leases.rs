@@ -4,12 +4,16 @@ use std::time::{Duration, Instant};
 
 use reqwest::Method;
 use rkv_tests::SteadyCluster;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use serde_json::Value;
 
-#[tokio::test]
-async fn a_lease_deletes_its_keys_when_nobody_renews_it() {
-    let steady = SteadyCluster::start().await;
+rkv_tests::on_one_cluster!(
+    a_lease_deletes_its_keys_when_nobody_renews_it,
+    a_key_with_a_ttl_has_a_lease_of_its_own,
+    a_revoked_lease_ends_at_once,
+);
+
+async fn a_lease_deletes_its_keys_when_nobody_renews_it(steady: &SteadyCluster) {
     let client = steady.follower();
     let lease: Value = client.post("/leases?ttl=6s", "").await.expect(200).json();
     let granted = Instant::now();
@@ -24,12 +28,10 @@ async fn a_lease_deletes_its_keys_when_nobody_renews_it() {
         renewed = Instant::now();
         client.send(Method::PUT, &lease, "").await.expect(200);
     }
-    let view: Value = client.get(&lease).await.expect(200).json();
-    assert_eq!(
-        (&view["keys"][0]["key"], &view["granted_ttl"]),
-        (&"lease-a".into(), &6.into())
-    );
-    until("the lease ends", TIMEOUT, async || {
+    let view: Value = client.get_json(&lease).await;
+    assert_eq!(view["keys"][0]["key"], "lease-a");
+    assert_eq!(view["granted_ttl"], 6);
+    eventually("the lease ends", async || {
         let value = client.value("lease-a").await;
         check(value.is_none(), || format!("{value:?}"))
     })
@@ -40,9 +42,7 @@ async fn a_lease_deletes_its_keys_when_nobody_renews_it() {
     client.send(Method::PUT, &path, "x").await.problem(404);
 }
 
-#[tokio::test]
-async fn a_key_with_a_ttl_has_a_lease_of_its_own() {
-    let steady = SteadyCluster::start().await;
+async fn a_key_with_a_ttl_has_a_lease_of_its_own(steady: &SteadyCluster) {
     let client = steady.leader();
     let put = async |query: &str| {
         let path = format!("/keys/lease-ttl{query}");
@@ -51,7 +51,7 @@ async fn a_key_with_a_ttl_has_a_lease_of_its_own() {
     put("?ttl=1s").await;
     put("").await;
     put("?ttl=1s").await;
-    until("the key is gone", TIMEOUT, async || {
+    eventually("the key is gone", async || {
         let value = client.value("lease-ttl").await;
         check(value.is_none(), || format!("{value:?}"))
     })
@@ -62,9 +62,7 @@ async fn a_key_with_a_ttl_has_a_lease_of_its_own() {
     }
 }
 
-#[tokio::test]
-async fn a_revoked_lease_ends_at_once() {
-    let steady = SteadyCluster::start().await;
+async fn a_revoked_lease_ends_at_once(steady: &SteadyCluster) {
     let client = steady.leader();
     client.post("/leases?ttl=1h&id=4711", "").await.expect(200);
     let again = client.post("/leases?ttl=1h&id=4711", "").await;
@@ -72,7 +70,7 @@ async fn a_revoked_lease_ends_at_once() {
     let path = "/keys/lease-revoked?lease=4711";
     client.send(Method::PUT, path, "x").await.expect(200);
     client.post("/leases?ttl=30m&id=4712", "").await.expect(200);
-    let ids: Vec<String> = client.get("/leases").await.expect(200).json();
+    let ids: Vec<String> = client.get_json("/leases").await;
     let place = |wanted: &str| ids.iter().position(|id| id == wanted).expect("it is there");
     assert!(place("4712") < place("4711"), "it ends first: {ids:?}");
     client.delete("/leases/4711").await.expect(200);

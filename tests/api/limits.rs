@@ -19,7 +19,7 @@ async fn a_key_can_have_at_most_4_kib(steady: &SteadyCluster) {
     for node in steady.roles() {
         let longest = "k".repeat(MAX_KEY_BYTES);
         node.put(&longest, "x").await;
-        assert_eq!(node.value(&longest).await.expect("written"), "x");
+        node.assert_value(&longest, "x").await;
         node.remove(&longest).await;
 
         let path = key_path(&"k".repeat(MAX_KEY_BYTES + 1));
@@ -77,16 +77,11 @@ async fn a_body_can_have_at_most_8_mib(steady: &SteadyCluster) {
 #[tokio::test]
 async fn limits_can_be_set_by_flags() {
     let flags = [
-        "--max-key-bytes",
-        "8",
-        "--max-value-bytes",
-        "16",
-        "--max-body-bytes",
-        "64",
+        "--max-key-bytes=8",
+        "--max-value-bytes=16",
+        "--max-body-bytes=64",
     ];
-    let mut cluster = Cluster::start_with(1, &flags).await;
-    let leader = cluster.leader().await;
-    let node = cluster.client(leader);
+    let (_cluster, node) = Cluster::single(&flags).await;
     node.put("12345678", "0123456789abcdef").await;
     assert_eq!(
         node.post("/keys/123456789", "x").await.problem(413).limit,

@@ -3,7 +3,7 @@
 use futures::{SinkExt, StreamExt};
 use reqwest::Method;
 use rkv_tests::Cluster;
-use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::wait::{TIMEOUT, eventually};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -19,7 +19,7 @@ struct Socket(WebSocketStream<MaybeTlsStream<TcpStream>>);
 impl Socket {
     /// Fails with the status of a refused upgrade.
     async fn connect(cluster: &Cluster, machine: &str, origin: &str) -> Result<Self, u16> {
-        let node = cluster.node(1).spec().http_addr;
+        let node = cluster.http_addr(1);
         let url = format!("ws://{node}/machines/{machine}/live");
         let mut request = url.into_client_request().expect("a URL");
         if !origin.is_empty() {
@@ -41,7 +41,7 @@ impl Socket {
 
     /// Waits until a socket with a token that expires soon has the first result of `me`.
     async fn expiring(cluster: &Cluster, issuer: &Issuer, fresh: Option<&str>) -> Self {
-        until("a socket that began in time", TIMEOUT, async || {
+        eventually("a socket that began in time", async || {
             let mut socket = Self::of_page(cluster).await;
             let bearer = issuer.bearer(1, json!({ "exp": now_seconds() + 2 }));
             let mut last = socket.auth(&bearer).await;
@@ -51,9 +51,10 @@ impl Socket {
             if let Some(fresh) = fresh.filter(|_| last["type"] == "result") {
                 last = socket.auth(fresh).await;
             }
-            match last["type"] == "error" {
-                true => Err(last.to_string()),
-                false => Ok(socket),
+            if last["type"] == "error" {
+                Err(last.to_string())
+            } else {
+                Ok(socket)
             }
         })
         .await

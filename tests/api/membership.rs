@@ -1,7 +1,7 @@
 //! `/nodes/{id}` and `/leader`: requests that are refused or change nothing.
 
 use reqwest::Method;
-use rkv_tests::{Loopback, SteadyCluster};
+use rkv_tests::{Loopback, SteadyCluster, assert_contains};
 
 rkv_tests::on_one_cluster!(
     adding_a_member_again_changes_nothing,
@@ -21,7 +21,7 @@ async fn assert_unchanged(steady: &SteadyCluster) {
 
 async fn adding_a_member_again_changes_nothing(steady: &SteadyCluster) {
     let [_, member] = steady.role_ids();
-    let address = steady.cluster().node(member).spec().raft_addr;
+    let address = steady.cluster().raft_addr(member);
     for node in steady.roles() {
         for path in ["nodes", "node"] {
             let target = format!("/{path}/{member}?addr={address}");
@@ -36,7 +36,7 @@ async fn a_node_that_does_not_answer_is_not_added(steady: &SteadyCluster) {
     for node in steady.roles() {
         let target = format!("/nodes/9?addr={unused}");
         let problem = node.follow(Method::POST, &target, "").await.problem(409);
-        assert!(problem.detail.contains(&unused.to_string()), "{problem:?}");
+        assert_contains!(problem.detail, &unused.to_string());
     }
     assert_unchanged(steady).await;
 }
@@ -44,7 +44,7 @@ async fn a_node_that_does_not_answer_is_not_added(steady: &SteadyCluster) {
 async fn a_node_is_not_added_with_the_address_of_another(steady: &SteadyCluster) {
     let [leader, follower] = steady.role_ids();
     for id in [leader, follower] {
-        let address = steady.cluster().node(id).spec().raft_addr;
+        let address = steady.cluster().raft_addr(id);
         let target = format!("/nodes/9?addr={address}");
         steady.leader().post(&target, "").await.problem(409);
     }
@@ -53,7 +53,7 @@ async fn a_node_is_not_added_with_the_address_of_another(steady: &SteadyCluster)
 
 async fn a_member_is_not_removed_with_a_wrong_address(steady: &SteadyCluster) {
     let [leader, follower] = steady.role_ids();
-    let wrong = steady.cluster().node(leader).spec().raft_addr;
+    let wrong = steady.cluster().raft_addr(leader);
     for path in ["nodes", "node", "join"] {
         let target = format!("/{path}/{follower}?addr={wrong}");
         for node in steady.roles() {

@@ -5,14 +5,13 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn each_mistake_is_named() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let detail = async |path: &str, body: Vec<u8>| {
         let problem: Value = client.post(path, body).await.parse();
         problem["detail"].as_str().expect("a problem").to_owned()
     };
 
-    let keys: Value = (0..101).map(|it| (it.to_string(), "value")).collect();
+    let keys: Value = (0..101).map(|key| (key.to_string(), "value")).collect();
     assert_contains!(
         detail("/keys", keys.to_string().into()).await,
         "101 keys",
@@ -32,7 +31,7 @@ async fn each_mistake_is_named() {
     );
 
     let other = Cluster::start(1).await;
-    let addition = format!("/node/4?addr={}", other.node(1).spec().http_addr);
+    let addition = format!("/node/4?addr={}", other.http_addr(1));
     assert_contains!(
         detail(&addition, Vec::new()).await,
         "address for HTTP clients"

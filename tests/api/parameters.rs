@@ -2,7 +2,7 @@
 //! believe that its condition held.
 
 use reqwest::Method;
-use rkv_tests::SteadyCluster;
+use rkv_tests::{SteadyCluster, assert_contains};
 use serde_json::Value;
 
 use crate::routes;
@@ -34,7 +34,7 @@ async fn every_route_refuses_unknown_parameters(steady: &SteadyCluster) {
 async fn every_route_refuses_a_body_or_a_precondition_that_it_does_not_read(
     steady: &SteadyCluster,
 ) {
-    let document: Value = steady.leader().get("/openapi.json").await.json();
+    let document: Value = steady.leader().get_json("/openapi.json").await;
     let mut refusals = 0;
     for node in steady.roles() {
         for ((method, path), template) in routes::all().zip(routes::templates()) {
@@ -42,10 +42,7 @@ async fn every_route_refuses_a_body_or_a_precondition_that_it_does_not_read(
             assert!(operation.is_object(), "{method} {template}");
             if operation["requestBody"].is_null() {
                 let answer = node.send(method.clone(), &path, "machine=jobs").await;
-                assert!(
-                    answer.problem(400).detail.contains("reads no body"),
-                    "{answer}"
-                );
+                assert_contains!(answer.problem(400).detail, "reads no body");
                 refusals += 1;
             }
             for name in ["If-Match", "If-None-Match", "If-Unmodified-Since"] {
@@ -56,10 +53,7 @@ async fn every_route_refuses_a_body_or_a_precondition_that_it_does_not_read(
                     let answer = node
                         .send_with(method.clone(), &path, &[(name, "*")], "")
                         .await;
-                    assert!(
-                        answer.problem(400).detail.contains("precondition"),
-                        "{answer}"
-                    );
+                    assert_contains!(answer.problem(400).detail, "precondition");
                 }
             }
         }
@@ -70,15 +64,12 @@ async fn every_route_refuses_a_body_or_a_precondition_that_it_does_not_read(
 
 async fn a_repeated_parameter_is_refused(steady: &SteadyCluster) {
     let answer = steady.leader().post("/keys/repeated?val=1&val=2", "").await;
-    assert!(
-        answer.problem(400).detail.contains("only one `val`"),
-        "{answer}"
-    );
+    assert_contains!(answer.problem(400).detail, "only one `val`");
 }
 
 async fn a_change_of_access_can_depend_on_the_revision(steady: &SteadyCluster) {
     let [leader, follower] = steady.roles();
-    let auth: Value = leader.get("/auth").await.json();
+    let auth: Value = leader.get_json("/auth").await;
     let revision = format!("\"{}\"", auth["revision"]);
     let condition = [("if-match", &revision[..])];
     for (role, status) in [("/roles/first", 200), ("/roles/second", 412)] {
@@ -96,7 +87,7 @@ async fn an_unsupported_condition_is_refused(steady: &SteadyCluster) {
         let path = format!("/keys/parameters?val=x&{parameter}");
         let problem = leader.post(&path, "").await.problem(400);
         assert_eq!(problem.outcome.as_deref(), Some("not_applied"));
-        assert!(problem.detail.contains("takes only val"), "{problem:?}");
+        assert_contains!(problem.detail, "takes only val");
     }
     for (name, value) in [
         ("if-none-match", "*"),
@@ -107,7 +98,7 @@ async fn an_unsupported_condition_is_refused(steady: &SteadyCluster) {
         let path = "/keys/parameters";
         let answer = leader.send_with(Method::POST, path, &headers, "x").await;
         let problem = answer.problem(400);
-        assert!(problem.detail.contains(name), "{problem:?}");
+        assert_contains!(problem.detail, name);
     }
     assert_eq!(leader.value("parameters").await, None);
 }
@@ -119,7 +110,7 @@ async fn a_watch_refuses_parameters_of_a_single_read(steady: &SteadyCluster) {
         "/keys?watch=true&limit=1",
     ] {
         let problem = steady.leader().get(path).await.problem(400);
-        assert!(problem.detail.contains("watch=true"), "{problem:?}");
+        assert_contains!(problem.detail, "watch=true");
     }
 }
 
@@ -127,8 +118,7 @@ async fn a_watch_refuses_parameters_of_a_single_read(steady: &SteadyCluster) {
 async fn the_error_for_a_misspelt_parameter_lists_the_valid_ones(steady: &SteadyCluster) {
     let path = format!("/fsm/activate?module={0}&expct={0}", "0".repeat(64));
     let problem = steady.leader().post(&path, "").await.problem(400);
-    assert!(problem.detail.contains("`expct`"), "{problem:?}");
-    assert!(problem.detail.contains("expect"), "{problem:?}");
+    assert_contains!(problem.detail, "`expct`", "expect");
 }
 
 async fn a_switch_refuses_an_unknown_state(steady: &SteadyCluster) {
@@ -136,7 +126,7 @@ async fn a_switch_refuses_an_unknown_state(steady: &SteadyCluster) {
     for switch in [&activate[..], "rollback?"] {
         let path = format!("/machines/main/{switch}state=migrate");
         let problem = steady.leader().post(&path, "").await.problem(400);
-        assert!(problem.detail.contains("omit it"), "{problem:?}");
+        assert_contains!(problem.detail, "omit it");
     }
 }
 
@@ -146,6 +136,6 @@ async fn an_error_of_the_module_contains_its_code(steady: &SteadyCluster) {
         let failure = problem.failure.clone().expect("the module's reason");
         assert!(!failure.message.is_empty(), "{problem:?}");
         let code = format!("(code {})", failure.code);
-        assert!(problem.detail.contains(&code), "{problem:?}");
+        assert_contains!(problem.detail, &code);
     }
 }

@@ -17,7 +17,7 @@ async fn each_node_tells_what_a_return_to_the_rollback_state_discards() {
         (2, "/machines/main/previous"),
         (3, "/fsm/previous"),
     ] {
-        let plan: Value = cluster.client(node).get(path).await.expect(200).json();
+        let plan: Value = cluster.client(node).get_json(path).await;
         assert!(plan["dropped_commands"].as_u64() >= Some(1), "{plan}");
         let sizes = plan["effects"][0].as_str().expect("a line");
         assert!(sizes.contains("to the rollback state ("), "{plan}");

@@ -1,7 +1,7 @@
 //! Every error has an `application/problem+json` body.
 
 use reqwest::Method;
-use rkv_tests::SteadyCluster;
+use rkv_tests::{SteadyCluster, assert_contains};
 
 rkv_tests::on_one_cluster!(
     an_unknown_route_is_a_404_with_a_body,
@@ -45,7 +45,7 @@ async fn a_wrong_method_is_a_405_with_the_allowed_ones(steady: &SteadyCluster) {
 async fn an_error_names_the_wrong_parameter(steady: &SteadyCluster) {
     for node in steady.roles() {
         let problem = node.get("/stats?scope=universe").await.problem(400);
-        assert!(problem.detail.contains("scope"), "{problem:?}");
+        assert_contains!(problem.detail, "scope");
         let problem = node
             .follow(Method::POST, "/nodes/one?addr=127.0.0.1:1", "")
             .await;

@@ -65,15 +65,6 @@ async fn one_person_has_one_name_with_several_audiences_or_none() {
 }
 
 #[tokio::test]
-async fn an_opaque_token_is_not_called_a_wrong_password() {
-    let (cluster, _issuer) = start_with(1, &[]).await;
-    let refused = me(&cluster.client(1), "Bearer ya29.opaque")
-        .await
-        .expect(401);
-    assert!(refused.text().contains("neither a JWT nor"), "{refused}");
-}
-
-#[tokio::test]
 async fn the_web_view_of_an_app_can_be_an_origin() {
     let (cluster, _issuer) = start_with(1, &[]).await;
     let (node, app) = (cluster.client(1), "capacitor://localhost");

@@ -14,7 +14,7 @@ async fn nginx_needs_nothing_but_proxy_pass() {
     let steady = SteadyCluster::start().await;
     let nodes = steady.cluster().ids().into_iter();
     let servers: String = nodes
-        .map(|id| format!("server {};", steady.cluster().node(id).spec().http_addr))
+        .map(|id| format!("server {};", steady.cluster().http_addr(id)))
         .collect();
     let address = Loopback::random().free().expect("a port");
     let folder = TempDir::new().expect("a folder");
@@ -38,17 +38,13 @@ async fn nginx_needs_nothing_but_proxy_pass() {
 
     let client = Client::new(address);
     client.wait_for("/state").await;
-    let mut watch = client
-        .listen("/keys?prefix=proxy/&watch=true", None)
-        .await
-        .expect("served");
+    let mut watch = client.stream("/keys?prefix=proxy/&watch=true").await;
     assert_eq!(watch.next().await.event, "synced");
     for path in ["/keys/proxy/a/b", "/keys/proxy%2Fc%2Fd"] {
         client.send(Method::PUT, path, "1").await.expect(200);
         assert_eq!(watch.next().await.event, "change");
-        assert_eq!(client.get(path).await.expect(200).text(), "1");
+        assert_eq!(client.get_text(path).await, "1");
     }
-    let written = steady.leader().value("proxy/a/b").await;
-    assert_eq!(written.expect("the key has slashes"), "1");
+    steady.leader().assert_value("proxy/a/b", "1").await;
     process.stop().await;
 }

@@ -1,8 +1,8 @@
 //! Reads are linearizable on every node. `?consistency=stale` returns the node's local state.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{SteadyCluster, key_path};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{SteadyCluster, assert_contains, key_path};
 
 rkv_tests::on_one_cluster!(
     every_node_returns_a_value_once_it_was_acknowledged,
@@ -39,7 +39,7 @@ async fn every_node_lists_a_key_once_it_was_acknowledged(steady: &SteadyCluster)
 async fn a_stale_read_eventually_returns_a_write(steady: &SteadyCluster) {
     steady.leader().put("stale-read", "x").await;
     for node in steady.roles() {
-        until("the node has applied the write", TIMEOUT, async || {
+        eventually("the node has applied the write", async || {
             let value = node.stale_value("stale-read").await;
             check(value.as_deref() == Some(b"x"), || format!("{value:?}"))
         })
@@ -62,27 +62,20 @@ async fn stale_and_linearizable_reads_have_the_same_answer(steady: &SteadyCluste
             let linearizable = leader.send(Method::GET, &path, body).await;
             let stale_path = format!("{path}?consistency=stale");
             let stale = leader.send(Method::GET, &stale_path, body).await;
-            assert_eq!(
-                (linearizable.status, stale.status),
-                (status, status),
-                "{key}"
-            );
+            assert_eq!(linearizable.status, status, "{key}");
+            assert_eq!(stale.status, status, "{key}");
             let kind = linearizable.header("content-type");
             assert_eq!(kind, stale.header("content-type"));
             if status == 200 {
-                assert_eq!(
-                    (linearizable.text(), stale.text()),
-                    ("twelve bytes", "twelve bytes")
-                );
+                assert_eq!(linearizable.text(), "twelve bytes");
+                assert_eq!(stale.text(), "twelve bytes");
             } else {
                 let id = stale.header("x-request-id");
-                assert!(stale.text().contains(id), "{}", stale.text());
+                assert_contains!(stale.text(), id);
                 let [linearizable, stale] =
                     [linearizable, stale].map(|answer| answer.problem(status));
-                assert_eq!(
-                    (linearizable.code, linearizable.detail),
-                    (stale.code, stale.detail)
-                );
+                assert_eq!(linearizable.code, stale.code);
+                assert_eq!(linearizable.detail, stale.detail);
             }
         }
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
 use rkv_tests::{Client, Cluster, Process, SteadyCluster};
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -118,7 +118,7 @@ async fn a_leader_that_was_suspended_stops() {
     leader.wait_for_log("step 1", TIMEOUT).await;
 
     leader.pause();
-    until("its lease has ended", TIMEOUT, async || {
+    eventually("its lease has ended", async || {
         let key = node.get("/keys/suspended").await;
         check(key.status == 404, || format!("{key:?}"))
     })
@@ -183,9 +183,8 @@ async fn each_job_is_done_once() {
 /// The outage is longer than the retries of curl.
 #[tokio::test]
 async fn no_recipe_announces_a_result_during_an_outage() {
-    let mut cluster = Cluster::start(1).await;
+    let (mut cluster, node) = Cluster::single(&[]).await;
     cluster.node_mut(1).kill9();
-    let node = cluster.client(1);
     let recipes = [
         "configuration",
         "counter",
@@ -212,8 +211,7 @@ async fn no_recipe_announces_a_result_during_an_outage() {
 
 #[tokio::test]
 async fn watches_keep_their_values_through_an_outage_and_follow_a_new_cluster() {
-    let mut cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (mut cluster, node) = Cluster::single(&[]).await;
     node.put("config/a", "1").await;
     let bash = script("configuration.md")
         .replace("SECONDS < 3", "SECONDS < 300")

@@ -14,7 +14,7 @@ rkv_tests::on_one_cluster!(
 
 async fn a_follower_redirects_writes_to_the_leader(steady: &SteadyCluster) {
     let [leader, _] = steady.role_ids();
-    let leader = steady.cluster().node(leader).spec().http_addr;
+    let leader = steady.cluster().http_addr(leader);
     let writes = [
         (Method::POST, "/keys/redirected?val=x"),
         (Method::POST, "/key/redirected?val=x"),
@@ -64,7 +64,7 @@ async fn administration_has_the_same_answer_on_every_node(steady: &SteadyCluster
             "{on_leader}"
         );
         let [on_leader, on_follower] = [on_leader, on_follower].map(|answer| {
-            let problem: Value = serde_json::from_slice(&answer.body).expect("JSON");
+            let problem: Value = answer.parse();
             problem
         });
         assert_eq!(on_leader["detail"], on_follower["detail"], "{target}");
@@ -75,8 +75,7 @@ async fn administration_has_the_same_answer_on_every_node(steady: &SteadyCluster
 /// The follower streams the body to the leader.
 async fn a_follower_takes_a_module(steady: &SteadyCluster) {
     let follower = steady.follower();
-    let fsm: Value = follower.get("/fsm").await.json();
-    let module = fsm["active"]["module"].as_str().expect("an id").to_owned();
+    let module = follower.active_module().await;
     let path = format!("/fsm/modules/{module}");
     let accept = [("accept", "application/wasm")];
     let bytes = follower.send_with(Method::GET, &path, &accept, "").await;
@@ -93,10 +92,7 @@ async fn a_write_with_a_body_succeeds_after_the_redirect(steady: &SteadyCluster)
         .follow(Method::POST, "/keys/followed", value.clone())
         .await;
     answer.expect(200);
-    assert_eq!(
-        steady.follower().value("followed").await.expect("written"),
-        value
-    );
+    steady.follower().assert_value("followed", &value).await;
 }
 
 async fn reads_are_not_redirected(steady: &SteadyCluster) {

@@ -4,15 +4,11 @@ use reqwest::Method;
 use rkv_tests::{Answer, Client, Cluster};
 use serde_json::{Value, json};
 
-fn body(problem: &Answer) -> Value {
-    serde_json::from_str(problem.text()).expect("JSON")
-}
-
 /// Checks the actions of an error, and that its reason is free of advice. Returns the reason.
 #[track_caller]
 fn expect_remedy(answer: &Answer, status: u16, actions: &[&str]) -> String {
     let problem = answer.problem(status);
-    let remedy = &body(answer)["remedy"];
+    let remedy = &answer.parse::<Value>()["remedy"];
     assert_eq!(remedy["actions"], json!(actions), "{answer}");
     let reason = remedy["reason"].as_str().expect("a reason");
     assert!(problem.detail.len() > reason.len(), "{answer}");
@@ -30,8 +26,8 @@ async fn upload(client: &Client, package: &str) -> String {
 #[tokio::test]
 async fn a_refused_activation_has_the_same_remedy_on_the_leader_and_a_follower() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let ledger = upload(&cluster.client(leader), "rkv-example-ledger").await;
+    let leader = cluster.leader_client().await;
+    let ledger = upload(&leader, "rkv-example-ledger").await;
     let activate = format!("/fsm/activate?module={ledger}");
     for id in cluster.ids() {
         let answer = cluster.client(id).post_until_final(&activate, "").await;
@@ -44,8 +40,7 @@ async fn a_refused_activation_has_the_same_remedy_on_the_leader_and_a_follower()
 
 #[tokio::test]
 async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let dry_run = async |module: &str| -> Value {
         let path = format!("/fsm/modules/{module}/dry-run");
         client.post_ok(&path, "").await.json()
@@ -69,8 +64,7 @@ async fn a_refused_dry_run_and_a_refused_rollback_name_the_state_that_works() {
 
 #[tokio::test]
 async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let answer = client.get("/machines/jobs").await;
     let reason = expect_remedy(&answer, 404, &["add_machine"]);
     assert_eq!(reason, "there is no state machine `jobs`");
@@ -89,8 +83,7 @@ async fn adding_a_machine_names_the_parameter_or_route_that_helps() {
 
 #[tokio::test]
 async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let activate = format!("/fsm/activate?module={store}&quota_mb=1");
     client.post(&activate, "").await.expect(200);
@@ -108,12 +101,11 @@ async fn a_full_store_can_be_emptied_or_given_a_higher_quota() {
 
 #[tokio::test]
 async fn other_errors_have_no_remedy_and_the_field_is_documented() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    let conflict = body(&client.post("/fsm/rollback", "").await.expect(409));
+    let (_cluster, client) = Cluster::single(&[]).await;
+    let conflict: Value = client.post("/fsm/rollback", "").await.expect(409).parse();
     assert_eq!(conflict.get("remedy"), None);
 
-    let document: Value = client.get("/openapi.json").await.expect(200).json();
+    let document: Value = client.get_json("/openapi.json").await;
     let remedy = &document["components"]["schemas"]["Problem"]["properties"]["remedy"];
     assert_eq!(remedy["required"], json!(["reason", "actions"]));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use reqwest::Method;
-use rkv_tests::{Answer, Client};
+use rkv_tests::{Answer, Client, assert_contains};
 use serde_json::{Value, json};
 
 use crate::end_users::{call, start_with};
@@ -46,12 +46,10 @@ async fn a_cursor_hides_its_row_and_works_on_every_node_and_after_a_restart() {
         page.json::<Value>()["next"].clone()
     };
     let root = log_in(&node, "root").await.header;
-    let (plain, sealed) = (
-        next(&node, &[("authorization", &root)]).await,
-        next(&node, &[]).await,
-    );
+    let plain = next(&node, &[("authorization", &root)]).await;
+    let sealed = next(&node, &[]).await;
     let ann_in_hex = "616e6e";
-    assert!(plain.to_string().contains(ann_in_hex), "{plain}");
+    assert_contains!(plain.to_string(), ann_in_hex);
     assert!(!sealed.to_string().contains(ann_in_hex), "{sealed}");
     let refusal = call(&node, &[], "notes/queries/more").await.expect(422);
     assert!(

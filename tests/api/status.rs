@@ -1,7 +1,6 @@
 //! `/health`, `/state`, `/servers` and `/stats`.
 
 use rkv_tests::SteadyCluster;
-use rkv_tests::wait::{TIMEOUT, check, until};
 
 rkv_tests::on_one_cluster!(
     the_body_of_health_is_health,
@@ -14,7 +13,7 @@ rkv_tests::on_one_cluster!(
 
 async fn the_body_of_health_is_health(steady: &SteadyCluster) {
     for node in steady.roles() {
-        assert_eq!(node.get("/health").await.expect(200).text(), "health");
+        assert_eq!(node.get_text("/health").await, "health");
     }
 }
 
@@ -57,10 +56,9 @@ async fn stats_are_those_of_the_queried_node(steady: &SteadyCluster) {
         .zip(["Leader", "Follower"])
     {
         let stats = node.stats().await;
-        assert_eq!(
-            (stats.id, stats.state.as_str(), stats.leader),
-            (id, state, Some(leader))
-        );
+        assert_eq!(stats.id, id);
+        assert_eq!(stats.state.as_str(), state);
+        assert_eq!(stats.leader, Some(leader));
         assert!(stats.term >= 1, "{stats:?}");
         assert!(stats.applied_index <= stats.committed_index, "{stats:?}");
         assert!(stats.committed_index <= stats.last_log_index, "{stats:?}");
@@ -74,13 +72,8 @@ async fn the_applied_index_includes_acknowledged_writes(steady: &SteadyCluster) 
     let before = steady.leader().stats().await.applied_index;
     steady.leader().put("applied", "x").await;
     for node in steady.roles() {
-        until("the write is applied", TIMEOUT, async || {
-            let applied = node.stats().await.applied_index;
-            check(applied > before, || {
-                format!("{applied:?}, {before:?} before the write")
-            })
-        })
-        .await;
+        node.wait_for_stats("the write is applied", |stats| stats.applied_index > before)
+            .await;
     }
 }
 

@@ -92,7 +92,7 @@ async fn numbers_are_added_up(steady: &SteadyCluster) {
     leader.put("store-text", "text").await;
     add(&leader, "store-text", "1").await.problem(422);
     add(&leader, "store-sum", "1.5").await.problem(400);
-    assert_eq!(leader.value("store-sum").await.expect("a sum"), "-2");
+    leader.assert_value("store-sum", "-2").await;
 }
 
 async fn a_transaction_does_one_branch_as_a_whole(steady: &SteadyCluster) {
@@ -113,11 +113,9 @@ async fn a_transaction_does_one_branch_as_a_whole(steady: &SteadyCluster) {
         .await
         .expect(200);
     let done = txn(&follower, transfer).await;
-    assert_eq!(
-        (&done["succeeded"], &done["results"][0]),
-        (&json!(true), &json!({ "value": 6 }))
-    );
-    assert_eq!(follower.value("store-to").await.expect("written"), "4");
+    assert_eq!(done["succeeded"], true);
+    assert_eq!(done["results"][0], json!({ "value": 6 }));
+    follower.assert_value("store-to", "4").await;
 
     let twice = json!({ "then": [
         { "put": { "key": "store-twice", "value": "1" } },
@@ -136,15 +134,13 @@ async fn a_range_with_values_is_of_one_revision(steady: &SteadyCluster) {
             .await;
     }
     let path = "/keys?prefix=store-range/&values=true&limit=2";
-    let page: Value = client.get(path).await.expect(200).json();
-    assert_eq!(
-        (&page["more"], &page["items"][1]["value"]),
-        (&json!(true), &json!("1"))
-    );
+    let page: Value = client.get_json(path).await;
+    assert_eq!(page["more"], true);
+    assert_eq!(page["items"][1]["value"], "1");
     client.put("store-range/3", "later").await;
     let revision = page["revision"].as_i64().expect("a revision");
     let path = format!("{path}&after=store-range/1&revision={revision}");
-    let page: Value = steady.follower().get(&path).await.expect(200).json();
+    let page: Value = steady.follower().get_json(&path).await;
     assert_eq!(page["items"][1]["value"], "3");
     assert_eq!(page["revision"], revision);
 
@@ -160,10 +156,8 @@ async fn a_range_with_values_is_of_one_revision(steady: &SteadyCluster) {
         .map(|line| serde_json::from_str(line).expect("JSON"))
         .collect();
     assert_eq!(lines.len(), 6);
-    assert_eq!(
-        (&lines[3]["value"], &lines[5]["complete"]),
-        (&json!("later"), &json!(true))
-    );
+    assert_eq!(lines[3]["value"], "later");
+    assert_eq!(lines[5]["complete"], true);
 }
 
 #[tokio::test]
@@ -188,9 +182,7 @@ async fn old_revisions_are_gone_after_a_compaction() {
         .send(Method::PUT, "/history?max_changes=7", "")
         .await
         .expect(200);
-    let history: Value = client.get("/history").await.expect(200).json();
-    assert_eq!(
-        (&history["oldest_revision"], &history["max_changes"]),
-        (&json!(3), &json!(7))
-    );
+    let history: Value = client.get_json("/history").await;
+    assert_eq!(history["oldest_revision"], 3);
+    assert_eq!(history["max_changes"], 7);
 }

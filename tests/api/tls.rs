@@ -1,34 +1,24 @@
 //! TLS for clients, with certificates supplied by the operator.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use reqwest::Method;
 use rkv_client::{Client, Error};
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Ca, Cluster, node_files, require_program, run_program};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Ca, Cluster, require_program, run_program};
 use tempfile::TempDir;
 
 /// Nodes with a certificate that serve clients with and without TLS.
 async fn cluster(size: u64) -> (Cluster, TempDir, Ca) {
     let folder = tempfile::tempdir().expect("a folder");
     let ca = Ca::new(folder.path());
-    let [certificate, key] = node_files(folder.path());
-    let text = |path: &Path| path.to_str().expect("a path").to_owned();
-    let (certificate, key, trusted) = (text(&certificate), text(&key), text(&ca.file()));
-    let mut cluster = Cluster::empty(&[
-        "--tls-cert",
-        &certificate,
-        "--tls-key",
-        &key,
-        "--tls-ca",
-        &trusted,
-        "--tls-clients",
-        "optional",
-    ]);
+    let flags = ca.flags("tls");
+    let mut flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    flags.extend(["--tls-clients", "optional"]);
+    let mut cluster = Cluster::empty(&flags);
     let first = cluster.prepare();
-    ca.issue(cluster.node(first).spec().http_addr.ip());
+    ca.issue(cluster.http_addr(first).ip());
     cluster.restart(first).await;
     cluster.grow_to(size).await;
     (cluster, folder, ca)
@@ -42,7 +32,7 @@ fn require_tls(cluster: &mut Cluster, id: u64) {
 
 fn client(cluster: &Cluster, ca: &Ca) -> Client {
     let ids = cluster.ids().into_iter();
-    let nodes = ids.map(|id| format!("https://{}", cluster.node(id).spec().http_addr));
+    let nodes = ids.map(|id| format!("https://{}", cluster.http_addr(id)));
     let trusted = std::fs::read(ca.file()).expect("the CA");
     let client = Client::new(nodes, Duration::from_secs(30)).expect("addresses");
     client.with_ca(&trusted).expect("a CA")
@@ -57,15 +47,11 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
         cluster.node_mut(id).stop().await;
         require_tls(&mut cluster, id);
         cluster.node_mut(id).start();
-        until(
-            "the node is ready, and says so without TLS",
-            TIMEOUT,
-            async || {
-                // A write that fails ends the test.
-                writes = client.add("writes", 1).await.expect("a write");
-                cluster.client(id).passes("/readyz").await
-            },
-        )
+        eventually("the node is ready, and says so without TLS", async || {
+            // A write that fails ends the test.
+            writes = client.add("writes", 1).await.expect("a write");
+            cluster.client(id).passes("/readyz").await
+        })
         .await;
     }
     assert_eq!(
@@ -73,7 +59,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
             .get("writes")
             .await
             .expect("a read")
-            .map(|it| it.value),
+            .map(|pair| pair.value),
         Some(writes.to_string().into_bytes())
     );
 
@@ -87,7 +73,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
         let answer = node.send(method, path, "").await;
         assert_eq!(answer.problem(400).code, "tls_required", "{path}");
     }
-    let stranger = Client::connect(&format!("https://{}", cluster.node(1).spec().http_addr));
+    let stranger = Client::connect(&format!("https://{}", cluster.http_addr(1)));
     let stranger = stranger.expect("an address").single_round();
     let refused = stranger.get("writes").await;
     assert!(
@@ -106,7 +92,7 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
         .map(|member| format!("--join=https://{member}"));
     spec.flags.extend(joins);
     cluster.node_mut(id).start();
-    until("the node votes", TIMEOUT, async || {
+    eventually("the node votes", async || {
         let members = client.members().await.map_err(|error| error.to_string())?;
         let voters = members.iter().filter(|member| member.role == "voter");
         check(voters.count() == 4, || format!("{members:?}"))
@@ -119,10 +105,7 @@ async fn redirects_keep_tls() {
     let curl = require_program("curl", "hack/setup.sh");
     let (mut cluster, _folder, ca) = cluster(3).await;
     let follower = cluster.follower().await;
-    let url = format!(
-        "https://{}/keys/a?val=1",
-        cluster.node(follower).spec().http_addr
-    );
+    let url = format!("https://{}/keys/a?val=1", cluster.http_addr(follower));
     let mut command = Command::new(curl);
     command.arg("--cacert").arg(ca.file());
     command.args([
@@ -136,7 +119,7 @@ async fn redirects_keep_tls() {
         &url,
     ]);
     let leader = cluster.leader().await;
-    let leader = cluster.node(leader).spec().http_addr;
+    let leader = cluster.http_addr(leader);
     let printed = run_program(command).await;
     assert_eq!(printed, format!("2 https://{leader}/keys/a?val=1"));
 }
@@ -144,20 +127,16 @@ async fn redirects_keep_tls() {
 #[tokio::test]
 async fn a_new_certificate_is_used_without_a_restart() {
     let (cluster, folder, first) = cluster(1).await;
-    let address = cluster.node(1).spec().http_addr.ip();
+    let address = cluster.http_addr(1).ip();
     let mut trusted = std::fs::read(first.file()).expect("the CA");
     let second = Ca::new(folder.path());
     trusted.extend(std::fs::read(second.file()).expect("the CA"));
     second.issue(address);
-    let is_used = until(
-        "the certificate of the new CA is used",
-        TIMEOUT,
-        async || {
-            // A new client, so that no earlier connection is reused.
-            let asked = client(&cluster, &second).single_round().get("a").await;
-            asked.map(drop).map_err(|error| error.to_string())
-        },
-    );
+    let is_used = eventually("the certificate of the new CA is used", async || {
+        // A new client, so that no earlier connection is reused.
+        let asked = client(&cluster, &second).single_round().get("a").await;
+        asked.map(drop).map_err(|error| error.to_string())
+    });
     let writes = async {
         loop {
             // A new connection for each write.
@@ -185,7 +164,7 @@ async fn a_revoked_certificate_is_refused() {
     let connected = user(2);
     assert!(connected.put("a", "1").await.is_ok());
     ca.revoke(2);
-    until("the list is read", TIMEOUT, async || {
+    eventually("the list is read", async || {
         let read = user(2).get("a").await;
         check(read.is_err(), || format!("{read:?}"))
     })

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use rkv_client::Client;
-use rkv_tests::{Ca, Cluster, NamedNodes, node_files, require_program, run_program};
+use rkv_tests::{Ca, Cluster, NamedNodes, require_program, run_program};
 use serde_json::Value;
 
 #[tokio::test]
@@ -14,16 +14,12 @@ async fn a_plain_address_serves_beside_one_that_demands_certificates() {
     let mut cluster = Cluster::empty(&["--tls-clients=certified"]);
     // The second node never starts, and lends its address.
     let (id, unused) = (cluster.prepare(), cluster.prepare());
-    let [secured, plain] = [id, unused].map(|id| cluster.node(id).spec().http_addr);
+    let [secured, plain] = [id, unused].map(|id| cluster.http_addr(id));
     let ca = Ca::new(cluster.folder());
     ca.issue(secured.ip());
-    let [certificate, key] = node_files(cluster.folder());
-    cluster.node_mut(id).spec_mut().flags.extend([
-        format!("--tls-cert={}", certificate.display()),
-        format!("--tls-key={}", key.display()),
-        format!("--tls-ca={}", ca.file().display()),
-        format!("--plain-server-addr={plain}"),
-    ]);
+    let flags = &mut cluster.node_mut(id).spec_mut().flags;
+    flags.extend(ca.flags("tls"));
+    flags.push(format!("--plain-server-addr={plain}"));
     cluster.node_mut(id).start();
     cluster.client(id).wait_for("/readyz").await;
 
@@ -53,10 +49,9 @@ async fn a_client_needs_an_allowed_version_and_suite() {
         "--tls-max-version=TLS1.2",
         "--tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
     ]);
-    let id = cluster.prepare();
-    cluster.node_mut(id).start();
+    let id = cluster.start_new_node();
     cluster.client(id).wait_for("/readyz").await;
-    let address = cluster.node(id).spec().http_addr;
+    let address = cluster.http_addr(id);
     for (offer, is_accepted) in [
         ("-cipher ECDHE-ECDSA-AES128-GCM-SHA256", true),
         ("-cipher ECDHE-ECDSA-AES256-GCM-SHA384", false),
@@ -83,7 +78,7 @@ async fn the_certificates_of_deployment_tools_serve_clients_and_joins() {
     ] {
         let mut nodes = NamedNodes::new(2, &["--tls-clients=certified", "--join-allowed-cn=etcd"]);
         let folder = nodes.cluster.folder().to_owned();
-        let address = nodes.cluster.node(2).spec().http_addr;
+        let address = nodes.cluster.http_addr(2);
         let ip = address.ip();
         for arguments in [
             "req -x509 -newkey rsa:2048 -nodes -subj /CN=etcd-ca -keyout ca.key -out ca.crt",
@@ -100,7 +95,7 @@ async fn the_certificates_of_deployment_tools_serve_clients_and_joins() {
         for position in 1..=2 {
             for (flag, file) in [("cert", "node.crt"), ("key", "node.key"), ("ca", "ca.crt")] {
                 let flags = ["tls", "join"]
-                    .map(|it| format!("--{it}-{flag}={}", folder.join(file).display()));
+                    .map(|purpose| format!("--{purpose}-{flag}={}", folder.join(file).display()));
                 nodes.node(position).spec_mut().flags.extend(flags);
             }
             nodes.start_node(position);

@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Client, Cluster};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Answer, Client, Cluster, assert_contains};
 use serde_json::{Value, json};
 
 use crate::routes;
@@ -144,8 +144,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
 async fn a_node_that_has_missed_the_switch_lets_nobody_in() {
     let mut cluster = Cluster::start(3).await;
     let behind = cluster.follower().await;
-    let leader = cluster.leader().await;
-    let node = cluster.client(leader);
+    let node = cluster.leader_client().await;
     node.post("/users/root", "root secret").await.expect(200);
     let grant = node.send(Method::PUT, "/users/root/roles/root", "");
     grant.await.expect(200);
@@ -179,16 +178,13 @@ async fn the_audit_log_has_changes_logins_and_refusals_without_secrets() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("audit.log");
     let path = file.to_str().expect("a path");
-    let cluster = Cluster::start_with(1, &["--audit-log", path]).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&["--audit-log", path]).await;
     node.put("before", "value-1").await;
     for user in ["root", "alice"] {
         let path = format!("/users/{user}");
         node.post(&path, format!("{user} secret")).await.expect(200);
     }
-    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
-        node.send(Method::PUT, path, "").await.expect(200);
-    }
+    node.enable_auth().await;
     let (root, alice) = (log_in(&node, "root").await, log_in(&node, "alice").await);
     root.send(Method::POST, "/keys/after?val=value-2", "")
         .await
@@ -198,7 +194,7 @@ async fn the_audit_log_has_changes_logins_and_refusals_without_secrets() {
     node.get("/keys/open").await.expect(401);
 
     let mut lines: Vec<Value> = Vec::new();
-    until("all lines are written", TIMEOUT, async || {
+    eventually("all lines are written", async || {
         let text = fs::read_to_string(&file).expect("the log");
         for secret in ["value-", "secret", &root.header[7..]] {
             assert!(!text.contains(secret), "{text}");
@@ -216,28 +212,17 @@ async fn the_audit_log_has_changes_logins_and_refusals_without_secrets() {
         found.unwrap_or_else(|| panic!("no {call} in {lines:?}"))
     };
     let after = line("POST /keys/after");
-    assert_eq!(
-        (
-            &after["user"],
-            &after["by"],
-            &after["status"],
-            &after["keys"]
-        ),
-        (
-            &json!("root"),
-            &json!("token"),
-            &json!(200),
-            &json!([{ "access": "write", "key": "after" }])
-        )
-    );
+    assert_eq!(after["user"], "root");
+    assert_eq!(after["by"], "token");
+    assert_eq!(after["status"], 200);
+    let keys = json!([{ "access": "write", "key": "after" }]);
+    assert_eq!(after["keys"], keys);
     assert!(after["revision"].is_i64() && after["from"].is_string());
     assert_eq!(line("POST /login")["user"], "root");
     assert_eq!(line("POST /keys/before")["status"], 200);
     let refused = line("GET /keys/private");
-    assert_eq!(
-        (&refused["user"], &refused["status"]),
-        (&json!("alice"), &json!(403))
-    );
+    assert_eq!(refused["user"], "alice");
+    assert_eq!(refused["status"], 403);
     assert!(lines.iter().all(|line| line["call"] != "GET /keys/after"));
 }
 
@@ -278,7 +263,7 @@ async fn a_user_reads_and_writes_what_its_roles_permit() {
 }
 
 #[tokio::test]
-async fn an_invalid_change_is_refused_with_its_cause() {
+async fn an_invalid_change_and_a_token_that_must_not_exist_are_refused() {
     let cluster = secured().await;
     let node = cluster.client(1);
     let root = log_in(&node, "root").await;
@@ -295,7 +280,15 @@ async fn an_invalid_change_is_refused_with_its_cause() {
         ),
     ] {
         let problem = root.send(method, path, "").await.problem(400);
-        assert!(problem.detail.contains(cause), "{problem:?}");
+        assert_contains!(problem.detail, cause);
+    }
+
+    let headers = [("authorization", &root.header[..]), ("if-none-match", "*")];
+    for status in [200, 412] {
+        let path = "/tokens?user=alice&name=ci";
+        node.send_with(Method::POST, path, &headers, "")
+            .await
+            .expect(status);
     }
 }
 
@@ -306,16 +299,14 @@ async fn a_node_joins_with_a_token() {
     let root = log_in(&node, "root").await;
     let id = cluster.prepare();
     let refused = cluster.node_mut(id).run_to_exit().await;
-    assert!(refused.log.contains("--join-token-file"), "{}", refused.log);
+    assert_contains!(refused.log, "--join-token-file");
     let token = root.send(Method::POST, "/tokens?user=root&name=join", "");
     let token: Value = token.await.expect(200).json();
-    let file = cluster.folder().join("token");
-    fs::write(&file, token["token"].as_str().expect("a token")).expect("writes");
-    let file = file.to_str().expect("a path");
+    let file = &cluster.write_file("token", token["token"].as_str().expect("a token"));
     let flags = ["--join-token-file", file].map(str::to_owned);
     cluster.node_mut(id).spec_mut().flags.extend(flags);
     cluster.node_mut(id).start();
-    let members = until("the node votes", TIMEOUT, async || {
+    let members = eventually("the node votes", async || {
         let members: Value = root.get("/servers").await.expect(200).json();
         let voters = members.as_array().expect("a list");
         let voters = voters.iter().filter(|member| member["role"] == "voter");
@@ -323,20 +314,6 @@ async fn a_node_joins_with_a_token() {
         check(count == 4, || members.to_string())
     });
     members.await;
-}
-
-#[tokio::test]
-async fn a_token_is_not_replaced_if_it_must_not_exist() {
-    let cluster = secured().await;
-    let node = cluster.client(1);
-    let root = log_in(&node, "root").await;
-    let headers = [("authorization", &root.header[..]), ("if-none-match", "*")];
-    for status in [200, 412] {
-        let path = "/tokens?user=alice&name=ci";
-        node.send_with(Method::POST, path, &headers, "")
-            .await
-            .expect(status);
-    }
 }
 
 #[tokio::test]
@@ -368,7 +345,7 @@ async fn logins_leave_no_memory_behind() {
     for _ in 0..20 {
         tokio::join!(log_in(&node, "alice"), log_in(&node, "root"));
     }
-    until("the memory is returned", TIMEOUT, async || {
+    eventually("the memory is returned", async || {
         let grown = process.resident_bytes().saturating_sub(before);
         check(grown < 15 << 20, || format!("{grown} bytes more"))
     })

@@ -6,13 +6,16 @@ use reqwest::Method;
 use rkv_tests::{Client, Cluster, SentEvent, SteadyCluster};
 use serde_json::{Value, json};
 
+rkv_tests::on_one_cluster!(
+    a_read_waits_until_the_key_has_another_revision,
+    a_watch_sends_the_state_and_then_each_change,
+);
+
 fn data(event: &SentEvent) -> Value {
     serde_json::from_str(&event.data).unwrap_or_else(|error| panic!("{error}: {event:?}"))
 }
 
-#[tokio::test]
-async fn a_read_waits_until_the_key_has_another_revision() {
-    let steady = SteadyCluster::start().await;
+async fn a_read_waits_until_the_key_has_another_revision(steady: &SteadyCluster) {
     let [leader, follower] = steady.roles();
     let read = async |client: &Client, query: &str| {
         let path = format!("/keys/watch-wait{query}");
@@ -42,14 +45,12 @@ async fn a_read_waits_until_the_key_has_another_revision() {
     gone.problem(404);
 }
 
-#[tokio::test]
-async fn a_watch_sends_the_state_and_then_each_change() {
-    let steady = SteadyCluster::start().await;
+async fn a_watch_sends_the_state_and_then_each_change(steady: &SteadyCluster) {
     let [leader, follower] = steady.roles();
     leader.put("watch/a", "1").await;
     leader.put("watch/b", "2").await;
     let path = "/keys?prefix=watch/&watch=true";
-    let mut stream = follower.listen(path, None).await.expect("served");
+    let mut stream = follower.stream(path).await;
     let state = stream.take(3).await;
     let kinds: Vec<&str> = state.iter().map(|event| &event.event[..]).collect();
     assert_eq!(kinds, ["put", "put", "synced"]);
@@ -63,24 +64,21 @@ async fn a_watch_sends_the_state_and_then_each_change() {
     leader.post("/txn", txn.to_string()).await.expect(200);
     let change = stream.next().await;
     let changes = data(&change)["changes"].clone();
-    assert_eq!(
-        (&changes[0]["value"], &changes[1]["type"]),
-        (&json!("3"), &json!("delete"))
-    );
+    assert_eq!(changes[0]["value"], "3");
+    assert_eq!(changes[1]["type"], "delete");
 
     // Resumes on another node.
     leader.put("watch/c", "4").await;
     let mut resumed = leader.listen(path, Some(&change.id)).await.expect("served");
     assert_eq!(data(&resumed.next().await)["changes"][0]["key"], "watch/c");
     let path = format!("/keys/watch%2Fc?watch=true&after={}", state[2].id);
-    let mut one_key = follower.listen(&path, None).await.expect("served");
+    let mut one_key = follower.stream(&path).await;
     assert_eq!(data(&one_key.next().await)["changes"][0]["value"], "4");
 }
 
 #[tokio::test]
 async fn a_watch_from_a_compacted_revision_is_refused() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     for value in ["1", "2", "3"] {
         client.put("a", value).await;
     }
@@ -105,7 +103,7 @@ async fn a_watch_from_a_compacted_revision_is_refused() {
 async fn a_watch_does_not_resume_in_another_cluster() {
     let (old, new) = tokio::join!(Cluster::start(1), Cluster::start(1));
     let path = "/keys/a?watch=true";
-    let mut stream = old.client(1).listen(path, None).await.expect("served");
+    let mut stream = old.client(1).stream(path).await;
     let id = stream.next().await.id;
     for value in ["1", "2", "3"] {
         new.client(1).put("a", value).await;
@@ -118,11 +116,10 @@ async fn a_watch_does_not_resume_in_another_cluster() {
 
 #[tokio::test]
 async fn a_reset_of_the_store_ends_a_watch_without_another_write() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     client.put("a", "1").await;
     let path = "/keys/a?watch=true";
-    let mut stream = client.listen(path, None).await.expect("served");
+    let mut stream = client.stream(path).await;
     stream.take(2).await;
     let module = client.active_module().await;
     let reset = format!("/fsm/activate?module={module}&state=reset");

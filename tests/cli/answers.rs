@@ -18,7 +18,7 @@ async fn against(answers: &Value, arguments: &[&str], code: i32) -> (String, Str
             let length = head
                 .lines()
                 .find_map(|line| line.strip_prefix("content-length: "));
-            let mut body = vec![0; length.map_or(0, |it| it.parse().expect("a number"))];
+            let mut body = vec![0; length.map_or(0, |digits| digits.parse().expect("a number"))];
             stream.read_exact(&mut body).await.expect("a body");
             let path = head.split([' ', '?']).nth(1).unwrap_or_default();
             let missing = json!({ "status": 404 });
@@ -61,7 +61,7 @@ async fn a_write_whose_response_is_gone_is_done() {
     assert_eq!(printed, "{\"applied\":true}\n");
     assert_eq!(against(&answers, &["del", "a", "b"], 0).await.0, "2\n");
     let (_, told) = against(&answers, &["put", "a", "1", "--if-absent"], 5).await;
-    assert!(told.contains("whether the condition held"), "{told}");
+    assert_contains!(told, "whether the condition held");
 }
 
 #[tokio::test]

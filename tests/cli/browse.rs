@@ -5,54 +5,36 @@ use super::*;
 #[tokio::test]
 async fn keys_are_listed_found_and_traced() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     for (key, value) in [
         ("app/db/host", "db.internal"),
         ("app/log", "info"),
         ("app/log", "debug"),
         ("top", "db"),
     ] {
-        said(&nodes, &["put", key, value], 0).await;
+        said(&cluster, &["put", key, value], 0).await;
     }
-    said(&nodes, &["del", "app/log"], 0).await;
-    said(&nodes, &["put", "app/name", "shop"], 0).await;
-    let cases: [(&[&str], i32, &str); 9] = [
-        (&["ls", "--folders"], 0, "app/\ntop"),
-        (
-            &["ls", "app/", "--folders", "--values"],
-            0,
-            "app/db/\napp/name\tshop",
-        ),
-        (&["ls", "app/", "--count"], 0, "2"),
-        (&["find", "db"], 0, "app/db/host"),
-        (
-            &["find", "db", "--in", "values", "--preview", "4"],
-            0,
-            "app/db/host\tdb.i\ntop\tdb",
-        ),
-        (&["find", "db", "top"], 3, ""),
-        (
-            &["history", "app/log"],
-            0,
-            "6\tdelete\n4\tput\tdebug\n3\tput\tinfo",
-        ),
-        (&["history", "never"], 3, ""),
-        (
-            &["whoami"],
-            0,
-            "nobody: authentication is off\nmay do everything",
-        ),
-    ];
-    for (arguments, code, expected) in cases {
-        assert_eq!(
-            said(&nodes, arguments, code).await.trim_end(),
-            expected,
-            "{arguments:?}"
-        );
+    said(&cluster, "del app/log", 0).await;
+    said(&cluster, "put app/name shop", 0).await;
+    let previews = "app/db/host\tdb.i\ntop\tdb";
+    let versions = "6\tdelete\n4\tput\tdebug\n3\tput\tinfo";
+    let nobody = "nobody: authentication is off\nmay do everything";
+    for (line, code, expected) in [
+        ("ls --folders", 0, "app/\ntop"),
+        ("ls app/ --folders --values", 0, "app/db/\napp/name\tshop"),
+        ("ls app/ --count", 0, "2"),
+        ("find db", 0, "app/db/host"),
+        ("find db --in values --preview 4", 0, previews),
+        ("find db top", 3, ""),
+        ("history app/log", 0, versions),
+        ("history never", 3, ""),
+        ("whoami", 0, nobody),
+    ] {
+        let printed = said(&cluster, line, code).await;
+        assert_eq!(printed.trim_end(), expected, "{line}");
     }
-    let found = said(&nodes, &["find", "top", "-o", "json"], 0).await;
+    let found = said(&cluster, "find top -o json", 0).await;
     assert!(!found.contains("value"), "it was not read: {found}");
-    let checks = said(&nodes, &["status", "--checks"], 0).await;
+    let checks = said(&cluster, "status --checks", 0).await;
     assert!(
         checks.starts_with("1\tall checks pass\n") && checks.contains("MiB free"),
         "{checks}"

@@ -21,7 +21,7 @@ pub(crate) fn transcript(page: &str) -> Vec<(&str, String)> {
     let mut commands: Vec<(&str, String)> = Vec::new();
     let blocks = page.split("```").skip(1).step_by(2);
     for line in blocks
-        .filter(|it| it.starts_with('\n'))
+        .filter(|rest| rest.starts_with('\n'))
         .flat_map(str::lines)
     {
         if let Some(command) = line.strip_prefix("$ ") {
@@ -171,10 +171,11 @@ async fn follow_tutorial(page: &str, folder: &std::path::Path) {
         let command = command.replace(PORTS[0], &nodes[0].to_string());
         let printed = run_program(shell(&nodes, &command, folder)).await;
         // Ids and times differ.
-        let plain = |text: &str| text.trim().replace(|it: char| it.is_ascii_digit(), "");
-        match shown.contains(" is active") {
-            true => assert!(printed.ends_with(" is active\n"), "$ {command}\n{printed}"),
-            false => assert_eq!(plain(&printed), plain(&shown), "$ {command}"),
+        let plain = |text: &str| text.trim().replace(|c: char| c.is_ascii_digit(), "");
+        if shown.contains(" is active") {
+            assert!(printed.ends_with(" is active\n"), "$ {command}\n{printed}")
+        } else {
+            assert_eq!(plain(&printed), plain(&shown), "$ {command}")
         }
     }
 }
@@ -200,5 +201,5 @@ async fn so_does_the_tutorial_for_rust() {
     follow_tutorial(include_str!("../../docs/services/tutorial-rust.md"), &place).await;
     let test = "CARGO_TARGET_DIR=target rkv module test todo";
     let tested = run_program(shell(&[], test, &place)).await;
-    assert!(tested.contains("1 passed"), "{tested}");
+    assert_contains!(tested, "1 passed");
 }

@@ -8,11 +8,10 @@ const KEYS: &str =
 
 /// A node with authentication and the service `notes`.
 async fn start() -> Cluster {
-    let cluster = Cluster::start(1).await;
-    let (node, nodes) = (cluster.client(1), addresses(&cluster));
-    node.add_machine("notes", guest("notes-ts"), "").await;
-    said(&nodes, &["user", "add", "root:secret", "--role", "root"], 0).await;
-    said(&nodes, &["auth", "on", "--user", "root:secret"], 0).await;
+    let (cluster, node) = Cluster::single(&[]).await;
+    node.add_guest("notes", "notes-ts").await;
+    said(&cluster, "user add root:secret --role root", 0).await;
+    said(&cluster, "auth on --user root:secret", 0).await;
     cluster
 }
 
@@ -21,7 +20,7 @@ async fn rkv(cluster: &Cluster, user: &str, line: &str, code: i32) -> (String, S
     let user = format!("--user={user}:secret");
     let words: Vec<&str> = line.split(' ').chain([user.as_str()]).collect();
     let input = if line.ends_with(" -") { KEYS } else { "" };
-    let output = run(&addresses(cluster), &words, input.as_bytes()).await;
+    let output = run(cluster, &words, input.as_bytes()).await;
     texts(output, code)
 }
 
@@ -32,7 +31,7 @@ async fn issuers_and_origins_are_set_shown_and_removed() {
     let add = "issuer add app --issuer urn:test --audience notes";
     root(&format!("{add} --jwks -"), 1).await;
     let (_, told) = root(&format!("{add} --machine a --jwks /dev/null"), 1).await;
-    assert!(told.contains("is empty"), "{told}");
+    assert_contains!(told, "is empty");
     let lists = "--machine a,b --machine notes --claims email --claims name";
     root(&format!("{add} {lists} --jwks -"), 0).await;
     assert_eq!(
@@ -40,8 +39,8 @@ async fn issuers_and_origins_are_set_shown_and_removed() {
         "app\turn:test\tnotes\ta,b,notes\temail,name\tfixed keys: 1\n"
     );
     let (_, told) = root("machine call notes me --as ann", 0).await;
-    assert!(told.contains("acts as user:ann, not as app:ann"), "{told}");
-    for advice in told.split('`').filter_map(|it| it.strip_prefix("rkv ")) {
+    assert_contains!(told, "acts as user:ann, not as app:ann");
+    for advice in told.split('`').filter_map(|part| part.strip_prefix("rkv ")) {
         root(advice, 0).await;
     }
     let acted = root("machine call notes me --as ann", 0).await;
@@ -76,13 +75,10 @@ async fn likely_mistakes_with_issuers_get_warnings() {
     let cluster = start().await;
     let add = "issuer add app --issuer urn:test --audience a,b --machine notes,nots --jwks -";
     let (_, told) = rkv(&cluster, "root", add, 0).await;
-    assert!(
-        told.contains("comma") && told.contains("no machine nots"),
-        "{told}"
-    );
+    assert_contains!(told, "comma", "no machine nots");
     assert!(!told.contains("no machine notes"), "{told}");
     let (_, told) = rkv(&cluster, "root", "machine rm notes --yes", 0).await;
-    assert!(told.contains("app still lists notes"), "{told}");
+    assert_contains!(told, "app still lists notes");
 }
 
 #[tokio::test]
@@ -121,23 +117,23 @@ async fn open_functions_and_the_data_of_a_refusal_are_shown() {
         ("query me(", Some("anyone]")),
         ("command closed(", None),
     ] {
-        let line = text.lines().find(|it| it.starts_with(start)).expect(start);
+        let line = text
+            .lines()
+            .find(|line| line.starts_with(start))
+            .expect(start);
         assert_eq!(line.split(" [allows ").nth(1), mark, "{line}");
     }
     let (listed, _) = root("machine ls -o json", 0).await;
     let id = listed
         .rsplit("\"module\":\"")
         .next()
-        .and_then(|it| it.get(..64));
+        .and_then(|rest| rest.get(..64));
     let add = format!("machine add second {} --unchecked", id.expect("an id"));
     let (_, told) = root(&add, 0).await;
-    assert!(
-        told.contains("opens the command post to end users\n"),
-        "{told}"
-    );
+    assert_contains!(told, "opens the command post to end users\n");
     assert!(!told.contains("closed"), "{told}");
     let (_, told) = root("machine call notes taken", 1).await;
-    assert!(told.contains(r#"(data: {"seat":7})"#), "{told}");
+    assert_contains!(told, r#"(data: {"seat":7})"#);
     let (_, told) = root("machine call notes taken -o json", 1).await;
     let error: Value = serde_json::from_str(&told).expect("JSON");
     assert_eq!(error["data"]["seat"], 7);
@@ -168,8 +164,8 @@ async fn dev_opens_a_service_once_it_has_allow() {
     };
     dev.wait_for_log("RKV_ENDPOINTS=", COMPILE_TIMEOUT).await;
     let nodes: [SocketAddr; 1] = [word_after("RKV_ENDPOINTS=").parse().expect("an address")];
-    assert!(said(&nodes, &["auth"], 0).await.starts_with("off"));
-    said(&nodes, &["machine", "call", "app", "broken"], 1).await;
+    assert!(said(&nodes, "auth", 0).await.starts_with("off"));
+    said(&nodes, "machine call app broken", 1).await;
     dev.wait_for_log("no luck", COMPILE_TIMEOUT).await;
 
     save("app.ts", ".allow('users')");
@@ -179,7 +175,7 @@ async fn dev_opens_a_service_once_it_has_allow() {
         script.env("RKV_TOKEN", word_after(start));
         run_program(script).await
     };
-    said(&nodes, &["machine", "query", "app", "me"], 1).await;
+    said(&nodes, "machine query app me", 1).await;
     let me = with_token("dev:bob ", "rkv api POST /machines/app/queries/me").await;
     assert_eq!(me.trim(), "\"dev:bob bob@example.com\"");
     let origins = with_token("RKV_TOKEN=", "rkv machine origins app").await;
@@ -188,7 +184,7 @@ async fn dev_opens_a_service_once_it_has_allow() {
     save("next.ts", ".allow('anyone')");
     let ship = "rkv machine ship app next.ts --unchecked --yes 2>&1";
     let plan = with_token("RKV_TOKEN=", ship).await;
-    assert!(plan.contains("opens the query me to anyone"), "{plan}");
+    assert_contains!(plan, "opens the query me to anyone");
     let next = folder.path().join("next.ts");
     let source = fs::read_to_string(&next).expect("reads");
     let source = source
@@ -197,10 +193,7 @@ async fn dev_opens_a_service_once_it_has_allow() {
     fs::write(&next, source).expect("writes");
     let ship = "! rkv machine ship app next.ts --unchecked 2>&1";
     let refused = with_token("RKV_TOKEN=", ship).await;
-    assert!(
-        refused.contains("me now needs the argument list"),
-        "{refused}"
-    );
+    assert_contains!(refused, "me now needs the argument list");
     save("app.ts", "");
     dev.wait_for_log("closes the query me", COMPILE_TIMEOUT)
         .await;

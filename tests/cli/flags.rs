@@ -85,9 +85,10 @@ fn take_note(description: &mut String, label: &str) -> String {
 
 fn table(arguments: &[(String, String)]) -> String {
     let has_variables = arguments.iter().any(|(_, text)| text.contains("[env: "));
-    let mut table = match has_variables {
-        true => "| argument | variable | default | description |\n| --- | --- | --- | --- |\n",
-        false => "| argument | default | description |\n| --- | --- | --- |\n",
+    let mut table = if has_variables {
+        "| argument | variable | default | description |\n| --- | --- | --- | --- |\n"
+    } else {
+        "| argument | default | description |\n| --- | --- | --- |\n"
     }
     .to_owned();
     for (name, description) in arguments {

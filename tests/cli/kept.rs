@@ -14,12 +14,7 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
     let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
     let active = said(&nodes, &["machine", "add", "seats", &seats, "--untried"], 0).await;
-    said(
-        &nodes,
-        &["user", "add", "root:password", "--role", "root"],
-        0,
-    )
-    .await;
+    said(&nodes, "user add root:password --role root", 0).await;
     let root = async |line: &str| {
         let mut script = shell(&nodes, &format!("rkv {line} 2>&1"), cluster.folder());
         script.env("RKV_USER", "root:password");
@@ -58,7 +53,7 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
         root("machine origins seats").await,
         "https://seats.example\n"
     );
-    until("the timer has released one seat", TIMEOUT, async || {
+    eventually("the timer has released one seat", async || {
         let rows = root("machine rows seats bookings").await;
         check(rows.contains("stays") && !rows.contains("expires"), || rows)
     })
@@ -76,15 +71,14 @@ async fn a_removed_service_comes_back_with_its_rows_timers_and_origins() {
 #[tokio::test]
 async fn the_keys_from_before_a_reset_outlast_further_switches_until_they_are_deleted() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     for key in ["app/a", "other"] {
-        said(&nodes, &["put", key, "1"], 0).await;
+        said(&cluster, &["put", key, "1"], 0).await;
     }
-    let exported = said(&nodes, &["export", "app/"], 0).await;
+    let exported = said(&cluster, "export app/", 0).await;
     let reset = async |package: &str| {
         let file = component(&cluster, package);
         warned(
-            &nodes,
+            &cluster,
             &["machine", "ship", "main", &file, "--reset", "--untried"],
             0,
         )
@@ -92,36 +86,33 @@ async fn the_keys_from_before_a_reset_outlast_further_switches_until_they_are_de
     };
     let told = reset("rkv-example-ledger").await;
     let keys = kept_id(&told);
-    said(&nodes, &["machine", "call", "main", "--raw", OPEN], 0).await;
+    said(&cluster, &["machine", "call", "main", "--raw", OPEN], 0).await;
     let told = reset("rkv-faulty").await;
     let ledger = kept_id(&told);
-    let told = warned(&nodes, &["machine", "drop-previous", "main"], 0).await;
+    let told = warned(&cluster, "machine drop-previous main", 0).await;
     assert_eq!(kept_id(&told), ledger);
 
     assert_eq!(
-        said(&nodes, &["kept", "export", keys, "app/"], 0).await,
+        said(&cluster, &["kept", "export", keys, "app/"], 0).await,
         exported
     );
-    warned(&nodes, &["kept", "export", keys, "--table", "t"], 2).await;
-    assert_contains!(said(&nodes, &["kept", "export", "main"], 0).await, "alice");
-    let status = said(&nodes, &["machine", "status", "main"], 0).await;
+    warned(&cluster, &["kept", "export", keys, "--table", "t"], 2).await;
+    assert_contains!(said(&cluster, "kept export main", 0).await, "alice");
+    let status = said(&cluster, "machine status main", 0).await;
     assert_contains!(
         status,
         &format!("\tstate {keys}, from before the reset, until 20")
     );
 
+    assert_contains!(warned(&cluster, "kept rm main", 1).await, "by its id");
+    said(&cluster, &["kept", "rm", ledger], 0).await;
     assert_contains!(
-        warned(&nodes, &["kept", "rm", "main"], 1).await,
-        "by its id"
-    );
-    said(&nodes, &["kept", "rm", ledger], 0).await;
-    assert_contains!(
-        warned(&nodes, &["kept", "restore", ledger], 1).await,
+        warned(&cluster, &["kept", "restore", ledger], 1).await,
         "`rkv kept ls`"
     );
-    let listed = said(&nodes, &["kept", "ls", "main", "-o", "json"], 0).await;
+    let listed = said(&cluster, "kept ls main -o json", 0).await;
     let listed: Value = serde_json::from_str(&listed).expect("one line of JSON");
     assert_eq!(listed["id"].to_string(), keys);
-    said(&nodes, &["kept", "restore", keys], 0).await;
-    assert_eq!(said(&nodes, &["get", "other"], 0).await, "1");
+    said(&cluster, &["kept", "restore", keys], 0).await;
+    assert_eq!(said(&cluster, "get other", 0).await, "1");
 }

@@ -5,59 +5,54 @@ use super::*;
 #[tokio::test]
 async fn a_module_is_created_checked_uploaded_and_removed() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let folder = cluster.folder().join("todo").display().to_string();
-    let told = warned(&nodes, &["module", "new", &folder], 0).await;
+    let told = warned(&cluster, &["module", "new", &folder], 0).await;
     assert!(
         told.ends_with(&format!("Next: rkv machine ship todo {folder}\n")),
         "{told}"
     );
-    let told = warned(&nodes, &["module", "build", &format!("{folder}/src")], 1).await;
-    assert!(told.contains("src/Cargo.toml"), "{told}");
+    let told = warned(&cluster, &["module", "build", &format!("{folder}/src")], 1).await;
+    assert_contains!(told, "src/Cargo.toml");
     let file = component(&cluster, "rkv-faulty");
-    said(
-        &nodes,
-        &["module", "check", &file, "--", "--count", "10"],
-        0,
-    )
-    .await;
+    let line = format!("module check {file} -- --count 10");
+    said(&cluster, &line, 0).await;
     develops(command(&[], &["module", "dev", &file])).await;
 
-    let id = said(&nodes, &["module", "upload", &file], 0).await;
+    let id = said(&cluster, &["module", "upload", &file], 0).await;
     let (id, short) = (id.trim(), &id[..6]);
-    assert!(said(&nodes, &["module", "ls"], 0).await.contains(id));
-    said(&nodes, &["machine", "add", "jobs", short, "--unchecked"], 0).await;
-    let told = warned(&nodes, &["module", "rm", short], 1).await;
-    assert!(told.contains("is active"), "{told}");
-    said(&nodes, &["machine", "rm", "jobs"], 0).await;
+    assert!(said(&cluster, "module ls", 0).await.contains(id));
+    let line = format!("machine add jobs {short} --unchecked");
+    said(&cluster, &line, 0).await;
+    let told = warned(&cluster, &["module", "rm", short], 1).await;
+    assert_contains!(told, "is active");
+    said(&cluster, "machine rm jobs", 0).await;
     assert_contains!(
-        warned(&nodes, &["module", "rm", short], 1).await,
+        warned(&cluster, &["module", "rm", short], 1).await,
         "`rkv kept rm "
     );
-    said(&nodes, &["kept", "rm", "jobs"], 0).await;
-    assert_eq!(said(&nodes, &["module", "rm", short], 0).await, "");
-    assert!(!said(&nodes, &["module", "ls"], 0).await.contains(id));
-    said(&nodes, &["module", "rm", id], 1).await;
+    said(&cluster, "kept rm jobs", 0).await;
+    assert_eq!(said(&cluster, &["module", "rm", short], 0).await, "");
+    assert!(!said(&cluster, "module ls", 0).await.contains(id));
+    said(&cluster, &["module", "rm", id], 1).await;
 }
 
 #[tokio::test]
 async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let jobs = async |verb: &str, rest: &[&str], code| {
         let arguments = [&["machine", verb, "jobs"], rest].concat();
-        texts(run(&nodes, &arguments, b"").await, code)
+        texts(run(&cluster, &arguments, b"").await, code)
     };
     let old = component(&cluster, "rkv-faulty");
     let new = component(&cluster, "rkv-faulty-next");
     let (_, told) = jobs("status", &[], 1).await;
-    assert!(told.contains("`rkv machine add jobs MODULE`"), "{told}");
+    assert_contains!(told, "`rkv machine add jobs MODULE`");
     let (shipped, _) = jobs("ship", &[&old, "--", "--count", "10"], 0).await;
     let old_id = shipped.strip_suffix(" is active\n").expect("an id");
 
     assert_eq!(jobs("call", &["--raw", "add"], 0).await.0, "1");
     let piped = ["machine", "call", "jobs", "--file", "-"];
-    assert_eq!(texts(run(&nodes, &piped, b"add").await, 0).0, "2");
+    assert_eq!(texts(run(&cluster, &piped, b"add").await, 0).0, "2");
     assert_eq!(jobs("query", &["--raw", "get"], 0).await.0, "2");
     for verb in ["call", "query"] {
         assert!(jobs(verb, &["get"], 1).await.1.contains("--raw"));
@@ -66,14 +61,14 @@ async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
     }
     jobs("call", &["--raw", "panic"], 1).await;
     assert!(jobs("logs", &[], 0).await.0.contains("panicked at"));
-    let events = command(&nodes, &["machine", "events", "jobs", "emit"]);
+    let events = command(&cluster, "machine events jobs emit");
     let emit = async || drop(jobs("call", &["--raw", "emit 1"], 0).await);
     streams(events, "\temitted\t", emit).await;
 
-    let new_id = said(&nodes, &["module", "upload", &new], 0).await;
+    let new_id = said(&cluster, &["module", "upload", &new], 0).await;
     let new_id = new_id.trim();
     jobs("dry-run", &[new_id, "--commands", "0"], 0).await;
-    said(&nodes, &["machine", "dry-run", "main", new_id], 4).await;
+    said(&cluster, &["machine", "dry-run", "main", new_id], 4).await;
     let (_, told) = jobs("activate", &[new_id, "--reset"], 0).await;
     assert_contains!(told, "`rkv kept restore ");
     let (status, _) = jobs("status", &[], 0).await;
@@ -103,34 +98,20 @@ async fn a_machine_is_shipped_called_replaced_and_rolled_back() {
 #[tokio::test]
 async fn query_does_not_run_a_command_of_a_service() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
-    said(
-        &nodes,
-        &["machine", "ship", "shop", &seats, "--unchecked"],
-        0,
-    )
-    .await;
-    let hold = |verb| {
-        [
-            "machine",
-            verb,
-            "shop",
-            "hold",
-            r#"{"show":1,"seats":["A1"]}"#,
-        ]
-    };
+    let line = format!("machine ship shop {seats} --unchecked");
+    said(&cluster, &line, 0).await;
+    let hold = |verb| format!(r#"machine {verb} shop hold {{"show":1,"seats":["A1"]}}"#);
     let mine = ["machine", "query", "shop", "mine"];
-    said(&nodes, &hold("query"), 1).await;
-    assert!(!said(&nodes, &mine, 0).await.contains("A1"));
-    said(&nodes, &hold("call"), 0).await;
-    assert!(said(&nodes, &mine, 0).await.contains("A1"));
+    said(&cluster, &hold("query"), 1).await;
+    assert!(!said(&cluster, &mine, 0).await.contains("A1"));
+    said(&cluster, &hold("call"), 0).await;
+    assert!(said(&cluster, &mine, 0).await.contains("A1"));
 }
 
 #[tokio::test]
 async fn shipping_the_active_module_again_changes_nothing() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let seats = component(&cluster, "rkv-example-seats");
     let ship = [
         "machine",
@@ -143,58 +124,44 @@ async fn shipping_the_active_module_again_changes_nothing() {
         "256",
     ];
     let active = async || {
-        let status = said(&nodes, &["machine", "status", "shop", "-o", "json"], 0).await;
+        let status = said(&cluster, "machine status shop -o json", 0).await;
         let status: Value = serde_json::from_str(&status).expect("JSON");
         assert_eq!(status["previous"], Value::Null);
         status["active"].clone()
     };
-    said(&nodes, &ship, 0).await;
+    said(&cluster, &ship, 0).await;
     let first = active().await;
-    assert_contains!(warned(&nodes, &ship, 0).await, "nothing was changed");
+    assert_contains!(warned(&cluster, &ship, 0).await, "nothing was changed");
     assert_eq!(active().await, first);
-    said(&nodes, &[&ship[..], &["--quota-mb", "9"]].concat(), 0).await;
+    said(&cluster, &[&ship[..], &["--quota-mb", "9"]].concat(), 0).await;
     assert_ne!(active().await, first);
 }
 
 #[tokio::test]
 async fn ship_removes_the_module_if_it_cannot_take_over_the_state() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let ship = async |module: &str, code| {
         let file = component(&cluster, module);
         let arguments = ["machine", "ship", "shop", &file, "--unchecked"];
-        texts(run(&nodes, &arguments, b"").await, code).1
+        texts(run(&cluster, &arguments, b"").await, code).1
     };
     ship("rkv-example-seats", 0).await;
-    let modules = said(&nodes, &["module", "ls"], 0).await;
+    let modules = said(&cluster, "module ls", 0).await;
     let told = ship("rkv-example-ledger", 1).await;
-    assert!(told.contains("cannot take over the state"), "{told}");
-    assert_eq!(said(&nodes, &["module", "ls"], 0).await, modules);
+    assert_contains!(told, "cannot take over the state");
+    assert_eq!(said(&cluster, "module ls", 0).await, modules);
 }
 
 #[tokio::test]
 async fn options_of_the_check_apply_to_add_and_ship() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-faulty");
-    let entries = cluster.folder().join("entries");
-    fs::write(&entries, "break-restore\n").expect("writes");
-    let entries = entries.to_str().expect("a path");
+    let entries = &cluster.write_file("entries", "break-restore\n");
     let checked = async |verb: &str, name: &str, module: &str, code| {
-        let arguments = [
-            "machine",
-            verb,
-            name,
-            module,
-            "--",
-            "--count",
-            "0",
-            "--entries",
-            entries,
-        ];
-        texts(run(&nodes, &arguments, b"").await, code)
+        let arguments = format!("machine {verb} {name} {module} -- --count 0 --entries {entries}");
+        texts(run(&cluster, &arguments, b"").await, code)
     };
-    let id = said(&nodes, &["module", "upload", &file], 0).await;
+    let id = said(&cluster, &["module", "upload", &file], 0).await;
     for (verb, module) in [
         ("ship", file.as_str()),
         ("add", file.as_str()),
@@ -204,7 +171,7 @@ async fn options_of_the_check_apply_to_add_and_ship() {
         assert_contains!(told, "FAILED", "has not passed the check");
     }
     said(
-        &nodes,
+        &cluster,
         &["machine", "add", "one", id.trim(), "--", "--count", "0"],
         0,
     )
@@ -214,28 +181,17 @@ async fn options_of_the_check_apply_to_add_and_ship() {
 #[tokio::test]
 async fn a_refused_machine_leaves_nothing_behind() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-faulty");
     // Only stored machines have a quota.
-    let refused = |verb| {
-        [
-            "machine",
-            verb,
-            "jobs",
-            &file,
-            "--unchecked",
-            "--quota-mb",
-            "9",
-        ]
-    };
-    let modules = said(&nodes, &["module", "ls"], 0).await;
+    let refused = |verb| format!("machine {verb} jobs {file} --unchecked --quota-mb 9");
+    let modules = said(&cluster, "module ls", 0).await;
     for verb in ["add", "ship"] {
-        said(&nodes, &refused(verb), 1).await;
-        assert_eq!(said(&nodes, &["module", "ls"], 0).await, modules);
-        assert!(!said(&nodes, &["machine", "ls"], 0).await.contains("jobs"));
+        said(&cluster, &refused(verb), 1).await;
+        assert_eq!(said(&cluster, "module ls", 0).await, modules);
+        assert!(!said(&cluster, "machine ls", 0).await.contains("jobs"));
     }
     // A module that was uploaded earlier stays.
-    let id = said(&nodes, &["module", "upload", &file], 0).await;
-    said(&nodes, &refused("add"), 1).await;
-    assert!(said(&nodes, &["module", "ls"], 0).await.contains(id.trim()));
+    let id = said(&cluster, &["module", "upload", &file], 0).await;
+    said(&cluster, &refused("add"), 1).await;
+    assert!(said(&cluster, "module ls", 0).await.contains(id.trim()));
 }

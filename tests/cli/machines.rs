@@ -1,12 +1,11 @@
 //! State machines beside the keys: `rkv machine`, and the right to call one of them.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
 
 use rkv_tests::command_line::{addresses, command, run, said, warned};
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Process, assert_contains, rkvd, run_program};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Cluster, assert_contains, rkvd, run_program};
 use serde_json::Value;
 
 use crate::component;
@@ -16,7 +15,7 @@ const QUEUES: &str = r#"{"queues":{}}"#;
 
 /// The lines of `rkv machine ls`.
 async fn machines(nodes: &[SocketAddr]) -> Vec<Value> {
-    let lines = said(nodes, &["machine", "ls", "-o", "json"], 0).await;
+    let lines = said(nodes, "machine ls -o json", 0).await;
     let lines = lines.lines().map(serde_json::from_str);
     lines.collect::<Result<_, _>>().expect("JSON")
 }
@@ -27,12 +26,12 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     let cluster = Cluster::start(3).await;
     let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
-    said(&nodes, &["put", "kept", "1"], 0).await;
+    said(&nodes, "put kept 1", 0).await;
     let added = said(&nodes, &["machine", "add", "jobs", &queue], 0).await;
     let id = added.strip_suffix(" is active\n").expect("an id");
     let call = ["machine", "call", "jobs", "--raw", ADD];
     let answer = said(&nodes, &call, 0).await;
-    assert!(answer.contains(r#""added":true"#), "{answer}");
+    assert_contains!(answer, r#""added":true"#);
     // Again, now by the id of the module, it changes nothing.
     assert_eq!(
         said(&nodes, &["machine", "add", "jobs", id], 0).await,
@@ -40,11 +39,13 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     );
 
     let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
-    assert!(queues.contains(r#""ready":1"#), "{queues}");
+    assert_contains!(queues, r#""ready":1"#);
     let query_main = warned(&nodes, &["machine", "query", "main", "--raw", QUEUES], 1).await;
     assert!(!query_main.contains("ready"), "{query_main}");
     let listed = machines(&nodes).await;
-    let names = listed.iter().map(|it| (&it["machine"], &it["name"]));
+    let names = listed
+        .iter()
+        .map(|entry| (&entry["machine"], &entry["name"]));
     let expected = [("main", "kv"), ("jobs", "queue")];
     let expected = expected.map(|(machine, name)| (machine.into(), name.into()));
     assert!(
@@ -53,17 +54,17 @@ async fn a_state_machine_comes_and_goes_beside_the_keys() {
     );
     assert_eq!(listed[1]["module"], id);
 
-    said(&nodes, &["machine", "rm", "jobs"], 0).await;
+    said(&nodes, "machine rm jobs", 0).await;
     let gone = warned(&nodes, &call, 1).await;
-    assert!(gone.contains("no state machine `jobs`"), "{gone}");
+    assert_contains!(gone, "no state machine `jobs`");
     // A repeated removal names the kept state again.
-    said(&nodes, &["machine", "rm", "jobs"], 0).await;
+    said(&nodes, "machine rm jobs", 0).await;
     assert_eq!(machines(&nodes).await.len(), 1);
     // A machine that is added again starts empty.
     said(&nodes, &["machine", "add", "jobs", id], 0).await;
     let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
     assert_eq!(queues, "{}");
-    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
+    assert_eq!(said(&nodes, "get kept", 0).await, "1");
 }
 
 #[tokio::test]
@@ -92,7 +93,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
     let way_back = "rkv machine rollback jobs --previous";
     assert_contains!(hint, "--reset", way_back);
     let other = warned(&nodes, &["machine", "add", "jobs", &ledger], 1).await;
-    assert!(other.contains("/machines/jobs/activate"), "{other}");
+    assert_contains!(other, "/machines/jobs/activate");
 
     let reset = ship(&ledger, &["--reset"]).await;
     assert!(reset.status.success(), "{reset:?}");
@@ -100,7 +101,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
         let listed = machines(&nodes).await;
         let names = listed
             .iter()
-            .map(|it| it["name"].as_str().map(str::to_owned));
+            .map(|entry| entry["name"].as_str().map(str::to_owned));
         names.collect::<Option<Vec<_>>>().expect("names").join(" ")
     };
     assert_eq!(names().await, "kv ledger");
@@ -108,7 +109,7 @@ async fn a_module_is_shipped_to_one_state_machine() {
     said(&nodes, &way_back, 0).await;
     assert_eq!(names().await, "kv queue");
     let queues = said(&nodes, &["machine", "query", "jobs", "--raw", QUEUES], 0).await;
-    assert!(queues.contains(r#""ready":1"#), "{queues}");
+    assert_contains!(queues, r#""ready":1"#);
 }
 
 #[tokio::test]
@@ -117,10 +118,10 @@ async fn events_and_workers_belong_to_one_state_machine() {
     let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
     said(&nodes, &["machine", "add", "jobs", &queue], 0).await;
-    let events = command(&nodes, &["machine", "events", "jobs", "try-"]);
-    let events = Process::spawn(events, &cluster.folder().join("events")).expect("it starts");
+    let events = command(&nodes, "machine events jobs try-");
+    let events = cluster.spawn(events, "events");
     let mut tries = 0;
-    until("an event is printed", TIMEOUT, async || {
+    eventually("an event is printed", async || {
         // The first ones can come before it listens. Each queue has an event for its first job.
         tries += 1;
         let add = format!(r#"{{"add":{{"queue":"try-{tries}","payload":0}}}}"#);
@@ -133,7 +134,7 @@ async fn events_and_workers_belong_to_one_state_machine() {
     worker
         .env("RKV_ENDPOINTS", nodes[0].to_string())
         .env("RKV_MACHINE", "jobs");
-    let worker = Process::spawn(worker, &cluster.folder().join("worker")).expect("it starts");
+    let worker = cluster.spawn(worker, "worker");
     said(&nodes, &["machine", "call", "jobs", "--raw", ADD], 0).await;
     worker.wait_for_log("is Done", TIMEOUT).await;
 }
@@ -170,16 +171,15 @@ async fn what_a_command_cannot_use_is_refused() {
 #[tokio::test]
 async fn a_role_may_call_one_state_machine() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let queue = component(&cluster, "rkv-example-queue");
     for machine in ["jobs", "others"] {
-        said(&nodes, &["machine", "add", machine, &queue], 0).await;
+        said(&cluster, &["machine", "add", machine, &queue], 0).await;
     }
-    said(&nodes, &["role", "add", "app"], 0).await;
+    said(&cluster, "role add app", 0).await;
     let grant = ["role", "grant", "app", "call", "--machine", "jobs"];
-    said(&nodes, &grant, 0).await;
+    said(&cluster, &grant, 0).await;
     assert_eq!(
-        said(&nodes, &["role", "ls"], 0).await,
+        said(&cluster, "role ls", 0).await,
         "app\tcall --machine jobs\n"
     );
     for (wrong, code) in [
@@ -191,38 +191,33 @@ async fn a_role_may_call_one_state_machine() {
             2,
         ),
     ] {
-        warned(&nodes, wrong, code).await;
+        warned(&cluster, wrong, code).await;
     }
     for (user, role) in [("root", "root"), ("shop", "app")] {
-        let mut add = command(&nodes, &["user", "add", user, "--role", role]);
+        let mut add = command(&cluster, &["user", "add", user, "--role", role]);
         add.env("RKV_NEW_PASSWORD", "password");
         run_program(add).await;
     }
-    said(&nodes, &["auth", "on", "--user", "root:password"], 0).await;
+    said(&cluster, "auth on --user root:password", 0).await;
     let call = async |machine: &str, code| {
         let call = ["machine", "call", machine, "--raw", ADD];
         let arguments = [&call[..], &["--user", "shop:password"]].concat();
-        said(&nodes, &arguments, code).await
+        said(&cluster, &arguments, code).await
     };
     assert!(call("jobs", 0).await.contains("added"));
     call("others", 1).await;
     let revoke = ["role", "revoke", "app", "call", "--machine", "jobs"];
     let revoke = [&revoke[..], &["--user", "root:password"]].concat();
-    said(&nodes, &revoke, 0).await;
+    said(&cluster, &revoke, 0).await;
     call("jobs", 1).await;
 }
 
 #[tokio::test]
 async fn a_core_module_that_is_cut_off_is_refused_by_its_name() {
     let cluster = Cluster::start(1).await;
-    let file = cluster.folder().join("half.wasm");
-    fs::write(&file, b"\0asm\x01\0\0\0\x01\x7f").expect("writes");
-    let file = file.to_str().expect("a path");
+    let file = &cluster.write_file("half.wasm", b"\0asm\x01\0\0\0\x01\x7f");
     let nodes = addresses(&cluster);
     let reason = warned(&nodes, &["machine", "add", "jobs", file], 1).await;
-    assert!(
-        reason.contains(&format!("cannot make a component of {file}")),
-        "{reason}"
-    );
+    assert_contains!(reason, &format!("cannot make a component of {file}"));
     assert_eq!(machines(&nodes).await.len(), 1);
 }

@@ -28,7 +28,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use rkv_tests::command_line::{addresses, command, run, said, warned};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
 use rkv_tests::{Cluster, Process, assert_contains, guest, rkvd, run_program};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -47,16 +47,14 @@ const OPEN: &str = r#"{"open":{"account":"alice"}}"#;
 
 /// Writes the component of a package to a file, and returns the file's path.
 fn component(cluster: &Cluster, package: &str) -> String {
-    let file = cluster.folder().join(format!("{package}.wasm"));
-    fs::write(&file, guest(package)).expect("writes");
-    file.to_str().expect("a path").to_owned()
+    cluster.write_file(&format!("{package}.wasm"), guest(package))
 }
 
 /// Runs a command that streams until its output contains `text`. Calls `cause` before each look at the output.
 async fn streams(command: Command, text: &str, cause: impl AsyncFn()) {
     let folder = TempDir::new().expect("a folder");
     let process = Process::spawn(command, &folder.path().join("log")).expect("it starts");
-    until("the text is printed", TIMEOUT, async || {
+    eventually("the text is printed", async || {
         cause().await;
         check(process.log().contains(text), || process.log())
     })
@@ -115,69 +113,61 @@ fn shell(nodes: &[SocketAddr], script: &str, folder: &Path) -> Command {
 #[tokio::test]
 async fn keys_and_values_are_bytes() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let value = b"\xff\0 line\nbreak";
     for key in ["a", "a/b c", "ü\n", "-dash", "%2F?&#"] {
-        let put = run(&nodes, &["put", "--", key], value).await;
+        let put = run(&cluster, &["put", "--", key], value).await;
         assert!(put.status.success(), "{put:?}");
-        let got = run(&nodes, &["get", "--", key], b"").await;
+        let got = run(&cluster, &["get", "--", key], b"").await;
         assert_eq!(got.stdout, value, "{key:?}");
-        assert!(said(&nodes, &["del", "--", key], 0).await.starts_with('1'));
-        said(&nodes, &["get", "--", key], 3).await;
+        assert!(
+            said(&cluster, &["del", "--", key], 0)
+                .await
+                .starts_with('1')
+        );
+        said(&cluster, &["get", "--", key], 3).await;
     }
-    said(&nodes, &["put", "ü\n", "x"], 0).await;
-    assert_eq!(said(&nodes, &["ls"], 0).await, "ü\\n\n");
+    said(&cluster, &["put", "ü\n", "x"], 0).await;
+    assert_eq!(said(&cluster, "ls", 0).await, "ü\\n\n");
 }
 
 #[tokio::test]
 async fn conditions_and_counters_have_their_own_codes() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let revision = said(&nodes, &["put", "a", "1", "--if-absent"], 0).await;
-    said(&nodes, &["put", "a", "2", "--if-absent"], 4).await;
+    let revision = said(&cluster, "put a 1 --if-absent", 0).await;
+    said(&cluster, "put a 2 --if-absent", 4).await;
     let revision = revision.trim();
-    said(&nodes, &["put", "a", "2", "--if-revision", revision], 0).await;
-    said(&nodes, &["put", "a", "3", "--if-revision", revision], 4).await;
-    assert_eq!(said(&nodes, &["incr", "a", "5"], 0).await, "7\n");
-    let json = said(&nodes, &["get", "a", "-o", "json"], 0).await;
+    said(&cluster, &["put", "a", "2", "--if-revision", revision], 0).await;
+    said(&cluster, &["put", "a", "3", "--if-revision", revision], 4).await;
+    assert_eq!(said(&cluster, "incr a 5", 0).await, "7\n");
+    let json = said(&cluster, "get a -o json", 0).await;
     let json: Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!((&json["value"], &json["version"]), (&"7".into(), &3.into()));
-    let failed = run(
-        &nodes,
-        &["incr", "a", "9223372036854775807", "-o", "json"],
-        b"",
-    )
-    .await;
-    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
-    let error: Value = serde_json::from_slice(&failed.stderr).expect("JSON");
+    let failed = warned(&cluster, "incr a 9223372036854775807 -o json", 1).await;
+    let error: Value = serde_json::from_str(&failed).expect("JSON");
     assert!(error["error"].is_string(), "{error}");
-    said(&nodes, &["get"], 2).await;
+    said(&cluster, "get", 2).await;
 }
 
 #[tokio::test]
 async fn keys_move_as_lines_and_are_deleted_by_prefix() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    run(&nodes, &["put", "from/a"], b"\xff").await;
-    said(&nodes, &["put", "from/b", "2"], 0).await;
-    let lines = said(&nodes, &["export", "from/"], 0).await;
+    run(&cluster, "put from/a", b"\xff").await;
+    said(&cluster, "put from/b 2", 0).await;
+    let lines = said(&cluster, "export from/", 0).await;
     assert_eq!(lines.lines().count(), 2, "{lines}");
     // Without a terminal, the deletion cannot be confirmed.
-    said(&nodes, &["del", "--prefix", "from/"], 1).await;
-    assert_eq!(
-        said(&nodes, &["del", "--prefix", "from/", "--yes"], 0).await,
-        "2\n"
-    );
-    let wrong = run(&nodes, &["import"], format!("{lines}nonsense\n").as_bytes()).await;
+    said(&cluster, "del --prefix from/", 1).await;
+    assert_eq!(said(&cluster, "del --prefix from/ --yes", 0).await, "2\n");
+    let wrong = run(&cluster, "import", format!("{lines}nonsense\n").as_bytes()).await;
     assert_eq!(wrong.status.code(), Some(1), "{wrong:?}");
     assert_eq!(
-        said(&nodes, &["ls"], 0).await,
+        said(&cluster, "ls", 0).await,
         "",
         "nothing of a wrong file is written"
     );
-    let imported = run(&nodes, &["import"], lines.as_bytes()).await;
+    let imported = run(&cluster, "import", lines.as_bytes()).await;
     assert!(imported.status.success(), "{imported:?}");
-    assert_eq!(run(&nodes, &["get", "from/a"], b"").await.stdout, b"\xff");
+    assert_eq!(run(&cluster, "get from/a", b"").await.stdout, b"\xff");
 }
 
 /// Requests and watches fail over to the next node.
@@ -186,29 +176,28 @@ async fn the_loss_of_the_leader_is_not_noticed() {
     let mut cluster = Cluster::start(3).await;
     let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
-    let watching = command(&nodes, &["watch", "a"]);
+    let watching = command(&nodes, "watch a");
     let watching = Process::spawn(watching, &folder.path().join("watch")).expect("it starts");
-    said(&nodes, &["put", "a1", "x"], 0).await;
+    said(&nodes, "put a1 x", 0).await;
     let wait_for = async |line: &str| {
-        until("the watch prints the change", TIMEOUT, async || {
+        eventually("the watch prints the change", async || {
             let log = watching.log();
-            check(log.lines().any(|it| it == line), || log)
+            check(log.lines().any(|printed| printed == line), || log)
         })
         .await;
     };
     wait_for("put\ta1\tx").await;
     let leader = cluster.leader().await;
     cluster.node_mut(leader).kill9();
-    said(&nodes, &["put", "a2", "y"], 0).await;
+    said(&nodes, "put a2 y", 0).await;
     wait_for("put\ta2\ty").await;
-    let status = said(&nodes, &["status"], 0).await;
+    let status = said(&nodes, "status", 0).await;
     assert_contains!(status, "silent", "state machine: kv");
 }
 
 #[tokio::test]
 async fn one_program_at_a_time_holds_a_lock() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
     let log = folder.path().join("log");
     let script = format!(
@@ -216,7 +205,7 @@ async fn one_program_at_a_time_holds_a_lock() {
         log.display()
     );
     let arguments = ["lock", "job", "--", "sh", "-c", &script];
-    let runs = futures::future::join_all((0..3).map(|_| said(&nodes, &arguments, 0))).await;
+    let runs = futures::future::join_all((0..3).map(|_| said(&cluster, &arguments, 0))).await;
     let text = fs::read_to_string(&log).expect("a log");
     assert_eq!(text, "begin\nend\n".repeat(3));
     let mut tokens: Vec<u64> = runs
@@ -226,41 +215,25 @@ async fn one_program_at_a_time_holds_a_lock() {
     tokens.sort_unstable();
     tokens.dedup();
     assert_eq!(tokens.len(), 3, "each owner has a token of its own");
-    said(&nodes, &["lock", "job", "--", "sh", "-c", "exit 7"], 7).await;
+    said(&cluster, &["lock", "job", "--", "sh", "-c", "exit 7"], 7).await;
 }
 
 #[tokio::test]
 async fn a_state_machine_is_shipped_and_taken_back() {
     let mut cluster = Cluster::start(3).await;
-    let nodes = addresses(&cluster);
-    said(&nodes, &["put", "kept", "1"], 0).await;
-    let folder = TempDir::new().expect("a folder");
-    let file = folder.path().join("ledger.wasm");
-    fs::write(&file, guest("rkv-example-ledger")).expect("writes");
-    let file = file.to_str().expect("a path");
-    let refused = run(&nodes, &["machine", "ship", "main", file], b"").await;
-    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("--reset"),
-        "{refused:?}"
-    );
-    said(&nodes, &["machine", "ship", "main", file, "--reset"], 0).await;
-    let open = r#"{"open":{"account":"alice"}}"#;
+    said(&cluster, "put kept 1", 0).await;
+    let file = &component(&cluster, "rkv-example-ledger");
+    let refused = warned(&cluster, &["machine", "ship", "main", file], 1).await;
+    assert_contains!(refused, "--reset");
+    said(&cluster, &["machine", "ship", "main", file, "--reset"], 0).await;
+    let open = ["machine", "call", "main", "--raw", OPEN];
+    assert_eq!(said(&cluster, &open, 0).await, r#"{"alice":0}"#);
     assert_eq!(
-        said(&nodes, &["machine", "call", "main", "--raw", open], 0).await,
-        r#"{"alice":0}"#
-    );
-    assert_eq!(
-        said(
-            &nodes,
-            &["machine", "query", "main", "--raw", "\"total\""],
-            0
-        )
-        .await,
+        said(&cluster, r#"machine query main --raw "total""#, 0).await,
         "0"
     );
-    said(&nodes, &["machine", "rollback", "main", "--previous"], 0).await;
-    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
+    said(&cluster, "machine rollback main --previous", 0).await;
+    assert_eq!(said(&cluster, "get kept", 0).await, "1");
     cluster.assert_equal_digests().await;
 }
 
@@ -275,9 +248,9 @@ async fn a_new_folder_is_built_and_shipped() {
     said(&nodes, &["module", "new", folder, "--memory"], 0).await;
     said(&nodes, &["module", "new", folder], 1).await;
     let manifest = fs::read_to_string(format!("{folder}/Cargo.toml")).expect("a manifest");
-    assert!(manifest.contains("{ path = \"sdk\","), "{manifest}");
+    assert_contains!(manifest, "{ path = \"sdk\",");
     symlink(&kept, format!("{folder}/target")).expect("a link");
-    let mut ship = command(&nodes, &["machine", "ship", "main", "errands", "--reset"]);
+    let mut ship = command(&nodes, "machine ship main errands --reset");
     ship.current_dir(&place);
     run_program(ship).await;
     let add = r#"{"add":{"task":"sweep"}}"#;
@@ -285,8 +258,8 @@ async fn a_new_folder_is_built_and_shipped() {
         said(&nodes, &["machine", "call", "main", "--raw", add], 0).await,
         "1"
     );
-    let status = said(&nodes, &["status"], 0).await;
-    assert!(status.contains("state machine: errands 1.0.0"), "{status}");
+    let status = said(&nodes, "status", 0).await;
+    assert_contains!(status, "state machine: errands 1.0.0");
 
     // The file that cargo has built is wrapped into the same component.
     let core = format!("{folder}/target/wasm32-unknown-unknown/release/errands.wasm");
@@ -314,7 +287,7 @@ async fn a_new_folder_is_built_and_shipped() {
             .env("CARGO_TARGET_DIR", &kept);
         rkv_tests::use_shared_macros(&mut test);
         let tested = run_program(test).await;
-        assert!(tested.contains("test result: ok"), "{tested}");
+        assert_contains!(tested, "test result: ok");
     };
     test().await;
     let folder_of = |file: &str| place.join("errands").join(file);
@@ -333,16 +306,11 @@ async fn a_new_folder_is_built_and_shipped() {
             "cannot read the snapshot",
         ),
     ] {
-        let refused = run(&nodes, ship, b"").await;
-        assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-        let said = String::from_utf8_lossy(&refused.stderr);
-        assert!(said.contains(reason), "{said}");
+        assert_contains!(warned(&nodes, ship, 1).await, reason);
     }
     fs::write(folder_of("src/lib.rs"), "fn broken(").expect("writes");
-    let refused = run(&nodes, &["machine", "ship", "main", folder], b"").await;
-    let errors = String::from_utf8_lossy(&refused.stderr);
-    assert_eq!(refused.status.code(), Some(1), "{errors}");
-    assert!(errors.contains("\n1 | fn broken(\n"), "{errors}");
+    let errors = warned(&nodes, &["machine", "ship", "main", folder], 1).await;
+    assert_contains!(errors, "\n1 | fn broken(\n");
 
     fs::write(folder_of("src/lib.rs"), second).expect("writes");
     // A new version makes the lock file out of date.
@@ -353,12 +321,7 @@ async fn a_new_folder_is_built_and_shipped() {
     said(&nodes, &["machine", "ship", "main", folder], 0).await;
     let query = async |query| said(&nodes, &["machine", "query", "main", "--raw", query], 0).await;
     assert_eq!(query("\"open\"").await, r#"{"1":"sweep"}"#);
-    said(
-        &nodes,
-        &["machine", "call", "main", "--raw", r#"{"finish":{"id":1}}"#],
-        0,
-    )
-    .await;
+    said(&nodes, r#"machine call main --raw {"finish":{"id":1}}"#, 0).await;
     assert_eq!(query("\"finished\"").await, "1");
     slips_are_found_with_the_log(&nodes, folder, &first).await;
 }
@@ -392,10 +355,9 @@ async fn slips_are_found_with_the_log(nodes: &[SocketAddr], folder: &str, first:
 #[tokio::test]
 async fn a_backup_is_complete() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("backup.rkv");
-    said(&nodes, &["backup", file.to_str().expect("a path")], 0).await;
+    said(&cluster, &["backup", file.to_str().expect("a path")], 0).await;
     assert!(fs::metadata(&file).expect("a file").len() > 1_000);
     let nobody = ["127.0.0.1:1".parse().expect("an address")];
     said(&nobody, &["get", "a", "--timeout", "1s"], 1).await;

@@ -6,7 +6,7 @@ use super::*;
 
 /// The quota chooses the mistake of `tests/guests/slips`, and a dry run has the quota of the active module.
 async fn choose_slip(nodes: &[SocketAddr], quota_mb: &str) {
-    let status = said(nodes, &["machine", "status", "main", "-o", "json"], 0).await;
+    let status = said(nodes, "machine status main -o json", 0).await;
     let status: Value = serde_json::from_str(&status).expect("JSON");
     let store = status["active"]["module"].as_str().expect("an id");
     let activate = ["machine", "activate", "main", store, "--quota-mb", quota_mb];
@@ -36,16 +36,15 @@ async fn switched_back(nodes: &[SocketAddr], [name, file]: [&str; 2], call: &[&s
 #[tokio::test]
 async fn a_sound_wrapper_ships_without_a_warning_on_a_new_cluster() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-quota");
     let ship = ["machine", "ship", "main", &file, "--", "--count", "10"];
     let strict = ["machine", "ship", "main", &file, "--strict", "--unchecked"];
     assert_contains!(
-        warned(&nodes, &strict, 1).await,
+        warned(&cluster, &strict, 1).await,
         "nothing was changed",
         "Without --strict"
     );
-    let told = warned(&nodes, &ship, 0).await;
+    let told = warned(&cluster, &ship, 0).await;
     assert_contains!(told, "ok      works as a store", "a plain rollback works");
     for doubt in ["warning", "WARNING", "UNTRIED", "not all"] {
         assert!(!told.contains(doubt), "{told}");
@@ -113,7 +112,7 @@ async fn a_version_that_always_throws_is_refused_without_rkvd() {
             "ReferenceError"
         );
     }
-    said(&nodes, &["machine", "call", "one", "run"], 0).await;
+    said(&nodes, "machine call one run", 0).await;
     said(&nodes, &["machine", "add", "two", id.trim(), "--yes"], 0).await;
 }
 
@@ -122,11 +121,11 @@ async fn the_guard_sees_the_reads_and_the_timers_of_a_store() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     let file = component(&cluster, "rkv-slips");
-    said(&nodes, &["put", "a", "1"], 0).await;
+    said(&nodes, "put a 1", 0).await;
     choose_slip(&nodes, "118").await;
     let told = switched_back(&nodes, ["main", &file], &["get", "a"]).await;
     assert_contains!(told, "(queries) threw or trapped", "no reads");
-    assert_eq!(said(&nodes, &["get", "a"], 0).await, "1");
+    assert_eq!(said(&nodes, "get a", 0).await, "1");
 
     choose_slip(&nodes, "114").await;
     let lease = ["api", "POST", "/leases?ttl=1"];

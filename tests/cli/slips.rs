@@ -1,21 +1,19 @@
 //! A script without a terminal whose input is empty or cut off, or that runs twice, loses nothing in silence.
 
+use rkv_tests::output_of;
+
 use super::*;
 
 /// Runs a script in the folder of the cluster, and returns its standard output and its errors.
 async fn script(cluster: &Cluster, text: &str, code: i32) -> (String, String) {
-    let mut shell = shell(&addresses(cluster), text, cluster.folder());
-    let ran = tokio::task::spawn_blocking(move || shell.output()).await;
-    texts(ran.expect("no panic").expect("bash runs"), code)
+    let shell = shell(&addresses(cluster), text, cluster.folder());
+    texts(output_of(shell).await, code)
 }
 
 #[tokio::test]
 async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client
-        .add_machine("seats", guest("rkv-example-seats"), "")
-        .await;
+    let (cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("seats", "rkv-example-seats").await;
     let prepare = r#"
         for key in a b c; do rkv put $key old; done
         echo '{"then":[{"put":{"key":"a","value":"old"}}]}' > txn.json
@@ -63,12 +61,8 @@ async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
     for cut in ["head -c -3", "head -n 1"] {
         let export = "rkv machine export seats --table bookings --format csv";
         let import = "rkv machine import seats - --table bookings --replace --yes";
-        script(
-            &cluster,
-            &format!("{export} > rows.csv; {cut} rows.csv | {import}"),
-            1,
-        )
-        .await;
+        let line = format!("{export} > rows.csv; {cut} rows.csv | {import}");
+        script(&cluster, &line, 1).await;
     }
     script(&cluster, "touch empty; rkv put a -f empty", 1).await;
     script(
@@ -78,13 +72,9 @@ async fn empty_or_cut_input_changes_nothing_and_whole_input_can_be_repeated() {
     )
     .await;
     assert_eq!(state().await, before);
-    script(
-        &cluster,
-        "rkv put a ''; rkv export nothing/ | rkv import",
-        0,
-    )
-    .await;
-    assert_eq!(client.value("a").await.expect("a key"), "");
+    let line = "rkv put a ''; rkv export nothing/ | rkv import";
+    script(&cluster, line, 0).await;
+    client.assert_value("a", "").await;
 }
 
 #[tokio::test]
@@ -151,21 +141,11 @@ async fn a_token_ends_with_the_token_that_has_created_it() {
 #[tokio::test]
 async fn a_job_from_cron_runs_on_one_host() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let first = command(
-        &nodes,
-        &[
-            "lock",
-            "nightly",
-            "--no-wait",
-            "--at-least",
-            "10m",
-            "--",
-            "echo",
-            "done",
-        ],
+        &cluster,
+        "lock nightly --no-wait --at-least 10m -- echo done",
     );
-    let mut first = Process::spawn(first, &cluster.folder().join("first")).expect("it starts");
+    let mut first = cluster.spawn(first, "first");
     first.wait_for_log("done", TIMEOUT).await;
     for (flag, message) in [
         ("--no-wait", "is taken"),
@@ -191,7 +171,7 @@ async fn a_watch_reports_the_deletes_that_a_compaction_has_hidden() {
     client.put("a1", "x").await;
     let cable = rkv_tests::Cable::to(&nodes).await;
     let watch = command(cable.addresses(), &["watch", "a"]);
-    let watch = Process::spawn(watch, &cluster.folder().join("watch")).expect("it starts");
+    let watch = cluster.spawn(watch, "watch");
     watch.wait_for_log("put\ta1\tx", TIMEOUT).await;
     cable.mute();
     client.remove("a1").await;

@@ -23,7 +23,7 @@ async fn typed(nodes: &[SocketAddr], arguments: &[&str], answer: &str, code: i32
     let output = ended.await.expect("a thread").expect("it ends");
     drop(stdin);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(text.contains(&format!("ended with {code}")), "{text}");
+    assert_contains!(text, &format!("ended with {code}"));
     text
 }
 
@@ -36,14 +36,12 @@ async fn declined(nodes: &[SocketAddr], arguments: &[&str], question: &str) {
 async fn a_person_is_asked_before_data_is_at_stake() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let (old, new) = (
-        component(&cluster, "rkv-faulty"),
-        component(&cluster, "rkv-faulty-next"),
-    );
+    let old = component(&cluster, "rkv-faulty");
+    let new = component(&cluster, "rkv-faulty-next");
     let ship = |file, machine| ["machine", "ship", machine, "--unchecked", file];
     typed(&nodes, &ship(&old, "jobs"), "y", 0).await;
-    said(&nodes, &["machine", "call", "jobs", "--raw", "refuse"], 1).await;
-    let before = said(&nodes, &["machine", "ls"], 0).await;
+    said(&nodes, "machine call jobs --raw refuse", 1).await;
+    let before = said(&nodes, "machine ls", 0).await;
     let reset = ["machine", "ship", "main", "--unchecked", &old, "--reset"];
     for (arguments, question) in [
         (&ship(&new, "jbos")[..], "has main, jobs. Add jbos"),
@@ -62,12 +60,12 @@ async fn a_person_is_asked_before_data_is_at_stake() {
         let lines = list.lines().filter_map(|line| line.rsplit_once('\t'));
         lines.map(|(module, _memory)| module.to_owned()).collect()
     };
-    let after = said(&nodes, &["machine", "ls"], 0).await;
+    let after = said(&nodes, "machine ls", 0).await;
     assert_eq!(modules(&after), modules(&before));
 
     // Without a terminal, `rkv` warns of the difference and does not ask for confirmation.
     let told = warned(&nodes, &ship(&new, "jobs"), 0).await;
-    assert!(told.contains("1 difference"), "{told}");
+    assert_contains!(told, "1 difference");
     let text = typed(&nodes, &["machine", "rm", "jobs", "--yes"], "n", 0).await;
     assert!(!text.contains("[y/N]"), "{text}");
 }
@@ -76,53 +74,46 @@ async fn a_person_is_asked_before_data_is_at_stake() {
 async fn a_person_is_asked_about_a_plan_that_deletes_rows() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    let (seats, dropping) = (
-        component(&cluster, "rkv-example-seats"),
-        component(&cluster, "rkv-seats-0"),
-    );
+    let seats = component(&cluster, "rkv-example-seats");
+    let dropping = component(&cluster, "rkv-seats-0");
     said(&nodes, &["machine", "add", "seats", &seats, "--untried"], 0).await;
     said(
         &nodes,
-        &[
-            "machine",
-            "call",
-            "seats",
-            "hold",
-            r#"{"show":1,"seats":["A1"]}"#,
-        ],
+        r#"machine call seats hold {"show":1,"seats":["A1"]}"#,
         0,
     )
     .await;
     let ship = ["machine", "ship", "seats", &dropping, "--unchecked"];
     declined(&nodes, &ship, "deletes the table bookings (1 row). Go on").await;
     assert_contains!(typed(&nodes, &ship, "y", 0).await, "`rkv kept restore ");
-    assert_contains!(said(&nodes, &["kept", "export", "seats"], 0).await, "A1");
+    assert_contains!(said(&nodes, "kept export seats", 0).await, "A1");
 }
 
 #[tokio::test]
 async fn a_repeated_rollback_changes_nothing() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let ship = async |package: &str| {
         let file = component(&cluster, package);
-        said(&nodes, &["machine", "ship", "jobs", &file, "--untried"], 0).await
+        said(
+            &cluster,
+            &["machine", "ship", "jobs", &file, "--untried"],
+            0,
+        )
+        .await
     };
     let good = ship("rkv-faulty").await;
     ship("rkv-faulty-next").await;
-    said(&nodes, &["machine", "call", "jobs", "--raw", "add"], 0).await;
+    said(&cluster, "machine call jobs --raw add", 0).await;
     for rollback in [
         &["machine", "rollback", "jobs"][..],
         &["machine", "rollback", "jobs", "--previous"],
     ] {
-        let first = warned(&nodes, rollback, 0).await;
+        let first = warned(&cluster, rollback, 0).await;
         assert!(!first.contains("nothing was changed"), "{first}");
-        let history = said(&nodes, &["machine", "history", "jobs"], 0).await;
-        let (active, told) = texts(run(&nodes, rollback, b"").await, 0);
+        let history = said(&cluster, "machine history jobs", 0).await;
+        let (active, told) = texts(run(&cluster, rollback, b"").await, 0);
         assert!(told.starts_with("warning: nothing was changed"), "{told}");
-        assert_eq!(
-            said(&nodes, &["machine", "history", "jobs"], 0).await,
-            history
-        );
+        assert_eq!(said(&cluster, "machine history jobs", 0).await, history);
         assert!(
             rollback.contains(&"--previous") || active == good,
             "{active}"
@@ -133,32 +124,35 @@ async fn a_repeated_rollback_changes_nothing() {
 #[tokio::test]
 async fn an_upgrade_of_the_store_removes_own_rules_only_by_force() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let upgrade = ["upgrade", "store", "--yes"];
-    assert_contains!(warned(&nodes, &upgrade, 0).await, "active already");
+    assert_contains!(warned(&cluster, &upgrade, 0).await, "active already");
     let rules = component(&cluster, "rkv-quota");
-    let active = said(&nodes, &["machine", "ship", "main", &rules, "--untried"], 0).await;
+    let active = said(
+        &cluster,
+        &["machine", "ship", "main", &rules, "--untried"],
+        0,
+    )
+    .await;
     assert_contains!(
-        warned(&nodes, &upgrade, 1).await,
+        warned(&cluster, &upgrade, 1).await,
         "lacks its rules",
         "--force"
     );
-    assert_contains!(said(&nodes, &["machine", "ls"], 0).await, &active[..64]);
-    let forced = said(&nodes, &["upgrade", "store", "--force", "--untried"], 0).await;
+    assert_contains!(said(&cluster, "machine ls", 0).await, &active[..64]);
+    let forced = said(&cluster, "upgrade store --force --untried", 0).await;
     assert_ne!(forced, active);
 }
 
 #[tokio::test]
 async fn an_activation_takes_limits_and_a_short_id() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let ledger = component(&cluster, "rkv-example-ledger");
-    let id = said(&nodes, &["module", "upload", &ledger], 0).await;
+    let id = said(&cluster, &["module", "upload", &ledger], 0).await;
     let short = &id[..6];
-    said(&nodes, &["machine", "add", "bank", short, "--force"], 0).await;
+    said(&cluster, &["machine", "add", "bank", short, "--force"], 0).await;
     let on_bank = async |arguments: &[&str]| {
         let arguments = [&["machine", arguments[0], "bank"], &arguments[1..]].concat();
-        said(&nodes, &arguments, 0).await
+        said(&cluster, &arguments, 0).await
     };
     on_bank(&["call", "--raw", OPEN]).await;
     on_bank(&["dry-run", short]).await;
@@ -172,36 +166,28 @@ async fn an_activation_takes_limits_and_a_short_id() {
         on_bank(&["query", "--raw", r#"{"accounts":{}}"#]).await,
         r#"{"alice":0}"#
     );
-    let overview = said(&nodes, &["api", "GET", "/machines/bank"], 0).await;
-    assert!(overview.contains(":900000000"), "{overview}");
+    let overview = said(&cluster, "api GET /machines/bank", 0).await;
+    assert_contains!(overview, ":900000000");
     for shows in [&["status"][..], &["top", "--times", "1"]] {
-        let text = said(&nodes, shows, 0).await;
+        let text = said(&cluster, shows, 0).await;
         let line = text.lines().find(|line| line.starts_with("machine bank: "));
         assert!(
             line.is_some_and(|line| line.contains(" of 48 MiB")),
             "{text}"
         );
     }
-    let told = warned(&nodes, &["machine", "activate", "main", short], 1).await;
+    let told = warned(&cluster, &["machine", "activate", "main", short], 1).await;
     assert!(!told.contains("state="), "{told}");
 }
 
 #[tokio::test]
 async fn a_refused_rollback_names_the_previous_state() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let ledger = component(&cluster, "rkv-example-ledger");
-    said(
-        &nodes,
-        &["machine", "ship", "main", "--unchecked", &ledger, "--reset"],
-        0,
-    )
-    .await;
-    let told = warned(&nodes, &["machine", "rollback", "main", "--force"], 1).await;
-    assert!(
-        told.contains("`rkv machine rollback main --previous`"),
-        "{told}"
-    );
+    let line = format!("machine ship main --unchecked {ledger} --reset");
+    said(&cluster, &line, 0).await;
+    let told = warned(&cluster, "machine rollback main --force", 1).await;
+    assert_contains!(told, "`rkv machine rollback main --previous`");
     assert!(
         !told.contains("reset") && !told.contains("state="),
         "{told}"
@@ -211,10 +197,9 @@ async fn a_refused_rollback_names_the_previous_state() {
 #[tokio::test]
 async fn a_new_cluster_has_no_upgrade_to_finish() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let status = said(&nodes, &["status"], 0).await;
+    let status = said(&cluster, "status", 0).await;
     assert!(!status.contains("upgrade"), "{status}");
-    let finished = said(&nodes, &["upgrade", "finish"], 0).await;
+    let finished = said(&cluster, "upgrade finish", 0).await;
     assert!(
         finished.starts_with("the upgrade is finished"),
         "{finished}"

@@ -40,17 +40,16 @@ async fn a_context_names_a_cluster() {
 #[tokio::test]
 async fn keys_end_with_their_lease() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let id = said(&nodes, &["lease", "new", "1h"], 0).await;
+    let id = said(&cluster, "lease new 1h", 0).await;
     let id = id.trim();
-    said(&nodes, &["put", "a", "1", "--lease", id], 0).await;
-    said(&nodes, &["lease", "renew", id], 0).await;
-    let shown = said(&nodes, &["lease", "show", id], 0).await;
+    said(&cluster, &["put", "a", "1", "--lease", id], 0).await;
+    said(&cluster, &["lease", "renew", id], 0).await;
+    let shown = said(&cluster, &["lease", "show", id], 0).await;
     assert!(shown.ends_with(" s\na\n"), "{shown}");
-    assert_eq!(said(&nodes, &["lease", "ls"], 0).await, format!("{id}\n"));
-    said(&nodes, &["lease", "end", id], 0).await;
-    said(&nodes, &["get", "a"], 3).await;
-    said(&nodes, &["lease", "renew", id], 1).await;
+    assert_eq!(said(&cluster, "lease ls", 0).await, format!("{id}\n"));
+    said(&cluster, &["lease", "end", id], 0).await;
+    said(&cluster, "get a", 3).await;
+    said(&cluster, &["lease", "renew", id], 1).await;
 }
 
 #[tokio::test]
@@ -72,7 +71,7 @@ async fn another_cluster_is_copied() {
     let copied = said(&new, &["import", "--from", &from], 0).await;
     assert_eq!(copied, "1101 keys\n");
     assert_eq!(run(&new, &["get", "ü b"], b"").await.stdout, b"\xff\0");
-    assert_eq!(said(&new, &["get", "k/10/99"], 0).await, "10");
+    assert_eq!(said(&new, "get k/10/99", 0).await, "10");
 }
 
 /// The first release listed all keys at once and unordered, and ignored the parameters of the request.
@@ -105,22 +104,21 @@ async fn a_program_without_pages_is_copied() {
         () = serve => {}
         copied = said(&new, &import, 0) => assert_eq!(copied, "2 keys\n"),
     }
-    assert_eq!(said(&new, &["ls", "--values"], 0).await, "a\t1\nb\t2\n");
+    assert_eq!(said(&new, "ls --values", 0).await, "a\t1\nb\t2\n");
 }
 
 #[tokio::test]
 async fn figures_are_shown() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     for kind in [
         &["bench", "--time", "200ms"][..],
         &["bench", "--time", "200ms", "--reads"],
     ] {
-        let text = said(&nodes, kind, 0).await;
-        assert!(text.contains("a second"), "{text}");
+        let text = said(&cluster, kind, 0).await;
+        assert_contains!(text, "a second");
     }
-    assert_eq!(said(&nodes, &["ls"], 0).await, "", "it deletes its keys");
-    let top = said(&nodes, &["top", "--times", "2", "--every", "100ms"], 0).await;
+    assert_eq!(said(&cluster, "ls", 0).await, "", "it deletes its keys");
+    let top = said(&cluster, "top --times 2 --every 100ms", 0).await;
     assert_eq!(top.matches("Leader").count(), 2, "{top}");
 }
 
@@ -154,8 +152,7 @@ async fn alone_on_a_terminal_it_is_a_shell() {
     let output = ended.await.expect("a thread").expect("it ends");
     drop(stdin);
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("ended with 0"), "{text}");
-    assert!(text.contains("\"value\":\"1 2\""), "{text}");
+    assert_contains!(text, "ended with 0", "\"value\":\"1 2\"");
     assert_contains!(text, "unrecognized subcommand 'nonsense'");
     // Without a terminal, a missing command is a usage error.
     said(&nodes, &[], 2).await;
@@ -176,12 +173,9 @@ async fn a_saved_state_machine_is_taken_anew() {
         address.ok_or(log)
     });
     let nodes = [node.await];
-    let open = r#"{"open":{"account":"alice"}}"#;
-    assert_eq!(
-        said(&nodes, &["machine", "call", "ledger", "--raw", open], 0).await,
-        r#"{"alice":0}"#
-    );
-    said(&nodes, &["put", "beside", "1"], 0).await;
+    let open = ["machine", "call", "ledger", "--raw", OPEN];
+    assert_eq!(said(&nodes, &open, 0).await, r#"{"alice":0}"#);
+    said(&nodes, "put beside 1", 0).await;
     fs::write(&file, b"half of a file").expect("writes");
     let expect = async |text: &str| {
         developing.wait_for_log(text, COMPILE_TIMEOUT).await;
@@ -190,52 +184,46 @@ async fn a_saved_state_machine_is_taken_anew() {
     fs::write(&file, guest("rkv-example-lock")).expect("writes");
     expect("begins with an empty one").await;
     expect("is active").await;
-    let machines = said(&nodes, &["machine", "ls"], 0).await;
-    assert!(machines.contains("\tlock "), "{machines}");
+    let machines = said(&nodes, "machine ls", 0).await;
+    assert_contains!(machines, "\tlock ");
     let exit = developing.stop().await;
     assert!(exit.status.success(), "{}", exit.log);
-    said(&nodes, &["status", "--timeout", "1s"], 1).await;
+    said(&nodes, "status --timeout 1s", 1).await;
 }
 
 /// The log includes the text of a panic, which the response to the command omits.
 #[tokio::test]
 async fn a_module_has_a_log() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let folder = TempDir::new().expect("a folder");
-    let file = folder.path().join("faulty.wasm");
-    fs::write(&file, guest("rkv-faulty")).expect("writes");
-    let file = file.to_str().expect("a path");
-    said(&nodes, &["module", "check", file, "--", "--count", "10"], 0).await;
-    let no_module = folder.path().join("log");
-    fs::write(&no_module, "x").expect("writes");
-    let no_module = no_module.to_str().expect("a path");
-    said(&nodes, &["module", "check", no_module], 1).await;
-    said(&nodes, &["machine", "ship", "main", file, "--reset"], 0).await;
-    let trapped = run(&nodes, &["machine", "call", "main", "--raw", "panic"], b"").await;
+    let file = &component(&cluster, "rkv-faulty");
+    let line = format!("module check {file} -- --count 10");
+    said(&cluster, &line, 0).await;
+    let no_module = &cluster.write_file("log", "x");
+    said(&cluster, &["module", "check", no_module], 1).await;
+    said(&cluster, &["machine", "ship", "main", file, "--reset"], 0).await;
+    let trapped = run(&cluster, "machine call main --raw panic", b"").await;
     assert_eq!(trapped.status.code(), Some(1), "{trapped:?}");
-    let log = said(&nodes, &["machine", "logs", "main"], 0).await;
+    let log = said(&cluster, "machine logs main", 0).await;
     assert_contains!(log, "\terror\t", "panicked at");
-    let json = said(&nodes, &["machine", "logs", "main", "-o", "json"], 0).await;
+    let json = said(&cluster, "machine logs main -o json", 0).await;
     let last: Value = serde_json::from_str(json.lines().last().expect("a line")).expect("JSON");
     let after = format!("/fsm/log?after={}", last["id"]);
-    assert_eq!(said(&nodes, &["api", "GET", &after], 0).await, "[]");
+    assert_eq!(said(&cluster, &["api", "GET", &after], 0).await, "[]");
 }
 
 /// Regression: only the shell was terminated, and its child kept running without the lock.
 #[tokio::test]
 async fn all_that_a_program_has_started_ends_with_the_lock() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let folder = TempDir::new().expect("a folder");
     let script = "echo begins; sleep 1000; echo goes on";
-    let holding = command(&nodes, &["lock", "job", "--", "sh", "-c", script]);
+    let holding = command(&cluster, &["lock", "job", "--", "sh", "-c", script]);
     let mut holding = Process::spawn(holding, &folder.path().join("log")).expect("it starts");
     holding.wait_for_log("begins", TIMEOUT).await;
     let exit = holding.stop().await;
     assert_eq!((exit.status.code(), &exit.log[..]), (Some(124), "begins\n"));
     // The lock is free, and no `sleep` has the log file open any more.
-    said(&nodes, &["lock", "job", "--", "true"], 0).await;
+    said(&cluster, "lock job -- true", 0).await;
     let log = folder.path().join("log");
     let mut find = Command::new("sh");
     find.arg("-c")

@@ -10,7 +10,7 @@ fn line(key: &str, value: &str) -> String {
 
 /// More than fit into one transaction.
 fn many() -> String {
-    (0..250).map(|it| line(&format!("app/{it}"), "1")).collect()
+    (0..250).map(|n| line(&format!("app/{n}"), "1")).collect()
 }
 
 async fn import(nodes: &[SocketAddr], flags: &[&str], file: &str, code: i32) -> (String, String) {
@@ -32,7 +32,7 @@ async fn time_left(nodes: &[SocketAddr], key: &str) -> u64 {
 async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
     let (old, new) = tokio::join!(Cluster::start(1), Cluster::start(1));
     let (old, new) = (addresses(&old), addresses(&new));
-    said(&old, &["put", "kept", "1"], 0).await;
+    said(&old, "put kept 1", 0).await;
     let rkv = rkvd().with_file_name("rkv");
     let rkv = rkv.to_str().expect("a path");
     let file = said(
@@ -48,11 +48,11 @@ async fn a_key_with_a_lease_keeps_its_time_or_is_skipped() {
     assert!((3_000..=3_600).contains(&time_left(&new, "job").await));
 
     // These lines do not include the remaining time.
-    let file = said(&new, &["ls", "-o", "json"], 0).await;
+    let file = said(&new, "ls -o json", 0).await;
     let (printed, told) = import(&old, &["-o", "json"], &file, 1).await;
     assert_eq!(printed, "{\"keys\":1,\"skipped\":1}\n");
     assert_contains!(told, "skipped", "`job` in line 1");
-    said(&old, &["get", "job"], 3).await;
+    said(&old, "get job", 3).await;
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn nothing_is_written_if_a_line_cannot_be() {
         let (_, told) = import(&nodes, &shop, &(many() + &last), 1).await;
         assert_contains!(told, "nothing was imported", "line 251");
     }
-    assert_eq!(said(&nodes, &["ls", "--user", "root:secret"], 0).await, "");
+    assert_eq!(said(&nodes, "ls --user root:secret", 0).await, "");
     assert_eq!(import(&nodes, &shop, &many(), 0).await.0, "250 keys\n");
 }
 
@@ -91,9 +91,9 @@ async fn what_an_import_leaves_out_is_said() {
         {"key":"a","flags":0,"value":"Mw=="}]"#;
     let (printed, told) = import(&nodes, &[], consul, 0).await;
     assert_eq!(printed, "2 keys\n");
-    assert!(told.contains("replaces: 1, first `a` in line 1"), "{told}");
-    assert!(told.contains("flags: 1, first `b` in line 2"), "{told}");
-    assert_eq!(said(&nodes, &["ls", "--values"], 0).await, "a\t3\nb\t2\n");
+    assert_contains!(told, "replaces: 1, first `a` in line 1");
+    assert_contains!(told, "flags: 1, first `b` in line 2");
+    assert_eq!(said(&nodes, "ls --values", 0).await, "a\t3\nb\t2\n");
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn a_secure_cluster_is_copied_with_all_its_bytes_and_leases() {
     copy.args(ROOT_FILES)
         .current_dir(old.data_dir(1).join("client"));
     assert_eq!(run_program(copy).await, "2 keys\n");
-    let listed = said(&nodes, &["ls", "--values"], 0).await;
+    let listed = said(&nodes, "ls --values", 0).await;
     assert_eq!(listed, "session\t\n\\xff\t\\xfe\\u{0}\n");
     assert!((3_000..=3_600).contains(&time_left(&nodes, "session").await));
 }

@@ -12,8 +12,7 @@ fn unread() -> io::PipeWriter {
 #[tokio::test]
 async fn a_closed_pipe_ends_the_program_without_a_message() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    said(&nodes, &["put", "a", "1"], 0).await;
+    said(&cluster, "put a 1", 0).await;
     for arguments in [
         &["ls"][..],
         &["get", "a"],
@@ -25,14 +24,14 @@ async fn a_closed_pipe_ends_the_program_without_a_message() {
         &["watch", "none"],
         &["machine", "events", "main", "none"],
     ] {
-        let output = command(&nodes, arguments).stdout(unread()).output();
+        let output = command(&cluster, arguments).stdout(unread()).output();
         assert_eq!(texts(output.expect("it runs"), 141).1, "", "{arguments:?}");
     }
-    let missing = command(&nodes, &["get", "b"]).stderr(unread()).status();
+    let missing = command(&cluster, "get b").stderr(unread()).status();
     assert_eq!(missing.expect("it runs").code(), Some(3));
 
     let full = fs::File::options().write(true).open("/dev/full");
-    let mut api = command(&nodes, &["api", "GET", "/keys/a"]);
+    let mut api = command(&cluster, "api GET /keys/a");
     let output = api.stdout(full.expect("a device")).output();
     texts(output.expect("it runs"), 1);
 }
@@ -60,14 +59,13 @@ async fn pipes_take_the_place_of_files() {
 #[tokio::test]
 async fn an_empty_variable_is_not_set() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let mut put = command(&nodes, &["put", "a", "1"]);
+    let mut put = command(&cluster, "put a 1");
     for name in ["RKV_CACERT", "RKV_CERT", "RKV_KEY", "RKV_USER", "RKV_TOKEN"] {
         put.env(name, "");
     }
     run_program(put).await;
-    let told = warned(&nodes, &["get", "a", "--cert", "a.crt"], 2).await;
-    assert!(told.contains("--key"), "{told}");
+    let told = warned(&cluster, "get a --cert a.crt", 2).await;
+    assert_contains!(told, "--key");
 }
 
 #[test]

@@ -5,10 +5,9 @@ use super::*;
 #[tokio::test]
 async fn a_password_does_not_become_part_of_a_name() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let add = async |arguments: &[&str], input: &str, code| {
         let arguments = [&["user", "add"], arguments].concat();
-        texts(run(&nodes, &arguments, input.as_bytes()).await, code)
+        texts(run(&cluster, &arguments, input.as_bytes()).await, code)
     };
     add(&["root:a:b", "--role", "root"], "", 0).await;
     add(&["app:secret"], "another\n", 2).await;
@@ -16,20 +15,19 @@ async fn a_password_does_not_become_part_of_a_name() {
     add(&["system:node", "--no-password"], "", 0).await;
     add(&["team:ann", "--whole-name"], "hers\n", 0).await;
     let (_, told) = add(&["x", "--role", "root", "--role", "typo"], "secret\n", 1).await;
-    assert!(told.contains("`typo`"), "{told}");
-    let users = said(&nodes, &["user", "ls"], 0).await;
+    assert_contains!(told, "`typo`");
+    let users = said(&cluster, "user ls", 0).await;
     assert_eq!(users, "root\troot\nsystem:node\t\nteam:ann\t\n");
 
-    said(&nodes, &["auth", "on", "--user", "root:a:b"], 0).await;
-    said(&nodes, &["login", "--user", "root:a:b"], 0).await;
-    texts(run(&nodes, &["login", "team:ann"], b"hers\n").await, 0);
+    said(&cluster, "auth on --user root:a:b", 0).await;
+    said(&cluster, "login --user root:a:b", 0).await;
+    texts(run(&cluster, "login team:ann", b"hers\n").await, 0);
 }
 
 #[tokio::test]
 async fn reading_and_writing_are_granted_and_revoked_one_by_one() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    said(&nodes, &["role", "add", "r"], 0).await;
+    said(&cluster, "role add r", 0).await;
     // The end of the last range is not UTF-8.
     for keys in ["z/*", "*", "z", "ÿ*"] {
         for (verb, access, code, then) in [
@@ -41,8 +39,8 @@ async fn reading_and_writing_are_granted_and_revoked_one_by_one() {
             ("grant", "read", 0, "read"),
             ("revoke", "readwrite", 0, ""),
         ] {
-            said(&nodes, &["role", verb, "r", access, keys], code).await;
-            let listed = said(&nodes, &["role", "ls"], 0).await;
+            said(&cluster, &["role", verb, "r", access, keys], code).await;
+            let listed = said(&cluster, "role ls", 0).await;
             let has = listed.split_whitespace().nth(1).unwrap_or_default();
             assert_eq!(has, then, "{verb} {access} {keys}");
         }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Cluster, Loopback};
 
 /// Kills a node and starts it with new ports, without `--join`. It must rejoin, and the others must
@@ -17,7 +17,7 @@ async fn restart_at_new_addresses(cluster: &mut Cluster, id: u64) {
     (spec.raft_addr, spec.http_addr) = (new.raft_addr, new.http_addr);
     spec.join.clear();
     cluster.restart(id).await;
-    until("the members know its addresses", TIMEOUT, async || {
+    eventually("the members know its addresses", async || {
         let servers = cluster.client(other).servers().await;
         let found = servers.iter().find(|server| server.id == id);
         let there = found.is_some_and(|server| {
@@ -73,8 +73,7 @@ async fn nodes_connect_to_each_other_by_host_name() {
                 .extend(["--join".to_owned(), String::clone(first)]);
         }
         names.push((raft_name, http_name));
-        cluster.node_mut(id).start();
-        cluster.ready().await;
+        cluster.restart(id).await;
     }
     let mut servers = cluster.client(1).servers().await;
     servers.sort_by_key(|server| server.id);
@@ -85,10 +84,8 @@ async fn nodes_connect_to_each_other_by_host_name() {
 
     // Each node reconnects to the others.
     for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-        cluster.restart(id).await;
+        cluster.kill_and_restart(id).await;
     }
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("named", "x").await;
+    cluster.leader_client().await.put("named", "x").await;
     cluster.assert_same_state().await;
 }

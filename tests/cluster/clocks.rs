@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, assert_contains, require_program, rkvd};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, assert_contains, output_of, require_program, rkvd};
 use tempfile::TempDir;
 
 use crate::secure::{grow, invited, start};
@@ -19,7 +19,7 @@ struct Clock(TempDir);
 impl Clock {
     fn new(ahead_seconds: i64) -> Self {
         let folders = fs::read_dir("/usr/lib").expect("a folder").flatten();
-        let mut libraries = folders.map(|it| it.path().join("faketime/libfaketimeMT.so.1"));
+        let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
         let library = libraries
             .find(|path| path.exists())
             .expect("libfaketime: hack/setup.sh --all");
@@ -64,8 +64,7 @@ impl Clock {
         );
         let mut shell = Command::new("sh");
         shell.args(["-c", &line]).current_dir(self.0.path());
-        let output = tokio::task::spawn_blocking(move || shell.output()).await;
-        let output = output.expect("a thread").expect("it starts");
+        let output = output_of(shell).await;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if output.status.success() {
             Ok(printed)
@@ -90,15 +89,12 @@ impl Clock {
     /// Waits until root's files let a write through each node, by `rkv` and by OpenSSL.
     async fn expect_root_gets_in(&self, cluster: &Cluster) {
         for id in cluster.ids() {
-            let node = format!("https://{}", cluster.node(id).spec().http_addr);
+            let node = format!("https://{}", cluster.http_addr(id));
             let line = format!(
                 "rkv --timeout 2s -e {node} put a 1 && curl -fsS --cacert $RKV_CACERT --cert $RKV_CERT --key $RKV_KEY \
                  {node}/keys/a"
             );
-            until("root gets in", TIMEOUT, async || {
-                self.shell(cluster, &line).await
-            })
-            .await;
+            eventually("root gets in", async || self.shell(cluster, &line).await).await;
         }
     }
 }
@@ -122,7 +118,7 @@ async fn a_cluster_needs_no_attention_for_years() {
 
     clock.set(350 * DAY);
     clock.expect_root_gets_in(&cluster).await;
-    until("client and node warn", TIMEOUT, async || {
+    eventually("client and node warn", async || {
         let said = clock.shell(&cluster, &format!("{copy} status")).await?;
         check(
             said.contains("root.crt expires in") && said.contains("expire within 30 days"),
@@ -134,9 +130,10 @@ async fn a_cluster_needs_no_attention_for_years() {
     let mut ahead = 350 * DAY;
     for (days, is_off) in [(50, false), (3_650, false), (400, true), (3_650, true)] {
         ahead += days * DAY;
-        match is_off {
-            true => restart_all(&mut cluster, || clock.set(ahead)).await,
-            false => clock.set(ahead),
+        if is_off {
+            restart_all(&mut cluster, || clock.set(ahead)).await
+        } else {
+            clock.set(ahead)
         }
         clock.expect_root_gets_in(&cluster).await;
     }
@@ -160,9 +157,10 @@ async fn a_wrong_clock_at_the_founding_does_no_lasting_harm() {
     for (years, restarts) in [(-55, false), (40, true)] {
         let clock = Clock::new(years * 365 * DAY);
         let mut cluster = clock.found().await;
-        match restarts {
-            true => restart_all(&mut cluster, || clock.set(0)).await,
-            false => clock.set(0),
+        if restarts {
+            restart_all(&mut cluster, || clock.set(0)).await
+        } else {
+            clock.set(0)
         }
         clock.expect_root_gets_in(&cluster).await;
     }
@@ -175,10 +173,10 @@ async fn a_login_lasts_while_it_is_used() {
     let cluster = clock.found().await;
     let login = "RKV_PASSWORD=$(cat \"${RKV_CERT%.crt}.password\") rkv login root";
     let token = clock.shell(&cluster, login).await.expect("a token");
-    let node = cluster.node(2).spec().http_addr;
+    let node = cluster.http_addr(2);
     let read = format!("RKV_TOKEN={} rkv -e https://{node} ls", token.trim());
     let seconds_left = async |is_wanted: &dyn Fn(u64) -> bool| {
-        until("the token has its time", TIMEOUT, async || {
+        eventually("the token has its time", async || {
             let listed = clock.shell(&cluster, "rkv -o json token ls").await?;
             let token: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
             check(is_wanted(token["expires_in"].as_u64().unwrap_or(0)), || {
@@ -190,7 +188,7 @@ async fn a_login_lasts_while_it_is_used() {
     for ahead in [200, 400, 600] {
         clock.set(ahead);
         seconds_left(&|left| left < 200).await;
-        until("the token is prolonged", TIMEOUT, async || {
+        eventually("the token is prolonged", async || {
             clock
                 .shell(&cluster, &read)
                 .await
@@ -203,7 +201,7 @@ async fn a_login_lasts_while_it_is_used() {
     }
     clock.set(1_000);
     seconds_left(&|left| left == 0).await;
-    until("the token has expired", TIMEOUT, async || {
+    eventually("the token has expired", async || {
         let read = clock.shell(&cluster, &read).await;
         check(read.is_err(), || format!("{read:?}"))
     })
@@ -222,8 +220,8 @@ async fn one_clock_that_is_ahead_deletes_no_token() {
     let third = invited(&mut cluster, invitation.expect("an invitation").trim());
     start(&mut cluster, third).await;
     wrong.set(7_200);
-    let node = format!("https://{}", cluster.node(third).spec().http_addr);
-    until("its clock is ahead", TIMEOUT, async || {
+    let node = format!("https://{}", cluster.http_addr(third));
+    eventually("its clock is ahead", async || {
         let listed = clock
             .shell(&cluster, &format!("rkv -e {node} token ls"))
             .await?;
@@ -234,7 +232,7 @@ async fn one_clock_that_is_ahead_deletes_no_token() {
         format!("RKV_PASSWORD=$(cat \"${{RKV_CERT%.crt}}.password\") rkv -e {node} login root");
     clock.shell(&cluster, &login).await.expect("a login");
     let listed = clock.shell(&cluster, "rkv token ls").await.expect("a list");
-    assert!(listed.contains("deploy"), "{listed}");
+    assert_contains!(listed, "deploy");
     let status = clock.shell(&cluster, "rkv status").await.expect("a status");
     assert_contains!(status, "the clock of node 3 is 120 minutes ahead");
 
@@ -242,7 +240,7 @@ async fn one_clock_that_is_ahead_deletes_no_token() {
     wrong.set(200 * DAY);
     let password = fs::read_to_string(cluster.data_dir(1).join("client/root.password"));
     let login = serde_json::json!({ "user": "root", "password": password.expect("a file").trim() });
-    until("it makes no token", TIMEOUT, async || {
+    eventually("it makes no token", async || {
         let answer = clock
             .shell(&cluster, &format!("curl -sk {node}/login -d '{login}'"))
             .await?;

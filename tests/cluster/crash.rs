@@ -74,8 +74,7 @@ async fn a_single_node_killed_under_load_loses_no_acknowledged_write() {
     let workload = Workload::start(&cluster, "single", WRITERS);
     for _ in 0..3 {
         workload.progress(100).await;
-        cluster.node_mut(1).kill9();
-        cluster.restart(1).await;
+        cluster.kill_and_restart(1).await;
     }
     workload.progress(10).await;
     let history = workload.stop().await;

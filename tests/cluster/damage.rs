@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
-use std::os::unix::fs::FileExt;
+
 use std::path::{Path, PathBuf};
 
-use rkv_tests::{Client, Cluster};
+use rkv_tests::{Client, Cluster, assert_contains, flip_byte};
 
 const FLAGS: [&str; 4] = ["--snapshot-entries", "50", "--keep-entries", "10"];
 
@@ -35,15 +35,8 @@ fn truncate(snapshot: &Path) {
 }
 
 fn flip_a_byte(snapshot: &Path) {
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(snapshot)
-        .expect("open");
-    let middle = file.metadata().expect("metadata").len() / 2;
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, middle).expect("read");
-    file.write_all_at(&[byte[0] ^ 0x10], middle).expect("write");
+    let length = fs::metadata(snapshot).expect("metadata").len();
+    flip_byte(snapshot, length / 2);
 }
 
 /// Writes until the node has purged the beginning of its log, so that it needs its snapshots.
@@ -60,15 +53,14 @@ async fn fill(node: &Client, data_dir: &Path) {
 }
 
 async fn recovers_alone(damage: fn(&Path)) {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    fill(&cluster.client(1), &cluster.data_dir(1)).await;
-    let before = cluster.client(1).keys().await;
+    let (mut cluster, client) = Cluster::single(&FLAGS).await;
+    fill(&client, &cluster.data_dir(1)).await;
+    let before = client.keys().await;
     cluster.node_mut(1).stop().await;
     damage(&snapshots(&cluster.data_dir(1))[0]);
     cluster.restart(1).await;
-    assert_eq!(cluster.client(1).keys().await, before);
-    let value = cluster.client(1).value("rot-0007").await;
-    assert_eq!(value.expect("written"), "value 7");
+    assert_eq!(client.keys().await, before);
+    client.assert_value("rot-0007", "value 7").await;
 }
 
 async fn recovers_in_a_cluster(damage: fn(&Path)) {
@@ -77,8 +69,7 @@ async fn recovers_in_a_cluster(damage: fn(&Path)) {
     fill(&cluster.client(victim), &cluster.data_dir(victim)).await;
     cluster.node_mut(victim).kill9();
     damage(&snapshots(&cluster.data_dir(victim))[0]);
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("meanwhile", "x").await;
+    cluster.leader_client().await.put("meanwhile", "x").await;
     cluster.restart(victim).await;
     cluster.assert_same_state().await;
 }
@@ -112,5 +103,5 @@ async fn a_single_node_does_not_start_if_all_snapshots_are_damaged() {
         flip_a_byte(&snapshot);
     }
     let exit = cluster.node_mut(1).run_to_exit().await;
-    assert!(exit.refusal().contains("snapshot"), "{}", exit.refusal());
+    assert_contains!(exit.refusal(), "snapshot");
 }

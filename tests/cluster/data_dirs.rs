@@ -1,23 +1,9 @@
 //! A data directory belongs to one process, one node and one cluster.
 
 use std::fs;
-use std::path::Path;
 
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Cluster, NodeProcess};
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a new folder");
-    for entry in fs::read_dir(from).expect("a folder") {
-        let entry = entry.expect("a readable entry");
-        let target = to.join(entry.file_name());
-        if entry.file_type().expect("a type").is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("a copy");
-        }
-    }
-}
+use rkv_tests::{Cluster, NodeProcess, assert_contains, copy_folder};
 
 /// Starts a node that must not start, and returns the reason that it reports.
 async fn refusal(node: &mut NodeProcess) -> String {
@@ -33,16 +19,9 @@ async fn a_directory_in_use_is_refused_and_its_owner_is_not_affected() {
     let directory = cluster.data_dir(1);
     cluster.node_mut(second).spec_mut().data_dir = directory.clone();
     let line = refusal(cluster.node_mut(second)).await;
-    assert!(line.contains(&directory.display().to_string()), "{line}");
+    assert_contains!(line, &directory.display().to_string());
     cluster.client(1).put("undisturbed", "x").await;
-    assert_eq!(
-        cluster
-            .client(1)
-            .value("undisturbed")
-            .await
-            .expect("written"),
-        "x"
-    );
+    cluster.client(1).assert_value("undisturbed", "x").await;
 }
 
 #[tokio::test]
@@ -51,11 +30,8 @@ async fn a_directory_of_another_node_is_refused_with_both_ids() {
     cluster.node_mut(1).kill9();
     cluster.node_mut(1).spec_mut().id = 77;
     let line = refusal(cluster.node_mut(1)).await;
-    assert!(line.contains("77") && line.contains("node 1"), "{line}");
-    assert!(
-        line.contains(&cluster.data_dir(1).display().to_string()),
-        "{line}"
-    );
+    assert_contains!(line, "77", "node 1");
+    assert_contains!(line, &cluster.data_dir(1).display().to_string());
 
     cluster.node_mut(1).spec_mut().id = 1;
     cluster.restart(1).await;
@@ -74,23 +50,22 @@ async fn a_member_with_the_directory_of_another_cluster_is_refused() {
 
     let directory = ours.data_dir(swapped);
     fs::remove_dir_all(&directory).expect("the data directory is there");
-    copy(&theirs.data_dir(swapped), &directory);
+    copy_folder(&theirs.data_dir(swapped), &directory);
     let members = ours.ids().into_iter().filter(|&id| id != swapped);
-    let members: Vec<_> = members.map(|id| ours.node(id).spec().http_addr).collect();
+    let members: Vec<_> = members.map(|id| ours.http_addr(id)).collect();
     ours.node_mut(swapped).spec_mut().join = members;
     let line = refusal(ours.node_mut(swapped)).await;
-    assert!(line.contains("cluster"), "{line}");
+    assert_contains!(line, "cluster");
 
-    let leader = ours.leader().await;
-    assert_eq!(
-        ours.client(leader).value("owner").await.expect("written"),
-        "ours"
-    );
-    let leader = theirs.leader().await;
-    assert_eq!(
-        theirs.client(leader).value("owner").await.expect("written"),
-        "theirs"
-    );
+    ours.leader_client()
+        .await
+        .assert_value("owner", "ours")
+        .await;
+    theirs
+        .leader_client()
+        .await
+        .assert_value("owner", "theirs")
+        .await;
 }
 
 #[tokio::test]
@@ -100,7 +75,7 @@ async fn a_directory_that_is_a_file_is_refused() {
     let path = cluster.data_dir(id);
     fs::write(&path, "not a folder").expect("write");
     let line = refusal(cluster.node_mut(id)).await;
-    assert!(line.contains(&path.display().to_string()), "{line}");
+    assert_contains!(line, &path.display().to_string());
 }
 
 #[tokio::test]
@@ -113,7 +88,7 @@ async fn a_damaged_log_is_refused_and_not_overwritten() {
         let garbage = vec![0x5a; good.len()];
         fs::write(&path, &garbage).expect("write");
         let line = refusal(cluster.node_mut(1)).await;
-        assert!(line.contains(&path.display().to_string()), "{line}");
+        assert_contains!(line, &path.display().to_string());
         assert!(
             fs::read(&path).expect("a file") == garbage,
             "the damaged file was overwritten"
@@ -124,11 +99,11 @@ async fn a_damaged_log_is_refused_and_not_overwritten() {
 
 #[tokio::test]
 async fn a_directory_without_its_log_is_not_treated_as_empty() {
-    let mut cluster = Cluster::start_with(1, &["--snapshot-entries", "20"]).await;
+    let (mut cluster, client) = Cluster::single(&["--snapshot-entries", "20"]).await;
     for n in 0..50 {
-        cluster.client(1).put(&format!("gone-{n}"), "x").await;
+        client.put(&format!("gone-{n}"), "x").await;
     }
-    let stats = async || cluster.client(1).stats().await.snapshot_index;
+    let stats = async || client.stats().await.snapshot_index;
     rkv_tests::wait::until("a snapshot is there", TIMEOUT, async || {
         stats().await.ok_or_else(|| "none".to_owned())
     })
@@ -139,7 +114,7 @@ async fn a_directory_without_its_log_is_not_treated_as_empty() {
         let good = fs::read(&path).expect("a file");
         fs::remove_file(&path).expect("a file");
         let line = refusal(cluster.node_mut(1)).await;
-        assert!(line.contains("forgotten its votes"), "{line}");
+        assert_contains!(line, "forgotten its votes");
         fs::write(&path, &good).expect("write");
     }
 }

@@ -4,16 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use rkv_tests::{Cluster, Links, Traffic};
+use rkv_tests::{Cluster, Traffic};
 
 /// The heartbeat interval is shorter than the round trip. A busy test host does not reach the election timeouts.
-const TIMING: [&str; 6] = [
-    "--heartbeat-ms",
-    "100",
-    "--election-timeout-min-ms",
-    "2500",
-    "--election-timeout-max-ms",
-    "3000",
+const TIMING: [&str; 3] = [
+    "--heartbeat-ms=100",
+    "--election-timeout-min-ms=2500",
+    "--election-timeout-max-ms=3000",
 ];
 
 /// Each read takes a round trip, so this many reads in a row outlast the time after which a leader without answers to its
@@ -22,9 +19,7 @@ const READS_WITHOUT_WRITES: usize = 70;
 
 #[tokio::test]
 async fn with_a_round_trip_of_150_ms_the_leader_stays_and_reads_see_all_writes() {
-    let links = Links::default();
-    let mut cluster = Cluster::with_links(links.clone(), &TIMING);
-    cluster.grow_to(3).await;
+    let (mut cluster, links) = Cluster::start_linked(3, &TIMING).await;
     let leader = cluster.leader().await;
     let term = cluster.client(leader).stats().await.term;
     let ids = cluster.ids();
@@ -38,7 +33,7 @@ async fn with_a_round_trip_of_150_ms_the_leader_stays_and_reads_see_all_writes()
     let on_leader = cluster.client(leader);
     on_leader.put("first", "x").await;
     for _ in 0..READS_WITHOUT_WRITES {
-        assert_eq!(on_leader.value("first").await.expect("written"), "x");
+        on_leader.assert_value("first", "x").await;
     }
 
     // The clients drift apart, so that their reads fall into rounds that overlap.
@@ -50,7 +45,7 @@ async fn with_a_round_trip_of_150_ms_the_leader_stays_and_reads_see_all_writes()
             let writer = cluster.client(ids[client % 3]);
             writer.put(&key, value.clone()).await;
             let reader = cluster.client(ids[(client / 3 + step) % 3]);
-            assert_eq!(reader.value(&key).await.expect("written"), value);
+            reader.assert_value(&key, &value).await;
         }
     });
     join_all(clients).await;

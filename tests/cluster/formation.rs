@@ -1,9 +1,9 @@
 //! A new cluster of listed nodes acknowledges no write before all of them vote.
 
 use reqwest::Method;
+use rkv_tests::NamedNodes;
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{NamedNodes, NodeSpec, run_program};
+use rkv_tests::wait::{TIMEOUT, eventually};
 
 const FLAGS: &[&str] = &["--request-timeout-ms", "2000"];
 
@@ -20,28 +20,23 @@ async fn without_the_third() -> NamedNodes {
 /// Repeats a write until its refusal has this text. Panics if a write is acknowledged.
 async fn is_refused(nodes: &NamedNodes, position: u64, text: &str) {
     let client = nodes.client(position);
-    until("the write is refused", TIMEOUT, async || {
+    eventually("the write is refused", async || {
         let put = client
             .try_send(Method::POST, "/v3/kv/put", r#"{"key":"YQ=="}"#)
             .await?;
         assert_ne!(put.status, 200, "{put:?}");
-        check(put.text().contains(text), || put.text().to_owned())
+        put.has_text(text)
     })
     .await;
 }
 
 async fn is_accepted(nodes: &NamedNodes, position: u64) {
     let client = nodes.client(position);
-    until("the write is acknowledged", TIMEOUT, async || {
+    eventually("the write is acknowledged", async || {
         // The key `a` with the value `b`.
-        let put = client
-            .try_send(
-                Method::POST,
-                "/v3/kv/put",
-                r#"{"key":"YQ==","value":"Yg=="}"#,
-            )
-            .await?;
-        check(put.status == 200, || put.text().to_owned())
+        let body = r#"{"key":"YQ==","value":"Yg=="}"#;
+        let put = client.try_send(Method::POST, "/v3/kv/put", body).await?;
+        put.has_status(200)
     })
     .await;
 }
@@ -54,11 +49,11 @@ async fn the_first_write_survives_the_loss_of_the_founder() {
     is_accepted(&nodes, 1).await;
     nodes.wipe(1);
     let client = nodes.client(2);
-    until("the others serve the write", TIMEOUT, async || {
+    eventually("the others serve the write", async || {
         let read = client
             .try_send(Method::POST, "/v3/kv/range", r#"{"key":"YQ=="}"#)
             .await?;
-        check(read.text().contains("Yg=="), || read.text().to_owned())
+        read.has_text("Yg==")
     })
     .await;
 }
@@ -73,7 +68,9 @@ async fn the_wait_outlasts_a_restart_and_an_election_and_ends_with_the_last_vote
     is_refused(&nodes, 1, "It waits for n3:").await;
     let first = [nodes.node(1).spec().http_addr];
     let members = nodes.client(1).servers().await;
-    let second = members.iter().find(|it| it.name.as_deref() == Some("n2"));
+    let second = members
+        .iter()
+        .find(|member| member.name.as_deref() == Some("n2"));
     let second = second.expect("a member").id.to_string();
     said(&first, &["leader", &second], 0).await;
     is_refused(&nodes, 1, "It waits for n3:").await;
@@ -116,10 +113,7 @@ async fn a_cluster_of_one_grows_without_a_wait_but_a_restored_node_waits() {
     let first = [nodes.node(1).spec().http_addr];
     said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
     nodes.wipe(1);
-    let mut restore = NodeSpec::bare_command();
-    restore.arg("restore").arg(&backup).arg("--data-dir");
-    restore.arg(nodes.cluster.data_dir(1));
-    run_program(restore).await;
+    nodes.cluster.restore(1, &backup).await;
     nodes.start_node(1);
     is_refused(&nodes, 1, "It waits for n2:").await;
     nodes.start_node(second);

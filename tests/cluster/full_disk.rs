@@ -10,7 +10,7 @@ mod shared;
 use std::path::{Path, PathBuf};
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster, SmallDisk};
 
 /// Enough for an idle node and some megabytes of log.
@@ -34,24 +34,20 @@ async fn with_a_full_disk(disk: &SmallDisk, mut cluster: Cluster, node: u64) -> 
     let others = cluster.others(node);
     let victim = cluster.client(node);
     let mut number = 0;
-    until(
-        "the node on the full disk is out of service",
-        TIMEOUT,
-        async || {
-            // Try all other nodes: while the node with the full disk leads, writes fail.
-            let through = cluster.client(others[number % others.len()]);
-            number += 1;
-            let path = format!("/keys/filling-{number}");
-            let _ = through
-                .try_follow(Method::POST, &path, vec![b'x'; VALUE_BYTES])
-                .await;
-            check(is_waiting(&victim).await, || {
-                format!("in service after {number} writes")
-            })
-        },
-    )
+    eventually("the node on the full disk is out of service", async || {
+        // Try all other nodes: while the node with the full disk leads, writes fail.
+        let through = cluster.client(others[number % others.len()]);
+        number += 1;
+        let path = format!("/keys/filling-{number}");
+        let _ = through
+            .try_follow(Method::POST, &path, vec![b'x'; VALUE_BYTES])
+            .await;
+        check(is_waiting(&victim).await, || {
+            format!("in service after {number} writes")
+        })
+    })
     .await;
-    until("the others serve on", TIMEOUT, async || {
+    eventually("the others serve on", async || {
         let through = cluster.client(others[0]);
         let stats = through.stats().await;
         let is_replaced = stats.leader.is_some_and(|leader| others.contains(&leader));
@@ -60,7 +56,7 @@ async fn with_a_full_disk(disk: &SmallDisk, mut cluster: Cluster, node: u64) -> 
             .try_follow(Method::POST, "/keys/during?val=x", "")
             .await
             .map_err(|error| error.to_string())?;
-        check(answer.status == 200, || answer.to_string())
+        answer.has_status(200)
     })
     .await;
     (cluster, filler)
@@ -69,8 +65,7 @@ async fn with_a_full_disk(disk: &SmallDisk, mut cluster: Cluster, node: u64) -> 
 async fn recovers(mut cluster: Cluster, node: u64, filler: &Path) {
     std::fs::remove_file(filler).expect("the filler is there");
     cluster.ready().await;
-    let during = cluster.client(node).value("during").await;
-    assert_eq!(during.expect("caught up"), "x");
+    cluster.client(node).assert_value("during", "x").await;
     cluster.assert_same_state().await;
 }
 

@@ -1,7 +1,7 @@
 //! Nodes that are killed at a failpoint within an operation of several steps.
 
 use rkv_tests::Cluster;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 
 const FLAGS: [&str; 4] = ["--snapshot-entries", "100", "--keep-entries", "5"];
 
@@ -18,7 +18,7 @@ async fn exit_at(cluster: &mut Cluster, id: u64, failpoint: &str) {
 async fn purge_log_beyond(cluster: &mut Cluster, stopped: u64, last: Option<u64>) {
     let leader = cluster.leader().await;
     assert_ne!(leader, stopped);
-    until("the log is purged", TIMEOUT, async || {
+    eventually("the log is purged", async || {
         for n in 0..50 {
             cluster.client(leader).put(&format!("key-{n}"), "x").await;
         }
@@ -68,15 +68,14 @@ async fn a_leader_killed_while_sending_a_snapshot_sends_it_after_a_restart() {
         cluster.node_mut(id).spec_mut().failpoints = Some("snapshot-send=return".to_owned());
     }
     cluster.start_each(&cluster.ids());
-    until("the sender has exited", TIMEOUT, async || {
+    eventually("the sender has exited", async || {
         let running = others.iter().all(|&id| cluster.node_mut(id).is_running());
         check(!running, || "all nodes run".to_owned())
     })
     .await;
     for &id in &others {
         cluster.node_mut(id).kill9();
-        cluster.node_mut(id).spec_mut().failpoints = None;
-        cluster.node_mut(id).start();
+        cluster.node_mut(id).start_with(None);
     }
     cluster.ready().await;
     cluster.assert_same_state().await;

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, command_line};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Cluster, assert_contains, command_line};
 
-use crate::secure::{add_node, grow, invited, root, secure, voters};
+use crate::secure::{add_node, grow, invited, root, secure, stranger, voters};
 
 #[tokio::test]
 async fn an_invitation_is_valid_once_and_for_one_cluster() {
@@ -25,11 +25,11 @@ async fn an_invitation_is_valid_once_and_for_one_cluster() {
         let id = invited(&mut cluster, join);
         cluster.node_mut(id).start();
         if reason.is_empty() {
-            until("the node votes", TIMEOUT, async || voters(&client, 2).await).await;
+            eventually("the node votes", async || voters(&client, 2).await).await;
             continue;
         }
         let exit = cluster.node_mut(id).exit(TIMEOUT).await;
-        assert!(exit.log.contains(reason), "{}", exit.log);
+        assert_contains!(exit.log, reason);
     }
 }
 
@@ -40,18 +40,18 @@ async fn invitations_can_be_asked_for_while_the_first_node_starts() {
     let first = cluster.prepare();
     let files = cluster.data_dir(first).join("client");
     let invited = cluster.folder().join("invited");
-    let mut rkv = command_line::command(&[], &["--timeout", "1m", "node", "invite"]);
+    let mut rkv = command_line::command(&[], "--timeout 1m node invite");
     rkv.arg(&invited)
         .env(
             "RKV_ENDPOINTS",
-            format!("https://{}", cluster.node(first).spec().http_addr),
+            format!("https://{}", cluster.http_addr(first)),
         )
         .env("RKV_CACERT", files.join("ca.crt"))
         .env("RKV_CERT", files.join("root.crt"))
         .env("RKV_KEY", files.join("root.key"));
     let mut rkv = rkv.spawn().expect("rkv starts");
     cluster.node_mut(first).start();
-    until("rkv has ended", TIMEOUT, async || {
+    eventually("rkv has ended", async || {
         let ended = rkv.try_wait().map_err(|error| error.to_string())?;
         check(ended.ok_or("running")?.success(), || format!("{ended:?}"))
     })
@@ -75,7 +75,7 @@ async fn neither_a_wrong_id_nor_a_lost_answer_uses_an_invitation_up() {
         .await
         .expect_err("node 1 is a member")
         .to_string();
-    assert!(refused.contains("new --id"), "{refused}");
+    assert_contains!(refused, "new --id");
     let answer = claim(2, 7).await.expect("the keys");
     assert_eq!(claim(2, 7).await.expect("the keys again"), answer);
     for refused in [claim(2, 8).await, claim(3, 7).await] {
@@ -87,21 +87,14 @@ async fn neither_a_wrong_id_nor_a_lost_answer_uses_an_invitation_up() {
 async fn a_node_joins_members_that_demand_certificates() {
     let mut cluster = grow(Cluster::empty(&["--tls-clients", "certified"]), 1).await;
     let files = cluster.data_dir(1).join("client");
-    let address = cluster.node(1).spec().http_addr;
-    let stranger = rkv_client::Client::connect(&format!("https://{address}")).expect("an address");
-    let stranger = stranger.with_ca(&fs::read(files.join("ca.crt")).expect("the CA"));
+
     let password = fs::read_to_string(files.join("root.password")).expect("a password");
-    let stranger = stranger
-        .expect("a CA")
-        .with_password("root", password)
-        .single_round();
+    let stranger = stranger(&cluster, 1).with_password("root", password);
+    let stranger = stranger.single_round();
     assert!(stranger.get("a").await.is_err());
     add_node(&mut cluster).await;
     // The handshake is open now, and nothing else.
     root(&cluster).invite_node().await.expect("an invitation");
     let refused = stranger.get("a").await.expect_err("it has no certificate");
-    assert!(
-        refused.to_string().contains("show a certificate"),
-        "{refused}"
-    );
+    assert_contains!(refused.to_string(), "show a certificate");
 }

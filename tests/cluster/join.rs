@@ -3,25 +3,13 @@
 use reqwest::Method;
 use rkv_tests::Cluster;
 use rkv_tests::views::Stats;
-use rkv_tests::wait::{TIMEOUT, check, until};
-
-#[tokio::test]
-async fn a_node_without_join_founds_a_cluster() {
-    let mut cluster = Cluster::start(1).await;
-    assert_eq!(cluster.leader().await, 1);
-    cluster.client(1).put("alone", "x").await;
-    assert_eq!(
-        cluster.client(1).value("alone").await.expect("written"),
-        "x"
-    );
-}
+use rkv_tests::wait::{check, eventually};
 
 #[tokio::test]
 async fn a_new_node_gets_all_earlier_writes() {
-    let mut cluster = Cluster::start(1).await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
     for n in 0..50 {
-        cluster
-            .client(1)
+        client
             .put(&format!("before-{n}"), format!("value {n}"))
             .await;
     }
@@ -34,11 +22,10 @@ async fn a_new_node_gets_all_earlier_writes() {
 async fn a_node_can_join_through_a_follower() {
     let mut cluster = Cluster::start(2).await;
     let follower = cluster.follower().await;
-    let through = cluster.node(follower).spec().http_addr;
+    let through = cluster.http_addr(follower);
     let id = cluster.prepare();
     cluster.node_mut(id).spec_mut().join = vec![through];
-    cluster.node_mut(id).start();
-    cluster.ready().await;
+    cluster.restart(id).await;
     cluster.client(id).put("joined", "x").await;
     cluster.assert_same_state().await;
 }
@@ -48,11 +35,11 @@ async fn nodes_can_join_at_the_same_time() {
     let mut cluster = Cluster::start(1).await;
     for _ in 0..4 {
         let id = cluster.prepare();
-        let founder = cluster.node(1).spec().http_addr;
+        let founder = cluster.http_addr(1);
         cluster.node_mut(id).spec_mut().join = vec![founder];
         cluster.node_mut(id).start();
     }
-    until("five voters", TIMEOUT, async || {
+    eventually("five voters", async || {
         let voters = cluster.client(1).stats().await.voters.len();
         check(voters == 5, || format!("{voters}"))
     })
@@ -81,16 +68,13 @@ async fn an_unreachable_join_address_is_skipped() {
     let dead = rkv_tests::Loopback::random().free().expect("a port");
     let id = cluster.prepare();
     cluster.node_mut(id).spec_mut().join.insert(0, dead);
-    cluster.node_mut(id).start();
-    cluster.ready().await;
+    cluster.restart(id).await;
 }
 
 /// A cluster whose present nodes have slow disks, so that a join takes long enough to be
 /// interrupted.
 async fn with_slow_disks(size: u64) -> Cluster {
-    let mut cluster = Cluster::empty(&[]);
-    cluster.set_failpoints(Some("log-before-commit=sleep(200)".to_owned()));
-    cluster.grow_to(size).await;
+    let mut cluster = Cluster::start_failing(size, &[], "log-before-commit=sleep(200)").await;
     cluster.set_failpoints(None);
     cluster
 }
@@ -102,15 +86,14 @@ async fn with_slow_disks(size: u64) -> Cluster {
 async fn a_leader_killed_during_a_join_leaves_a_working_configuration() {
     let mut cluster = with_slow_disks(2).await;
     let leader = cluster.leader().await;
-    let joining = cluster.prepare();
-    cluster.node_mut(joining).start();
-    until("its promotion has begun", TIMEOUT, async || {
-        let voters = cluster.client(leader).stats().await.voters;
-        check(voters.contains(&joining), || format!("{voters:?}"))
-    })
-    .await;
-    cluster.node_mut(leader).kill9();
-    cluster.restart(leader).await;
+    let joining = cluster.start_new_node();
+    cluster
+        .client(leader)
+        .wait_for_stats("its promotion has begun", |stats| {
+            stats.voters.contains(&joining)
+        })
+        .await;
+    cluster.kill_and_restart(leader).await;
     cluster.node_mut(leader).kill9();
     let next = cluster.leader().await;
     cluster.client(next).put("goes-on", "x").await;
@@ -120,12 +103,11 @@ async fn a_leader_killed_during_a_join_leaves_a_working_configuration() {
 #[tokio::test]
 async fn a_learner_that_restarts_is_promoted() {
     let mut cluster = with_slow_disks(1).await;
-    let joining = cluster.prepare();
-    cluster.node_mut(joining).start();
+    let joining = cluster.start_new_node();
     let node = cluster.client(joining);
-    until("it knows that it is a learner", TIMEOUT, async || {
-        let stats = node.try_send(Method::GET, "/stats", "").await;
-        let stats: Stats = stats.map_err(|error| error.to_string())?.expect(200).json();
+    eventually("it knows that it is a learner", async || {
+        let stats = node.try_send(Method::GET, "/stats", "").await?;
+        let stats: Stats = stats.expect(200).json();
         check(stats.learners == [joining], || format!("{stats:?}"))
     })
     .await;
@@ -140,25 +122,20 @@ async fn a_learner_that_restarts_is_promoted() {
 async fn no_node_can_join_before_the_first_module_is_active() {
     let mut cluster = Cluster::empty(&[]);
     cluster.set_failpoints(Some("no-first-module=return".to_owned()));
-    let founder = cluster.prepare();
-    cluster.node_mut(founder).start();
+    let founder = cluster.start_new_node();
     cluster.set_failpoints(None);
-    let joining = cluster.prepare();
-    cluster.node_mut(joining).start();
+    let joining = cluster.start_new_node();
 
-    let addr = cluster.node(joining).spec().raft_addr;
+    let addr = cluster.raft_addr(joining);
     let add = format!("/nodes/{joining}?addr={addr}");
-    until("the founder refuses the node", TIMEOUT, async || {
+    eventually("the founder refuses the node", async || {
         let client = cluster.client(founder);
         let answer = client.try_send(Method::POST, &add, "").await?;
-        check(answer.text().contains("no_module"), || answer.to_string())
+        answer.has_text("no_module")
     })
     .await;
     assert_eq!(cluster.client(founder).stats().await.voters, [founder]);
 
-    cluster.node_mut(founder).kill9();
-    cluster.node_mut(founder).spec_mut().failpoints = None;
-    cluster.node_mut(founder).start();
-    cluster.ready().await;
+    cluster.restart_with(founder, None).await;
     assert_eq!(cluster.client(joining).stats().await.voters, [1, 2]);
 }

@@ -1,8 +1,8 @@
 //! Leadership transfer, and removals that affect the leader or the quorum.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Workload};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, Workload, assert_contains};
 use serde::Deserialize;
 
 #[derive(Debug, PartialEq, Deserialize)]
@@ -12,14 +12,13 @@ struct Leadership {
 }
 
 fn removal(cluster: &Cluster, id: u64) -> String {
-    format!("/nodes/{id}?addr={}", cluster.node(id).spec().raft_addr)
+    format!("/nodes/{id}?addr={}", cluster.raft_addr(id))
 }
 
 /// Kills a follower of three nodes. Returns the leader, the other follower, and the dead one.
 async fn lose_one(cluster: &mut Cluster) -> (u64, u64, u64) {
     let leader = cluster.leader().await;
-    let ids = cluster.ids();
-    let others: Vec<_> = ids.into_iter().filter(|&id| id != leader).collect();
+    let others = cluster.others(leader);
     let (dead, alive) = (others[0], others[1]);
     cluster.node_mut(dead).kill9();
     (leader, alive, dead)
@@ -48,7 +47,7 @@ async fn leadership_transfers_lose_no_write() {
         term = now.term;
         let write = format!("/keys/by-{next_leader}?val=x");
         let redirect = cluster.client(old).post(&write, "").await;
-        let leader = cluster.node(next_leader).spec().http_addr;
+        let leader = cluster.http_addr(next_leader);
         assert_eq!(redirect.location(), format!("http://{leader}{write}"));
         cluster
             .client(next_leader)
@@ -68,35 +67,28 @@ async fn nodes_with_slow_disks_elect_a_leader() {
     let ids = cluster.ids();
     cluster.kill_together(&ids);
     for &id in &ids {
-        let node = cluster.node_mut(id);
-        node.spec_mut().failpoints = Some("log-before-commit=sleep(400)".to_owned());
-        node.start();
+        cluster
+            .node_mut(id)
+            .start_with(Some("log-before-commit=sleep(400)"));
     }
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("slowly", "x").await;
+    cluster.leader_client().await.put("slowly", "x").await;
 }
 
 #[tokio::test]
-async fn a_transfer_to_the_current_leader_succeeds_at_once() {
+async fn a_transfer_to_the_leader_or_to_a_dead_node_changes_nothing() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
+    let dead = cluster.follower().await;
     let leader = cluster.leader().await;
     let term = cluster.client(leader).stats().await.term;
     let target = format!("/leader?id={leader}");
     let answer = cluster.client(leader).post(&target, "").await.expect(200);
     assert_eq!(answer.json::<Leadership>(), Leadership { leader, term });
-}
 
-#[tokio::test]
-async fn leadership_is_not_transferred_to_a_dead_node() {
-    let mut cluster = Cluster::start_electing(3, &[]).await;
-    let dead = cluster.follower().await;
-    let leader = cluster.leader().await;
-    let term = cluster.client(leader).stats().await.term;
     cluster.node_mut(dead).kill9();
     let target = format!("/leader?id={dead}");
     let problem = cluster.client(leader).post(&target, "").await.problem(409);
     assert_eq!(problem.code, "unfit_leader");
-    assert!(problem.detail.contains("does not answer"), "{problem:?}");
+    assert_contains!(problem.detail, "does not answer");
     cluster
         .client(leader)
         .post("/keys/on?val=x", "")
@@ -107,29 +99,27 @@ async fn leadership_is_not_transferred_to_a_dead_node() {
 
 #[tokio::test]
 async fn leadership_is_not_transferred_to_a_learner() {
-    let mut cluster = Cluster::start(1).await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
     let learner = cluster.prepare();
     // It exits before it has stored an entry, so it stays a learner.
-    let armed = "log-before-commit=return".to_owned();
-    cluster.node_mut(learner).spec_mut().failpoints = Some(armed);
-    cluster.node_mut(learner).start();
-    until("there is a learner", TIMEOUT, async || {
-        let stats = cluster.client(1).stats().await;
-        check(stats.learners == [learner], || format!("{stats:?}"))
-    })
-    .await;
+    cluster
+        .node_mut(learner)
+        .start_with(Some("log-before-commit=return"));
+    client
+        .wait_for_stats("there is a learner", |stats| stats.learners == [learner])
+        .await;
     let target = format!("/leader?id={learner}");
     // The request that added it may still be waiting for it to catch up, and blocks others with
     // 503.
-    let problem = until("the node is refused", TIMEOUT, async || {
-        let answer = cluster.client(1).post(&target, "").await;
+    let problem = eventually("the node is refused", async || {
+        let answer = client.post(&target, "").await;
         check(answer.status != 503, || answer.to_string())?;
         Ok(answer.problem(409))
     })
     .await;
     assert_eq!(problem.code, "unfit_leader");
-    assert!(problem.detail.contains("learner"), "{problem:?}");
-    cluster.client(1).put("on", "x").await;
+    assert_contains!(problem.detail, "learner");
+    client.put("on", "x").await;
 }
 
 #[tokio::test]
@@ -150,8 +140,8 @@ async fn a_leader_transfers_leadership_before_it_is_removed() {
     workload.progress(20).await;
     let history = workload.stop().await;
     cluster.forget(old);
-    let leader = cluster.leader().await;
-    assert_eq!(cluster.client(leader).stats().await.voters, rest);
+    let leader = cluster.leader_client().await;
+    assert_eq!(leader.stats().await.voters, rest);
     history.verify_everywhere(&mut cluster).await;
 }
 
@@ -163,7 +153,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
         let target = removal(&cluster, id);
         let problem = cluster.client(leader).delete(&target).await.problem(409);
         assert_eq!(problem.code, "costs_quorum", "{problem:?}");
-        assert!(problem.detail.contains(&format!("[{dead}]")), "{problem:?}");
+        assert_contains!(problem.detail, &format!("[{dead}]"));
         let maybe = format!("{target}&force=maybe");
         cluster.client(leader).delete(&maybe).await.problem(400);
     }
@@ -187,7 +177,7 @@ async fn a_forced_removal_completes_once_there_is_a_quorum() {
     let problem = cluster.client(leader).delete(&target).await.problem(504);
     assert_eq!(problem.outcome.as_deref(), Some("unknown"));
     cluster.node_mut(dead).start();
-    until("the node is removed", TIMEOUT, async || {
+    eventually("the node is removed", async || {
         let target = removal(&cluster, alive);
         let answer = cluster
             .client(leader)
@@ -198,8 +188,7 @@ async fn a_forced_removal_completes_once_there_is_a_quorum() {
     .await;
     cluster.forget(alive);
     cluster.ready().await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("after", "x").await;
+    cluster.leader_client().await.put("after", "x").await;
     cluster.assert_same_state().await;
 }
 

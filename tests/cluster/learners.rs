@@ -3,22 +3,18 @@
 use std::fs;
 
 use rkv_tests::command_line::{addresses, said};
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, SmallDisk};
+use rkv_tests::{Cluster, SmallDisk, assert_contains};
 
 #[tokio::test]
 async fn a_new_voter_has_applied_the_log() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.client(1).put("key", "x").await;
-    let written = cluster.client(1).stats().await.applied_index;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.put("key", "x").await;
+    let written = client.stats().await.applied_index;
     cluster.set_failpoints(Some("apply-before=sleep(500)".to_owned()));
-    let id = cluster.prepare();
-    cluster.node_mut(id).start();
-    until("the node votes", TIMEOUT, async || {
-        let voters = cluster.client(1).stats().await.voters;
-        check(voters.contains(&id), || format!("{voters:?}"))
-    })
-    .await;
+    let id = cluster.start_new_node();
+    client
+        .wait_for_stats("the node votes", |stats| stats.voters.contains(&id))
+        .await;
     assert!(cluster.client(id).stats().await.applied_index >= written);
 }
 
@@ -37,8 +33,8 @@ async fn a_node_without_its_reserve_stays_a_learner_until_it_has_room() {
 
     let reason = "node 2 stays a learner for now, because the disk of node 2";
     cluster.node(id).wait_for_log(reason).await;
-    let status = said(&nodes, &["status"], 0).await;
-    assert!(status.contains(reason), "{status}");
+    let status = said(&nodes, "status", 0).await;
+    assert_contains!(status, reason);
     assert_eq!(cluster.client(1).stats().await.learners, [id]);
     cluster.client(1).put("key", "x").await;
 

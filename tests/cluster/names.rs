@@ -6,22 +6,14 @@ use std::time::Duration;
 
 use reqwest::Method;
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Credentials, Loopback, NamedNodes, NodeSpec, assert_exit, run_program};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Credentials, Loopback, NamedNodes, assert_contains, assert_exit};
 use serde_json::json;
 
 const SECRET: &str = "8f7d1c0e5b2a4936a1d0c7e4b3f29586\n";
 
 async fn has_value(nodes: &NamedNodes, position: u64) {
-    let value = nodes.client(position).value("kept").await;
-    assert_eq!(value.expect("the data of the cluster"), "value");
-}
-
-async fn restore(nodes: &NamedNodes, position: u64, backup: &std::path::Path) {
-    let mut restore = NodeSpec::bare_command();
-    restore.arg("restore").arg(backup).arg("--data-dir");
-    restore.arg(nodes.cluster.data_dir(position));
-    run_program(restore).await;
+    nodes.client(position).assert_value("kept", "value").await;
 }
 
 async fn assert_start_fails(nodes: &mut NamedNodes, position: u64, words: &[&str]) {
@@ -38,7 +30,7 @@ async fn a_cluster_is_founded_only_when_every_listed_node_is_empty() {
     // Otherwise an orchestrator would restart the nodes that wait.
     nodes.client(1).get("/livez").await.expect(200);
     let waiting = nodes.client(1).get("/readyz").await.expect(503);
-    assert!(waiting.text().contains("cannot be asked"), "{waiting:?}");
+    assert_contains!(waiting.text(), "cannot be asked");
     nodes.client(1).post("/keys/early", "x").await.expect(503);
     nodes.start_node(3);
     assert_eq!(nodes.voters(3).await["n1"].id, 1);
@@ -73,18 +65,13 @@ async fn after_a_lost_majority_nothing_happens_until_the_operator_recovers() {
     let mut nodes = NamedNodes::start(3).await;
     nodes.client(1).put("kept", "value").await;
     has_value(&nodes, 3).await;
-    [1, 2].into_iter().for_each(|it| nodes.wipe(it));
-    [1, 2].into_iter().for_each(|it| nodes.start_node(it));
+    [1, 2].into_iter().for_each(|at| nodes.wipe(at));
+    [1, 2].into_iter().for_each(|at| nodes.start_node(at));
     // Only the empty nodes know that their data is lost.
     for (position, advice) in [(1, "rkvd recover"), (2, "rkvd recover"), (3, "rkv status")] {
         nodes.logs(position, advice).await;
     }
-    nodes.node(3).kill9();
-    let mut recover = NodeSpec::bare_command();
-    recover
-        .args(["recover", "--yes", "--data-dir"])
-        .arg(nodes.cluster.data_dir(3));
-    run_program(recover).await;
+    nodes.cluster.recover(3).await;
     nodes.start_node(3);
     nodes.voters(3).await;
     has_value(&nodes, 1).await;
@@ -104,7 +91,7 @@ async fn all_nodes_return_with_new_addresses() {
     }
     (1..=3).for_each(|position| nodes.start_node(position));
     let after = nodes.voters(3).await;
-    assert!(before.iter().all(|(name, it)| after[name].id == it.id));
+    assert!(before.iter().all(|(name, old)| after[name].id == old.id));
     has_value(&nodes, 2).await;
 }
 
@@ -124,7 +111,7 @@ async fn a_name_is_not_taken_from_a_member_that_still_answers() {
     let list = format!("n1={first},n2={}", nodes.node(2).spec().raft_addr);
     let flags = nodes.node(2).spec().flags.clone().into_iter();
     nodes.node(third).spec_mut().flags = flags
-        .map(|it| if it == "n2" { "n3".to_owned() } else { it })
+        .map(|flag| if flag == "n2" { "n3".to_owned() } else { flag })
         .collect();
     nodes.start_node(third);
     nodes.voters(3).await;
@@ -155,23 +142,15 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     // A link to itself cannot be read, not even by root.
     std::os::unix::fs::symlink(&database, &database).expect("a link");
     let named = std::mem::take(&mut nodes.node(second).spec_mut().flags);
-    assert_exit(
-        &nodes.node(second).run_to_exit().await,
-        1,
-        &["data of etcd", "rkvd restore"],
-    );
+    let exit = nodes.node(second).run_to_exit().await;
+    assert_exit(&exit, 1, &["data of etcd", "rkvd restore"]);
     fs::remove_file(&database).expect("it exists");
     nodes.node(second).spec_mut().flags = named;
     let log = nodes.cluster.data_dir(second).join("member/wal");
     fs::create_dir(&log).expect("a folder");
     let snapshots = Path::new(env!("CARGO_MANIFEST_DIR")).join("etcd/snapshots");
-    let mut restore = NodeSpec::bare_command();
-    restore
-        .arg("restore")
-        .arg(snapshots.join("etcd-3.5.16.db"))
-        .arg("--data-dir");
-    restore.arg(nodes.cluster.data_dir(second));
-    run_program(restore).await;
+    let snapshot = snapshots.join("etcd-3.5.16.db");
+    nodes.cluster.restore(second, snapshot).await;
     nodes.start_node(second);
     nodes.logs(second, "\"ready\"").await;
 
@@ -182,7 +161,7 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     fs::remove_file(&database).expect("it exists");
     let of_etcd = fs::File::create(&database);
     let written = nodes.cluster.data_dir(second).join("log.wal").metadata();
-    let later = written.and_then(|it| it.modified()).expect("a log") + Duration::from_secs(1);
+    let later = written.and_then(|file| file.modified()).expect("a log") + Duration::from_secs(1);
     of_etcd
         .and_then(|file| file.set_modified(later))
         .expect("a file");
@@ -192,11 +171,8 @@ async fn a_node_refuses_the_directory_of_another_name_and_that_of_etcd() {
     fs::remove_file(&database).expect("it exists");
     let spec = nodes.node(second).spec_mut();
     (spec.id, spec.flags) = (1, Vec::new());
-    assert_exit(
-        &nodes.node(second).run_to_exit().await,
-        1,
-        &["may be outdated"],
-    );
+    let exit = nodes.node(second).run_to_exit().await;
+    assert_exit(&exit, 1, &["may be outdated"]);
 }
 
 #[tokio::test]
@@ -209,7 +185,7 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
     said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
     for position in 1..=2 {
         nodes.wipe(position);
-        restore(&nodes, position, &backup).await;
+        nodes.cluster.restore(position, &backup).await;
     }
     (1..=2).for_each(|position| nodes.start_node(position));
     let mut accepted = 0;
@@ -217,7 +193,7 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
         nodes.logs(position, "\"ready\"").await;
         // A restored node can be ready before it has elected itself. Until then, a POST fails with `no_leader`.
         let client = nodes.client(position);
-        until("the node has elected itself", TIMEOUT, async || {
+        eventually("the node has elected itself", async || {
             let state = client.stats().await.state;
             check(state == "Leader", || state)
         })
@@ -236,10 +212,7 @@ async fn nodes_that_were_each_restored_refuse_writes_until_one_cluster_is_left()
             .await
             .expect(503);
         let refused = nodes.client(position).post("/keys/lock", "mine").await;
-        assert!(
-            refused.text().contains("an empty --data-dir"),
-            "{refused:?}"
-        );
+        assert_contains!(refused.text(), "an empty --data-dir");
     }
     // A node that no longer answers may only be cut off.
     nodes.node(2).kill9();
@@ -259,9 +232,9 @@ async fn an_old_majority_warns_of_a_member_that_was_restored() {
     let first = [nodes.node(1).spec().http_addr];
     said(&first, &["backup", backup.to_str().expect("a path")], 0).await;
     nodes.wipe(3);
-    restore(&nodes, 3, &backup).await;
+    nodes.cluster.restore(3, &backup).await;
     nodes.start_node(3);
-    said(&first, &["leader", "1"], 0).await;
+    said(&first, "leader 1", 0).await;
     nodes.logs(1, "the listed node n3 belongs to cluster").await;
     nodes.client(1).put("still", "writable").await;
 }
@@ -273,18 +246,14 @@ async fn scaling_down_removes_the_members_and_their_old_data_does_not_return() {
     nodes.client(1).put("kept", "value").await;
     nodes.node(3).kill9();
     let first = [nodes.node(1).spec().http_addr];
-    said(&first, &["node", "keep", "n1", "typo"], 1).await;
-    let removed = said(&first, &["node", "keep", "n1", "--yes"], 0).await;
+    said(&first, "node keep n1 typo", 1).await;
+    let removed = said(&first, "node keep n1 --yes", 0).await;
     assert_eq!(removed, "removed n3\nremoved n2\n");
-    assert!(
-        said(&first, &["node", "ls"], 0)
-            .await
-            .ends_with("leader\tn1\n")
-    );
+    assert!(said(&first, "node ls", 0).await.ends_with("leader\tn1\n"));
     nodes.start_node(3);
     nodes.logs(3, "start it with an empty --data-dir").await;
-    [2, 3].into_iter().for_each(|it| nodes.wipe(it));
-    [2, 3].into_iter().for_each(|it| nodes.start_node(it));
+    [2, 3].into_iter().for_each(|at| nodes.wipe(at));
+    [2, 3].into_iter().for_each(|at| nodes.start_node(at));
     nodes.voters(3).await;
     has_value(&nodes, 3).await;
 }
@@ -307,7 +276,7 @@ async fn a_shared_secret_makes_a_cluster_secure_and_keeps_other_nodes_out() {
     (1..=2).for_each(|position| nodes.start_node(position));
     let dir = nodes.cluster.data_dir(1);
     let read = async || Credentials::of_root(&dir).map_err(|error| error.to_string());
-    nodes.root = Some(until("root has files", TIMEOUT, read).await);
+    nodes.root = Some(eventually("root has files", read).await);
     nodes.voters(2).await;
     assert!(!dir.join("client/root.password").exists());
     let login = json!({ "name": "root", "password": "of root" }).to_string();
@@ -329,7 +298,7 @@ async fn a_shared_secret_makes_a_cluster_secure_and_keeps_other_nodes_out() {
         ),
     ] {
         let flags = flags.iter().chain(&["--name", "n3"]);
-        nodes.node(third).spec_mut().flags = flags.map(|it| (*it).to_owned()).collect();
+        nodes.node(third).spec_mut().flags = flags.map(|flag| (*flag).to_owned()).collect();
         nodes.start_node(third);
         nodes.logs(third, refusal).await;
         nodes.voters(2).await;

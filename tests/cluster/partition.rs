@@ -2,18 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Links, Traffic};
-
-async fn cluster_with_links(links: &Links) -> Cluster {
-    let mut cluster = Cluster::with_links(links.clone(), &[]);
-    cluster.grow_to(3).await;
-    cluster
-}
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, Traffic};
 
 #[tokio::test]
 async fn nodes_connect_to_the_advertised_address() {
-    let mut cluster = cluster_with_links(&Links::default()).await;
+    let (mut cluster, _links) = Cluster::start_linked(3, &[]).await;
     let servers = cluster.client(1).servers().await;
     for server in servers {
         let spec = cluster.node(server.id).spec();
@@ -24,8 +18,7 @@ async fn nodes_connect_to_the_advertised_address() {
         );
     }
     // The members already know this address, so it does not ask to be added again.
-    cluster.node_mut(2).kill9();
-    cluster.restart(2).await;
+    cluster.kill_and_restart(2).await;
     assert!(!cluster.node(2).log().contains("admitted"));
 }
 
@@ -33,8 +26,7 @@ async fn nodes_connect_to_the_advertised_address() {
 /// that cannot send must be replaced, too.
 #[tokio::test]
 async fn an_isolated_leader_is_replaced_and_becomes_a_follower() {
-    let links = Links::default();
-    let mut cluster = cluster_with_links(&links).await;
+    let (mut cluster, links) = Cluster::start_linked(3, &[]).await;
     for cut in ["both ways", "from it", "to it"] {
         let old = cluster.leader().await;
         let cut_off = BTreeSet::from([old]);
@@ -45,28 +37,21 @@ async fn an_isolated_leader_is_replaced_and_becomes_a_follower() {
         if cut != "from it" {
             links.set_each(&rest, &cut_off, Traffic::Drop);
         }
-        until(
-            &format!("the rest serves, cut {cut}"),
-            TIMEOUT,
-            async || {
-                for &id in &rest {
-                    let leader = cluster.client(id).stats().await.leader;
-                    check(leader.is_some_and(|id| rest.contains(&id)), || {
-                        format!("node {id} knows the leader {leader:?}")
-                    })?;
-                }
-                Ok(())
-            },
-        )
+        eventually(&format!("the rest serves, cut {cut}"), async || {
+            for &id in &rest {
+                let leader = cluster.client(id).stats().await.leader;
+                check(leader.is_some_and(|id| rest.contains(&id)), || {
+                    format!("node {id} knows the leader {leader:?}")
+                })?;
+            }
+            Ok(())
+        })
         .await;
         let through = rest.first().copied().expect("two are left");
         cluster.client(through).put(cut, "x").await;
         links.heal();
         cluster.ready().await;
-        assert_eq!(
-            cluster.client(old).value(cut).await.expect("caught up"),
-            "x"
-        );
+        cluster.client(old).assert_value(cut, "x").await;
         cluster.assert_same_state().await;
     }
 }
@@ -75,28 +60,24 @@ async fn an_isolated_leader_is_replaced_and_becomes_a_follower() {
 /// others were too few for an election.
 #[tokio::test]
 async fn a_leader_without_a_quorum_is_replaced_by_one_that_has_it() {
-    let links = Links::default();
-    let mut cluster = Cluster::with_links(links.clone(), &[]);
-    cluster.grow_to(4).await;
+    let (mut cluster, links) = Cluster::start_linked(4, &[]).await;
     let old = cluster.leader().await;
     let mut rest: BTreeSet<u64> = cluster.ids().into_iter().filter(|&id| id != old).collect();
     let bridge = rest.pop_first().expect("three are left");
     let cut_off = BTreeSet::from([old]);
-    links.set_each(&cut_off, &rest, Traffic::Drop);
-    links.set_each(&rest, &cut_off, Traffic::Drop);
-    until("the rest serves", TIMEOUT, async || {
-        let leader = cluster.client(bridge).stats().await.leader;
-        check(leader.is_some_and(|id| id != old), || format!("{leader:?}"))
-    })
-    .await;
+    links.partition(&cut_off, &rest, Traffic::Drop);
+    cluster
+        .client(bridge)
+        .wait_for_stats("the rest serves", |stats| {
+            stats.leader.is_some_and(|id| id != old)
+        })
+        .await;
     cluster.client(bridge).put("goes-on", "x").await;
 }
 
 #[tokio::test]
 async fn a_node_is_added_only_once_the_cluster_can_reach_it() {
-    let links = Links::default();
-    let mut cluster = Cluster::with_links(links.clone(), &[]);
-    cluster.grow_to(1).await;
+    let (mut cluster, links) = Cluster::start_linked(1, &[]).await;
     let joining = cluster.prepare();
     links.set_each(
         &BTreeSet::from([1]),

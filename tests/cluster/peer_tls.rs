@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rkv_client::Client;
-use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Ca, Cluster, NamedNodes, node_files};
+use rkv_tests::wait::eventually;
+use rkv_tests::{Ca, Cluster, NamedNodes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,7 +28,7 @@ struct Tap {
 impl Tap {
     /// Makes a node advertise a new proxy, and returns the proxy's address.
     async fn insert(&mut self, cluster: &mut Cluster, id: u64) -> SocketAddr {
-        let node = cluster.node(id).spec().raft_addr;
+        let node = cluster.raft_addr(id);
         let listener = TcpListener::bind((node.ip(), 0)).await.expect("a port");
         let address = listener.local_addr().expect("an address");
         cluster.node_mut(id).spec_mut().raft_advertise_addr = Some(address);
@@ -80,9 +80,7 @@ async fn record(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, flows: &Flows) ->
 }
 
 fn client(cluster: &Cluster, ids: &[u64]) -> Client {
-    let nodes = ids
-        .iter()
-        .map(|id| cluster.node(*id).spec().http_addr.to_string());
+    let nodes = ids.iter().map(|id| cluster.http_addr(*id).to_string());
     Client::new(nodes, Duration::from_secs(30)).expect("addresses")
 }
 
@@ -105,7 +103,7 @@ async fn restart_with(cluster: &mut Cluster, id: u64, flags: &[String]) {
     spec.flags.extend_from_slice(flags);
     cluster.node_mut(id).start();
     let cluster = &*cluster;
-    until("the node is ready", TIMEOUT, async || {
+    eventually("the node is ready", async || {
         client.add("writes", 1).await.expect("a write");
         cluster.client(id).passes("/readyz").await
     })
@@ -132,14 +130,9 @@ async fn one_rolling_restart_with_peer_certificates_hides_values_and_the_keys_of
     assert!(is_readable(cluster, &tap).await);
 
     let ca = Ca::new(cluster.folder());
-    ca.issue(cluster.node(1).spec().raft_addr.ip());
-    let [certificate, key] = node_files(cluster.folder());
-    let flags = [
-        format!("--join-cert={}", certificate.display()),
-        format!("--join-key={}", key.display()),
-        format!("--join-ca={}", ca.file().display()),
-        "--tls-clients=optional".to_owned(),
-    ];
+    ca.issue(cluster.raft_addr(1).ip());
+    let mut flags = ca.flags("join");
+    flags.push("--tls-clients=optional".to_owned());
     for id in 1..=2 {
         restart_with(cluster, id, &flags).await;
         cluster.node(id).wait_for_log("may still lack TLS").await;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::wait::eventually;
 use rkv_tests::{Answer, Client, Cluster, key_path};
 
 /// The longest accepted answer time. The server's own timeout is lower, so only a hang exceeds it.
@@ -33,7 +33,7 @@ async fn expect_no_quorum(answer: impl Future<Output = Answer>) -> Answer {
 
 /// Waits until a node knows that there is no leader, and so no longer redirects.
 async fn wait_until_leaderless(node: &Client) {
-    until("the node knows of no leader", TIMEOUT, async || {
+    eventually("the node knows of no leader", async || {
         let answer = node.post("/keys/probe?val=x", "").await;
         match answer.status {
             503 => Ok(()),
@@ -78,8 +78,7 @@ async fn check_without_quorum(node: &Client) {
 
 async fn cluster_with_a_key() -> Cluster {
     let mut cluster = Cluster::start_electing(3, &[]).await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("written", "x").await;
+    cluster.leader_client().await.put("written", "x").await;
     cluster.assert_same_state().await;
     cluster
 }
@@ -87,14 +86,11 @@ async fn cluster_with_a_key() -> Cluster {
 async fn check_recovery(cluster: &mut Cluster, dead: &[u64]) {
     cluster.start_each(dead);
     cluster.ready().await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("recovered", "x").await;
+    let leader = cluster.leader_client().await;
+    leader.put("recovered", "x").await;
+    leader.assert_value("written", "x").await;
     assert_eq!(
-        cluster.client(leader).value("written").await.expect("kept"),
-        "x"
-    );
-    assert_eq!(
-        cluster.client(leader).value("refused").await,
+        leader.value("refused").await,
         None,
         "a refused write was done"
     );
@@ -156,10 +152,7 @@ async fn two_of_three_nodes_serve_all_requests() {
     for id in cluster.running() {
         let node = cluster.client(id);
         node.put("two-left", id.to_string()).await;
-        assert_eq!(
-            node.value("two-left").await.expect("written"),
-            id.to_string()
-        );
+        node.assert_value("two-left", id.to_string()).await;
     }
     check_recovery(&mut cluster, &[dead]).await;
 }
@@ -170,7 +163,7 @@ async fn a_leader_pauses_between_its_attempts_to_reach_a_dead_follower() {
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     cluster.node_mut(follower).kill9();
     cluster.client(leader).put("key", "value").await;
-    let address = cluster.node(follower).spec().raft_addr;
+    let address = cluster.raft_addr(follower);
     let listener = tokio::net::TcpListener::bind(address).await.unwrap();
     // A slow host only lowers the count. Without a backoff, it is in the thousands.
     let (started, mut attempts) = (Instant::now(), 0);

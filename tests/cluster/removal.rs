@@ -1,11 +1,11 @@
 //! Removing nodes. The id of a removed node cannot be used again.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
 
 fn target(cluster: &Cluster, route: &str, id: u64) -> String {
-    format!("/{route}/{id}?addr={}", cluster.node(id).spec().raft_addr)
+    format!("/{route}/{id}?addr={}", cluster.raft_addr(id))
 }
 
 async fn remove(cluster: &Cluster, through: &Client, id: u64) {
@@ -16,20 +16,16 @@ async fn remove(cluster: &Cluster, through: &Client, id: u64) {
 }
 
 async fn assert_members(node: &Client, expected: &[u64]) {
-    until(
-        &format!("the members are {expected:?}"),
-        TIMEOUT,
-        async || {
-            let mut ids: Vec<_> = node
-                .servers()
-                .await
-                .iter()
-                .map(|server| server.id)
-                .collect();
-            ids.sort_unstable();
-            check(ids == expected, || format!("{ids:?}"))
-        },
-    )
+    eventually(&format!("the members are {expected:?}"), async || {
+        let mut ids: Vec<_> = node
+            .servers()
+            .await
+            .iter()
+            .map(|server| server.id)
+            .collect();
+        ids.sort_unstable();
+        check(ids == expected, || format!("{ids:?}"))
+    })
     .await;
 }
 
@@ -83,10 +79,10 @@ async fn removing_a_dead_node_reduces_the_quorum() {
 
 #[tokio::test]
 async fn the_last_voter_is_not_removed() {
-    let cluster = Cluster::start(1).await;
+    let (cluster, client) = Cluster::single(&[]).await;
     let path = target(&cluster, "nodes", 1);
-    cluster.client(1).delete(&path).await.problem(409);
-    cluster.client(1).put("still-here", "x").await;
+    client.delete(&path).await.problem(409);
+    client.put("still-here", "x").await;
 }
 
 #[tokio::test]
@@ -99,44 +95,32 @@ async fn a_removed_node_can_only_return_with_a_new_id() {
 
     std::fs::remove_dir_all(cluster.data_dir(retired)).expect("the data directory is there");
     let members = cluster.ids().into_iter().filter(|&id| id != retired);
-    let members: Vec<_> = members
-        .map(|id| cluster.node(id).spec().http_addr)
-        .collect();
+    let members: Vec<_> = members.map(|id| cluster.http_addr(id)).collect();
     cluster.node_mut(retired).spec_mut().join = members.clone();
     let exit = cluster.node_mut(retired).run_to_exit().await;
     let line = exit.refusal();
-    assert!(
-        line.contains(&retired.to_string()),
-        "the line names the id: {line}"
-    );
-    assert!(
-        line.contains("new --id"),
-        "the line names the remedy: {line}"
-    );
+    assert_contains!(line, &retired.to_string(), "new --id");
 
     let fresh = cluster.prepare();
     cluster.node_mut(fresh).spec_mut().join = members;
     cluster.forget(retired);
-    cluster.node_mut(fresh).start();
-    cluster.ready().await;
+    cluster.restart(fresh).await;
     cluster.assert_same_state().await;
 }
 
 /// Waits until a removed node reports its removal, and checks all places where it does.
 async fn assert_reports_removal(cluster: &Cluster, id: u64) {
     let node = cluster.client(id);
-    until("the node reports its removal", TIMEOUT, async || {
+    eventually("the node reports its removal", async || {
         node.get("/health").await.has_status(503)
     })
     .await;
     let problem = node.get("/health").await.problem(503);
-    assert_eq!(
-        (problem.code.as_str(), problem.retryable),
-        ("removed", false)
-    );
-    assert!(problem.detail.contains("new --id"), "{problem:?}");
+    assert_eq!(problem.code, "removed");
+    assert!(!problem.retryable);
+    assert_contains!(problem.detail, "new --id");
     let ready = node.get("/readyz").await.expect(503);
-    assert!(ready.text().contains("[-]voter failed: node"), "{ready}");
+    assert_contains!(ready.text(), "[-]voter failed: node");
     for outdated in [
         "/servers",
         "/stats?scope=cluster",
@@ -153,7 +137,7 @@ async fn assert_reports_removal(cluster: &Cluster, id: u64) {
     }
     // A restart would not help.
     node.get("/livez").await.expect(200);
-    let stats: serde_json::Value = node.get("/stats").await.expect(200).json();
+    let stats: serde_json::Value = node.get_json("/stats").await;
     assert_eq!(stats["removed"], problem.detail.as_str(), "{stats}");
     cluster
         .node(id)
@@ -172,11 +156,11 @@ async fn assert_reports_removal(cluster: &Cluster, id: u64) {
 async fn a_running_node_learns_that_it_was_removed() {
     let mut cluster = Cluster::start(4).await;
     let removed = cluster.follower().await;
-    let leader = cluster.leader().await;
-    remove(&cluster, &cluster.client(leader), removed).await;
+    let leader = cluster.leader_client().await;
+    remove(&cluster, &leader, removed).await;
     assert_reports_removal(&cluster, removed).await;
     for id in cluster.ids().into_iter().filter(|id| *id != removed) {
-        let stats: serde_json::Value = cluster.client(id).get("/stats").await.expect(200).json();
+        let stats: serde_json::Value = cluster.client(id).get_json("/stats").await;
         assert_eq!(stats["removed"], serde_json::Value::Null);
     }
     cluster.forget(removed);
@@ -193,7 +177,7 @@ async fn a_stopped_node_learns_at_its_start_that_it_was_removed() {
     for join in [cluster.node(removed).spec().join.clone(), vec![]] {
         cluster.node_mut(removed).spec_mut().join = join;
         cluster.node_mut(removed).start();
-        until("it answers", TIMEOUT, async || {
+        eventually("it answers", async || {
             let answer = cluster
                 .client(removed)
                 .try_send(Method::GET, "/state", "")

@@ -1,12 +1,12 @@
 //! Hosts that return under another name.
 
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Loopback, NamedNodes};
 
 /// Starts the node at `position`, in an inventory that has these names for the three positions.
 fn start_as(nodes: &mut NamedNodes, position: u64, names: [&str; 3]) {
-    let addr = |at: u64| nodes.cluster.node(at).spec().raft_addr;
+    let addr = |at: u64| nodes.cluster.raft_addr(at);
     let entries = names.iter().zip(1..);
     let entries: Vec<_> = entries
         .map(|(name, at)| format!("{name}={}", addr(at)))
@@ -21,15 +21,15 @@ fn start_as(nodes: &mut NamedNodes, position: u64, names: [&str; 3]) {
 
 /// Waits until the members are three voters that answer and have these names. Returns their ids, in the same order.
 async fn voters(nodes: &NamedNodes, names: [&str; 3]) -> Vec<u64> {
-    until("the names are those of the voters", TIMEOUT, async || {
+    eventually("the names are those of the voters", async || {
         let members = nodes.client(1).servers().await;
         let mut ids = Vec::new();
         for name in names {
             let found = members
                 .iter()
                 .find(|member| member.name.as_deref() == Some(name));
-            let voter = found.filter(|it| it.role == "voter" && it.reachable);
-            ids.extend(voter.map(|it| it.id));
+            let voter = found.filter(|member| member.role == "voter" && member.reachable);
+            ids.extend(voter.map(|member| member.id));
         }
         check(ids.len() == 3 && members.len() == 3, || {
             format!("{members:?}")
@@ -57,7 +57,7 @@ async fn a_wiped_host_with_a_new_name_never_adds_a_voter() {
     start_as(&mut nodes, 3, ["n1", "n2", "newer"]);
     nodes.logs(3, "rkv node rm 4").await;
     let first = [nodes.node(1).spec().http_addr];
-    said(&first, &["node", "rm", "4", "--yes"], 0).await;
+    said(&first, "node rm 4 --yes", 0).await;
     voters(&nodes, ["n1", "n2", "newer"]).await;
 }
 
@@ -70,7 +70,7 @@ async fn nodes_with_data_keep_their_ids_when_they_swap_names() {
         nodes.node(position).kill9();
         start_as(&mut nodes, position, ["n1", "n3", "n2"]);
     }
-    until("the names are swapped", TIMEOUT, async || {
+    eventually("the names are swapped", async || {
         let after = voters(&nodes, ["n1", "n3", "n2"]).await;
         check(after == before, || format!("{after:?}"))
     })

@@ -5,19 +5,20 @@ use rkv_tests::Cluster;
 use crate::snapshots::fill;
 
 #[tokio::test]
-async fn a_single_node_keeps_its_keys_after_a_kill() {
-    let mut cluster = Cluster::start(1).await;
-    fill(&cluster.client(1), "single", 30).await;
-    let before = cluster.client(1).keys().await;
+async fn a_single_node_keeps_its_keys_its_term_and_its_indexes_after_a_kill() {
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    fill(&client, "single", 30).await;
+    let before = client.keys().await;
     for _ in 0..3 {
-        cluster.node_mut(1).kill9();
-        cluster.restart(1).await;
-        assert_eq!(cluster.client(1).keys().await, before);
+        let old = client.stats().await;
+        cluster.kill_and_restart(1).await;
+        let new = client.stats().await;
+        assert!(new.term >= old.term, "{old:?} {new:?}");
+        assert!(new.last_log_index >= old.last_log_index, "{old:?} {new:?}");
+        assert!(new.applied_index >= old.applied_index, "{old:?} {new:?}");
+        assert_eq!(client.keys().await, before);
     }
-    assert_eq!(
-        cluster.client(1).value("single-7").await.expect("written"),
-        "value 7"
-    );
+    client.assert_value("single-7", "value 7").await;
 }
 
 #[tokio::test]
@@ -30,10 +31,7 @@ async fn a_restarted_node_gets_the_writes_that_it_missed() {
         let key = format!("without-{id}");
         cluster.client(leader).put(&key, "x").await;
         cluster.restart(id).await;
-        assert_eq!(
-            cluster.client(id).value(&key).await.expect("caught up"),
-            "x"
-        );
+        cluster.client(id).assert_value(&key, "x").await;
     }
     cluster.assert_same_state().await;
 }
@@ -69,27 +67,5 @@ async fn a_member_can_restart_without_its_join_flag() {
     cluster.node_mut(3).kill9();
     cluster.node_mut(3).spec_mut().join.clear();
     cluster.restart(3).await;
-    assert_eq!(
-        cluster.client(3).value("member").await.expect("replicated"),
-        "x"
-    );
-}
-
-#[tokio::test]
-async fn terms_and_indexes_do_not_decrease_after_a_restart() {
-    let mut cluster = Cluster::start(1).await;
-    fill(&cluster.client(1), "forward", 10).await;
-    let before = cluster.client(1).stats().await;
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
-    let after = cluster.client(1).stats().await;
-    assert!(after.term >= before.term, "{before:?} {after:?}");
-    assert!(
-        after.last_log_index >= before.last_log_index,
-        "{before:?} {after:?}"
-    );
-    assert!(
-        after.applied_index >= before.applied_index,
-        "{before:?} {after:?}"
-    );
+    cluster.client(3).assert_value("member", "x").await;
 }

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rkv_client::{Client, Error};
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, rkvd, run_program};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Cluster, assert_contains, rkvd, run_program};
 use serde_json::Value;
 
 use crate::secure::{add_node, certify, invited, root, secure};
@@ -73,7 +73,7 @@ async fn interrupted(cluster: &mut Cluster, client: &Client, name: &str, killed:
         cluster.node_mut(killed).start();
     };
     let _unknown = tokio::join!(step(client, name), kill);
-    until("the step is done", TIMEOUT, async || {
+    eventually("the step is done", async || {
         step(client, name).await.map_err(|error| error.to_string())
     })
     .await
@@ -92,7 +92,7 @@ async fn three_nodes_under_load_replace_their_authorities() {
     let nodes = cluster.ids().into_iter();
     let load = Arc::new(Load {
         nodes: nodes
-            .map(|id| format!("https://{}", cluster.node(id).spec().http_addr))
+            .map(|id| format!("https://{}", cluster.http_addr(id)))
             .collect(),
         token: token["token"].as_str().expect("a token").to_owned(),
         trusted: Mutex::new(old_ca.clone()),
@@ -103,7 +103,7 @@ async fn three_nodes_under_load_replace_their_authorities() {
         let refused = step(&old_root, "switch")
             .await
             .expect_err("nothing is prepared");
-        assert!(refused.to_string().contains("rkv ca prepare"), "{refused}");
+        assert_contains!(refused.to_string(), "rkv ca prepare");
 
         cluster.node_mut(3).kill9();
         let prepared = interrupted(&mut cluster, &old_root, "prepare", 1).await;
@@ -112,11 +112,11 @@ async fn three_nodes_under_load_replace_their_authorities() {
         *load.trusted.lock().unwrap() = both.into();
         let client = load.client(&load.nodes);
         let refused = step(&client, "switch").await.expect_err("node 3 is down");
-        assert!(refused.to_string().contains("nodes [3]"), "{refused}");
+        assert_contains!(refused.to_string(), "nodes [3]");
         let refused = step(&client, "finish")
             .await
             .expect_err("the old one signs");
-        assert!(refused.to_string().contains("rkv ca switch"), "{refused}");
+        assert_contains!(refused.to_string(), "rkv ca switch");
 
         cluster.node_mut(3).start();
         let switched = interrupted(&mut cluster, &client, "switch", 2).await;
@@ -135,7 +135,7 @@ async fn three_nodes_under_load_replace_their_authorities() {
 
         let finished = interrupted(&mut cluster, &client, "finish", 3).await;
         assert_eq!(finished["fingerprint"], switched["fingerprint"]);
-        until("every node has finished", TIMEOUT, async || {
+        eventually("every node has finished", async || {
             let now: Value = client
                 .get_json("/ca")
                 .await
@@ -210,7 +210,7 @@ async fn the_steps_of_the_manual_work_with_the_files_of_the_first_node() {
         shop get a 2>&1 | grep revoked
         rkv -o json ca"#;
     let printed = as_root(&cluster, script).await;
-    assert!(printed.contains(r#""behind":[]"#), "{printed}");
+    assert_contains!(printed, r#""behind":[]"#);
 }
 
 #[tokio::test]
@@ -243,7 +243,7 @@ async fn the_switch_ends_invitations_and_any_node_can_keep_the_files_of_root() {
     let both = prepared["certificates"].as_str().expect("PEM");
     let client = client.with_ca(both.as_bytes()).expect("two CAs");
     step(&client, "switch").await.expect("a step");
-    until("the files of node 2 let root in", TIMEOUT, async || {
+    eventually("the files of node 2 let root in", async || {
         let read = |name| fs::read(files.join(name)).map_err(|error| error.to_string());
         read("env")?;
         let client = client.with_certificate(&read("root.crt")?, &read("root.key")?);
@@ -257,5 +257,5 @@ async fn the_switch_ends_invitations_and_any_node_can_keep_the_files_of_root() {
 
     let id = invited(&mut cluster, &invitation);
     let exit = cluster.node_mut(id).run_to_exit().await;
-    assert!(exit.refusal().contains("ends invitations"), "{}", exit.log);
+    assert_contains!(exit.refusal(), "ends invitations");
 }

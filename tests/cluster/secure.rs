@@ -7,9 +7,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rkv_client::{Client, Error};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
 use rkv_tests::{
-    Capture, Cluster, HandshakeReply, NodeSpec, RaftHello, RaftSocket, require_program, run_program,
+    Capture, Cluster, HandshakeReply, NodeSpec, RaftHello, RaftSocket, assert_contains, output_of,
+    require_program, run_program,
 };
 use serde_json::Value;
 
@@ -18,11 +19,19 @@ pub(crate) fn root(cluster: &Cluster) -> Client {
     let files = cluster.data_dir(1).join("client");
     let read = |name| fs::read(files.join(name)).expect("a file for clients");
     let nodes = cluster.ids().into_iter();
-    let nodes = nodes.map(|id| format!("https://{}", cluster.node(id).spec().http_addr));
+    let nodes = nodes.map(|id| format!("https://{}", cluster.http_addr(id)));
     let client = Client::new(nodes, Duration::from_secs(30)).expect("addresses");
     let client = client.with_ca(&read("ca.crt")).expect("a CA");
     let client = client.with_certificate(&read("root.crt"), &read("root.key"));
     client.expect("a certificate")
+}
+
+/// A client of one node that trusts the cluster's CA, and has no credentials.
+pub(crate) fn stranger(cluster: &Cluster, id: u64) -> Client {
+    let authority = fs::read(cluster.data_dir(1).join("client/ca.crt")).expect("the CA");
+    let client = Client::connect(&format!("https://{}", cluster.http_addr(id)));
+    let client = client.expect("an address");
+    client.with_ca(&authority).expect("a CA")
 }
 
 pub(crate) async fn voters(client: &Client, count: usize) -> Result<(), String> {
@@ -33,7 +42,7 @@ pub(crate) async fn voters(client: &Client, count: usize) -> Result<(), String> 
 
 /// Checks that a node refuses a peer connection without TLS.
 async fn refuses_strangers(cluster: &Cluster, id: u64) -> Result<(), String> {
-    let address = cluster.node(id).spec().raft_addr;
+    let address = cluster.raft_addr(id);
     let mut socket = RaftSocket::open(address.ip(), address).await;
     let reply = socket.handshake(&RaftHello::to(id), TIMEOUT).await;
     check(matches!(reply, Ok(HandshakeReply::Refused)), || {
@@ -81,10 +90,7 @@ pub(crate) async fn add_node(cluster: &mut Cluster) {
     let id = invited(cluster, &client.invite_node().await.expect("an invitation"));
     cluster.node_mut(id).start();
     let count = cluster.ids().len();
-    until("the node votes", TIMEOUT, async || {
-        voters(&client, count).await
-    })
-    .await;
+    eventually("the node votes", async || voters(&client, count).await).await;
 }
 
 /// The certificate of a user and its key.
@@ -101,11 +107,13 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
     let client = root(&cluster);
     client.put("private", "1").await.expect("a write");
 
+    eventually("strangers are refused", async || {
+        refuses_strangers(&cluster, 2).await
+    })
+    .await;
+
     // Neither without credentials nor without TLS.
-    let address = cluster.node(3).spec().http_addr;
-    let authority = fs::read(cluster.data_dir(1).join("client/ca.crt")).expect("the CA");
-    let stranger = Client::connect(&format!("https://{address}")).expect("an address");
-    let stranger = stranger.with_ca(&authority).expect("a CA");
+    let stranger = stranger(&cluster, 3);
     let refused = stranger.get("private").await;
     assert!(
         matches!(&refused, Err(Error::Refused { problem, .. }) if problem.code == "unauthenticated"),
@@ -118,7 +126,7 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
         .await
         .expect("a list");
     let members: Value = serde_json::from_slice(&members.body).expect("JSON");
-    let peer = format!("https://{}", cluster.node(1).spec().raft_addr);
+    let peer = format!("https://{}", cluster.raft_addr(1));
     assert_eq!(members["members"][0]["peerURLs"][0], peer);
     // The password works, too, and nothing turns authentication off.
     let password = fs::read_to_string(cluster.data_dir(1).join("client/root.password"));
@@ -132,10 +140,8 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
     );
 
     // A restart of all nodes at once: they know each other before they know the log.
-    let ids = cluster.ids();
-    cluster.kill_together(&ids);
-    cluster.start_each(&ids);
-    until("the value is back", TIMEOUT, async || {
+    cluster.kill_and_start_all();
+    eventually("the value is back", async || {
         let value = client.get("private").await;
         let value = value.map_err(|error| error.to_string())?;
         check(value.is_some(), || "there is none".to_owned())
@@ -146,7 +152,7 @@ async fn one_flag_makes_a_cluster_with_certificates_and_users() {
 #[tokio::test]
 async fn the_advice_for_a_lost_majority_has_endpoints_with_tls() {
     let mut cluster = secure(2).await;
-    let silent = cluster.node(2).spec().http_addr;
+    let silent = cluster.http_addr(2);
     cluster.kill_together(&[2]);
     let client = root(&cluster);
     let stats = client.api("GET", "/stats?scope=cluster", Vec::new()).await;
@@ -161,7 +167,7 @@ async fn nothing_readable_is_on_the_wire() {
     let cluster = secure(3).await;
     let client = root(&cluster);
     let [key, value, password, path] = [(); 4].map(|()| format!("{:032x}", fastrand::u128(..)));
-    let IpAddr::V4(address) = cluster.node(1).spec().http_addr.ip() else {
+    let IpAddr::V4(address) = cluster.http_addr(1).ip() else {
         panic!("the harness uses IPv4");
     };
     let capture = Capture::start(address);
@@ -183,7 +189,6 @@ async fn nothing_readable_is_on_the_wire() {
 #[tokio::test]
 async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
     let mut cluster = secure(1).await;
-    let address = cluster.node(1).spec().http_addr;
     cluster.node_mut(1).stop().await;
     let mut tool = NodeSpec::bare_command();
     tool.arg("reset-root")
@@ -195,11 +200,9 @@ async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
         .find_map(|line| line.strip_prefix("password "));
     let password = password.expect("a password").trim();
     cluster.node_mut(1).start();
-    let authority = fs::read(cluster.data_dir(1).join("client/ca.crt")).expect("the CA");
-    let client = Client::connect(&format!("https://{address}")).expect("an address");
-    let client = client.with_ca(&authority).expect("a CA");
-    let client = client.with_password("root", password);
-    until("the password is valid", TIMEOUT, async || {
+
+    let client = stranger(&cluster, 1).with_password("root", password);
+    eventually("the password is valid", async || {
         let read = client.get("a").await;
         read.map(drop).map_err(|error| error.to_string())
     })
@@ -210,47 +213,37 @@ async fn root_gets_a_new_password_with_the_data_directory_of_a_member() {
 }
 
 #[tokio::test]
-async fn only_nodes_of_the_cluster_reach_the_port_for_nodes() {
-    let cluster = secure(2).await;
-    until("strangers are refused", TIMEOUT, async || {
-        refuses_strangers(&cluster, 2).await
-    })
-    .await;
-}
-
-#[tokio::test]
 #[ignore = "needs openssl"]
 async fn the_certificate_of_a_client_does_not_open_the_port_for_nodes() {
     let cluster = secure(2).await;
-    until("strangers are refused", TIMEOUT, async || {
+    eventually("strangers are refused", async || {
         refuses_strangers(&cluster, 2).await
     })
     .await;
     let files = cluster.data_dir(1).join("client");
     let openssl = require_program("openssl", "hack/setup.sh --all");
     let mut client = Command::new(openssl);
-    let address = cluster.node(2).spec().raft_addr.to_string();
+    let address = cluster.raft_addr(2).to_string();
     client.args(["s_client", "-ign_eof", "-connect", &address, "-cert"]);
     client.arg(files.join("root.crt")).arg("-key");
     client.arg(files.join("root.key")).stdin(Stdio::null());
-    let output = tokio::task::spawn_blocking(move || client.output()).await;
-    let output = output.expect("a thread").expect("it starts");
+    let output = output_of(client).await;
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("alert"), "{said}");
+    assert_contains!(said, "alert");
 }
 
 #[tokio::test]
 async fn a_running_cluster_changes_over_without_an_outage() {
     let mut cluster = Cluster::start(3).await;
     let nodes = cluster.ids().into_iter();
-    let nodes = nodes.map(|id| cluster.node(id).spec().http_addr.to_string());
+    let nodes = nodes.map(|id| cluster.http_addr(id).to_string());
     let client = Client::new(nodes, Duration::from_secs(30)).expect("addresses");
     for id in cluster.ids() {
         cluster.node_mut(id).stop().await;
         let flags = ["--secure", "--insecure", "--tls-clients", "optional"].map(str::to_owned);
         cluster.node_mut(id).spec_mut().flags.extend(flags);
         cluster.node_mut(id).start();
-        until("the node is ready", TIMEOUT, async || {
+        eventually("the node is ready", async || {
             // A write that fails ends the test.
             client.add("writes", 1).await.expect("a write");
             cluster.client(id).passes("/readyz").await
@@ -258,9 +251,8 @@ async fn a_running_cluster_changes_over_without_an_outage() {
         .await;
     }
     for id in cluster.ids() {
-        until(
+        eventually(
             "the node accepts only nodes with certificates",
-            TIMEOUT,
             async || {
                 client.add("writes", 1).await.expect("a write");
                 refuses_strangers(&cluster, id).await
@@ -303,17 +295,13 @@ async fn a_member_uses_tls_whatever_its_own_flags_lack() {
     cluster.node_mut(2).spec_mut().flags = vec!["--tls-clients=optional".to_owned()];
     cluster.node_mut(2).kill9();
     start(&mut cluster, 2).await;
-    until(
-        "the node tells that it protects less",
-        TIMEOUT,
-        async || {
-            let ready = cluster.client(2).get("/readyz").await;
-            check(
-                ready.text().contains("also serves clients without TLS"),
-                || ready.to_string(),
-            )
-        },
-    )
+    eventually("the node tells that it protects less", async || {
+        cluster
+            .client(2)
+            .get("/readyz")
+            .await
+            .has_text("also serves clients without TLS")
+    })
     .await;
 }
 
@@ -330,7 +318,7 @@ async fn no_secret_is_in_the_output_or_readable_for_others() {
         while let Some(folder) = folders.pop() {
             for path in fs::read_dir(folder)
                 .expect("a folder")
-                .map(|it| it.expect("an entry").path())
+                .map(|entry| entry.expect("an entry").path())
             {
                 // The harness fills the cache, and files come and go.
                 let Some(found) = path.metadata().ok().filter(|_| !path.ends_with("cache")) else {
@@ -395,7 +383,7 @@ async fn a_certificate_ends_with_its_user_or_when_it_is_revoked() {
     send("DELETE", "/users/root/certificate").await;
     cluster.kill_together(&[1, 2]);
     cluster.start_each(&[1, 2]);
-    until("root's files are new", TIMEOUT, async || {
+    eventually("root's files are new", async || {
         cluster.client(1).passes("/readyz").await?;
         root(&cluster)
             .get("a")

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rkv_tests::command_line::{addresses, said};
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, NodeSpec, assert_exit, run_program};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
+use rkv_tests::{Cluster, assert_contains, assert_exit, run_program};
 
 async fn copy_folder(from: &Path, to: &Path) {
     let mut cp = Command::new("cp");
@@ -25,12 +25,9 @@ async fn copy_of(cluster: &mut Cluster, id: u64) -> PathBuf {
 
 /// Returns when all running nodes have the keys.
 async fn write(cluster: &mut Cluster, prefix: &str) {
-    let leader = cluster.leader().await;
+    let leader = cluster.leader_client().await;
     for n in 0..20 {
-        cluster
-            .client(leader)
-            .put(&format!("{prefix}-{n}"), "x")
-            .await;
+        leader.put(&format!("{prefix}-{n}"), "x").await;
     }
     cluster.assert_same_state().await;
 }
@@ -59,11 +56,7 @@ async fn expect_refusal(cluster: &mut Cluster, id: u64) {
 }
 
 async fn recover(cluster: &mut Cluster, id: u64) {
-    cluster.node_mut(id).kill9();
-    let mut recover = NodeSpec::bare_command();
-    recover.args(["recover", "--yes", "--data-dir"]);
-    recover.arg(cluster.data_dir(id));
-    run_program(recover).await;
+    cluster.recover(id).await;
     cluster.restart(id).await;
 }
 
@@ -77,7 +70,7 @@ async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
     expect_refusal(&mut cluster, id).await;
     let problem = format!("node {id} was set back");
     cluster.node(leader).wait_for_log(&problem).await;
-    let status = said(&addresses(&cluster), &["status"], 0).await;
+    let status = said(&cluster, "status", 0).await;
     assert_eq!(status.matches(&problem).count(), 1, "{status}");
 
     // No other process remembers it now.
@@ -87,15 +80,15 @@ async fn a_follower_that_was_set_back_stays_out_until_it_is_replaced() {
     cluster.start_each(&others);
     cluster.ready().await;
     expect_refusal(&mut cluster, id).await;
-    let status = said(&addresses(&cluster), &["status"], 0).await;
-    assert!(status.contains(&problem), "{status}");
+    let status = said(&cluster, "status", 0).await;
+    assert_contains!(status, &problem);
 
     cluster.forget(id);
     let nodes = addresses(&cluster);
     said(&nodes, &["node", "rm", &id.to_string(), "--yes"], 0).await;
     cluster.grow_to(3).await;
     assert_eq!(cluster.client(4).keys().await.len(), 20);
-    let status = said(&nodes, &["status"], 0).await;
+    let status = said(&nodes, "status", 0).await;
     assert!(!status.contains("set back"), "{status}");
 }
 
@@ -108,7 +101,7 @@ async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
     write(&mut cluster, "key").await;
     put_back(&mut cluster, id, &copy).await;
     let client = cluster.client(leader);
-    until("the leader misses the node", TIMEOUT, async || {
+    eventually("the leader misses the node", async || {
         let servers = client.servers().await;
         check(servers.iter().any(|server| !server.reachable), || {
             format!("{servers:?}")
@@ -123,10 +116,8 @@ async fn it_is_noticed_if_the_leader_has_changed_meanwhile() {
 #[tokio::test]
 async fn it_is_noticed_if_no_member_answers_at_the_start() {
     let steady = [
-        "--election-timeout-min-ms",
-        "20000",
-        "--election-timeout-max-ms",
-        "21000",
+        "--election-timeout-min-ms=20000",
+        "--election-timeout-max-ms=21000",
     ];
     let mut cluster = Cluster::start_electing(2, &steady).await;
     let copy = copy_of(&mut cluster, 2).await;
@@ -170,8 +161,8 @@ async fn a_node_does_not_follow_a_majority_that_was_set_back() {
         let exit = cluster.node_mut(1).run_to_exit().await;
         assert_exit(&exit, 1, &[problem, "rkvd recover"]);
     }
-    let status = said(&addresses(&cluster), &["status"], 0).await;
-    assert!(status.contains(problem), "{status}");
+    let status = said(&cluster, "status", 0).await;
+    assert_contains!(status, problem);
 
     cluster.kill_together(&[2, 3]);
     recover(&mut cluster, 1).await;
@@ -193,8 +184,7 @@ async fn a_term_change_that_is_purged_at_once_is_still_known() {
 /// The new history is longer than the node's own, and its beginning is purged.
 async fn snapshot_of_another_history_is_refused(interval: &str) {
     let flags = ["--snapshot-entries", interval, "--keep-entries", "0"];
-    let mut cluster = Cluster::empty(&flags);
-    cluster.grow_to(3).await;
+    let mut cluster = Cluster::start_with(3, &flags).await;
     let copies = [
         copy_of(&mut cluster, 2).await,
         copy_of(&mut cluster, 3).await,

@@ -2,23 +2,12 @@
 
 use std::time::Instant;
 
-use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Cluster, StreamEnd, Workload};
+use rkv_tests::{Cluster, StreamEnd, Workload, assert_exit};
 
 async fn terminate(cluster: &mut Cluster, id: u64) {
     let exit = cluster.node_mut(id).stop().await;
-    assert_eq!(
-        exit.status.code(),
-        Some(0),
-        "node {id}: {}\n{}",
-        exit.status,
-        exit.log
-    );
-    assert!(
-        !exit.log.contains("panicked at"),
-        "node {id}:\n{}",
-        exit.log
-    );
+    assert_exit(&exit, 0, &[]);
+    assert!(!exit.log.contains("panicked at"), "{}", exit.log);
 }
 
 #[tokio::test]
@@ -30,7 +19,7 @@ async fn nodes_that_stop_one_after_the_other_exit_with_0() {
     }
     cluster.start_each(&cluster.ids());
     cluster.ready().await;
-    assert_eq!(cluster.client(3).value("stopped").await.expect("kept"), "x");
+    cluster.client(3).assert_value("stopped", "x").await;
 }
 
 #[tokio::test]
@@ -69,21 +58,16 @@ async fn a_rolling_restart_under_load_loses_no_acknowledged_write() {
 async fn a_node_without_a_quorum_exits() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let last = cluster.leader().await;
-    for id in cluster.ids() {
-        if id != last {
-            cluster.node_mut(id).kill9();
-        }
-    }
+    cluster.kill_each(&cluster.others(last));
     terminate(&mut cluster, last).await;
 }
 
 #[tokio::test]
 async fn event_streams_do_not_delay_the_exit() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     let mut streams = Vec::new();
     for _ in 0..3 {
-        let mut stream = client.listen("/fsm/events", None).await.expect("served");
+        let mut stream = client.stream("/fsm/events").await;
         stream.next_block().await.expect("an id to go on from");
         streams.push(stream);
     }
@@ -99,16 +83,12 @@ async fn event_streams_do_not_delay_the_exit() {
 #[tokio::test]
 async fn idle_connections_do_not_delay_the_exit() {
     let mut cluster = Cluster::start(1).await;
-    let address = cluster.node(1).spec().http_addr;
+    let address = cluster.http_addr(1);
     let mut idle = rkv_tests::Connection::open(address).await;
-    idle.send(b"GET /health HTTP/1.1\r\nhost: idle\r\n\r\n")
-        .await
-        .expect("sent");
-    idle.answer(TIMEOUT).await.expect("an answer").expect(200);
-    let mut half = rkv_tests::Connection::open(address).await;
-    half.send(b"POST /keys/half HTTP/1.1\r\nhost: half\r\ncontent-le")
-        .await
-        .expect("sent");
+    let request = "GET /health HTTP/1.1\r\nhost: idle\r\n\r\n";
+    idle.exchange(request).await.expect(200);
+    let half = "POST /keys/half HTTP/1.1\r\nhost: half\r\ncontent-le";
+    let _half = rkv_tests::Connection::begin(address, half).await;
     terminate(&mut cluster, 1).await;
 }
 

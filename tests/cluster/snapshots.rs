@@ -1,8 +1,7 @@
 //! Snapshots: when they are taken, that they purge the log, and that they are sent to nodes which
 //! need purged entries.
 
-use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster};
 
 const FLAGS: [&str; 4] = ["--snapshot-entries", "100", "--keep-entries", "10"];
@@ -14,54 +13,41 @@ pub(crate) async fn fill(node: &Client, name: &str, count: usize) {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_taken_after_a_number_of_entries_and_purges_the_log() {
-    let cluster = Cluster::start_with(1, &FLAGS).await;
-    let node = cluster.client(1);
+async fn a_snapshot_is_taken_after_a_number_of_entries_purges_the_log_and_reaches_a_new_node() {
+    let (mut cluster, node) = Cluster::single(&FLAGS).await;
     fill(&node, "counted", 350).await;
-    until("the log is purged", TIMEOUT, async || {
-        let stats = node.stats().await;
-        let done = stats.snapshot_index >= Some(100) && stats.purged_index >= Some(50);
-        check(done, || format!("{stats:?}"))
-    })
-    .await;
+    node.wait_for_snapshot(100).await;
+    node.wait_for_purge_beyond(Some(49)).await;
     let stats = node.stats().await;
     assert!(
         stats.purged_index < stats.snapshot_index,
         "some entries before the snapshot are kept: {stats:?}"
     );
+
+    cluster.grow_to(2).await;
+    cluster.assert_same_state().await;
+    assert_eq!(cluster.client(2).stale_keys().await.len(), 350);
 }
 
 #[tokio::test]
 async fn a_snapshot_is_taken_after_a_number_of_bytes() {
-    let flags = [
-        "--snapshot-entries",
-        "1000000",
-        "--snapshot-bytes",
-        "1000000",
-    ];
-    let cluster = Cluster::start_with(1, &flags).await;
-    let node = cluster.client(1);
+    let flags = ["--snapshot-entries=1000000", "--snapshot-bytes=1000000"];
+    let (_cluster, node) = Cluster::single(&flags).await;
     for n in 0..20 {
         node.put(&format!("big-{n}"), vec![b'x'; 100_000]).await;
     }
-    until("a snapshot is there", TIMEOUT, async || {
-        let stats = node.stats().await;
-        check(stats.snapshot_index >= Some(10), || format!("{stats:?}"))
-    })
-    .await;
+    node.wait_for_snapshot(10).await;
 }
 
 #[tokio::test]
 async fn a_restarted_node_has_its_snapshot_and_later_entries() {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    fill(&cluster.client(1), "both", 250).await;
-    cluster.client(1).remove("both-0").await;
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
-    let node = cluster.client(1);
+    let (mut cluster, node) = Cluster::single(&FLAGS).await;
+    fill(&node, "both", 250).await;
+    node.remove("both-0").await;
+    cluster.kill_and_restart(1).await;
     assert_eq!(node.keys().await.len(), 249);
     assert_eq!(node.value("both-0").await, None);
-    assert_eq!(node.value("both-249").await.expect("written"), "value 249");
+    node.assert_value("both-249", "value 249").await;
 }
 
 #[tokio::test]
@@ -70,20 +56,9 @@ async fn a_follower_that_needs_purged_entries_gets_a_snapshot() {
     let lagging = cluster.follower().await;
     let last = cluster.client(lagging).stats().await.last_log_index;
     cluster.node_mut(lagging).kill9();
-    let leader = cluster.leader().await;
-    let node = cluster.client(leader);
+    let node = cluster.leader_client().await;
     fill(&node, "missed", 400).await;
-    until(
-        "the leader no longer has what the follower needs",
-        TIMEOUT,
-        async || {
-            let stats = node.stats().await;
-            check(stats.purged_index > last, || {
-                format!("{stats:?}, the follower is at {last:?}")
-            })
-        },
-    )
-    .await;
+    node.wait_for_purge_beyond(last).await;
     cluster.restart(lagging).await;
     cluster.assert_same_state().await;
     let snapshot = cluster.client(lagging).stats().await.snapshot_index;
@@ -93,24 +68,8 @@ async fn a_follower_that_needs_purged_entries_gets_a_snapshot() {
     );
 
     // The received snapshot must also survive a restart.
-    cluster.node_mut(lagging).kill9();
-    cluster.restart(lagging).await;
+    cluster.kill_and_restart(lagging).await;
     cluster.assert_same_state().await;
-}
-
-#[tokio::test]
-async fn a_new_node_gets_a_snapshot() {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    let node = cluster.client(1);
-    fill(&node, "old", 350).await;
-    until("the log is purged", TIMEOUT, async || {
-        let stats = node.stats().await;
-        check(stats.purged_index >= Some(50), || format!("{stats:?}"))
-    })
-    .await;
-    cluster.grow_to(2).await;
-    cluster.assert_same_state().await;
-    assert_eq!(cluster.client(2).stale_keys().await.len(), 350);
 }
 
 /// The entries that are written during the installation would make several snapshots due.
@@ -121,9 +80,8 @@ async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
     let slow = cluster.follower().await;
     let last = cluster.client(slow).stats().await.last_log_index;
     cluster.node_mut(slow).kill9();
-    let leader = cluster.leader().await;
-    let node = cluster.client(leader);
-    until("the log is purged", TIMEOUT, async || {
+    let node = cluster.leader_client().await;
+    eventually("the log is purged", async || {
         fill(&node, "missed", 30).await;
         let purged = node.stats().await.purged_index;
         check(purged > last.map(|last| last + 10), || {
@@ -132,9 +90,9 @@ async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
     })
     .await;
 
-    let delay = "snapshot-received=sleep(2000)".to_owned();
-    cluster.node_mut(slow).spec_mut().failpoints = Some(delay);
-    cluster.node_mut(slow).start();
+    cluster
+        .node_mut(slow)
+        .start_with(Some("snapshot-received=sleep(2000)"));
     let follower = cluster.client(slow);
     let writes = async {
         loop {
@@ -144,14 +102,7 @@ async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
     // Each read needs later entries. Without the log, each would take another snapshot.
     let caught_up = async {
         for _ in 0..5 {
-            until("the follower answers a read", TIMEOUT, async || {
-                let answer = follower.try_send(Method::GET, "/keys/busy", "").await;
-                let status = answer.map(|answer| answer.status).ok();
-                check(status.is_some_and(|status| status == 200), || {
-                    format!("{status:?}")
-                })
-            })
-            .await;
+            follower.wait_for("/keys/busy").await;
         }
     };
     tokio::select! {
@@ -168,17 +119,12 @@ async fn a_follower_that_installs_slowly_catches_up_by_the_log() {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_snapshot_can_be_larger_than_a_message() {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    let node = cluster.client(1);
+    let (mut cluster, node) = Cluster::single(&FLAGS).await;
     for n in 0..24 {
         node.put(&format!("large-{n}"), vec![n; 1 << 20]).await;
     }
     fill(&node, "small", 250).await;
-    until("the log is purged", TIMEOUT, async || {
-        let stats = node.stats().await;
-        check(stats.purged_index >= Some(50), || format!("{stats:?}"))
-    })
-    .await;
+    node.wait_for_purge_beyond(Some(49)).await;
     cluster.grow_to(2).await;
     cluster.assert_same_state().await;
 }
@@ -190,21 +136,21 @@ async fn snapshots_leave_the_map_of_an_idle_machine_alone() {
     let module = rkv_tests::guest("rkv-rows-stored");
     client.add_machine("idle", module, "").await;
     let note = async || {
-        let answer = client.post_until_final("/machines/idle/apply", r#""note""#);
-        let summary = serde_json::from_str::<serde_json::Value>(answer.await.expect(200).text());
+        let summary = client.command("idle", r#""note""#).await;
+        let summary = serde_json::from_str::<serde_json::Value>(&summary);
         summary.expect("a summary")["count"].clone()
     };
     let flushes_after_snapshots = async || {
         for _ in 0..2 {
             let written = client.stats().await.last_log_index;
-            until("there is a newer snapshot", TIMEOUT, async || {
+            eventually("there is a newer snapshot", async || {
                 client.put("busy", "x").await;
                 let stats = client.stats().await;
                 check(stats.snapshot_index > written, || format!("{stats:?}"))
             })
             .await;
         }
-        let stats: serde_json::Value = client.get("/stats").await.json();
+        let stats: serde_json::Value = client.get_json("/stats").await;
         stats["machines"]["idle"]["map"]["flushes"].as_u64()
     };
     assert_eq!(note().await, 1);
@@ -213,8 +159,7 @@ async fn snapshots_leave_the_map_of_an_idle_machine_alone() {
     assert_eq!(flushes_after_snapshots().await, flushes);
 
     // The head in the file is now older than the head in the snapshots.
-    cluster.node_mut(2).kill9();
-    cluster.restart(2).await;
+    cluster.kill_and_restart(2).await;
     assert_eq!(note().await, 2);
     cluster.assert_equal_digests().await;
 }

@@ -2,28 +2,11 @@
 
 use reqwest::Method;
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Links};
-
-async fn cluster_with_links(links: &Links) -> Cluster {
-    let mut cluster = Cluster::with_links(links.clone(), &[]);
-    cluster.grow_to(3).await;
-    cluster
-}
-
-/// Waits until the answer to `path` has this status and contains `text`, and returns the answer.
-async fn wait_for_text(client: &Client, path: &str, status: u16, text: &str) -> String {
-    until(&format!("{path} says '{text}'"), TIMEOUT, async || {
-        let answer = client.get(path).await;
-        answer.has_status(status)?;
-        check(answer.text().contains(text), || answer.text().to_owned())?;
-        Ok(answer.text().to_owned())
-    })
-    .await
-}
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
 
 async fn wait_for_successor(client: &Client, old: u64) {
-    until("another node leads", TIMEOUT, async || {
+    eventually("another node leads", async || {
         let _ = client.try_send(Method::POST, "/keys/busy", "x").await;
         let leader = client.stats().await.leader;
         check(leader.is_some_and(|id| id != old), || format!("{leader:?}"))
@@ -33,8 +16,7 @@ async fn wait_for_successor(client: &Client, old: u64) {
 
 #[tokio::test]
 async fn a_leader_whose_port_is_closed_hands_over_and_is_named() {
-    let links = Links::default();
-    let mut cluster = cluster_with_links(&links).await;
+    let (mut cluster, links) = Cluster::start_linked(3, &[]).await;
     let old = cluster.leader().await;
     let through = cluster.others(old)[0];
     let client = cluster.client(through);
@@ -42,32 +24,24 @@ async fn a_leader_whose_port_is_closed_hands_over_and_is_named() {
     wait_for_successor(&client, old).await;
     client.put("during", "x").await;
     let warning = format!("node {through} makes no progress with node {old}");
-    wait_for_text(&client, "/readyz?verbose", 200, &warning).await;
+    client.wait_for_text("/readyz?verbose", 200, &warning).await;
     let series = format!("rkv_raft_peer_stall_seconds{{peer=\"{old}\",cause=\"silent\"}}");
-    wait_for_text(&client, "/metrics", 200, &series).await;
-    wait_for_text(&cluster.client(old), "/readyz", 503, "[-]quorum").await;
-    let endpoints = [old, through].map(|id| cluster.node(id).spec().http_addr);
+    client.wait_for_text("/metrics", 200, &series).await;
+    cluster
+        .client(old)
+        .wait_for_text("/readyz", 503, "[-]quorum")
+        .await;
+    let endpoints = [old, through].map(|id| cluster.http_addr(id));
     let status = said(&endpoints, &["status"], 0).await;
-    assert!(
-        status.contains("\tleader") && status.contains(&warning),
-        "{status}"
-    );
+    assert_contains!(status, "\tleader", &warning);
     links.heal();
     cluster.ready().await;
-    assert_eq!(
-        cluster
-            .client(old)
-            .value("during")
-            .await
-            .expect("caught up"),
-        "x"
-    );
+    cluster.client(old).assert_value("during", "x").await;
 }
 
 #[tokio::test]
 async fn without_a_successor_the_leader_stays_and_its_follower_is_not_ready() {
-    let links = Links::default();
-    let mut cluster = cluster_with_links(&links).await;
+    let (mut cluster, links) = Cluster::start_linked(3, &[]).await;
     let leader = cluster.leader().await;
     let [follower, dead] = cluster.others(leader)[..] else {
         unreachable!()
@@ -75,16 +49,22 @@ async fn without_a_successor_the_leader_stays_and_its_follower_is_not_ready() {
     cluster.node_mut(dead).kill9();
     links.close_port(leader);
     let client = cluster.client(follower);
-    wait_for_text(&client, "/readyz", 503, "requests do not reach the leader").await;
+    client
+        .wait_for_text("/readyz", 503, "requests do not reach the leader")
+        .await;
     client.get("/health").await.expect(200);
     // The follower hears from nobody, but the leader's process still answers at its address for clients.
-    let status = wait_for_text(&client, "/stats?scope=cluster", 200, "no_majority").await;
-    assert!(!status.contains("rkvd recover"), "{status}");
+    let status = client
+        .wait_for_text("/stats?scope=cluster", 200, "no_majority")
+        .await;
+    assert!(!status.text().contains("rkvd recover"), "{status}");
     cluster.client(leader).put("during", "x").await;
     assert!(!cluster.node(leader).log().contains("hands over"));
 
     cluster.node_mut(leader).kill9();
-    wait_for_text(&client, "/stats?scope=cluster", 200, "rkvd recover").await;
+    client
+        .wait_for_text("/stats?scope=cluster", 200, "rkvd recover")
+        .await;
 }
 
 #[tokio::test]
@@ -102,8 +82,10 @@ async fn a_leader_whose_disk_stalls_hands_over_and_is_named() {
     }
     wait_for_successor(&client, slow).await;
     let warning = format!("disk: node {slow} has waited");
-    wait_for_text(&client, "/stats?scope=cluster", 200, &warning).await;
-    assert_eq!(client.value("key").await.expect("written"), "99");
+    client
+        .wait_for_text("/stats?scope=cluster", 200, &warning)
+        .await;
+    client.assert_value("key", "99").await;
     events.expect("a stream").end().await;
 }
 

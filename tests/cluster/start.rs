@@ -2,8 +2,8 @@
 
 use std::net::TcpListener;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, NodeSpec, Process, assert_exit};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, NodeSpec, assert_contains, assert_exit};
 
 #[tokio::test]
 async fn a_port_in_use_is_reported_with_its_address() {
@@ -13,14 +13,9 @@ async fn a_port_in_use_is_reported_with_its_address() {
     for address in [spec.raft_addr, spec.http_addr] {
         let _taken = TcpListener::bind(address).expect("free until now");
         let exit = cluster.node_mut(id).run_to_exit().await;
-        assert!(
-            exit.refusal().contains(&address.to_string()),
-            "{}",
-            exit.refusal()
-        );
+        assert_contains!(exit.refusal(), &address.to_string());
     }
-    cluster.node_mut(id).start();
-    cluster.ready().await;
+    cluster.restart(id).await;
 }
 
 #[tokio::test]
@@ -32,20 +27,12 @@ async fn an_invalid_state_machine_is_reported_with_its_path() {
     cluster.node_mut(id).spec_mut().flags = vec!["--fsm".to_owned(), path.clone()];
 
     let exit = cluster.node_mut(id).run_to_exit().await;
-    assert!(
-        exit.refusal().contains(&path),
-        "missing: {}",
-        exit.refusal()
-    );
+    assert_contains!(exit.refusal(), &path);
 
     std::fs::write(&file, "not a component").expect("write");
     let exit = cluster.node_mut(id).run_to_exit().await;
-    assert!(
-        exit.refusal().contains(&path),
-        "garbage: {}",
-        exit.refusal()
-    );
-    assert!(exit.log.contains("shutting down"), "{}", exit.log);
+    assert_contains!(exit.refusal(), &path);
+    assert_contains!(exit.log, "shutting down");
 }
 
 #[tokio::test]
@@ -62,12 +49,10 @@ async fn a_signal_shuts_down_a_node_that_waits_to_join() {
 async fn contradictory_settings_are_refused() {
     let contradictions = [
         [
-            "--election-timeout-min-ms",
-            "500",
-            "--election-timeout-max-ms",
-            "400",
+            "--election-timeout-min-ms=500",
+            "--election-timeout-max-ms=400",
         ],
-        ["--election-timeout-min-ms", "500", "--heartbeat-ms", "600"],
+        ["--election-timeout-min-ms=500", "--heartbeat-ms=600"],
     ];
     for flags in contradictions {
         let mut cluster = Cluster::electing(&flags);
@@ -89,10 +74,9 @@ async fn settings_can_come_from_environment_variables() {
         .env("RKV_RAFT_ADDR", spec.raft_addr.to_string())
         .env("RKV_SERVER_ADDR", spec.http_addr.to_string())
         .env("RKV_MAX_VALUE_BYTES", "4");
-    let log = cluster.folder().join("environment.log");
-    let process = Process::spawn(command, &log).expect("the daemon starts");
+    let process = cluster.spawn(command, "environment.log");
     let node = Client::new(spec.http_addr);
-    until("the node serves", TIMEOUT, async || {
+    eventually("the node serves", async || {
         let written = node
             .try_send(reqwest::Method::POST, "/keys/env?val=four", "")
             .await;
@@ -120,10 +104,9 @@ async fn the_default_data_directory_is_in_the_current_folder() {
     command.current_dir(cluster.folder()).args(["--id", "7"]);
     command.args(["--raft-addr", &spec.raft_addr.to_string()]);
     command.args(["--server-addr", &spec.http_addr.to_string()]);
-    let log = cluster.folder().join("default.log");
-    let process = Process::spawn(command, &log).expect("the daemon starts");
+    let process = cluster.spawn(command, "default.log");
     let directory = cluster.folder().join("rkv-data/7");
-    until("the data directory is there", TIMEOUT, async || {
+    eventually("the data directory is there", async || {
         check(directory.is_dir(), || process.log())
     })
     .await;

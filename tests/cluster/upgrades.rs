@@ -3,16 +3,10 @@
 //! release of wasmtime. `hack/upgrade.sh` does the same with builds of two commits.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Clients, Cluster, NodeSpec};
+use rkv_tests::{Clients, Cluster, NodeSpec, assert_contains};
 
 /// Frequent snapshots, so that nodes also read those of the other build.
-const FLAGS: [&str; 4] = [
-    "--checkpoint-interval-ms",
-    "200",
-    "--snapshot-entries",
-    "500",
-];
+const FLAGS: [&str; 2] = ["--checkpoint-interval-ms=200", "--snapshot-entries=500"];
 
 fn next_build(spec: &mut NodeSpec) {
     spec.failpoints = Some("next-version=return;other-engine=return".to_owned());
@@ -50,13 +44,10 @@ async fn a_rolling_upgrade_and_downgrade_cause_no_outage() {
 #[ignore = "needs much time"]
 async fn nodes_keep_their_state_with_a_new_engine_version() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("key", "value").await;
+    cluster.leader_client().await.put("key", "value").await;
     cluster.kill_together(&cluster.ids());
     for id in cluster.ids() {
-        let failpoints = Some("other-engine=return".to_owned());
-        cluster.node_mut(id).spec_mut().failpoints = failpoints;
-        cluster.node_mut(id).start();
+        cluster.node_mut(id).start_with(Some("other-engine=return"));
     }
     cluster.ready().await;
     for id in cluster.ids() {
@@ -67,11 +58,12 @@ async fn nodes_keep_their_state_with_a_new_engine_version() {
 
 async fn wait_for_log_version(cluster: &mut Cluster, version: u32) {
     for id in cluster.ids() {
-        until("the log version is in use", TIMEOUT, async || {
-            let stats = cluster.client(id).stats().await;
-            check(stats.log_version == version, || format!("{stats:?}"))
-        })
-        .await;
+        cluster
+            .client(id)
+            .wait_for_stats("the log version is in use", |stats| {
+                stats.log_version == version
+            })
+            .await;
     }
 }
 
@@ -109,14 +101,9 @@ async fn new_log_entries_are_used_only_once_every_member_supports_them() {
     cluster.node_mut(old).stop().await;
     this_build(cluster.node_mut(old).spec_mut());
     cluster.node_mut(old).start();
-    until("the older build reports the reason", TIMEOUT, async || {
-        let client = cluster.client(old);
-        let answer = client.try_send(Method::GET, "/health", "").await?;
-        answer.has_status(503)?;
-        let detail = answer.problem(503).detail;
-        check(detail.contains(&format!("log version {next}")), || detail)
-    })
-    .await;
+    let (client, reason) = (cluster.client(old), format!("log version {next}"));
+    let refusal = client.wait_for_text("/health", 503, &reason).await;
+    assert_contains!(refusal.problem(503).detail, &reason);
     clients.progress().await;
     cluster.node_mut(old).kill9();
     next_build_with_its_entries(cluster.node_mut(old).spec_mut());
@@ -140,5 +127,5 @@ async fn a_build_that_is_too_old_cannot_join() {
     let exit = cluster.node_mut(newcomer).run_to_exit().await;
     assert_ne!(exit.status.code(), Some(0));
     let reason = format!("log version {next}");
-    assert!(exit.log.contains(&reason), "{}", exit.log);
+    assert_contains!(exit.log, &reason);
 }

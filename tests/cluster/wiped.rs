@@ -2,16 +2,14 @@
 
 use std::fs;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, NodeSpec, assert_exit, run_program};
+use rkv_tests::wait::eventually;
+use rkv_tests::{Cluster, assert_contains, assert_exit};
 
 async fn wipe(cluster: &mut Cluster, id: u64) {
     cluster.node_mut(id).kill9();
     fs::remove_dir_all(cluster.data_dir(id)).expect("the data directory is there");
     let others = cluster.ids().into_iter().filter(|&other| other != id);
-    let join = others
-        .map(|other| cluster.node(other).spec().http_addr)
-        .collect();
+    let join = others.map(|other| cluster.http_addr(other)).collect();
     cluster.node_mut(id).spec_mut().join = join;
 }
 
@@ -25,14 +23,7 @@ async fn a_wiped_node_can_only_return_with_a_new_id() {
 
     let exit = cluster.node_mut(wiped).run_to_exit().await;
     let line = exit.refusal();
-    assert!(
-        line.contains(&wiped.to_string()),
-        "the line names the id: {line}"
-    );
-    assert!(
-        line.contains("new --id"),
-        "the line names the remedy: {line}"
-    );
+    assert_contains!(line, &wiped.to_string(), "new --id");
     let mut voters = cluster.client(leader).stats().await.voters;
     voters.sort_unstable();
     assert_eq!(voters, [1, 2, 3], "a refusal changes nothing");
@@ -40,16 +31,8 @@ async fn a_wiped_node_can_only_return_with_a_new_id() {
     let fresh = cluster.prepare();
     let join = cluster.node(wiped).spec().join.clone();
     cluster.node_mut(fresh).spec_mut().join = join;
-    cluster.node_mut(fresh).start();
-    cluster.ready().await;
-    assert_eq!(
-        cluster
-            .client(fresh)
-            .value("kept")
-            .await
-            .expect("replicated"),
-        "x"
-    );
+    cluster.restart(fresh).await;
+    cluster.client(fresh).assert_value("kept", "x").await;
 }
 
 #[tokio::test]
@@ -61,7 +44,7 @@ async fn a_wiped_founder_stops_and_does_not_affect_the_other_members() {
     cluster.node_mut(1).spec_mut().join.clear();
     expect_no_second_cluster(&mut cluster).await;
     let others = cluster.others(1);
-    until("the other two elect one of them", TIMEOUT, async || {
+    eventually("the other two elect one of them", async || {
         let stats = cluster.client(others[0]).stats().await;
         let leader = stats.leader.filter(|leader| others.contains(leader));
         leader.ok_or_else(|| format!("{stats:?}"))
@@ -118,18 +101,14 @@ async fn a_wiped_founder_of_a_secure_cluster_stops_also_if_it_restarts_before_it
 #[tokio::test]
 async fn a_node_that_was_recovered_on_purpose_only_warns_of_its_old_peers() {
     let mut cluster = Cluster::start(3).await;
-    cluster.node_mut(1).kill9();
-    let mut recover = NodeSpec::bare_command();
-    recover
-        .args(["recover", "--yes", "--data-dir"])
-        .arg(cluster.data_dir(1));
-    run_program(recover).await;
+    cluster.recover(1).await;
     crate::secure::start(&mut cluster, 1).await;
-    until("it warns", TIMEOUT, async || {
-        let ready = cluster.client(1).get("/readyz").await;
-        check(ready.text().contains("calls node 1 as its member"), || {
-            ready.to_string()
-        })
+    eventually("it warns", async || {
+        cluster
+            .client(1)
+            .get("/readyz")
+            .await
+            .has_text("calls node 1 as its member")
     })
     .await;
     cluster.client(1).put("goes-on", "x").await;

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Client, Cluster, Exit, NodeSpec, Process, assert_contains};
+use rkv_tests::wait::eventually;
+use rkv_tests::{Client, Cluster, Exit, NodeSpec, assert_contains};
 
 use crate::{described, rkvd};
 
@@ -50,10 +50,9 @@ async fn flags_override_variables_and_variables_override_the_file() {
         .env("RKV_MAX_KEY_BYTES", "3")
         .env("RKV_MAX_VALUE_BYTES", "2")
         .args(["--max-value-bytes", "4"]);
-    let log = cluster.folder().join("file.log");
-    let process = Process::spawn(command, &log).expect("the daemon starts");
+    let process = cluster.spawn(command, "file.log");
     let node = Client::new(spec.http_addr);
-    until("the node serves", TIMEOUT, async || {
+    eventually("the node serves", async || {
         let written = node.try_send(Method::POST, "/keys/key?val=four", "").await;
         let written = written.map_err(|error| format!("{error}\n{}", process.log()))?;
         written.has_status(200)
@@ -95,7 +94,7 @@ async fn printed_settings_are_a_file_with_the_same_meaning() {
         "heartbeat-ms = 100 # default".to_owned(),
     ] {
         assert!(
-            first.lines().any(|it| it == line),
+            first.lines().any(|printed| printed == line),
             "no '{line}' in:\n{first}"
         );
     }
@@ -170,14 +169,14 @@ async fn tools_read_the_settings_that_they_need_from_the_file_of_a_node() {
         let exit = run(tool).await;
         assert_eq!(exit.status.code(), Some(2), "{}", exit.log);
         let folder = spec.data_dir.display().to_string();
-        assert!(exit.log.contains(&folder), "{}", exit.log);
+        assert_contains!(exit.log, &folder);
     }
     // `fsm check` needs no settings of a node, so it does not read the file.
     fs::write(&file, "nonsense").expect("write");
     let module = cluster.folder().join("module.wasm");
     let arguments: [&OsStr; 3] = ["fsm".as_ref(), "check".as_ref(), module.as_ref()];
     let exit = rkvd(&arguments, &[("RKV_CONFIG", file.as_ref())]).await;
-    assert!(exit.log.contains("module.wasm"), "{}", exit.log);
+    assert_contains!(exit.log, "module.wasm");
     assert!(run("health").await.log.contains("rkvd.toml:1: "));
 }
 

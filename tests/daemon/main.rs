@@ -8,8 +8,7 @@ mod systemd;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Exit, NodeSpec, Process};
+use rkv_tests::{Exit, NodeSpec, run_to_exit};
 use tempfile::TempDir;
 
 /// Runs `rkvd` with additional environment variables until it exits.
@@ -20,8 +19,7 @@ async fn rkvd<A: AsRef<OsStr>>(arguments: &[A], environment: &[(&str, &OsStr)]) 
         .args(arguments)
         .envs(environment.iter().copied())
         .current_dir(folder.path());
-    let mut process = Process::spawn(command, &folder.path().join("output")).expect("it starts");
-    process.exit(TIMEOUT).await
+    run_to_exit(command).await
 }
 
 /// Returns what `rkvd config` prints for a valid file.

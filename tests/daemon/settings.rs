@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Cluster, Loopback, assert_contains, guest};
 
 use super::rkvd;
@@ -104,7 +104,7 @@ async fn stopped_node(other: String) -> (Cluster, impl Fn(&str) -> String) {
         ("$DIR", folder.display().to_string()),
         ("$FREE", free.to_string()),
         ("$PORT", unused_port().to_string()),
-        ("$NODE", cluster.node(1).spec().http_addr.to_string()),
+        ("$NODE", cluster.http_addr(1).to_string()),
     ];
     let fill = move |text: &str| {
         let replace = |text: String, (name, value): &(&str, String)| text.replace(name, value);
@@ -134,7 +134,7 @@ async fn the_tables_have_every_setting() {
 #[tokio::test]
 async fn a_setting_that_would_have_no_effect_stops_the_start() {
     let other = Cluster::start(1).await;
-    let (mut cluster, fill) = stopped_node(other.node(1).spec().http_addr.to_string()).await;
+    let (mut cluster, fill) = stopped_node(other.http_addr(1).to_string()).await;
     let original = cluster.node(1).spec().clone();
     for (flags, cause) in REFUSED {
         let spec = cluster.node_mut(1).spec_mut();
@@ -149,7 +149,7 @@ async fn a_setting_that_would_have_no_effect_stops_the_start() {
     }
     cluster.node_mut(1).spec_mut().clone_from(&original);
     cluster.restart(1).await;
-    assert_eq!(cluster.client(1).value("a").await.expect("a key"), "old");
+    cluster.client(1).assert_value("a", "old").await;
 }
 
 #[tokio::test]
@@ -161,7 +161,7 @@ async fn a_changed_setting_takes_effect() {
             .flags
             .extend(fill(flags).split(' ').map(str::to_owned));
         node.start();
-        until(flags, TIMEOUT, async || {
+        eventually(flags, async || {
             let shown = Command::new("bash")
                 .env("no_proxy", "*")
                 .args(["-c", &fill(script)])

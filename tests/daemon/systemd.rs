@@ -6,7 +6,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Output};
 
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Loopback, NodeSpec, Process, require_program};
+use rkv_tests::{Loopback, NodeSpec, Process, assert_contains, require_program};
 use tempfile::TempDir;
 
 use crate::{described, hack};
@@ -74,7 +74,10 @@ fn the_unit_does_not_restart_after_invalid_settings_and_permits_jit_compilation(
         "Type=notify",
         "MemoryDenyWriteExecute=no",
     ] {
-        assert!(unit.lines().any(|it| it == line), "no '{line}' in:\n{unit}");
+        assert!(
+            unit.lines().any(|own| own == line),
+            "no '{line}' in:\n{unit}"
+        );
     }
 }
 
@@ -84,7 +87,7 @@ async fn the_example_is_valid_with_and_without_its_commented_settings() {
     let settings = described(&example).await;
     // In the folder that systemd creates for StateDirectory=rkv.
     let data_dir = "data-dir = \"/var/lib/rkv/1\"";
-    assert!(settings.contains(data_dir), "{settings}");
+    assert_contains!(settings, data_dir);
 
     let text = fs::read_to_string(&example).expect("the example");
     let mut all = BTreeMap::new();

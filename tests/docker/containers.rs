@@ -7,7 +7,7 @@ use std::thread;
 
 use reqwest::Method;
 use rkv_tests::views::Stats;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually, until};
 use rkv_tests::{Client, Names, Workload};
 
 use crate::engine::{
@@ -215,7 +215,7 @@ impl Containers {
     /// Waits until all of `ids` know the same leader among them, and returns it.
     pub(crate) async fn leader(&self, ids: &[u64]) -> u64 {
         let what = format!("{ids:?} have a leader");
-        until(&what, TIMEOUT, async || {
+        eventually(&what, async || {
             let mut leaders = BTreeSet::new();
             for &id in ids {
                 leaders.insert(self.stats(id).await?.leader);

@@ -1,6 +1,6 @@
 //! Containers that are disconnected, killed and restarted under load.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 
 use crate::containers::Containers;
 use crate::engine::{health, inspect};
@@ -20,7 +20,7 @@ async fn a_disconnected_container_rejoins_with_a_new_address() {
     cluster.disconnect(cut_off);
     cluster.leader(&cluster.others(cut_off)).await;
     workload.progress(50).await;
-    until("the container is unhealthy", TIMEOUT, async || {
+    eventually("the container is unhealthy", async || {
         let health = health(&cluster.host(cut_off));
         check(health == "unhealthy", || health)
     })

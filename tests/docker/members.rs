@@ -14,8 +14,7 @@ async fn a_node_runs_without_root_capabilities_and_a_writable_root_file_system()
     assert_eq!(cluster.stop(1), 0);
     cluster.start_again(1);
     cluster.ready().await;
-    let kept = cluster.client(1).value("kept").await;
-    assert_eq!(kept.expect("written before"), "x");
+    cluster.client(1).assert_value("kept", "x").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,8 +33,7 @@ async fn a_container_can_join_by_host_name_and_another_one_leave() {
 
     cluster.add(4, &[follower]);
     cluster.ready().await;
-    let seen = cluster.client(4).value("before").await;
-    assert_eq!(seen.expect("written before"), "x");
+    cluster.client(4).assert_value("before", "x").await;
 
     let path = format!("/nodes/1?addr={}", cluster.raft_addr(1));
     let removed = cluster.client(4).follow(Method::DELETE, &path, "").await;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use rkv_tests::{Cluster, require_program, run_program};
+use rkv_tests::{Cluster, assert_contains, require_program, run_program};
 
 use crate::{INSTALL, file};
 
@@ -12,7 +12,7 @@ async fn published_clients_pass_their_tests() {
     require_program("protoc", INSTALL);
     let cluster = Cluster::start(1).await;
     let mut clients = Command::new(file("hack/clients.sh"));
-    clients.arg(cluster.node(1).spec().http_addr.to_string());
+    clients.arg(cluster.http_addr(1).to_string());
     run_program(clients).await;
 }
 
@@ -25,5 +25,5 @@ async fn patroni_keeps_postgresql_alive() {
     let mut patroni = Command::new(file("hack/patroni.py"));
     patroni.arg("--secure").arg(rkv_tests::rkvd());
     let report = run_program(patroni).await;
-    assert!(report.contains(" 0 lost"), "{report}");
+    assert_contains!(report, " 0 lost");
 }

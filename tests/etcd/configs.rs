@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Ca, Client, Credentials, Loopback, Process, rkvd};
+use rkv_tests::wait::eventually;
+use rkv_tests::{Ca, Client, Loopback, Process, assert_contains, rkvd};
 
 /// etcd's defaults, which a test must replace by addresses of its own.
 const DEFAULTS: [(&str, &str); 3] = [
@@ -59,12 +59,7 @@ async fn serves_a_put(name: &str) -> String {
     let text = text.replace("/pki/", &format!("{place}/"));
     let ca = Ca::new(folder.path());
     ca.issue(address.ip());
-    let [certificate, key] = ca.certify("client", 1);
-    let credentials = Credentials {
-        ca: fs::read_to_string(ca.file()).expect("the CA"),
-        certificate,
-        key,
-    };
+    let credentials = ca.credentials("client", 1);
 
     let mut command = Command::new(rkvd());
     command.arg("etcd").current_dir(folder.path());
@@ -88,7 +83,7 @@ async fn serves_a_put(name: &str) -> String {
         if scheme == "https" {
             client = client.with_credentials(&credentials);
         }
-        until(&format!("{url} serves a put"), TIMEOUT, async || {
+        eventually(&format!("{url} serves a put"), async || {
             assert!(node.is_running(), "{}", node.log());
             let put = r#"{"key": "YQ==", "value": "MQ=="}"#;
             let answer = client.try_send(Method::POST, "/v3/kv/put", put).await?;
@@ -128,7 +123,7 @@ async fn bitnami() {
 #[tokio::test]
 async fn apisix() {
     let log = serves_a_put("apisix.txt").await;
-    assert!(log.contains("does not serve version 2"), "{log}");
+    assert_contains!(log, "does not serve version 2");
 }
 
 #[tokio::test]

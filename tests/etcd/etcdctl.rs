@@ -17,9 +17,7 @@ pub(crate) struct Etcdctl {
 impl Etcdctl {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let ids = cluster.ids().into_iter();
-        let endpoints: Vec<String> = ids
-            .map(|id| cluster.node(id).spec().http_addr.to_string())
-            .collect();
+        let endpoints: Vec<String> = ids.map(|id| cluster.http_addr(id).to_string()).collect();
         Self {
             program: require_program("etcdctl", INSTALL),
             endpoints: endpoints.join(","),
@@ -103,23 +101,21 @@ async fn leases_locks_and_elections_work() {
     let id = granted.split(' ').nth(1).expect("an id").to_owned();
     etcdctl.run(&format!("put leased 1 --lease={id}")).await;
     let lease = etcdctl.run(&format!("lease timetolive {id} --keys")).await;
-    assert!(lease.contains("granted with TTL(100s)"), "{lease}");
-    assert!(lease.contains("attached keys([leased])"), "{lease}");
+    assert_contains!(lease, "granted with TTL(100s)", "attached keys([leased])");
     assert!(etcdctl.run("lease list").await.contains(&id));
     let renewed = etcdctl.run(&format!("lease keep-alive --once {id}")).await;
-    assert!(renewed.contains("keepalived with TTL(100)"), "{renewed}");
+    assert_contains!(renewed, "keepalived with TTL(100)");
     etcdctl.run(&format!("lease revoke {id}")).await;
     assert_eq!(etcdctl.run("get leased").await, "");
     let unknown = etcdctl.fail(&format!("put leased 1 --lease={id}"));
-    assert!(unknown.contains("requested lease not found"), "{unknown}");
+    assert_contains!(unknown, "requested lease not found");
     assert_eq!(etcdctl.run("lock m echo held").await, "held\n");
 }
 
 /// The health as etcd has it, for probes. Without parameters it is rkv's own.
 #[tokio::test]
 async fn health_has_the_form_of_etcd() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let probes = ["/health?serializable=true", "/health?exclude=NOSPACE"];
     for probe in probes {
         let health = client.get(probe).await.expect(200);
@@ -133,8 +129,8 @@ async fn members_and_their_state_are_reported() {
     let (mut cluster, etcdctl) = start().await;
     let members = etcdctl.run("member list").await;
     for id in cluster.ids() {
-        let address = cluster.node(id).spec().http_addr.to_string();
-        assert!(members.contains(&format!("http://{address}")), "{members}");
+        let address = cluster.http_addr(id).to_string();
+        assert_contains!(members, &format!("http://{address}"));
     }
     etcdctl.run("endpoint health --cluster").await;
     // With URLs instead of addresses, which this client sends as the host of its requests.
@@ -148,10 +144,10 @@ async fn members_and_their_state_are_reported() {
     assert_eq!(hashes.len(), 3);
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
     let unknown = etcdctl.fail("move-leader 99");
-    assert!(unknown.contains("bad leader transferee"), "{unknown}");
+    assert_contains!(unknown, "bad leader transferee");
     let next = cluster.follower().await;
     let moved = etcdctl.run(&format!("move-leader {next}")).await;
-    assert!(moved.contains(&format!("to {next}")), "{moved}");
+    assert_contains!(moved, &format!("to {next}"));
     assert_eq!(cluster.leader().await, next);
     etcdctl.run("alarm list").await;
     etcdctl.run("defrag").await;

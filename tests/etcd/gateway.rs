@@ -1,8 +1,7 @@
 //! The JSON gateway: what it refuses, streams with several requests, and WebSockets.
 
 use futures::{SinkExt, StreamExt};
-use reqwest::Method;
-use rkv_tests::{Client, Cluster};
+use rkv_tests::Cluster;
 use serde_json::{Value, json};
 use tokio_tungstenite::connect_async;
 use tokio_tungstenite::tungstenite::Message;
@@ -11,15 +10,10 @@ use tokio_tungstenite::tungstenite::Message;
 const A: &str = "YQ==";
 const B: &str = "Yg==";
 
-async fn call(client: &Client, path: &str, body: &str) -> rkv_tests::Answer {
-    client.send(Method::POST, path, body.to_owned()).await
-}
-
 /// A misspelt comparison became the default one, and deleted the key that it should guard.
 #[tokio::test]
 async fn a_misspelt_request_changes_nothing() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     client.put("a", "1").await;
     let delete = json!([{ "request_delete_range": { "key": A } }]);
     for compare in [
@@ -28,25 +22,24 @@ async fn a_misspelt_request_changes_nothing() {
         json!({ "key": A, "versoin": "2" }),
     ] {
         let txn = json!({ "compare": [compare], "success": delete });
-        let refused = call(&client, "/v3/kv/txn", &txn.to_string()).await;
+        let refused = client.post("/v3/kv/txn", txn.to_string()).await;
         assert_eq!(refused.status, 400, "{refused}");
     }
     let twice = format!("{{\"key\":\"{A}\"}} {{\"key\":\"{B}\"}}");
-    assert_eq!(call(&client, "/v3/kv/range", &twice).await.status, 400);
-    assert_eq!(client.value("a").await.expect("guarded"), "1");
+    assert_eq!(client.post("/v3/kv/range", twice).await.status, 400);
+    client.assert_value("a", "1").await;
 }
 
 #[tokio::test]
 async fn every_request_of_a_stream_is_answered() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let mut renewals = String::new();
     for id in [7, 8] {
         let grant = json!({ "TTL": 60, "ID": id }).to_string();
-        call(&client, "/v3/lease/grant", &grant).await.expect(200);
+        client.post("/v3/lease/grant", grant).await.expect(200);
         renewals += &format!("{}\n", json!({ "ID": id }));
     }
-    let answer = call(&client, "/v3/lease/keepalive", &renewals).await;
+    let answer = client.post("/v3/lease/keepalive", renewals).await;
     let lines = answer.expect(200).text().to_owned();
     let renewed = lines.lines().map(|line| {
         let line: Value = serde_json::from_str(line).expect("JSON");
@@ -57,29 +50,25 @@ async fn every_request_of_a_stream_is_answered() {
 
 #[tokio::test]
 async fn both_checksums_and_the_alarms_are_served() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     client.put("a", "1").await;
-    let hash: Value = call(&client, "/v3/maintenance/hash", "")
+    let hash: Value = client
+        .post("/v3/maintenance/hash", "")
         .await
         .expect(200)
         .json();
-    let of_keys = call(&client, "/v3/maintenance/hashkv", "")
-        .await
-        .expect(200);
+    let of_keys = client.post("/v3/maintenance/hashkv", "").await.expect(200);
     let of_keys: Value = of_keys.json();
     assert_eq!(hash["hash"], of_keys["hash"]);
     assert_eq!(of_keys["hash_revision"], "2", "{of_keys}");
-    let alarms = call(&client, "/v3/maintenance/alarm", "{}")
-        .await
-        .expect(200);
+    let alarms = client.post("/v3/maintenance/alarm", "{}").await.expect(200);
     assert_eq!(alarms.json::<Value>().get("alarms"), None);
 }
 
 #[tokio::test]
 async fn a_watch_runs_over_a_websocket() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.node(1).spec().http_addr;
+    let (cluster, client) = Cluster::single(&[]).await;
+    let node = cluster.http_addr(1);
     let url = format!("ws://{node}/v3/watch");
     let (mut socket, _) = connect_async(url).await.expect("upgraded");
     for key in [A, B] {
@@ -93,7 +82,6 @@ async fn a_watch_runs_over_a_websocket() {
     };
     assert_eq!(next().await["created"], true);
     assert_eq!(next().await["watch_id"], "1");
-    let client = cluster.client(1);
     for (key, encoded) in [("b", B), ("a", A)] {
         client.put(key, "x").await;
         assert_eq!(next().await["events"][0]["kv"]["key"], encoded);

@@ -16,9 +16,17 @@ mod tls;
 mod users;
 mod watches;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use tonic::transport::Endpoint;
+
 const INSTALL: &str = "hack/setup.sh --etcd";
+
+/// The gRPC endpoint of a node.
+fn endpoint(node: SocketAddr) -> Endpoint {
+    Endpoint::from_shared(format!("http://{node}")).expect("an address")
+}
 
 /// A file of the repository.
 fn file(path: &str) -> PathBuf {

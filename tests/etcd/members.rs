@@ -3,10 +3,8 @@
 use std::fs;
 
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{
-    Answer, Ca, Client, Cluster, Credentials, Loopback, NamedNodes, NodeSpec, Process, node_files,
-};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Answer, Ca, Client, Cluster, Loopback, NamedNodes, NodeSpec, Process, node_files};
 use serde_json::{Value, json};
 
 use crate::strangers::call;
@@ -55,16 +53,14 @@ async fn a_learner_is_added_before_it_starts_and_votes_only_after_its_promotion(
     nodes.start_node(third);
     nodes.logs(third, "\"ready\"").await;
     let learner = &follower.servers().await[2];
-    assert_eq!(
-        (learner.name.as_deref(), &*learner.role),
-        (Some("n3"), "learner")
-    );
+    assert_eq!(learner.name.as_deref(), Some("n3"));
+    assert_eq!(&*learner.role, "learner");
     let first = [nodes.node(1).spec().http_addr];
-    said(&first, &["node", "keep", "n3", "--yes"], 1).await;
+    said(&first, "node keep n3 --yes", 1).await;
     assert_eq!(follower.servers().await.len(), 3);
-    until("the learner is promoted", TIMEOUT, async || {
+    eventually("the learner is promoted", async || {
         let answer = promote(3).await;
-        check(answer.status == 200, || answer.text().to_owned())
+        answer.has_status(200)
     })
     .await;
     assert_eq!(nodes.voters(3).await["n3"].id, 3);
@@ -99,8 +95,7 @@ async fn a_member_is_moved_and_the_leader_is_removed_through_any_node() {
     assert_refused(&remove(follower).await, "unhealthy cluster");
 
     cluster.node_mut(moved).spec_mut().raft_addr = addr;
-    cluster.node_mut(moved).start();
-    cluster.ready().await;
+    cluster.restart(moved).await;
     let removed: Value = remove(leader).await.expect(200).json();
     assert_eq!(removed["members"].as_array().map(Vec::len), Some(2));
     assert_refused(&remove(leader).await, "member not found");
@@ -134,7 +129,11 @@ async fn a_raised_alarm_refuses_puts_on_all_nodes_until_it_is_disarmed() {
     assert_eq!(status["errors"], json!(["memberID:123 alarm:NOSPACE "]));
     assert_eq!(status["storageVersion"], "3.5.0");
     assert_eq!(status["downgradeInfo"], json!({}));
-    let size = |name: &str| status[name].as_str().and_then(|it| it.parse::<u64>().ok());
+    let size = |name: &str| {
+        status[name]
+            .as_str()
+            .and_then(|text| text.parse::<u64>().ok())
+    };
     assert!(size("dbSizeQuota") > size("dbSize"), "{status}");
     let put = json!({ "key": "YQ==" });
     assert_refused(
@@ -154,7 +153,7 @@ async fn a_node_runs_with_the_flags_that_kubeadm_gives_to_etcd() {
     let [peer, local, client, metrics] = [(); 4].map(|()| loopback.free().expect("a port"));
     let ca = Ca::new(folder.path());
     ca.issue(peer.ip());
-    let [certificate, key] = node_files(folder.path()).map(|it| it.display().to_string());
+    let [certificate, key] = node_files(folder.path()).map(|path| path.display().to_string());
     let (authority, dir) = (ca.file(), folder.path().join("data"));
     fs::create_dir_all(dir.join("cache")).expect("a folder");
     rkv_guest_tools::link_compiled(&dir.join("cache"));
@@ -171,7 +170,7 @@ async fn a_node_runs_with_the_flags_that_kubeadm_gives_to_etcd() {
     command.args(flags.split_whitespace());
     let process = Process::spawn(command, &folder.path().join("log")).expect("it starts");
     let probes = Client::new(metrics);
-    until("the node is ready", TIMEOUT, async || {
+    eventually("the node is ready", async || {
         probes.passes("/readyz").await.map_err(|_| process.log())
     })
     .await;
@@ -187,20 +186,14 @@ async fn a_node_runs_with_the_flags_that_kubeadm_gives_to_etcd() {
     }
     assert_refused(&member(&probes, "list", json!({})).await, "--metrics-addr");
 
-    let [certificate, key] = ca.certify("kube-apiserver-etcd-client", 7);
-    let ca = fs::read_to_string(authority).expect("a file");
-    let credentials = Credentials {
-        ca,
-        certificate,
-        key,
-    };
+    let credentials = ca.credentials("kube-apiserver-etcd-client", 7);
     Client::new(local)
         .with_credentials(&credentials)
         .put("a", "1")
         .await;
     let node = Client::new(client).with_credentials(&credentials);
     // kubeadm finds a member by its peer URL.
-    until("the peer URL has TLS", TIMEOUT, async || {
+    eventually("the peer URL has TLS", async || {
         let listed: Value = member(&node, "list", json!({})).await.expect(200).json();
         let expected = json!([{
             "ID": "1", "name": "cp1",

@@ -7,17 +7,15 @@ use rkv_etcd_api::server::RangeStreamResponse;
 use rkv_etcd_api::server::kv_client::KvClient;
 use rkv_etcd_api::store::{CompactionRequest, PutRequest, RangeRequest, RangeResponse, SortOrder};
 use rkv_tests::Cluster;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
 use crate::strangers::{log_in, secured_with};
 
 /// With a small window, the node reads little ahead of the client.
 fn connect(cluster: &Cluster) -> KvClient<Channel> {
-    let address = cluster.node(1).spec().http_addr;
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
+    let endpoint = crate::endpoint(cluster.http_addr(1));
     let endpoint = endpoint.initial_stream_window_size(256_u32 << 10);
     KvClient::new(endpoint.connect_lazy()).max_decoding_message_size(64 << 20)
 }
@@ -72,12 +70,12 @@ async fn a_stream_equals_the_range_at_its_revision() {
     };
     for (request, chunks) in [
         (prefix(), 18),
-        (with(|it| it.limit = 3), 2),
-        (with(|it| it.limit = 4), 2),
-        (with(|it| it.revision = 2), 1),
-        (with(|it| it.keys_only = true), 1),
-        (with(|it| it.count_only = true), 1),
-        (with(|it| it.range_end.clear()), 1),
+        (with(|range| range.limit = 3), 2),
+        (with(|range| range.limit = 4), 2),
+        (with(|range| range.revision = 2), 1),
+        (with(|range| range.keys_only = true), 1),
+        (with(|range| range.count_only = true), 1),
+        (with(|range| range.range_end.clear()), 1),
     ] {
         let whole = client.range(request.clone()).await.expect("a range");
         let stream = client.range_stream(request.clone()).await;
@@ -86,13 +84,16 @@ async fn a_stream_equals_the_range_at_its_revision() {
         assert!(merged == whole.into_inner(), "{request:?}");
         assert_eq!(count, chunks, "{request:?}");
     }
-    let descending = with(|it| it.sort_order = SortOrder::Descend.into());
+    let descending = with(|range| range.sort_order = SortOrder::Descend.into());
     for (request, code) in [
         (descending, Code::Unimplemented),
-        (with(|it| it.min_mod_revision = 1), Code::Unimplemented),
-        (with(|it| it.sort_order = 9), Code::InvalidArgument),
-        (with(|it| it.key.clear()), Code::InvalidArgument),
-        (with(|it| it.revision = 99), Code::OutOfRange),
+        (
+            with(|range| range.min_mod_revision = 1),
+            Code::Unimplemented,
+        ),
+        (with(|range| range.sort_order = 9), Code::InvalidArgument),
+        (with(|range| range.key.clear()), Code::InvalidArgument),
+        (with(|range| range.revision = 99), Code::OutOfRange),
     ] {
         let refused = client.range_stream(request).await.expect_err("refused");
         assert_eq!(refused.code(), code, "{refused}");
@@ -142,10 +143,8 @@ fn add_keys(hash: &mut Sha256, response: &RangeResponse) {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_gigabyte_streams_in_bounded_memory() {
-    let mut cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
-    let fsm: Value = node.get("/fsm").await.expect(200).json();
-    let store = fsm["active"]["module"].as_str().expect("a module");
+    let (mut cluster, node) = Cluster::single(&[]).await;
+    let store = node.active_module().await;
     let activate = format!("/fsm/activate?module={store}&quota_mb=2048");
     node.post_ok(&activate, "").await;
     let client = connect(&cluster);

@@ -4,14 +4,11 @@ use rkv_etcd_api::server::kv_client::KvClient;
 use rkv_etcd_api::store::PutRequest;
 use rkv_tests::Cluster;
 use tonic::Code;
-use tonic::transport::Endpoint;
 
 #[tokio::test]
 async fn a_request_over_the_limit_gets_a_grpc_status() {
     let cluster = Cluster::start(1).await;
-    let address = cluster.node(1).spec().http_addr;
-    let endpoint = Endpoint::from_shared(format!("http://{address}"));
-    let mut client = KvClient::new(endpoint.expect("an address").connect_lazy());
+    let mut client = KvClient::new(crate::endpoint(cluster.http_addr(1)).connect_lazy());
     let mut put = async |bytes: usize| {
         let put = PutRequest {
             key: b"key".to_vec(),

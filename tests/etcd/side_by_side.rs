@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster, Loopback, Process, require_program, run_program};
 
 use crate::etcdctl::Etcdctl;
@@ -26,7 +26,7 @@ pub(crate) async fn start_etcd(program: &Path, folder: &Path) -> (Process, Clien
         .arg(format!("--initial-cluster=default=http://{peer}"));
     let mut etcd = Process::spawn(command, &folder.join("log")).expect("etcd starts");
     let client = Client::new(client);
-    until("etcd is ready", TIMEOUT, async || {
+    eventually("etcd is ready", async || {
         assert!(etcd.is_running(), "{}", etcd.log());
         client.passes("/health").await
     })
@@ -37,10 +37,8 @@ pub(crate) async fn start_etcd(program: &Path, folder: &Path) -> (Process, Clien
 #[tokio::test]
 #[ignore = "needs etcd and etcdctl"]
 async fn random_requests_have_the_answers_of_etcd() {
-    let (etcd, python) = (
-        require_program("etcd", INSTALL),
-        require_program("python3", INSTALL),
-    );
+    let etcd = require_program("etcd", INSTALL);
+    let python = require_program("python3", INSTALL);
     let cluster = Cluster::start(1).await;
     let folder = tempfile::tempdir().expect("a folder");
     let (_etcd, etcd) = start_etcd(&etcd, folder.path()).await;
@@ -61,7 +59,7 @@ async fn mirror(source: &Etcdctl, target: &Etcdctl, from: &str, to: &str, log: &
     );
     let mut copying = Process::spawn(source.command(&copy), log).expect("it starts");
     for key in ["early", "late"] {
-        until(key, TIMEOUT, async || {
+        eventually(key, async || {
             assert!(copying.is_running(), "{}", copying.log());
             let copied = target
                 .run(&format!("get {to}/{key} --print-value-only"))

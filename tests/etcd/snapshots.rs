@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use reqwest::Method;
 use rkv_etcd_api::server::SnapshotRequest;
 use rkv_etcd_api::server::maintenance_client::MaintenanceClient;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, Exit, NodeSpec, Process, assert_exit, guest, require_program};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{
+    Client, Cluster, Exit, NodeSpec, assert_contains, assert_exit, require_program, run_to_exit,
+};
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
 
@@ -33,9 +34,7 @@ async fn restore(cluster: &Cluster, snapshot: &Path, failpoints: Option<&str>) -
     let mut command = NodeSpec::bare_command_with(failpoints);
     command.args(["restore", "--id", "1", "--data-dir"]);
     command.args([&dir, snapshot]);
-    let log = tempfile::NamedTempFile::new_in(cluster.folder()).expect("a file");
-    let mut process = Process::spawn(command, log.path()).expect("it starts");
-    process.exit(TIMEOUT).await
+    run_to_exit(command).await
 }
 
 /// Checks that a restore of this file is refused with these words.
@@ -99,7 +98,7 @@ async fn expect_content(node: &Client) {
     assert_eq!(app_keys(node, &alice, 5).await, ["app/a=2 2 4 2"]);
     let compacted = json!({ "key": key("app/a"), "revision": 3 });
     let compacted = call(node, &alice, "kv/range", &compacted).await;
-    assert!(compacted.text().contains("compacted"), "{compacted}");
+    assert_contains!(compacted.text(), "compacted");
     let wrong = json!({ "name": "alice", "password": "root-password" });
     call(node, "", "auth/authenticate", &wrong)
         .await
@@ -146,19 +145,18 @@ async fn a_snapshot_of_etcd_becomes_a_cluster() {
         expect_content(&node).await;
         let root = log_in(&node, "root").await;
         let members = call(&node, &root, "cluster/member/list", &json!({})).await;
-        assert!(members.text().contains(node.base()), "{members}");
+        assert_contains!(members.text(), node.base());
         call(&node, &root, "auth/disable", &json!({}))
             .await
             .expect(200);
-        until("the node has recorded its address", TIMEOUT, async || {
+        eventually("the node has recorded its address", async || {
             let status = node.get("/servers").await.expect(200);
             check(!status.text().contains(":10002"), || status.to_string())
         })
         .await;
         node.put("app/b", "new").await;
         cluster.grow_to(2).await;
-        cluster.node_mut(1).kill9();
-        cluster.restart(1).await;
+        cluster.kill_and_restart(1).await;
         for id in [1, 2] {
             let node = cluster.client(id);
             assert_eq!(app_keys(&node, "", 0).await[1], "app/b=new 9 9 1");
@@ -208,11 +206,11 @@ async fn a_damaged_snapshot_is_refused_and_an_interrupted_import_can_be_repeated
 async fn a_snapshot_for_etcd_is_a_backup_of_all_machines() {
     let cluster = Cluster::start(1).await;
     let (node, snapshot) = (cluster.client(1), cluster.folder().join("snapshot"));
-    node.add_machine("rows", guest("rkv-rows"), "").await;
+    node.add_guest("rows", "rkv-rows").await;
     node.put("key", "value").await;
     save(&node, "", &snapshot).await;
     let (_cluster, node) = restored(&snapshot).await;
-    assert_eq!(node.value("key").await.unwrap(), "value");
+    node.assert_value("key", "value").await;
     node.get("/machines/rows").await.expect(200);
 }
 
@@ -268,12 +266,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
             .expect(200);
     }
     save(&newer.client(1), "", &of_rkv).await;
-    let backup = cluster.folder().join("backup");
-    fs::write(
-        &backup,
-        newer.client(1).get("/backup").await.expect(200).body,
-    )
-    .unwrap();
+    let backup = PathBuf::from(newer.save_backup(1, "backup").await);
     for file in [&of_rkv, &backup] {
         assert_refused(&cluster, file, &["to keep the writes to rkv"]).await;
     }
@@ -300,10 +293,8 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     for snapshot in [&older, &database] {
         assert_refused(&cluster, snapshot, &["from entry 127 on"]).await;
     }
-    let (member, moved) = (
-        cluster.data_dir(1).join("member"),
-        cluster.folder().join("moved"),
-    );
+    let member = cluster.data_dir(1).join("member");
+    let moved = cluster.folder().join("moved");
     #[allow(clippy::disallowed_methods, reason = "no crash has to find it")]
     fs::rename(&member, &moved).unwrap();
     std::os::unix::fs::symlink(&moved, &member).unwrap();
@@ -317,7 +308,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
     assert_exit(&exit, 2, &["other/wal", "--wal-dir"]);
     // Without a database, the log may be that of a restored etcd, which has numbered its entries anew.
     fs::write(&database, "damaged").unwrap();
-    fs::write(&log, frame.map(|it| if it == 127 { 1 } else { it })).unwrap();
+    fs::write(&log, frame.map(|byte| if byte == 127 { 1 } else { byte })).unwrap();
     assert_refused(&cluster, &older, &["missing, damaged or empty"]).await;
     fs::remove_dir_all(log.parent().unwrap()).unwrap();
     assert_refused(&cluster, &older, &["--wal-dir"]).await;
@@ -331,8 +322,7 @@ async fn a_snapshot_is_refused_beside_newer_data_of_etcd() {
 
 #[tokio::test]
 async fn a_stalled_client_gets_an_error_and_does_not_block_the_next_snapshot() {
-    let cluster = Cluster::start_with(1, &["--body-timeout-ms", "1000"]).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&["--body-timeout-ms", "1000"]).await;
     for number in 0..4 {
         node.put(&number.to_string(), "v".repeat(1 << 20)).await;
     }
@@ -341,11 +331,7 @@ async fn a_stalled_client_gets_an_error_and_does_not_block_the_next_snapshot() {
     let mut client = MaintenanceClient::new(channel);
     let stalled = client.snapshot(SnapshotRequest {}).await;
     let mut stalled = stalled.expect("a stream").into_inner();
-    until("another backup is possible", TIMEOUT, async || {
-        let status = node.get("/backup").await.status;
-        check(status == 200, || status.to_string())
-    })
-    .await;
+    node.wait_for("/backup").await;
     let end = loop {
         match stalled.message().await {
             Ok(Some(_)) => {}
@@ -357,8 +343,7 @@ async fn a_stalled_client_gets_an_error_and_does_not_block_the_next_snapshot() {
 
 #[tokio::test]
 async fn a_password_can_be_given_as_its_hash() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     let snapshot = fs::read(snapshot_of("3.5.16")).unwrap();
     // The record of the user has the name, and then the hash with its length.
     let record = snapshot
@@ -367,9 +352,7 @@ async fn a_password_can_be_given_as_its_hash() {
     let hash = &snapshot[record.expect("the hash of root") + 6..][..60];
     let user = json!({ "name": "root", "hashedPassword": BASE64_STANDARD.encode(hash) });
     call(&node, "", "auth/user/add", &user).await.expect(200);
-    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
-        node.send(Method::PUT, path, "").await.expect(200);
-    }
+    node.enable_auth().await;
     log_in(&node, "root").await;
 }
 

@@ -4,10 +4,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use reqwest::Method;
 use rkv_etcd_api::server::kv_client::KvClient;
 use rkv_etcd_api::store::{PutRequest, RangeRequest};
-use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster};
 use serde_json::{Value, json};
-use tonic::transport::Endpoint;
 
 use crate::strangers::call;
 
@@ -24,36 +22,29 @@ async fn restart_with(cluster: &mut Cluster, id: u64, flag: &str) {
 }
 
 async fn quota(node: &Client) -> u64 {
-    let stats: Value = node.get("/stats").await.expect(200).json();
+    let stats: Value = node.get_json("/stats").await;
     let quota = stats["fsm"]["map"]["quota_bytes"].as_u64();
     quota.expect("a quota")
 }
 
 async fn wait_for_quota(node: &Client, bytes: u64) {
-    until("the quota changes", TIMEOUT, async || {
-        let found = quota(node).await;
-        check(found == bytes, || found.to_string())
-    })
-    .await;
+    let has_quota = |stats: &Value| stats["fsm"]["map"]["quota_bytes"] == bytes;
+    node.wait_for_json("/stats", has_quota).await;
 }
 
 async fn history(node: &Client, field: &str) -> u64 {
-    let history: Value = node.get("/history").await.expect(200).json();
+    let history: Value = node.get_json("/history").await;
     history[field].as_u64().expect("a number")
 }
 
 async fn wait_for_history(node: &Client, field: &str, at_least: u64) {
-    until(field, TIMEOUT, async || {
-        let found = history(node, field).await;
-        check(found >= at_least, || found.to_string())
-    })
-    .await;
+    let is_reached = |history: &Value| history[field].as_u64() >= Some(at_least);
+    node.wait_for_json("/history", is_reached).await;
 }
 
 #[tokio::test]
 async fn a_full_store_takes_writes_after_a_restart_with_a_higher_quota() {
-    let mut cluster = Cluster::start_with(1, &["--quota-bytes=1048576"]).await;
-    let node = cluster.client(1);
+    let (mut cluster, node) = Cluster::single(&["--quota-bytes=1048576"]).await;
     assert_eq!(quota(&node).await, MIB);
     node.put("large", vec![b'v'; 1_000_000]).await;
     let refused = node.post("/keys/small", "x").await;
@@ -75,8 +66,7 @@ async fn a_full_store_takes_writes_after_a_restart_with_a_higher_quota() {
 
 #[tokio::test]
 async fn flags_that_were_ignored_neither_fill_the_store_nor_shorten_its_history() {
-    let mut cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (mut cluster, node) = Cluster::single(&[]).await;
     node.put("large", vec![b'v'; 1_000_000]).await;
     for _ in 0..10 {
         node.put("key", "x").await;
@@ -100,8 +90,7 @@ async fn flags_that_were_ignored_neither_fill_the_store_nor_shorten_its_history(
 
 #[tokio::test]
 async fn history_is_compacted_by_its_age_and_not_by_its_size() {
-    let mut cluster = Cluster::start_with(1, &["--keep-history=1s"]).await;
-    let node = cluster.client(1);
+    let (mut cluster, node) = Cluster::single(&["--keep-history=1s"]).await;
     for _ in 0..3 {
         node.put("key", "x").await;
     }
@@ -129,9 +118,7 @@ async fn a_value_of_the_largest_size_passes_through_a_follower_and_reaches_a_nod
     let lagging = 6 - leader - follower;
     cluster.node_mut(lagging).kill9();
 
-    let address = cluster.node(follower).spec().http_addr;
-    let endpoint = Endpoint::from_shared(format!("http://{address}"));
-    let client = KvClient::new(endpoint.expect("an address").connect_lazy());
+    let client = KvClient::new(crate::endpoint(cluster.http_addr(follower)).connect_lazy());
     let mut client = client.max_decoding_message_size(usize::MAX);
     let value = vec![b'v'; 32 << 20];
     let put = PutRequest {

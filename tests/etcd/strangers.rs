@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 use rkv_etcd_api::SERVICES;
-use rkv_tests::{Answer, Client, Cluster};
+use rkv_tests::{Answer, Client, Cluster, assert_contains};
 use serde_json::{Value, json};
 
 /// What every user may call. Each looks for further rights in the request.
@@ -27,8 +27,7 @@ async fn secured() -> Cluster {
 }
 
 pub(crate) async fn secured_with(flags: &[&str]) -> Cluster {
-    let cluster = Cluster::start_with(1, flags).await;
-    let node = cluster.client(1);
+    let (cluster, node) = Cluster::single(flags).await;
     node.put("private", "hidden").await;
     for user in ["root", "alice"] {
         let path = format!("/users/{user}");
@@ -84,8 +83,7 @@ async fn state(node: &Client, root: &str) -> String {
         ("auth/role/list", &json!({})),
         ("lease/leases", &json!({})),
     ] {
-        let answer: Value = call(node, root, path, body).await.expect(200).json();
-        let mut answer = answer;
+        let mut answer: Value = call(node, root, path, body).await.expect(200).json();
         answer.as_object_mut().expect("an object").remove("header");
         state += &answer.to_string();
     }
@@ -197,7 +195,7 @@ async fn what_others_have_let_through_is_refused() {
         // CVE-2018-16886: the gateway has no identity of its own.
         let nobody = call(&node, "", path, body).await;
         assert_eq!(nobody.status, 400, "{path} {body}: {nobody:?}");
-        assert!(nobody.text().contains("user name is empty"), "{nobody:?}");
+        assert_contains!(nobody.text(), "user name is empty");
     }
     // GHSA-xg4h-6gfc-h4m8.
     let watch = json!({ "create_request": beyond });
@@ -228,12 +226,7 @@ async fn what_others_have_let_through_is_refused() {
     let hashed = json!({ "name": "alice", "hashedPassword": "JDJh" });
     for path in ["auth/user/add", "auth/user/changepw"] {
         let refused = call(&node, &root, path, &hashed).await.expect(400);
-        assert!(
-            refused
-                .text()
-                .contains("hashedPassword must be a bcrypt hash"),
-            "{refused:?}"
-        );
+        assert_contains!(refused.text(), "hashedPassword must be a bcrypt hash");
     }
     // A user without a password has no empty one (NATS, July 2026).
     for (path, body) in [
@@ -280,10 +273,7 @@ async fn empty_requests_about_users_change_nothing() {
     }
     let no_permission = json!({ "name": "app" });
     let refused = call(&node, &root, "auth/role/grant", &no_permission).await;
-    assert!(
-        refused.text().contains("permission not given"),
-        "{refused:?}"
-    );
+    assert_contains!(refused.text(), "permission not given");
     assert_eq!(state(&node, &root).await, before);
 }
 

@@ -11,9 +11,9 @@ use rkv_etcd_api::server::watch_client::WatchClient;
 use rkv_etcd_api::server::watch_request::RequestUnion;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rkv_etcd_api::store::RangeRequest;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
-use tonic::transport::{Channel, Endpoint};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
+use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
 /// More than any default limit of calls on a connection.
@@ -21,7 +21,7 @@ const WATCHES: usize = 5_000;
 const WAITERS: usize = 500;
 
 async fn connect(node: SocketAddr) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{node}")).expect("an address");
+    let endpoint = crate::endpoint(node);
     endpoint.connect().await.expect("the node answers")
 }
 
@@ -63,7 +63,7 @@ async fn expect_change(watch: &mut Streaming<WatchResponse>, value: &str) {
 #[ignore = "needs much time"]
 async fn a_connection_carries_thousands_of_waiting_calls() {
     let cluster = Cluster::start(1).await;
-    let channel = connect(cluster.node(1).spec().http_addr).await;
+    let channel = connect(cluster.http_addr(1)).await;
     let lock = |name: &str| LockRequest {
         name: name.into(),
         lease: 0,
@@ -102,7 +102,7 @@ async fn a_connection_carries_thousands_of_waiting_calls() {
 #[tokio::test]
 async fn calls_that_time_out_together_do_not_end_the_connection() {
     let cluster = Cluster::start(1).await;
-    let channel = connect(cluster.node(1).spec().http_addr).await;
+    let channel = connect(cluster.http_addr(1)).await;
     let mut open = watch(&channel, "a").await;
     let lock = || LockRequest {
         name: b"busy".to_vec(),
@@ -121,8 +121,7 @@ async fn calls_that_time_out_together_do_not_end_the_connection() {
 }
 
 async fn write(cluster: &mut Cluster, value: &'static str) {
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("a", value).await;
+    cluster.leader_client().await.put("a", value).await;
 }
 
 /// The Go client does not resume a watch after "no leader", so a Kubernetes API server would build all its caches anew.
@@ -131,7 +130,7 @@ async fn a_watch_survives_a_short_loss_of_the_quorum_and_of_the_leader() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     let mut watches = Vec::new();
     for id in cluster.ids() {
-        let channel = connect(cluster.node(id).spec().http_addr).await;
+        let channel = connect(cluster.http_addr(id)).await;
         watches.push((id, watch(&channel, "a").await));
     }
     let paused: Vec<u64> = cluster.ids().into_iter().take(2).collect();
@@ -168,14 +167,14 @@ async fn streams_of_a_removed_node_end() {
     let paths = ["/keys/a?watch=true&after=1", "/fsm/events"];
     let mut streams = Vec::new();
     for path in paths {
-        streams.push(client.listen(path, None).await.expect("served"));
+        streams.push(client.stream(path).await);
     }
     let waiting = client.clone();
     #[allow(clippy::disallowed_methods, reason = "awaited below")]
     let waits = tokio::spawn(async move { waiting.get("/keys/a?after=0&wait=10m").await });
-    let leader = cluster.leader().await;
+    let leader = cluster.leader_client().await;
     let remove = format!("/nodes/{follower}?addr={raft_addr}");
-    let removed = cluster.client(leader).delete(&remove).await;
+    let removed = leader.delete(&remove).await;
     removed.expect(200);
     let ended = of_etcd.message().await.expect_err("the watch ends");
     assert!(ended.message().contains("removed"), "{ended:?}");
@@ -189,10 +188,10 @@ async fn streams_of_a_removed_node_end() {
             }
         });
         let last = last.await.expect("the stream ends");
-        assert!(last.contains("removed"), "{last}");
+        assert_contains!(last, "removed");
     }
     waits.await.expect("it ends").problem(503);
-    until("new streams are refused", TIMEOUT, async || {
+    eventually("new streams are refused", async || {
         let refused = client.listen(paths[1], None).await.err();
         let status = refused.map(|answer| answer.status);
         check(status == Some(503), || format!("{status:?}"))
@@ -202,13 +201,12 @@ async fn streams_of_a_removed_node_end() {
 
 #[tokio::test]
 async fn a_watch_from_a_lost_revision_ends_although_nobody_writes() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (cluster, node) = Cluster::single(&[]).await;
     node.put("key", "lost").await;
     let store = node.upload("rkv-kv").await.module();
     let reset = format!("/fsm/activate?module={store}&state=reset");
     node.post_ok(&reset, "").await;
-    let channel = connect(cluster.node(1).spec().http_addr).await;
+    let channel = connect(cluster.http_addr(1)).await;
     let mut watch = watch_from(&channel, "key", 3).await;
     let response = tokio::time::timeout(TIMEOUT, watch.message()).await;
     let response = response.expect("a response").expect("no error");

@@ -1,6 +1,6 @@
 //! etcd's command line with TLS.
 
-use rkv_tests::{Ca, Cluster, node_files};
+use rkv_tests::{Ca, Cluster, assert_contains, node_files};
 
 use crate::etcdctl::Etcdctl;
 
@@ -12,7 +12,7 @@ async fn etcdctl_uses_tls_with_each_member() {
     let [certificate, key] = node_files(folder.path()).map(|path| path.display().to_string());
     let mut cluster = Cluster::empty(&["--tls-cert", &certificate, "--tls-key", &key]);
     let id = cluster.prepare();
-    let address = cluster.node(id).spec().http_addr;
+    let address = cluster.http_addr(id);
     ca.issue(address.ip());
     cluster.node_mut(id).start();
     let mut etcdctl = Etcdctl::of(&cluster);
@@ -24,7 +24,7 @@ async fn etcdctl_uses_tls_with_each_member() {
     assert_eq!(run("put a 1").await, "OK\n");
     assert_eq!(run("get a").await, "a\n1\n");
     let members = run("member list").await;
-    assert!(members.contains(&url), "{members}");
+    assert_contains!(members, &url);
     // Asks the addresses that the list has.
     let status = run("endpoint status --cluster").await;
     assert!(status.starts_with(&url), "{status}");
@@ -37,10 +37,9 @@ async fn etcdctl_uses_tls_with_each_member() {
 #[ignore = "needs etcd and etcdctl"]
 async fn a_certificate_stands_for_its_user() {
     let mut cluster = Cluster::empty(&["--secure"]);
-    let id = cluster.prepare();
-    cluster.node_mut(id).start();
+    let id = cluster.start_new_node();
     let mut etcdctl = Etcdctl::of(&cluster);
-    etcdctl.endpoints = format!("https://{}", cluster.node(id).spec().http_addr);
+    etcdctl.endpoints = format!("https://{}", cluster.http_addr(id));
     cluster.client(id).wait_for("/readyz").await;
     let files = cluster.data_dir(id).join("client");
     let file = |name: &str| files.join(name).display().to_string();
@@ -56,9 +55,9 @@ async fn a_certificate_stands_for_its_user() {
     run("user add alice:secret").await;
     // A password goes before the certificate.
     let denied = etcdctl.fail(&format!("{root} --user alice:secret get a"));
-    assert!(denied.contains("permission denied"), "{denied}");
+    assert_contains!(denied, "permission denied");
     let nobody = etcdctl.fail(&format!("{trust} get a"));
-    assert!(nobody.contains("user name is empty"), "{nobody}");
+    assert_contains!(nobody, "user name is empty");
     let permanent = etcdctl.fail(&format!("{root} auth disable"));
-    assert!(permanent.contains("invalid auth management"), "{permanent}");
+    assert_contains!(permanent, "invalid auth management");
 }

@@ -38,21 +38,13 @@ async fn users_and_roles_are_those_of_etcd() {
     ] {
         assert_eq!(etcdctl.run(arguments).await, output, "{arguments}");
     }
+    let denied = "etcdserver: permission denied";
     for (arguments, error) in [
         ("get a/1", "etcdserver: user name is empty"),
-        ("--user alice:secret get b", "etcdserver: permission denied"),
-        (
-            "--user alice:secret put a/1 x",
-            "etcdserver: permission denied",
-        ),
-        (
-            "--user alice:secret get a/ --from-key",
-            "etcdserver: permission denied",
-        ),
-        (
-            "--user alice:secret user list",
-            "etcdserver: permission denied",
-        ),
+        ("--user alice:secret get b", denied),
+        ("--user alice:secret put a/1 x", denied),
+        ("--user alice:secret get a/ --from-key", denied),
+        ("--user alice:secret user list", denied),
         (
             "--user alice:wrong get a/1",
             "etcdserver: authentication failed, invalid user ID or password",

@@ -15,7 +15,6 @@ use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Client, Cluster};
 use tokio::sync::mpsc;
 use tonic::Streaming;
-use tonic::transport::Endpoint;
 
 /// A stream of watches.
 struct Watches {
@@ -25,7 +24,7 @@ struct Watches {
 
 impl Watches {
     async fn open(node: SocketAddr) -> Self {
-        let endpoint = Endpoint::from_shared(format!("http://{node}")).expect("an address");
+        let endpoint = crate::endpoint(node);
         let channel = endpoint.connect().await.expect("the node answers");
         let (requests, sent) = mpsc::unbounded_channel();
         let sent = futures::stream::unfold(sent, async |mut sent: mpsc::UnboundedReceiver<_>| {
@@ -86,8 +85,8 @@ async fn write(node: &Client, prefixes: usize, count: usize) {
 /// Each watch gets the changes of its own prefix, all of them, in order and once.
 async fn watch_all(streams: usize, watches: usize) {
     const WRITES: usize = 3;
-    let cluster = Cluster::start(1).await;
-    let node = cluster.node(1).spec().http_addr;
+    let (cluster, client) = Cluster::single(&[]).await;
+    let node = cluster.http_addr(1);
     let following = (0..streams).map(async |stream| {
         let mut open = Watches::open(node).await;
         let mut prefixes = BTreeMap::new();
@@ -115,7 +114,6 @@ async fn watch_all(streams: usize, watches: usize) {
             }
         }
     });
-    let client = cluster.client(1);
     tokio::join!(join_all(seen), write(&client, watches, WRITES));
 }
 
@@ -132,9 +130,8 @@ async fn ten_thousand_watches_on_ten_connections() {
 
 #[tokio::test]
 async fn a_watch_without_changes_tells_its_progress() {
-    let cluster = Cluster::start_with(1, &["--watch-progress-ms", "50"]).await;
-    let client = cluster.client(1);
-    let mut watches = Watches::open(cluster.node(1).spec().http_addr).await;
+    let (cluster, client) = Cluster::single(&["--watch-progress-ms", "50"]).await;
+    let mut watches = Watches::open(cluster.http_addr(1)).await;
     let with_progress = |start_revision| WatchCreateRequest {
         start_revision,
         progress_notify: true,
@@ -164,7 +161,7 @@ async fn a_watch_without_changes_tells_its_progress() {
 async fn a_request_for_progress_waits_until_all_watches_have_caught_up() {
     let cluster = Cluster::start(1).await;
     cluster.client(1).put("a", "1").await;
-    let mut watches = Watches::open(cluster.node(1).spec().http_addr).await;
+    let mut watches = Watches::open(cluster.http_addr(1)).await;
     for watch_id in 0..50 {
         watches.send(RequestUnion::CreateRequest(WatchCreateRequest {
             key: b"b".into(),
@@ -181,9 +178,8 @@ async fn a_request_for_progress_waits_until_all_watches_have_caught_up() {
 
 #[tokio::test]
 async fn a_watch_has_what_its_client_asks_for() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    let mut watches = Watches::open(cluster.node(1).spec().http_addr).await;
+    let (cluster, client) = Cluster::single(&[]).await;
+    let mut watches = Watches::open(cluster.http_addr(1)).await;
     let deletes = WatchCreateRequest {
         filters: vec![FilterType::Noput.into()],
         prev_kv: true,

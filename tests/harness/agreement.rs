@@ -86,16 +86,11 @@ where leader {leader} has
         let leader = self.leader().await;
         let running = self.running();
         let goal = self.client(leader).stats().await.last_log_index;
-        for &id in &running {
-            wait::until(
-                &format!("node {id} has applied {goal:?}"),
-                TIMEOUT,
-                async || {
-                    let applied = self.client(id).stats().await.applied_index;
-                    check(applied >= goal, || format!("applied {applied:?}"))
-                },
-            )
-            .await;
+        for id in running {
+            let (client, what) = (self.client(id), format!("node {id} has applied {goal:?}"));
+            client
+                .wait_for_stats(&what, |stats| stats.applied_index >= goal)
+                .await;
         }
         leader
     }

@@ -48,6 +48,15 @@ impl Answer {
         crate::wait::check(self.status == status, || self.to_string())
     }
 
+    /// Whether the body contains this text. For [`crate::wait::until`].
+    ///
+    /// # Errors
+    ///
+    /// The answer as text.
+    pub fn has_text(&self, text: &str) -> Result<(), String> {
+        crate::wait::check(self.text().contains(text), || self.to_string())
+    }
+
     /// The id of the module in the answer to an upload. Panics if there is none.
     #[track_caller]
     pub fn module(&self) -> String {

@@ -10,6 +10,8 @@ use rcgen::{
     date_time_ymd,
 };
 
+use crate::credentials::Credentials;
+
 /// A CA with its files in a folder.
 #[derive(Debug)]
 pub struct Ca {
@@ -56,6 +58,26 @@ impl Ca {
         let [certificate_file, key_file] = node_files(&self.folder);
         fs::write(certificate_file, certificate.pem()).expect("writes the certificate");
         fs::write(key_file, key.serialize_pem()).expect("writes the key");
+    }
+
+    /// The flags that give a node the files of [`Ca::issue`]. `purpose` is `tls` or `join`.
+    #[must_use]
+    pub fn flags(&self, purpose: &str) -> Vec<String> {
+        let [certificate, key] = node_files(&self.folder);
+        let files = [("cert", certificate), ("key", key), ("ca", self.file())];
+        let flags = files.map(|(kind, file)| format!("--{purpose}-{kind}={}", file.display()));
+        flags.into()
+    }
+
+    /// [`Ca::certify`] as the credentials of a client that trusts this CA.
+    #[must_use]
+    pub fn credentials(&self, name: &str, serial: u64) -> Credentials {
+        let [certificate, key] = self.certify(name, serial);
+        Credentials {
+            ca: self.issuer.pem(),
+            certificate,
+            key,
+        }
     }
 
     /// A certificate for a user with this name, and its key.

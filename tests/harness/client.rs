@@ -287,6 +287,12 @@ impl Client {
         }
     }
 
+    /// [`Self::listen`] without `Last-Event-ID`, which panics unless the status is 200.
+    pub async fn stream(&self, path: &str) -> EventStream {
+        let opened = self.listen(path, None).await;
+        opened.unwrap_or_else(|answer| panic!("{answer}"))
+    }
+
     /// [`Self::listen`] for a node that may not answer.
     ///
     /// # Errors

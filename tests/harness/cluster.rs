@@ -1,6 +1,7 @@
 //! A cluster of `rkvd` processes.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -65,11 +66,34 @@ impl Cluster {
         cluster
     }
 
+    /// Starts one voter with these flags, and returns the cluster and a client of it.
+    pub async fn single(flags: &[&str]) -> (Self, Client) {
+        let cluster = Self::start_with(1, flags).await;
+        let client = cluster.client(1);
+        (cluster, client)
+    }
+
+    /// [`Self::start_with`] and [`Self::set_failpoints`], which also applies to later nodes.
+    pub async fn start_failing(size: u64, flags: &[&str], failpoints: &str) -> Self {
+        let mut cluster = Self::empty(flags);
+        cluster.set_failpoints(Some(failpoints.to_owned()));
+        cluster.grow_to(size).await;
+        cluster
+    }
+
     /// [`Self::start_with`] for tests about elections, see [`Self::electing`].
     pub async fn start_electing(size: u64, flags: &[&str]) -> Self {
         let mut cluster = Self::electing(flags);
         cluster.grow_to(size).await;
         cluster
+    }
+
+    /// Starts `size` voters [with links](Self::with_links) between them.
+    pub async fn start_linked(size: u64, flags: &[&str]) -> (Self, Links) {
+        let links = Links::default();
+        let mut cluster = Self::with_links(links.clone(), flags);
+        cluster.grow_to(size).await;
+        (cluster, links)
     }
 
     /// Starts one voter whose data directory is a [`SmallDisk`] of this size.
@@ -223,6 +247,22 @@ impl Cluster {
         self.client.at(self.node(id).spec().http_addr)
     }
 
+    /// The address of a node for clients.
+    pub fn http_addr(&self, id: u64) -> SocketAddr {
+        self.node(id).spec().http_addr
+    }
+
+    /// The address on which a node listens for peers.
+    pub fn raft_addr(&self, id: u64) -> SocketAddr {
+        self.node(id).spec().raft_addr
+    }
+
+    /// A client of the [leader](Self::leader).
+    pub async fn leader_client(&mut self) -> Client {
+        let leader = self.leader().await;
+        self.client(leader)
+    }
+
     /// The ids of all nodes, running or not.
     pub fn ids(&self) -> Vec<u64> {
         self.nodes.keys().copied().collect()
@@ -230,7 +270,10 @@ impl Cluster {
 
     /// The ids of all nodes but this one, running or not.
     pub fn others(&self, id: u64) -> Vec<u64> {
-        self.ids().into_iter().filter(|&it| it != id).collect()
+        self.ids()
+            .into_iter()
+            .filter(|&other| other != id)
+            .collect()
     }
 
     /// The ids of the nodes whose process runs.
@@ -245,41 +288,6 @@ impl Cluster {
     /// Kills a node and removes it from this list. Its files stay.
     pub fn forget(&mut self, id: u64) {
         self.nodes.remove(&id);
-    }
-
-    /// Sends SIGKILL to these nodes at the same time, and returns when they have ended.
-    pub fn kill_together(&mut self, ids: &[u64]) {
-        for &id in ids {
-            self.node_mut(id).start_kill();
-        }
-        self.kill_each(ids);
-    }
-
-    /// Kills these nodes one after the other.
-    pub fn kill_each(&mut self, ids: &[u64]) {
-        for &id in ids {
-            self.node_mut(id).kill9();
-        }
-    }
-
-    /// Starts these nodes without waiting until they are ready.
-    pub fn start_each(&mut self, ids: &[u64]) {
-        for &id in ids {
-            self.node_mut(id).start();
-        }
-    }
-
-    /// Starts a node again and waits until the cluster is [ready](Self::ready).
-    pub async fn restart(&mut self, id: u64) {
-        self.node_mut(id).start();
-        self.ready().await;
-    }
-
-    /// Kills a node, and [restarts](Self::restart) it with these failpoints.
-    pub async fn restart_with(&mut self, id: u64, failpoints: Option<&str>) {
-        self.node_mut(id).kill9();
-        self.node_mut(id).spec_mut().failpoints = failpoints.map(str::to_owned);
-        self.restart(id).await;
     }
 
     /// Waits until every running node is healthy, a voter, and serves linearizable reads, and all

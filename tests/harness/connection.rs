@@ -48,19 +48,27 @@ impl Connection {
         }
     }
 
+    /// Connects, and sends a request or its beginning without waiting for an answer.
+    pub async fn begin(address: SocketAddr, request: &str) -> Self {
+        let mut connection = Self::open(address).await;
+        connection.send(request.as_bytes()).await.expect("sent");
+        connection
+    }
+
+    /// Sends a request exactly as given, and waits for its answer.
+    pub async fn exchange(&mut self, request: &str) -> Answer {
+        self.send(request.as_bytes()).await.expect("sent");
+        let answer = self.answer(crate::wait::TIMEOUT).await;
+        answer.unwrap_or_else(|ended| panic!("{request:?}: {ended}"))
+    }
+
     /// Sends a request without a body. `target` is sent exactly as given.
     pub async fn ask(address: SocketAddr, method: &str, target: &str) -> Answer {
-        let mut connection = Self::open(address).await;
         let head = format!(
             "{method} {target} HTTP/1.1\r\nhost: {address}\r\ncontent-length: 0\r\n\
              connection: close\r\n\r\n"
         );
-        connection
-            .send(head.as_bytes())
-            .await
-            .expect("an idle connection takes a request");
-        let answer = connection.answer(crate::wait::TIMEOUT).await;
-        answer.unwrap_or_else(|ended| panic!("{method} {target}: {ended}"))
+        Self::open(address).await.exchange(&head).await
     }
 
     /// Sends bytes as they are.

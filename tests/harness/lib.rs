@@ -20,7 +20,8 @@
 //! - [`Clients`] read and write while nodes are replaced one by one, and measure interruptions.
 //! - [`command_line::said`] runs `rkv` and returns what it prints.
 //! - [`assert_contains!`] checks a text, and prints it if something is missing.
-//! - [`wait::until`] waits for a condition, with a timeout and a message. Tests do not sleep.
+//! - [`wait::eventually`] waits for a condition, and [`wait::until`] does so with another timeout.
+//!   Tests do not sleep.
 //!
 //! Nothing here shares a type with the server. [`views`] defines the documented JSON, so a field
 //! that is renamed by accident fails a test.
@@ -37,6 +38,7 @@ pub mod command_line;
 mod connection;
 mod credentials;
 mod event_stream;
+mod files;
 mod guest;
 mod history;
 mod incidents;
@@ -45,11 +47,13 @@ mod memory_limit;
 mod named;
 mod names;
 mod node;
+mod offline;
 mod process;
 mod programs;
 mod proxy;
 mod raft_socket;
 mod report;
+mod restarts;
 mod rolling;
 mod secure;
 mod small_disk;
@@ -70,6 +74,7 @@ pub use cluster::Cluster;
 pub use connection::{Connection, Ended};
 pub use credentials::{Connector, Credentials};
 pub use event_stream::{EventData, EventStream, SentEvent, StreamEnd};
+pub use files::{copy_folder, flip_byte};
 pub use guest::{guest, share_macros, use_shared_macros};
 pub use history::{History, Outcome, Write};
 pub use incidents::{Incident, IncidentKind, Incidents};
@@ -79,7 +84,7 @@ pub use named::NamedNodes;
 pub use names::Names;
 pub use node::{NodeProcess, NodeSpec};
 pub use process::{Exit, Process, assert_exit, raise_open_files};
-pub use programs::{require_program, run_program};
+pub use programs::{output_of, require_program, run_program, run_to_exit};
 pub use proxy::{Links, Traffic};
 pub use raft_socket::{HandshakeReply, RaftHello, RaftLane, RaftSocket, frame};
 pub use rolling::{ClientReport, Clients};

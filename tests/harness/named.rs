@@ -57,7 +57,7 @@ impl NamedNodes {
 
     /// Starts a node with the present addresses of all nodes.
     pub fn start_node(&mut self, position: u64) {
-        let entry = |it: u64| format!("n{it}=http://{}", self.cluster.node(it).spec().raft_addr);
+        let entry = |at: u64| format!("n{at}=http://{}", self.cluster.node(at).spec().raft_addr);
         let entries: Vec<String> = self.cluster.ids().into_iter().map(entry).collect();
         let flags = &mut self.node(position).spec_mut().flags;
         flags.retain(|flag| !flag.starts_with("--initial-cluster="));
@@ -103,7 +103,7 @@ impl NamedNodes {
                 let is_complete = is_listed && all_vote && members.len() as u64 == count;
                 check(is_complete, || format!("n{position} has {members:?}"))?;
             }
-            let by_name = |it: Server| (it.name.clone().unwrap_or_default(), it);
+            let by_name = |server: Server| (server.name.clone().unwrap_or_default(), server);
             Ok(members.into_iter().map(by_name).collect())
         })
         .await

@@ -184,6 +184,12 @@ impl NodeProcess {
         self.process = Some(process);
     }
 
+    /// [`Self::start`] with these failpoints, which also apply to later starts.
+    pub fn start_with(&mut self, failpoints: Option<&str>) {
+        self.spec.failpoints = failpoints.map(str::to_owned);
+        self.start();
+    }
+
     /// The process id, if the node was started and has not been killed or awaited.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::id)

@@ -188,13 +188,4 @@ impl RaftSocket {
         let closed = timeout(within, read_all).await;
         closed.map_err(|_| Ended::StillOpen)
     }
-
-    /// Whether the node has closed the connection.
-    pub fn is_closed(&self) -> bool {
-        let mut received = [0; 1];
-        match self.stream.try_read(&mut received) {
-            Ok(count) => count == 0,
-            Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
-        }
-    }
 }

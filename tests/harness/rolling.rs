@@ -149,16 +149,11 @@ impl Cluster {
     ///
     /// If it does not stop cleanly or does not become ready again.
     pub async fn replace(&mut self, id: u64, change: impl FnOnce(&mut NodeSpec)) {
-        self.node_mut(id).terminate();
-        let exit = self.node_mut(id).exit(TIMEOUT).await;
+        let exit = self.node_mut(id).stop().await;
         assert_eq!(exit.status.code(), Some(0), "node {id}:\n{}", exit.log);
         change(self.node_mut(id).spec_mut());
         self.node_mut(id).start();
-        let node = self.client(id);
-        until("the node is ready", TIMEOUT, async || {
-            node.passes("/readyz?verbose").await
-        })
-        .await;
+        self.client(id).wait_for("/readyz?verbose").await;
     }
 }
 

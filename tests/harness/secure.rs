@@ -13,8 +13,7 @@ impl Cluster {
     /// [`Self::grow_to`] invites the other nodes.
     pub async fn found_secure(&mut self) {
         self.flags.push("--secure".to_owned());
-        let id = self.prepare();
-        self.node_mut(id).start();
+        let id = self.start_new_node();
         let root = wait::until("root has a certificate", TIMEOUT, async || {
             Credentials::of_root(&self.data_dir(id)).map_err(|error| error.to_string())
         })
@@ -59,8 +58,7 @@ impl Cluster {
         let flags = ["--secure", "--insecure", "--tls-clients", "optional"].map(str::to_owned);
         self.flags.extend(flags.clone());
         for id in self.ids() {
-            self.node(id).terminate();
-            self.node_mut(id).exit(TIMEOUT).await;
+            self.node_mut(id).stop().await;
             self.node_mut(id).spec_mut().flags.extend(flags.clone());
             self.restart(id).await;
         }

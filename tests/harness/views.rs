@@ -121,7 +121,7 @@ pub struct Stats {
 impl Stats {
     /// All state machines with their names, the main one first.
     pub fn all_machines(&self) -> impl Iterator<Item = (&str, &FsmStats)> {
-        let others = self.machines.iter().map(|(name, it)| (name.as_str(), it));
+        let others = self.machines.iter().map(|(name, fsm)| (name.as_str(), fsm));
         [(MAIN, &self.fsm)].into_iter().chain(others)
     }
 }

@@ -25,6 +25,11 @@ pub async fn until<T>(
     waited.unwrap_or_else(|timeout| panic!("{timeout}"))
 }
 
+/// [`until`] with the default [`TIMEOUT`].
+pub async fn eventually<T>(what: &str, probe: impl AsyncFnMut() -> Result<T, String>) -> T {
+    until(what, TIMEOUT, probe).await
+}
+
 /// Like [`until`], but returns the message instead of panicking.
 ///
 /// # Errors

@@ -66,15 +66,11 @@ impl Workload {
     /// If that takes longer than [`TIMEOUT`].
     pub async fn progress(&self, more: usize) {
         let goal = self.acknowledged() + more;
-        wait::until(
-            &format!("{more} more writes are acknowledged"),
-            TIMEOUT,
-            async || {
-                check(self.acknowledged() >= goal, || {
-                    format!("{} of {goal}", self.acknowledged())
-                })
-            },
-        )
+        let what = format!("{more} more writes are acknowledged");
+        wait::until(&what, TIMEOUT, async || {
+            let now = self.acknowledged();
+            check(now >= goal, || format!("{now} of {goal}"))
+        })
         .await;
     }
 

@@ -6,7 +6,7 @@ use rkv_tests::{Answer, Cluster, Connection};
 
 /// Sends the same request on many connections before it reads the answers.
 async fn all_at_once(cluster: &Cluster, id: u64, count: usize, target: &str) -> Vec<Answer> {
-    let address = cluster.node(id).spec().http_addr;
+    let address = cluster.http_addr(id);
     let mut connections = Vec::new();
     for _ in 0..count {
         connections.push(Connection::open(address).await);
@@ -89,26 +89,25 @@ async fn only_one_dry_run_runs_at_a_time() {
 async fn a_dry_run_frees_its_memory_if_the_client_disconnects() {
     const ROUNDS: u8 = 30;
     const MEBIBYTES: usize = 4;
-    let cluster = Cluster::start(1).await;
+    let (cluster, client) = Cluster::single(&[]).await;
     // Otherwise the store keeps the values that are replaced.
     let history = "/history?max_changes=1";
-    let limited = cluster.client(1).send(Method::PUT, history, "").await;
+    let limited = client.send(Method::PUT, history, "").await;
     limited.expect(200);
     fill(&cluster, MEBIBYTES, 0).await;
-    let module = cluster.client(1).active_module().await;
-    let address = cluster.node(1).spec().http_addr;
+    let module = client.active_module().await;
+    let address = cluster.http_addr(1);
     let request = format!(
         "POST /fsm/modules/{module}/dry-run HTTP/1.1\r\nhost: {address}\r\ncontent-length: 0\r\n\r\n"
     );
     for round in 1..=ROUNDS {
-        let mut connection = Connection::open(address).await;
-        connection.send(request.as_bytes()).await.expect("sent");
+        let connection = Connection::begin(address, &request).await;
         // After this answer, the dry run has probably started.
-        cluster.client(1).get("/health").await.expect(200);
+        client.get("/health").await.expect(200);
         drop(connection);
         fill(&cluster, MEBIBYTES, round).await;
     }
-    let memory = cluster.client(1).stats().await.fsm.memory_bytes;
+    let memory = client.stats().await.fsm.memory_bytes;
     println!("{} MiB of memory after {ROUNDS} rounds", memory >> 20);
     assert!(memory < 64 << 20, "the module has {memory} bytes");
 }
@@ -117,19 +116,17 @@ async fn a_dry_run_frees_its_memory_if_the_client_disconnects() {
 #[tokio::test]
 async fn a_client_that_does_not_read_is_disconnected() {
     const REQUESTS: usize = 64;
-    let cluster = Cluster::start_with(1, &["--body-timeout-ms", "1500"]).await;
-    cluster.client(1).put("large", vec![7; 1 << 20]).await;
+    let (cluster, client) = Cluster::single(&["--body-timeout-ms", "1500"]).await;
+    client.put("large", vec![7; 1 << 20]).await;
     let node = cluster.node(1);
     let address = node.spec().http_addr;
     let before = node.open_files();
     let mut connections = Vec::new();
     let requests = format!("GET /keys/large HTTP/1.1\r\nhost: {address}\r\n\r\n").repeat(REQUESTS);
     for _ in 0..20 {
-        let mut connection = Connection::open(address).await;
-        connection.send(requests.as_bytes()).await.expect("sent");
-        connections.push(connection);
+        connections.push(Connection::begin(address, &requests).await);
     }
-    cluster.client(1).put("meanwhile", "x").await;
+    client.put("meanwhile", "x").await;
     wait::until("the connections are closed", TIMEOUT, async || {
         let open = node.open_files();
         check(open <= before + 2, || {

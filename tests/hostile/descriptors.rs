@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Cluster, Connection, Process};
+use rkv_tests::{Cluster, Connection, Process, assert_contains};
 
 /// Limits that the shell sets for the node. The soft limit is too low to start with.
 const SOFT: u32 = 40;
@@ -32,7 +32,7 @@ async fn a_node_raises_its_limit_and_reserves_descriptors() {
     let process = Process::spawn(command, &log).expect("a shell");
     process.wait_for_log("\"ready\"", TIMEOUT).await;
     let warning = format!("so {SERVED} HTTP connections are served at once");
-    assert!(process.log().contains(&warning), "{}", process.log());
+    assert_contains!(process.log(), &warning);
 
     let client = cluster.client(id);
     client.put("before", "x").await;
@@ -45,7 +45,7 @@ async fn a_node_raises_its_limit_and_reserves_descriptors() {
     }
     let before = Instant::now();
     client.put("meanwhile", "x").await;
-    assert_eq!(client.value("meanwhile").await.expect("written"), "x");
+    client.assert_value("meanwhile", "x").await;
     println!(
         "served beside {SLOW} slow clients after {:?}",
         before.elapsed()

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rkv_tests::wait::TIMEOUT;
 use rkv_tests::{Cluster, Connection, raise_open_files};
 
 const IDLE: usize = 10_000;
@@ -26,10 +25,10 @@ const IDLE_BYTES: u64 = 24 << 10;
 async fn ten_thousand_idle_connections_do_not_block_other_clients() {
     let open_files = raise_open_files();
     let count = idle_connections(open_files);
-    let cluster = Cluster::start(1).await;
+    let (cluster, client) = Cluster::single(&[]).await;
     let node = cluster.node(1);
     let address = node.spec().http_addr;
-    cluster.client(1).put("before", "x").await;
+    client.put("before", "x").await;
     let before = node.resident_bytes();
     let request = format!("GET /health HTTP/1.1\r\nhost: {address}\r\n\r\n");
     let mut idle = Vec::with_capacity(count);
@@ -37,9 +36,7 @@ async fn ten_thousand_idle_connections_do_not_block_other_clients() {
         let mut connection = Connection::open(address).await;
         // Half of them send nothing, the others one request.
         if number % 2 == 0 {
-            connection.send(request.as_bytes()).await.expect("sent");
-            let answer = connection.answer(TIMEOUT).await.expect("an answer");
-            answer.expect(200);
+            connection.exchange(&request).await.expect(200);
         }
         idle.push(connection);
     }
@@ -53,17 +50,14 @@ async fn ten_thousand_idle_connections_do_not_block_other_clients() {
         "it grew by {grown} bytes"
     );
 
-    let client = cluster.client(1);
     for round in 0..100 {
         let value = round.to_string();
         client.put("meanwhile", value.clone()).await;
-        assert_eq!(client.value("meanwhile").await.expect("written"), value);
+        client.assert_value("meanwhile", &value).await;
     }
     // The idle connections were kept: the last one can still send a request.
     let last = idle.last_mut().expect("a connection");
-    last.send(request.as_bytes()).await.expect("sent");
-    let answer = last.answer(TIMEOUT).await.expect("an answer");
-    answer.expect(200);
+    last.exchange(&request).await.expect(200);
 }
 
 /// The announced `content-length` was once allocated at once.
@@ -71,9 +65,9 @@ async fn ten_thousand_idle_connections_do_not_block_other_clients() {
 async fn announced_bodies_use_no_memory() {
     const ANNOUNCED: usize = 500;
     const GROWTH_BYTES: u64 = 64 << 20;
-    let cluster = Cluster::start_with(1, &["--body-timeout-ms", "1500"]).await;
+    let (cluster, client) = Cluster::single(&["--body-timeout-ms", "1500"]).await;
     // The first command creates the store's instance, which reserves addresses for its memory.
-    cluster.client(1).put("before", "x").await;
+    client.put("before", "x").await;
     let node = cluster.node(1);
     let address = node.spec().http_addr;
     let (before, virtual_before) = (node.resident_bytes(), node.virtual_bytes());
@@ -83,12 +77,10 @@ async fn announced_bodies_use_no_memory() {
     );
     let mut connections = Vec::new();
     for _ in 0..ANNOUNCED {
-        let mut connection = Connection::open(address).await;
-        connection.send(head.as_bytes()).await.expect("sent");
-        connections.push(connection);
+        connections.push(Connection::begin(address, &head).await);
     }
     // After this answer, the handlers have probably seen the requests.
-    cluster.client(1).put("meanwhile", "x").await;
+    client.put("meanwhile", "x").await;
     let grown = node.resident_bytes().saturating_sub(before);
     let reserved = node.virtual_bytes().saturating_sub(virtual_before);
     println!(

@@ -6,7 +6,7 @@ use rkv_tests::SteadyCluster;
 pub(crate) async fn assert_healthy(steady: &SteadyCluster, key: &str) {
     let [leader, follower] = steady.roles();
     leader.put(key, "x").await;
-    assert_eq!(follower.value(key).await.expect("written"), "x");
+    follower.assert_value(key, "x").await;
     for id in steady.cluster().ids() {
         let stats = steady.cluster().client(id).stats().await;
         assert_eq!(stats.fsm.quarantine, None, "node {id}");

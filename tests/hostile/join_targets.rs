@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rkv_tests::{Cluster, Loopback, SteadyCluster, frame};
+use rkv_tests::{Cluster, Loopback, SteadyCluster, assert_contains, frame};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -67,17 +67,14 @@ async fn a_node_of_another_cluster_is_refused_and_both_log_it() {
     // The other cluster has a node 1, too.
     let node = steady.role_ids().into_iter().find(|id| *id != 1);
     let node = node.expect("two different nodes");
-    let address = steady.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().raft_addr(node);
     let other = Cluster::start(1).await;
     let path = format!("/nodes/{node}?addr={address}");
     let problem = other.client(1).post(&path, "").await.problem(409);
-    assert!(
-        problem.detail.contains("it belongs to cluster"),
-        "{problem:?}"
-    );
+    assert_contains!(problem.detail, "it belongs to cluster");
     wait_for_log(&steady, node, "it belongs to cluster").await;
     assert_healthy(&steady, "after-another-cluster").await;
     let written = other.client(1);
     written.put("there", "x").await;
-    assert_eq!(written.value("there").await.expect("written"), "x");
+    written.assert_value("there", "x").await;
 }

@@ -11,10 +11,7 @@ const MIB: usize = 1 << 20;
 async fn start(mebibytes: u64) -> (MemoryLimit, Cluster) {
     let group = MemoryLimit::new(mebibytes);
     let mut cluster = Cluster::empty(&[]);
-    let id = cluster.prepare();
-    cluster.node_mut(id).spec_mut().cgroup = Some(group.members());
-    cluster.node_mut(id).start();
-    cluster.ready().await;
+    cluster.grow_within(&group).await;
     (group, cluster)
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use reqwest::Method;
-use rkv_tests::{Cluster, MemoryLimit, guest};
+use rkv_tests::{Cluster, MemoryLimit, assert_contains};
 use serde_json::json;
 
 const ECHO: &str = "/machines/hazards/commands/echo";
@@ -40,9 +40,8 @@ fn nested_documents() -> String {
 /// The node parses a result that looks like that of an outbox. It once aborted there, and again when it replayed its log.
 #[tokio::test]
 async fn a_result_with_nested_documents_does_not_abort_the_node() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("hazards", guest("hazards-ts"), "").await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("hazards", "hazards-ts").await;
     let echo = async |json: &str| client.post(ECHO, json!({ "json": json }).to_string()).await;
 
     let nested = format!(r#"{{"refused":[{{"receipt":{}}}]}}"#, nested_documents());
@@ -50,24 +49,18 @@ async fn a_result_with_nested_documents_does_not_abort_the_node() {
     assert!(answer.body.starts_with(&nested.as_bytes()[..100]));
     assert_eq!(echo("1").await.expect(200).text(), "1");
 
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     assert_eq!(echo("2").await.expect(200).text(), "2");
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
 async fn deep_json_does_not_end_a_node_with_little_memory() {
-    let (group, mut cluster) = (
-        MemoryLimit::new(512),
-        Cluster::empty(&["--request-timeout-ms=50000"]),
-    );
-    let id = cluster.prepare();
-    cluster.node_mut(id).spec_mut().cgroup = Some(group.members());
-    cluster.node_mut(id).start();
-    cluster.ready().await;
+    let group = MemoryLimit::new(512);
+    let mut cluster = Cluster::empty(&["--request-timeout-ms=50000"]);
+    cluster.grow_within(&group).await;
     let client = cluster.client(1);
-    client.add_machine("hazards", guest("hazards-ts"), "").await;
+    client.add_guest("hazards", "hazards-ts").await;
     for (open, close, levels) in [("[", "]", 1_000_000), (r#"{"a":"#, "}", 200_000)] {
         let deep = format!("{}1{}", open.repeat(levels), close.repeat(levels));
         let row = format!(r#"{{"id":1,"note":{deep}}}"#);
@@ -101,23 +94,19 @@ async fn deep_json_does_not_end_a_node_with_little_memory() {
         .post("/machines/hazards/commands/run", nested_result)
         .await;
     assert_ne!(answer.status, 200);
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     assert_eq!(client.post_ok(ECHO, r#"{"json":"2"}"#).await.text(), "2");
 }
 
 #[tokio::test]
 async fn a_module_that_overflows_the_stack_of_the_compiler_is_refused() {
-    let cluster = Cluster::start(1).await;
+    let (_cluster, client) = Cluster::single(&[]).await;
     // One type: a component type that declares a component type, and so on.
     let types = [&[1][..], &b"\x41\x01\x01".repeat(300_000), b"\x41\0"].concat();
     let length =
         [0, 7, 14].map(|shift| (types.len() >> shift) as u8 & 0x7f | u8::from(shift < 14) << 7);
     let module = [&b"\0asm\x0d\0\x01\0\x07"[..], &length, &types].concat();
-    let refused = cluster.client(1).post("/fsm/modules", module).await;
-    assert!(
-        refused.problem(422).detail.contains("out of stack"),
-        "{refused}"
-    );
-    cluster.client(1).put("a", "1").await;
+    let refused = client.post("/fsm/modules", module).await;
+    assert_contains!(refused.problem(422).detail, "out of stack");
+    client.put("a", "1").await;
 }

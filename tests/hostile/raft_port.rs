@@ -25,7 +25,7 @@ fn unused_ip() -> IpAddr {
 /// A handshake that the node accepts, from an unknown node. The cluster id comes from a refusal: it
 /// is not secret.
 async fn valid_hello(steady: &SteadyCluster, node: u64) -> RaftHello {
-    let address = steady.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().raft_addr(node);
     let mut socket = RaftSocket::open(client_ip(), address).await;
     let hello = RaftHello::to(node);
     match socket.handshake(&hello, TIMEOUT).await.expect("an answer") {
@@ -72,7 +72,7 @@ fn invalid_messages(node: u64, valid_hello: &RaftHello) -> Vec<(Vec<u8>, String)
 }
 
 async fn send_invalid_messages(steady: &SteadyCluster, node: u64) {
-    let address = steady.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().raft_addr(node);
     let valid_hello = valid_hello(steady, node).await;
     for (bytes, reason) in invalid_messages(node, &valid_hello) {
         let mut socket = RaftSocket::open(client_ip(), address).await;
@@ -101,7 +101,7 @@ async fn a_peer_that_sends_garbage_is_disconnected_with_a_logged_reason() {
     const EMPTY_APPEND: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0x08, 1, 0x12, 0];
     let steady = SteadyCluster::start().await;
     let [node, _] = steady.role_ids();
-    let address = steady.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().raft_addr(node);
     let valid_hello = valid_hello(&steady, node).await;
     let over = |most: u32| (most + 1).to_be_bytes().to_vec();
     let garbage = frame(&[0xff; 64]);
@@ -147,7 +147,7 @@ async fn silent_connections_do_not_block_peers() {
     const SILENT: usize = 600;
     let steady = SteadyCluster::start().await;
     let [node, _] = steady.role_ids();
-    let address = steady.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().raft_addr(node);
     let hello = valid_hello(&steady, node).await;
     let flood_ip = unused_ip();
     let mut silent = Vec::new();
@@ -175,7 +175,7 @@ async fn unknown_nodes_do_not_use_the_places_of_members() {
     let steady = SteadyCluster::start().await;
     // Not the node to which other tests of this file connect.
     let [member, node] = steady.role_ids();
-    let address = steady.cluster().node(node).spec().raft_addr;
+    let address = steady.cluster().raft_addr(node);
     let hello = valid_hello(&steady, node).await;
     let mut unknown = Vec::new();
     let mut refused = 0;
@@ -190,7 +190,7 @@ async fn unknown_nodes_do_not_use_the_places_of_members() {
     assert!(refused > 0, "{} unknown nodes were accepted", unknown.len());
     wait_for_log(&steady, node, "hold 64 connections already").await;
 
-    let address_of_member = steady.cluster().node(member).spec().raft_addr;
+    let address_of_member = steady.cluster().raft_addr(member);
     let to_member = RaftHello {
         to: u8::try_from(member).expect("a small id"),
         ..hello.clone()

@@ -15,36 +15,32 @@ const SEED: u64 = 2026;
 
 fn valid_requests() -> Vec<Vec<u8>> {
     let module = "0123456789abcdef".repeat(4);
+    let of_module = format!("/fsm/modules/{module}");
+    let dry_run = format!("{of_module}/dry-run");
+    let activate = format!("/fsm/activate?module={module}&state=reset&fuel=9");
+    let query = "/fsm/query?consistency=linearizable";
     let targets = [
-        ("GET", "/health".to_owned(), ""),
-        ("GET", "/servers".to_owned(), ""),
-        ("GET", "/stats?scope=cluster".to_owned(), ""),
-        ("GET", "/state".to_owned(), ""),
-        ("GET", "/keys?prefix=a&after=b&limit=3".to_owned(), ""),
-        ("POST", "/keys".to_owned(), r#"{"a":"1","b":"\u00e9"}"#),
-        ("GET", "/keys/a%2Fb?consistency=stale".to_owned(), ""),
-        ("POST", "/keys/a?val=%00+%ff".to_owned(), ""),
-        ("POST", "/key/b".to_owned(), "value"),
-        ("DELETE", "/keys/a".to_owned(), ""),
-        ("POST", "/nodes/7?addr=nowhere".to_owned(), ""),
-        ("DELETE", "/join/7?addr=nowhere".to_owned(), ""),
-        ("POST", "/fsm/apply".to_owned(), "\u{1}\u{1}\u{1}a\u{3}xyz"),
-        (
-            "POST",
-            "/fsm/query?consistency=linearizable".to_owned(),
-            "\u{1}\u{1}\u{1}a",
-        ),
-        ("POST", "/fsm/modules".to_owned(), "\0asm\r\0\u{1}\0"),
-        ("GET", format!("/fsm/modules/{module}"), ""),
-        ("POST", format!("/fsm/modules/{module}/dry-run"), ""),
-        (
-            "POST",
-            format!("/fsm/activate?module={module}&state=reset&fuel=9"),
-            "",
-        ),
-        ("POST", "/fsm/rollback?state=previous".to_owned(), ""),
+        ("GET", "/health", ""),
+        ("GET", "/servers", ""),
+        ("GET", "/stats?scope=cluster", ""),
+        ("GET", "/state", ""),
+        ("GET", "/keys?prefix=a&after=b&limit=3", ""),
+        ("POST", "/keys", r#"{"a":"1","b":"\u00e9"}"#),
+        ("GET", "/keys/a%2Fb?consistency=stale", ""),
+        ("POST", "/keys/a?val=%00+%ff", ""),
+        ("POST", "/key/b", "value"),
+        ("DELETE", "/keys/a", ""),
+        ("POST", "/nodes/7?addr=nowhere", ""),
+        ("DELETE", "/join/7?addr=nowhere", ""),
+        ("POST", "/fsm/apply", "\u{1}\u{1}\u{1}a\u{3}xyz"),
+        ("POST", query, "\u{1}\u{1}\u{1}a"),
+        ("POST", "/fsm/modules", "\0asm\r\0\u{1}\0"),
+        ("GET", &of_module, ""),
+        ("POST", &dry_run, ""),
+        ("POST", &activate, ""),
+        ("POST", "/fsm/rollback?state=previous", ""),
     ];
-    let request = |(method, target, body): &(&str, String, &str)| {
+    let request = |(method, target, body): &(&str, &str, &str)| {
         let length = body.len();
         let head = format!("{method} {target} HTTP/1.1\r\nhost: a\r\ncontent-length: {length}");
         format!("{head}\r\nconnection: close\r\n\r\n{body}").into_bytes()
@@ -106,7 +102,7 @@ async fn attempt(mut connection: Connection, request: Vec<u8>) -> (Vec<u8>, Opti
 #[tokio::test]
 async fn no_invalid_request_causes_an_internal_error() {
     let cluster = Cluster::start_with(1, &SHORT_TIMEOUTS).await;
-    let address = cluster.node(1).spec().http_addr;
+    let address = cluster.http_addr(1);
     let whole = valid_requests();
     let mut rng = fastrand::Rng::with_seed(SEED);
     let mut running = JoinSet::new();

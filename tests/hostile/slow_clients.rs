@@ -44,11 +44,10 @@ async fn with_slow_clients(
     first: &'static str,
     then: &'static [u8],
 ) -> Vec<Option<Answer>> {
-    let address = cluster.node(1).spec().http_addr;
+    let address = cluster.http_addr(1);
     let mut clients = JoinSet::new();
     for _ in 0..SLOW_CLIENTS {
-        let mut connection = Connection::open(address).await;
-        connection.send(first.as_bytes()).await.expect("sent");
+        let mut connection = Connection::begin(address, first).await;
         clients.spawn(async move {
             let sending = send_slowly(&mut connection, then);
             let refused = tokio::time::timeout(TIMEOUT, sending).await;
@@ -58,8 +57,7 @@ async fn with_slow_clients(
     for round in 0..20 {
         let value = format!("{round}");
         cluster.client(1).put("meanwhile", value.clone()).await;
-        let read = cluster.client(1).value("meanwhile").await;
-        assert_eq!(read.expect("written"), value);
+        cluster.client(1).assert_value("meanwhile", &value).await;
     }
     clients.join_all().await
 }
@@ -80,38 +78,27 @@ async fn a_slow_body_is_refused_and_does_not_delay_others() {
     let head = "POST /keys/slow HTTP/1.1\r\nhost: slow\r\ncontent-length: 100000\r\n\r\n";
     for answer in with_slow_clients(&cluster, head, b"slow").await {
         let problem = answer.expect("an answer").problem(408);
-        assert_eq!(
-            (problem.code.as_str(), problem.retryable),
-            ("slow_body", true)
-        );
+        assert_eq!(problem.code, "slow_body");
+        assert!(problem.retryable);
         assert_eq!(problem.outcome.as_deref(), Some("not_applied"));
     }
     assert_eq!(cluster.client(1).value("slow").await, None);
 }
 
 #[tokio::test]
-async fn an_incomplete_body_is_refused() {
+async fn an_incomplete_body_is_refused_and_an_idle_connection_is_closed() {
     let cluster = Cluster::start_with(1, &SHORT_TIMEOUTS).await;
-    let address = cluster.node(1).spec().http_addr;
+    let address = cluster.http_addr(1);
     let mut connection = Connection::open(address).await;
     let head =
         format!("POST /keys/half HTTP/1.1\r\nhost: {address}\r\ncontent-length: 9\r\n\r\nhalf");
-    connection.send(head.as_bytes()).await.expect("sent");
-    let answer = connection.answer(TIMEOUT).await.expect("an answer");
-    answer.problem(408);
+    connection.exchange(&head).await.problem(408);
     assert_eq!(cluster.client(1).value("half").await, None);
-}
 
-#[tokio::test]
-async fn an_idle_connection_is_closed() {
-    let cluster = Cluster::start_with(1, &SHORT_TIMEOUTS).await;
-    let address = cluster.node(1).spec().http_addr;
-    let mut connection = Connection::open(address).await;
+    let mut idle = Connection::open(address).await;
     let request = format!("GET /health HTTP/1.1\r\nhost: {address}\r\n\r\n");
-    connection.send(request.as_bytes()).await.expect("sent");
-    let answer = connection.answer(TIMEOUT).await.expect("an answer");
-    answer.expect(200);
-    let ended = connection.answer(TIMEOUT).await.expect_err("no request");
+    idle.exchange(&request).await.expect(200);
+    let ended = idle.answer(TIMEOUT).await.expect_err("no request");
     assert!(matches!(ended, Ended::Closed), "{ended}");
 }
 

@@ -1,40 +1,38 @@
 //! Activation and rollback of state machines.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Outcome, Workload};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, Outcome, Workload, assert_contains};
 
 use crate::guests::{fsm, ledger, quota, upload};
 
 #[tokio::test]
 async fn a_new_version_takes_over_the_state_and_a_rollback_keeps_later_writes() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("before", "1").await;
-    let bundled = fsm(&cluster.client(leader)).await.active.module;
+    let leader = cluster.leader_client().await;
+    leader.put("before", "1").await;
+    let bundled = leader.active_module().await;
 
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     let target = format!("/fsm/activate?module={module}&expect={bundled}");
-    cluster.client(leader).post_ok(&target, "").await;
-    cluster.client(leader).put("between", "2").await;
+    leader.post_ok(&target, "").await;
+    leader.put("between", "2").await;
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(client.value("before").await.expect("migrated"), "1");
-        assert_eq!(client.value("between").await.expect("written"), "2");
+        client.assert_value("before", "1").await;
+        client.assert_value("between", "2").await;
         let fsm = fsm(&client).await;
         assert_eq!((fsm.active.module, fsm.active.schema), (module.clone(), 3));
         assert_eq!(fsm.history.last().expect("a history").module, bundled);
     }
 
-    cluster.client(leader).post_ok("/fsm/rollback", "").await;
+    leader.post_ok("/fsm/rollback", "").await;
     let mut since = Vec::new();
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(client.value("between").await.expect("taken back"), "2");
+        client.assert_value("between", "2").await;
         let fsm = fsm(&client).await;
-        assert_eq!(
-            (fsm.active.module, fsm.active.name.as_str()),
-            (bundled.clone(), "kv")
-        );
+        assert_eq!(fsm.active.module, bundled.clone());
+        assert_eq!(fsm.active.name.as_str(), "kv");
         since.push(fsm.active.since);
     }
     assert!(since.iter().all(|index| *index == since[0]), "{since:?}");
@@ -47,14 +45,13 @@ async fn a_dry_run_reports_the_result_of_an_activation_and_changes_nothing() {
     let mut cluster = Cluster::empty(&[]);
     cluster.found_in_memory();
     cluster.grow_to(3).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     let before = fsm(&client).await.active;
     for n in 0..50 {
         client.put(&format!("copied-{n}"), "some value").await;
     }
-    let fits = upload(&mut cluster, quota()).await.module;
-    let unfit = upload(&mut cluster, ledger()).await.module;
+    let fits = upload(&mut cluster, quota()).await;
+    let unfit = upload(&mut cluster, ledger()).await;
     for id in cluster.ids() {
         let client = cluster.client(id);
         let path = |module: &str| format!("/fsm/modules/{module}/dry-run");
@@ -73,25 +70,22 @@ async fn a_dry_run_reports_the_result_of_an_activation_and_changes_nothing() {
     }
     let after = fsm(&client).await.active;
     assert_eq!((after.module, after.since), (before.module, before.since));
-    assert_eq!(
-        client.value("copied-49").await.expect("there"),
-        "some value"
-    );
+    client.assert_value("copied-49", "some value").await;
 }
 
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn ten_activations_under_load_lose_no_write() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let module = upload(&mut cluster, quota()).await.module;
+    let leader = cluster.leader_client().await;
+    let module = upload(&mut cluster, quota()).await;
     let workload = Workload::start(&cluster, "switches", 8);
     for _ in 0..5 {
         workload.progress(50).await;
         let target = format!("/fsm/activate?module={module}");
-        cluster.client(leader).post_ok(&target, "").await;
+        leader.post_ok(&target, "").await;
         workload.progress(50).await;
-        cluster.client(leader).post_ok("/fsm/rollback", "").await;
+        leader.post_ok("/fsm/rollback", "").await;
     }
     let history = workload.stop().await;
     assert_eq!(history.count(Outcome::Unknown), 0, "no node was killed");
@@ -106,7 +100,7 @@ async fn restarted_and_new_nodes_run_the_new_module() {
     let mut cluster =
         Cluster::start_with(3, &["--snapshot-entries", "50", "--keep-entries", "5"]).await;
     let stopped = cluster.follower().await;
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     cluster.node_mut(stopped).kill9();
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
@@ -122,7 +116,7 @@ async fn restarted_and_new_nodes_run_the_new_module() {
     cluster.grow_to(4).await;
     cluster.assert_same_state().await;
     for id in cluster.ids() {
-        assert_eq!(fsm(&cluster.client(id)).await.active.module, module);
+        assert_eq!(cluster.client(id).active_module().await, module);
     }
 }
 
@@ -131,24 +125,24 @@ async fn an_incompatible_module_can_only_start_with_an_empty_state() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     cluster.client(leader).put("kept", "1").await;
-    let bundled = fsm(&cluster.client(leader)).await.active.module;
-    let module = upload(&mut cluster, ledger()).await.module;
+    let bundled = cluster.client(leader).active_module().await;
+    let module = upload(&mut cluster, ledger()).await;
     let client = cluster.client(leader);
 
     // It cannot read the store's state, so nothing changes.
     let target = format!("/fsm/activate?module={module}");
     client.post_until_final(&target, "").await.problem(422);
-    assert_eq!(fsm(&client).await.active.module, bundled);
-    assert_eq!(client.value("kept").await.expect("still there"), "1");
+    assert_eq!(client.active_module().await, bundled);
+    client.assert_value("kept", "1").await;
 
     client.post_ok(&format!("{target}&state=reset"), "").await;
     client.get("/keys/kept").await.problem(501);
     let garbage = client.apply("no command").await.problem(422);
-    assert!(garbage.detail.contains("code 1"), "{}", garbage.detail);
+    assert_contains!(garbage.detail, "code 1");
     for id in cluster.ids() {
         let client = cluster.client(id);
-        until("every node has switched", TIMEOUT, async || {
-            let active = fsm(&client).await.active.module;
+        eventually("every node has switched", async || {
+            let active = client.active_module().await;
             check(active == module, || active)
         })
         .await;

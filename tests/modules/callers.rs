@@ -9,7 +9,7 @@ use crate::guests::{faulty, upload};
 #[tokio::test]
 async fn a_module_learns_who_sends_a_command_or_a_query() {
     let mut cluster = Cluster::start(3).await;
-    let module = upload(&mut cluster, faulty()).await.module;
+    let module = upload(&mut cluster, faulty()).await;
     let node = cluster.client(2);
     let activate = format!("/fsm/activate?state=reset&module={module}");
     node.post_ok(&activate, "").await;

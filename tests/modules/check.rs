@@ -5,8 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Cluster, Exit, NodeSpec, Process, assert_exit};
+use rkv_tests::{Cluster, Exit, NodeSpec, assert_contains, assert_exit, run_to_exit};
 use tempfile::TempDir;
 
 use crate::guests;
@@ -50,18 +49,20 @@ impl ModuleFile {
     }
 
     async fn check(&self, arguments: &[&OsStr]) -> Exit {
-        self.run(self.command(arguments)).await
+        run_to_exit(self.command(arguments)).await
+    }
+
+    /// Checks with the commands in `lines`, and `count` generated ones.
+    async fn check_counted(&self, count: &str, lines: &str) -> Exit {
+        let entries = self.entries(lines);
+        let mut command = self.command(&["--entries".as_ref(), entries.as_ref()]);
+        command.args(["--count", count]);
+        run_to_exit(command).await
     }
 
     async fn check_with(&self, lines: &str) -> Exit {
         let entries = self.entries(lines);
         self.check(&["--entries".as_ref(), entries.as_ref()]).await
-    }
-
-    async fn run(&self, command: Command) -> Exit {
-        let log = self.folder.path().join("output");
-        let mut process = Process::spawn(command, &log).expect("the daemon starts");
-        process.exit(TIMEOUT).await
     }
 }
 
@@ -101,7 +102,7 @@ async fn a_store_is_checked_with_generated_commands() {
     let module = ModuleFile::new(&guests::quota());
     let mut command = module.command(&["--count".as_ref(), "200".as_ref()]);
     command.env("RKV_ID", "1").env("RKV_LOG", "info");
-    let exit = module.run(command).await;
+    let exit = run_to_exit(command).await;
     assert_exit(&exit, 0, &["200 for rkv:kv@2", "0 trapped"]);
 }
 
@@ -139,9 +140,7 @@ async fn a_faulty_module_fails_with_the_difference() {
 
 #[tokio::test]
 async fn an_invalid_module_is_refused_with_the_same_message_as_by_an_upload() {
-    let mut cluster = Cluster::start(1).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let modules: [&[u8]; 3] = [b"hello", b"\0asm\x01\0\0\0", b"\0asm\x0d\0\x01\0"];
     for bytes in modules {
         let problem = client.post("/fsm/modules", bytes).await.problem(422);
@@ -164,7 +163,7 @@ async fn invalid_arguments_are_reported_as_usage_errors() {
     let module = ModuleFile::new(&guests::jobs());
     let exit = module.check_with("{}\nhex:0\n").await;
     assert_exit(&exit, 2, &[]);
-    assert!(exit.refusal().contains("line 2"), "{}", exit.refusal());
+    assert_contains!(exit.refusal(), "line 2");
 
     let missing = Path::new("/nowhere/commands.txt");
     let exit = module
@@ -175,22 +174,13 @@ async fn invalid_arguments_are_reported_as_usage_errors() {
 
     let mut command = NodeSpec::bare_command();
     command.args(["fsm", "check"]);
-    assert_exit(&module.run(command).await, 2, &["<FILE>"]);
+    assert_exit(&run_to_exit(command).await, 2, &["<FILE>"]);
 }
 
 #[tokio::test]
 async fn a_sound_stored_machine_passes_and_hidden_state_is_found() {
     let file = ModuleFile::new(&rkv_tests::guest("rkv-rows-stored"));
-    let check = async |lines| {
-        let entries = file.entries(lines);
-        let arguments = [
-            "--count".as_ref(),
-            "50".as_ref(),
-            "--entries".as_ref(),
-            entries.as_ref(),
-        ];
-        file.check(&arguments).await
-    };
+    let check = async |lines| file.check_counted("50", lines).await;
     let sound = check("{\"add\":{\"rows\":3}}\n{\"timer\":{\"in_ms\":5}}\n\"refuse\"\n").await;
     assert_exit(&sound, 0, &["pairs of"]);
     assert_eq!(lines(&sound, "ok "), 3, "{}", sound.log);
@@ -205,16 +195,7 @@ async fn a_sound_stored_machine_passes_and_hidden_state_is_found() {
 #[tokio::test]
 async fn the_queries_and_timers_of_a_plain_module_are_tried() {
     let module = ModuleFile::new(&guests::faulty());
-    let check = async |lines| {
-        let entries = module.entries(lines);
-        let arguments = [
-            "--count".as_ref(),
-            "0".as_ref(),
-            "--entries".as_ref(),
-            entries.as_ref(),
-        ];
-        module.check(&arguments).await
-    };
+    let check = async |lines| module.check_counted("0", lines).await;
     assert_exit(&check("add\n").await, 0, &["UNTRIED no query was answered"]);
     let asked = check("add\nget\npanic\n").await;
     assert_exit(&asked, 0, &["WARNING a query trapped"]);
@@ -227,16 +208,7 @@ async fn the_queries_and_timers_of_a_plain_module_are_tried() {
 async fn a_generator_that_is_seeded_once_is_found_and_the_secure_source_passes() {
     for package in ["rkv-wasi", "rkv-wasi-stored"] {
         let module = ModuleFile::new(&rkv_tests::guest(package));
-        let check = async |line: &str| {
-            let entries = module.entries(&line.repeat(50));
-            let arguments = [
-                "--count".as_ref(),
-                "0".as_ref(),
-                "--entries".as_ref(),
-                entries.as_ref(),
-            ];
-            module.check(&arguments).await
-        };
+        let check = async |line: &str| module.check_counted("0", &line.repeat(50)).await;
         assert_exit(&check("inputs\n").await, 0, &[]);
         assert_exit(&check("generator\n").await, 1, &["`os.urandom`"]);
         let thrown = check("throw\n").await;

@@ -29,19 +29,12 @@ const SLIPS: [(u64, &str, &str); 20] = [
     (120, "snapshot", "failed when it was asked for its state"),
 ];
 
-async fn start() -> (Cluster, Client) {
-    let mut cluster = Cluster::start(1).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
-    (cluster, client)
-}
-
 /// Returns the problem document.
 async fn stopped(client: &Client, query: &str) -> Value {
     let before = fsm(client).await.active.since;
     let target = format!("/machines/main/activate?check=true&module={query}");
     let answer = client.post(&target, "").await.expect(422);
-    let problem: Value = serde_json::from_str(answer.text()).expect("JSON");
+    let problem: Value = answer.parse();
     assert_eq!(problem["code"], "check_failed", "{problem}");
     assert_eq!(problem["outcome"], "not_applied", "{problem}");
     assert_eq!(fsm(client).await.active.since, before);
@@ -70,8 +63,8 @@ fn assert_store_works(report: &Value) {
 
 #[tokio::test]
 async fn each_mistake_in_a_wrapper_stops_the_activation() {
-    let (mut cluster, client) = start().await;
-    let module = upload(&mut cluster, guest("rkv-slips")).await.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let module = upload(&mut cluster, guest("rkv-slips")).await;
     for (quota, name, words) in SLIPS {
         let problem = stopped(&client, &format!("{module}&quota_mb={quota}")).await;
         let report = &problem["dry_run"];
@@ -108,18 +101,18 @@ async fn each_mistake_in_a_wrapper_stops_the_activation() {
     let problem = stopped(&client, &format!("{module}&quota_mb=122")).await;
     assert_contains!(problem["detail"].to_string(), "below 2 prefixes");
     assert_store_works(&passed(&client, &format!("{module}&quota_mb=100")).await);
-    assert_eq!(client.value("ports/web").await.expect("a value"), "text");
+    client.assert_value("ports/web", "text").await;
     assert_eq!(client.get("/keys/k").await.status, 404);
 }
 
 #[tokio::test]
 async fn a_lost_protocol_or_name_stops_the_activation() {
-    let (mut cluster, client) = start().await;
-    let unlisted = upload(&mut cluster, guest("unlisted-slips")).await.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let unlisted = upload(&mut cluster, guest("unlisted-slips")).await;
     let problem = stopped(&client, &unlisted).await.to_string();
     assert_contains!(problem, "does not list rkv:kv@2", "confirm=true");
 
-    let misnamed = upload(&mut cluster, guest("misnamed-slips")).await.module;
+    let misnamed = upload(&mut cluster, guest("misnamed-slips")).await;
     let way_back = &stopped(&client, &misnamed).await["dry_run"]["way_back"];
     assert_eq!(way_back["works"], false);
     assert_contains!(way_back.to_string(), "reads no state of mine");
@@ -127,10 +120,10 @@ async fn a_lost_protocol_or_name_stops_the_activation() {
 
 #[tokio::test]
 async fn stores_with_rules_pass() {
-    let (mut cluster, client) = start().await;
-    let store = fsm(&client).await.active.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let store = client.active_module().await;
     client.put("app/1", "1").await;
-    let slips = upload(&mut cluster, guest("rkv-slips")).await.module;
+    let slips = upload(&mut cluster, guest("rkv-slips")).await;
     for rule in [201, 202] {
         passed(&client, &format!("{slips}&quota_mb={rule}")).await;
         assert_store_works(&passed(&client, &store).await);
@@ -141,7 +134,7 @@ async fn stores_with_rules_pass() {
         .post_ok(&format!("/fsm/activate?module={store}"), "")
         .await;
     for module in [guest("rkv-quota"), quota()] {
-        let module = upload(&mut cluster, module).await.module;
+        let module = upload(&mut cluster, module).await;
         assert_store_works(&passed(&client, &module).await);
         assert_store_works(&passed(&client, &store).await);
     }
@@ -149,11 +142,11 @@ async fn stores_with_rules_pass() {
 
 #[tokio::test]
 async fn a_rule_that_reads_another_key_finds_that_key_in_the_trial() {
-    let (mut cluster, client) = start().await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
     for key in ["driver/a", "shift/monday"] {
         client.put(key, "1").await;
     }
-    let slips = upload(&mut cluster, guest("rkv-slips")).await.module;
+    let slips = upload(&mut cluster, guest("rkv-slips")).await;
     let report = passed(&client, &format!("{slips}&quota_mb=203")).await;
     let expected = json!({"tried": 2, "refused": []});
     assert_eq!(report["store"]["existing"], expected, "{report}");
@@ -161,9 +154,9 @@ async fn a_rule_that_reads_another_key_finds_that_key_in_the_trial() {
 
 #[tokio::test]
 async fn a_broken_store_can_be_replaced() {
-    let (mut cluster, client) = start().await;
-    let store = fsm(&client).await.active.module;
-    let slips = upload(&mut cluster, guest("rkv-slips")).await.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let store = client.active_module().await;
+    let slips = upload(&mut cluster, guest("rkv-slips")).await;
     for quota in [113, 118] {
         let target = format!("/fsm/activate?module={slips}&quota_mb={quota}");
         client.post_ok(&target, "").await;
@@ -173,8 +166,8 @@ async fn a_broken_store_can_be_replaced() {
 
 #[tokio::test]
 async fn a_refused_state_and_unfit_parameters_name_a_way_out() {
-    let (mut cluster, client) = start().await;
-    let module = upload(&mut cluster, ledger()).await.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let module = upload(&mut cluster, ledger()).await;
     let problem = stopped(&client, &module).await;
     assert_eq!(problem["dry_run"]["stops"][0]["kind"], "state");
     assert_eq!(problem["remedy"]["actions"], json!(["reset_state"]));
@@ -189,9 +182,9 @@ async fn a_refused_state_and_unfit_parameters_name_a_way_out() {
 
 #[tokio::test]
 async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
-    let (mut cluster, client) = start().await;
-    let old = upload(&mut cluster, faulty()).await.module;
-    let new = upload(&mut cluster, faulty_next()).await.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let old = upload(&mut cluster, faulty()).await;
+    let new = upload(&mut cluster, faulty_next()).await;
     let dry_run = async |module: &str| -> Value {
         let target = format!("/fsm/modules/{module}/dry-run?unchecked=true");
         client.post(&target, "").await.expect(200).json()
@@ -231,10 +224,10 @@ async fn a_plain_module_is_tried_with_queries_timers_and_a_rollback() {
 
 #[tokio::test]
 async fn a_switch_is_tried_by_default_with_the_limits_that_it_will_have() {
-    let (mut cluster, client) = start().await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
     let (client, store) = (client.with_trials(), client.active_module().await);
-    let unlisted = upload(&mut cluster, guest("unlisted-slips")).await.module;
-    let next = upload(&mut cluster, guest("next-store")).await.module;
+    let unlisted = upload(&mut cluster, guest("unlisted-slips")).await;
+    let next = upload(&mut cluster, guest("next-store")).await;
     for query in [
         unlisted.clone(),
         format!("{store}&fuel=1000&confirm=true"),

@@ -3,24 +3,23 @@
 use rkv_tests::{Client, Cluster};
 use serde_json::Value;
 
-use crate::guests::{Fsm, faulty};
-use crate::machines::apply;
-use crate::neighbours::{ask_for_snapshot, wait_for_snapshot};
+use crate::guests::faulty;
+use crate::neighbours::take_snapshot;
 
 /// A machine that has counted to 3 after its snapshot, with a rebuild before the last command. Returns its module too.
 async fn count_to_three(nodes: u64) -> (Cluster, Client, String) {
     let cluster = Cluster::start(nodes).await;
     let client = cluster.client(1);
     client.add_machine("small", faulty(), "&memory_mb=16").await;
-    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    take_snapshot(&client).await;
     for _ in 0..2 {
-        apply(&client, "small", "keep-and-add 9").await;
+        client.command("small", "keep-and-add 9").await;
     }
     let trapped = client.post_until_final("/machines/small/apply", "panic");
     trapped.await.problem(422);
-    assert_eq!(apply(&client, "small", "add").await, "3");
-    let small: Fsm = client.get("/machines/small").await.expect(200).json();
-    (cluster, client, small.active.module)
+    assert_eq!(client.command("small", "add").await, "3");
+    let module = client.module_of("small").await;
+    (cluster, client, module)
 }
 
 #[tokio::test]
@@ -34,9 +33,9 @@ async fn an_activation_from_a_snapshot_applies_them() {
     let (mut cluster, client, module) = count_to_three(1).await;
     let target = format!("/machines/small/activate?module={module}&from=snapshot&memory_mb=16");
     client.post_ok(&target, "").await;
-    assert_eq!(apply(&client, "small", "add").await, "4");
+    assert_eq!(client.command("small", "add").await, "4");
     cluster.restart_with(1, None).await;
-    assert_eq!(apply(&client, "small", "add").await, "5");
+    assert_eq!(client.command("small", "add").await, "5");
 }
 
 #[tokio::test]

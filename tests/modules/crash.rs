@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Cluster, Workload};
 
 use crate::guests::{ModuleView, fsm, quota};
@@ -40,10 +40,9 @@ async fn kill_during((failpoint, skipped): (&str, u32), victim_leads: bool) {
     let observer = observer.expect("a node that is not killed");
     // The leader may be killed during the request, so repeat it.
     let mut module = None;
-    until("the module is active", TIMEOUT, async || {
+    eventually("the module is active", async || {
         if !cluster.node_mut(victim).is_running() {
-            cluster.node_mut(victim).spec_mut().failpoints = None;
-            cluster.node_mut(victim).start();
+            cluster.node_mut(victim).start_with(None);
         }
         let client = cluster.client(observer);
         let post = async |path: &str, body: Bytes| {
@@ -64,32 +63,27 @@ async fn kill_during((failpoint, skipped): (&str, u32), victim_leads: bool) {
             active.module
         });
         let activated = post(&target, Bytes::new()).await?;
-        check(activated.status == 200, || activated.to_string())?;
+        activated.has_status(200)?;
         module = Some(id);
         Ok(())
     })
     .await;
     // Some failpoints are reached only by a later snapshot.
     workload.progress(400).await;
-    until(
-        "the victim has reached its failpoint",
-        TIMEOUT,
-        async || {
-            let reached = cluster.node(victim).spec().failpoints.is_none()
-                || !cluster.node_mut(victim).is_running();
-            check(reached, || failpoint.to_owned())
-        },
-    )
+    eventually("the victim has reached its failpoint", async || {
+        let reached = cluster.node(victim).spec().failpoints.is_none()
+            || !cluster.node_mut(victim).is_running();
+        check(reached, || failpoint.to_owned())
+    })
     .await;
     if !cluster.node_mut(victim).is_running() {
-        cluster.node_mut(victim).spec_mut().failpoints = None;
-        cluster.node_mut(victim).start();
+        cluster.node_mut(victim).start_with(None);
     }
     let history = workload.stop().await;
     cluster.ready().await;
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
-        let active = fsm(&cluster.client(id)).await.active.module;
+        let active = cluster.client(id).active_module().await;
         assert_eq!(Some(active), module, "node {id} after {failpoint}");
     }
     history.verify_everywhere(&mut cluster).await;

@@ -1,8 +1,10 @@
 //! Commands that crash the process.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Cluster, MemoryLimit, NodeSpec, Process, assert_contains};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
+use rkv_tests::{
+    Answer, Cluster, Exit, MemoryLimit, NodeSpec, assert_contains, assert_exit, run_to_exit,
+};
 use tokio::sync::Mutex;
 
 use crate::guests::{faulty, upload};
@@ -55,20 +57,17 @@ async fn wait_for_count(cluster: &mut Cluster, count: u64) {
 }
 
 async fn activate_faulty(cluster: &mut Cluster, limits: &str) {
-    let module = upload(cluster, faulty()).await.module;
-    let leader = cluster.leader().await;
+    let module = upload(cluster, faulty()).await;
+    let leader = cluster.leader_client().await;
     let target = format!("/fsm/activate?module={module}&state=reset{limits}");
-    cluster.client(leader).post_ok(&target, "").await;
+    leader.post_ok(&target, "").await;
 }
 
 /// Starts a node in each cgroup.
 async fn start_with_memory(groups: &[MemoryLimit]) -> Cluster {
     let mut cluster = Cluster::empty(&["--request-timeout-ms", "50000"]);
     for group in groups {
-        let id = cluster.prepare();
-        cluster.node_mut(id).spec_mut().cgroup = Some(group.members());
-        cluster.node_mut(id).start();
-        cluster.ready().await;
+        cluster.grow_within(group).await;
     }
     cluster
 }
@@ -94,8 +93,7 @@ async fn a_command_that_uses_all_memory_fails_without_a_crash() {
     wait_for_count(&mut cluster, 2).await;
     cluster.assert_equal_digests().await;
 
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     let active = crate::guests::fsm(&client).await.active.module;
     let target = format!("/fsm/activate?module={active}&memory_mb=2000");
     let detail = client
@@ -126,9 +124,7 @@ async fn a_command_that_makes_the_system_kill_every_node_is_skipped() {
 
 #[tokio::test]
 async fn a_command_that_crashes_every_node_is_skipped() {
-    let mut cluster = Cluster::empty(&["--checkpoint-interval-ms", "200"]);
-    cluster.set_failpoints(Some(POISON.to_owned()));
-    cluster.grow_to(3).await;
+    let mut cluster = Cluster::start_failing(3, &["--checkpoint-interval-ms", "200"], POISON).await;
     activate_faulty(&mut cluster, "").await;
     wait_for_count(&mut cluster, 1).await;
     send(&cluster, "add poison").await;
@@ -148,8 +144,8 @@ async fn a_single_node_that_crashes_takes_the_state_of_the_others() {
     activate_faulty(&mut cluster, "").await;
     let diverged = cluster.follower().await;
     cluster.restart_with(diverged, Some(POISON)).await;
-    let leader = cluster.leader().await;
-    let applied = cluster.client(leader).apply("add poison").await;
+    let leader = cluster.leader_client().await;
+    let applied = leader.apply("add poison").await;
     assert_eq!(applied.expect(200).text(), "1");
     wait_for_count(&mut cluster, 2).await;
     assert!(cluster.client(diverged).stats().await.fsm.repairs > 0);
@@ -168,10 +164,10 @@ async fn an_acknowledged_command_is_skipped_only_by_an_operator() {
     cluster.node_mut(id).kill9();
     cluster.node_mut(id).spec_mut().failpoints = Some(POISON.to_owned());
     let mut crashed_at = None;
-    until("the node stops running the command", TIMEOUT, async || {
+    eventually("the node stops running the command", async || {
         supervise(&mut cluster);
-        let stats = client.try_send(Method::GET, "/stats", "").await;
-        let stats: serde_json::Value = stats.map_err(|error| error.to_string())?.json();
+        let stats = client.try_send(Method::GET, "/stats", "").await?;
+        let stats: serde_json::Value = stats.json();
         crashed_at = stats["fsm"]["crashed_at"]["index"].as_u64();
         check(crashed_at.is_some(), || stats.to_string())
     })
@@ -180,30 +176,21 @@ async fn an_acknowledged_command_is_skipped_only_by_an_operator() {
     cluster.node_mut(id).kill9();
 
     let index = crashed_at.expect("an entry");
-    let (exit, log) = skip(&cluster, id, index, false).await;
-    assert!(
-        exit == Some(2) && log.contains("a command of 10 bytes"),
-        "{log}"
-    );
+    let exit = skip(&cluster, id, index, false).await;
+    assert_exit(&exit, 2, &["a command of 10 bytes"]);
     for invalid in [0, 1_000_000] {
-        let (exit, log) = skip(&cluster, id, invalid, true).await;
-        assert!(
-            exit == Some(2) && log.contains("cannot be left out"),
-            "{log}"
-        );
+        let exit = skip(&cluster, id, invalid, true).await;
+        assert_exit(&exit, 2, &["cannot be left out"]);
     }
-    let (exit, log) = skip(&cluster, id, index, true).await;
-    assert!(exit == Some(0) && log.contains("every other node"), "{log}");
+    let exit = skip(&cluster, id, index, true).await;
+    assert_exit(&exit, 0, &["every other node"]);
     wait_for_count(&mut cluster, 2).await;
 }
 
-async fn skip(cluster: &Cluster, id: u64, index: u64, confirmed: bool) -> (Option<i32>, String) {
+async fn skip(cluster: &Cluster, id: u64, index: u64, confirmed: bool) -> Exit {
     let mut command = NodeSpec::bare_command();
     command.args(["skip", "--index", &index.to_string(), "--data-dir"]);
     command.arg(cluster.data_dir(id));
     command.args(confirmed.then_some("--yes"));
-    let log = cluster.folder().join("skip.log");
-    let mut process = Process::spawn(command, &log).expect("the daemon starts");
-    let exit = process.exit(TIMEOUT).await;
-    (exit.status.code(), exit.log)
+    run_to_exit(command).await
 }

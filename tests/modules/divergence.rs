@@ -1,20 +1,15 @@
 //! A node whose results differ is detected, stops serving and takes the state of another one.
 
 use reqwest::Method;
-use rkv_tests::Cluster;
 use rkv_tests::views::Stats;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, assert_contains};
 
 use crate::guests::{quota, upload};
 
 /// Frequent checkpoints, to find differences quickly. Few snapshots, so that the node must be
 /// repaired by a peer.
-const FLAGS: [&str; 4] = [
-    "--checkpoint-interval-ms",
-    "200",
-    "--snapshot-entries",
-    "100",
-];
+const FLAGS: [&str; 2] = ["--checkpoint-interval-ms=200", "--snapshot-entries=100"];
 
 /// Restarts a node so that it applies one later command wrongly.
 async fn corrupt_a_command(cluster: &mut Cluster, id: u64) {
@@ -34,7 +29,7 @@ async fn write(cluster: &mut Cluster, from: u32) {
 }
 
 async fn assert_repaired(cluster: &mut Cluster, id: u64) {
-    until("the node was repaired", TIMEOUT, async || {
+    eventually("the node was repaired", async || {
         let stats = cluster.client(id).stats().await;
         let good = stats.fsm.repairs > 0 && stats.fsm.quarantine.is_none();
         check(good, || format!("{:?}", stats.fsm))
@@ -79,24 +74,19 @@ async fn a_leader_with_a_wrong_state_steps_down_and_is_repaired() {
 #[ignore = "needs much time"]
 async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     let diverged = cluster.follower().await;
     cluster.node_mut(diverged).kill9();
-    cluster.node_mut(diverged).spec_mut().failpoints = Some("other-results=return".to_owned());
-    cluster.node_mut(diverged).start();
-    until("the node reports the reason", TIMEOUT, async || {
-        let answer = cluster
-            .client(diverged)
-            .try_send(Method::GET, "/health", "")
-            .await?;
-        answer.has_status(503)?;
-        let detail = answer.problem(503).detail;
-        check(detail.contains("another engine"), || detail)
-    })
-    .await;
+    cluster
+        .node_mut(diverged)
+        .start_with(Some("other-results=return"));
+    let refusal = cluster
+        .client(diverged)
+        .wait_for_text("/health", 503, "another engine")
+        .await;
+    assert_contains!(refusal.problem(503).detail, "another engine");
     // It still counts for the quorum, but an activation has to wait for it.
-    let third = cluster.ids().into_iter().find(|id| *id != diverged);
-    let client = cluster.client(third.expect("another node"));
+    let client = cluster.client(cluster.others(diverged)[0]);
     for n in 0..250 {
         let path = format!("/keys/key-{n}?val={n}");
         let answer = client.try_follow(Method::POST, &path, "").await;
@@ -105,7 +95,7 @@ async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
     let target = format!("/fsm/activate?module={module}");
     let refused = client.try_follow(Method::POST, &target, "").await;
     let detail = refused.expect("an answer").problem(409).detail;
-    assert!(detail.contains(&diverged.to_string()), "{detail}");
+    assert_contains!(detail, &diverged.to_string());
 
     cluster.restart_with(diverged, None).await;
     cluster.assert_equal_digests().await;
@@ -116,24 +106,18 @@ async fn a_node_with_an_incompatible_engine_applies_nothing_and_reports_it() {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
-    let flags = [
-        "--checkpoint-interval-ms",
-        "3600000",
-        "--snapshot-entries",
-        "60",
-    ];
+    let flags = ["--checkpoint-interval-ms=3600000", "--snapshot-entries=60"];
     let mut cluster = Cluster::empty(&flags);
     cluster.found_in_memory();
     cluster.grow_to(3).await;
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     write(&mut cluster, 0).await;
     let diverged = cluster.follower().await;
     // More than the 200 writes: after a failure during their replay, the first check would repair the node.
     let failpoints = "apply-fails=230*off->1*return->off";
     cluster.restart_with(diverged, Some(failpoints)).await;
-    let third = cluster.ids().into_iter().find(|id| *id != diverged);
-    let client = cluster.client(third.expect("another node"));
-    until("the node has lost its state", TIMEOUT, async || {
+    let client = cluster.client(cluster.others(diverged)[0]);
+    eventually("the node has lost its state", async || {
         client.post_ok("/keys/more?val=x", "").await;
         let stats = cluster.client(diverged).stats().await;
         check(stats.fsm.quarantine.is_some(), || format!("{stats:?}"))
@@ -152,18 +136,19 @@ async fn a_node_without_a_state_gets_one_from_an_activation_from_a_snapshot() {
 #[ignore = "needs much time"]
 async fn a_cluster_with_an_incompatible_engine_can_reset_its_state() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     let leader = cluster.leader().await;
     let target = format!("/fsm/activate?module={module}");
     cluster.client(leader).post_ok(&target, "").await;
     let ids = cluster.ids();
     cluster.kill_together(&ids);
     for id in ids {
-        cluster.node_mut(id).spec_mut().failpoints = Some("other-results=return".to_owned());
-        cluster.node_mut(id).start();
+        cluster
+            .node_mut(id)
+            .start_with(Some("other-results=return"));
     }
     let client = cluster.client(leader);
-    until("the state is reset", TIMEOUT, async || {
+    eventually("the state is reset", async || {
         let path = format!("{target}&state=reset");
         let answer = client.try_follow(Method::POST, &path, "").await?;
         answer.has_status(200)
@@ -183,13 +168,11 @@ async fn repairs_stop_if_the_results_keep_differing() {
     let mut cluster = Cluster::start_with(3, &FLAGS).await;
     let diverged = cluster.follower().await;
     cluster.node_mut(diverged).kill9();
-    cluster.node_mut(diverged).spec_mut().failpoints = Some("command-garbled=return".to_owned());
-    cluster.node_mut(diverged).start();
-    let other = cluster.ids().into_iter().find(|id| *id != diverged);
-    let (client, differing) = (
-        cluster.client(other.expect("a node")),
-        cluster.client(diverged),
-    );
+    cluster
+        .node_mut(diverged)
+        .start_with(Some("command-garbled=return"));
+    let client = cluster.client(cluster.others(diverged)[0]);
+    let differing = cluster.client(diverged);
     let stats = async || {
         let stats = differing.try_send(Method::GET, "/stats", "").await?;
         Ok::<_, String>(stats.expect(200).json::<Stats>().fsm)
@@ -200,15 +183,11 @@ async fn repairs_stop_if_the_results_keep_differing() {
         let path = format!("/keys/key-{written}?val={written}");
         client.post_ok(&path, "").await;
     };
-    until(
-        "the node stops repairs and names the module",
-        TIMEOUT,
-        async || {
-            put().await;
-            let quarantine = stats().await?.quarantine.unwrap_or_default();
-            check(quarantine.contains("rkvd fsm check"), || quarantine)
-        },
-    )
+    eventually("the node stops repairs and names the module", async || {
+        put().await;
+        let quarantine = stats().await?.quarantine.unwrap_or_default();
+        check(quarantine.contains("rkvd fsm check"), || quarantine)
+    })
     .await;
     let repairs = stats().await.expect("stats").repairs;
     assert!((1..=3).contains(&repairs), "{repairs} repairs");
@@ -222,10 +201,10 @@ async fn repairs_stop_if_the_results_keep_differing() {
     );
 
     // Another module ends the quarantine.
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     let target = format!("/fsm/activate?module={module}");
     client.post_ok(&target, "").await;
-    until("the node is back in service", TIMEOUT, async || {
+    eventually("the node is back in service", async || {
         let quarantine = stats().await?.quarantine;
         check(quarantine.is_none(), || format!("{quarantine:?}"))
     })

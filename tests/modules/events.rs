@@ -1,16 +1,15 @@
 //! Events: every listener gets each event once and in order, from any node.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
 use rkv_tests::{Client, Cluster, EventStream, SentEvent, StreamEnd};
 
 use crate::guests::{faulty, fsm, lock, upload};
-use crate::neighbours::wait_for_snapshot;
 
 /// Starts a cluster and activates a module with an empty state. Returns the leader, too.
 async fn start(size: u64, flags: &[&str], bytes: bytes::Bytes) -> (Cluster, u64) {
     let mut cluster = Cluster::start_with(size, flags).await;
-    let module = upload(&mut cluster, bytes).await.module;
+    let module = upload(&mut cluster, bytes).await;
     let leader = cluster.leader().await;
     let target = format!("/fsm/activate?module={module}&state=reset&memory_mb=64");
     cluster.client(leader).post(&target, "").await.expect(200);
@@ -50,10 +49,8 @@ fn position(event: &SentEvent) -> (u64, u32) {
 /// The log index of the command, and the number of the event within it.
 fn number(event: &SentEvent) -> (u64, u32) {
     let data = event.json();
-    assert_eq!(
-        (data.key.as_str(), data.index),
-        ("emitted", position(event).0)
-    );
+    assert_eq!(data.key.as_str(), "emitted");
+    assert_eq!(data.index, position(event).0);
     (data.index, data.text.parse().expect("a number"))
 }
 
@@ -101,7 +98,10 @@ async fn a_listener_can_resume_on_any_node() {
     let follower = cluster.follower().await;
     let client = cluster.client(leader);
     // A snapshot follows each activation, and a restarted node has no events from before its snapshot.
-    wait_for_snapshot(&cluster.client(follower), fsm(&client).await.active.since).await;
+    cluster
+        .client(follower)
+        .wait_for_snapshot(fsm(&client).await.active.since)
+        .await;
     let mut stream = listen(&cluster.client(follower), "?after=0", None).await;
     for _ in 0..10 {
         apply(&client, "emit 3").await;
@@ -210,7 +210,7 @@ async fn events_before_the_first_snapshot_of_a_node_are_gone() {
     for _ in 0..100 {
         apply(&client, "emit 1").await;
     }
-    let snapshot = until("a snapshot is taken and none is due", TIMEOUT, async || {
+    let snapshot = eventually("a snapshot is taken and none is due", async || {
         let stats = client.stats().await;
         let (applied, snapshot) = (stats.applied_index, stats.snapshot_index);
         match (applied, snapshot) {
@@ -227,8 +227,7 @@ async fn events_before_the_first_snapshot_of_a_node_are_gone() {
         "{block:?}, snapshot at {snapshot}"
     );
 
-    cluster.node_mut(leader).kill9();
-    cluster.restart(leader).await;
+    cluster.kill_and_restart(leader).await;
     // There may be a newer snapshot, because checkpoints continue without events.
     let floor: u64 = oldest(&client).await.parse().expect("an index");
     let snapshots = client.stats().await.fsm.snapshots;
@@ -240,7 +239,7 @@ async fn events_before_the_first_snapshot_of_a_node_are_gone() {
     listen(&client, "?key=silent&after=0", Some(&expected.to_string())).await;
 
     // The same applies to a node that joined with a snapshot.
-    let purged = until("the log is purged", TIMEOUT, async || {
+    let purged = eventually("the log is purged", async || {
         apply(&client, "emit 1").await;
         let stats = client.stats().await;
         stats.purged_index.ok_or_else(|| format!("{stats:?}"))
@@ -251,8 +250,8 @@ async fn events_before_the_first_snapshot_of_a_node_are_gone() {
     let oldest: u64 = oldest(&joined).await.parse().expect("an index");
     assert!(oldest >= purged, "{oldest}, purged up to {purged}");
     let mut stream = listen(&joined, &format!("?after={oldest}"), None).await;
-    let leader = cluster.leader().await;
-    apply(&cluster.client(leader), "emit 1").await;
+    let leader = cluster.leader_client().await;
+    apply(&leader, "emit 1").await;
     let reported = number(&stream.next().await);
     assert!(
         reported.0 > oldest,
@@ -263,13 +262,11 @@ async fn events_before_the_first_snapshot_of_a_node_are_gone() {
 #[tokio::test]
 async fn a_node_that_cannot_write_ends_its_event_streams() {
     let (mut cluster, leader) = start(1, &[], faulty()).await;
-    cluster.node_mut(leader).kill9();
-    let fails_later = "log-write-fails=20*off->return".to_owned();
-    cluster.node_mut(leader).spec_mut().failpoints = Some(fails_later);
-    cluster.restart(leader).await;
+    let fails_later = Some("log-write-fails=20*off->return");
+    cluster.restart_with(leader, fails_later).await;
     let client = cluster.client(leader);
     let stream = listen(&client, "", None).await;
-    until("a write fails", TIMEOUT, async || {
+    eventually("a write fails", async || {
         let answer = client.try_send(Method::POST, "/fsm/apply", "add").await;
         // The node may have ended already.
         let is_served = answer.is_ok_and(|answer| answer.status < 500);

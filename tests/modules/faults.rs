@@ -1,7 +1,7 @@
 //! Faulty modules: only the request that causes a fault may fail.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, assert_contains};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
 
 use crate::guests::{faulty, fsm, upload};
 
@@ -12,14 +12,12 @@ pub(crate) async fn start(flags: &[&str]) -> (Cluster, u64) {
 
 /// As [`start`], with snapshots as builds wrote them that did not let the module read them back.
 async fn start_with_unread_snapshots(flags: &[&str]) -> (Cluster, u64) {
-    let mut cluster = Cluster::empty(flags);
-    cluster.set_failpoints(Some("snapshots-unread=return".to_owned()));
-    cluster.grow_to(3).await;
+    let cluster = Cluster::start_failing(3, flags, "snapshots-unread=return").await;
     activate(cluster).await
 }
 
 async fn activate(mut cluster: Cluster) -> (Cluster, u64) {
-    let module = upload(&mut cluster, faulty()).await.module;
+    let module = upload(&mut cluster, faulty()).await;
     let leader = cluster.leader().await;
     // Low limits, so that endless loops and allocations end soon.
     let limits = "fuel=50000000&memory_mb=64";
@@ -28,8 +26,14 @@ async fn activate(mut cluster: Cluster) -> (Cluster, u64) {
     (cluster, leader)
 }
 
+/// The counter of the faulty module.
+async fn counter(client: &Client) -> String {
+    let answer = client.post("/fsm/query", "get").await;
+    answer.expect(200).text().to_owned()
+}
+
 #[tokio::test]
-async fn a_command_that_traps_changes_nothing() {
+async fn a_command_or_a_query_that_traps_changes_nothing() {
     let (cluster, leader) = start(&[]).await;
     let client = cluster.client(leader);
     assert_eq!(client.apply("add").await.expect(200).text(), "1");
@@ -38,25 +42,14 @@ async fn a_command_that_traps_changes_nothing() {
         assert_eq!(problem.code, "trapped", "{bad}");
     }
     client.apply("refuse").await.problem(422);
-    assert_eq!(client.apply("add").await.expect(200).text(), "2");
-    for id in cluster.ids() {
-        let answer = cluster.client(id).post("/fsm/query", "get").await;
-        assert_eq!(answer.expect(200).text(), "2", "node {id}");
-    }
-}
-
-#[tokio::test]
-async fn a_query_that_traps_does_not_affect_the_state() {
-    let (cluster, leader) = start(&[]).await;
-    let client = cluster.client(leader);
-    client.apply("add").await.expect(200);
     for bad in ["panic", "spin", "recurse", "free"] {
         client.post("/fsm/query", bad).await.problem(422);
     }
-    assert_eq!(
-        client.post("/fsm/query", "get").await.expect(200).text(),
-        "1"
-    );
+    assert_eq!(counter(&client).await, "1");
+    assert_eq!(client.apply("add").await.expect(200).text(), "2");
+    for id in cluster.ids() {
+        assert_eq!(counter(&cluster.client(id)).await, "2", "node {id}");
+    }
 }
 
 /// A module that has answered quickly is called on the thread of the request.
@@ -111,10 +104,7 @@ async fn a_trap_during_a_snapshot_does_not_stop_a_node() {
     for id in cluster.ids() {
         let client = cluster.client(id);
         client.get("/health").await.expect(200);
-        assert_eq!(
-            client.post("/fsm/query", "get").await.expect(200).text(),
-            "200"
-        );
+        assert_eq!(counter(&client).await, "200");
     }
 }
 
@@ -136,7 +126,7 @@ async fn a_module_that_cannot_save_its_state_is_replaced_only_by_force() {
     let reset = format!("{again}&state=reset");
     for _ in 0..2 {
         let refused = client.post_until_final(&reset, "").await.problem(422);
-        assert!(refused.detail.contains("force=true"), "{}", refused.detail);
+        assert_contains!(refused.detail, "force=true");
     }
     assert_eq!(client.apply("add").await.expect(200).text(), "2");
     cluster.assert_equal_digests().await;
@@ -144,7 +134,7 @@ async fn a_module_that_cannot_save_its_state_is_replaced_only_by_force() {
     client.post_ok(&forced, "").await;
     for id in cluster.ids() {
         let client = cluster.client(id);
-        until("every node has switched", TIMEOUT, async || {
+        eventually("every node has switched", async || {
             let answer = client.post("/fsm/query", "get").await.expect(200);
             check(answer.text() == "0", || answer.text().to_owned())
         })
@@ -164,15 +154,11 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
         client.apply("add").await.expect(200);
     }
     let follower = cluster.follower().await;
-    until("a snapshot has the broken state", TIMEOUT, async || {
-        let stats = cluster.client(follower).stats().await;
-        check(stats.snapshot_index > Some(60), || format!("{stats:?}"))
-    })
-    .await;
+    cluster.client(follower).wait_for_snapshot(61).await;
     cluster.node_mut(follower).kill9();
     cluster.node_mut(follower).start();
     let halted = cluster.client(follower);
-    until("the node reports the missing state", TIMEOUT, async || {
+    eventually("the node reports the missing state", async || {
         let answer = halted.try_send(reqwest::Method::GET, "/health", "").await?;
         answer.has_status(503)
     })
@@ -191,7 +177,7 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
     client.apply("add").await.expect(200);
     cluster.node_mut(other).start();
     let active = fsm(&client).await.active;
-    until("every voter is ready again", TIMEOUT, async || {
+    eventually("every voter is ready again", async || {
         let reset = format!("/fsm/activate?module={}&state=reset", active.module);
         client.post_until_final(&reset, "").await.has_status(200)
     })
@@ -199,18 +185,12 @@ async fn a_node_that_cannot_restore_its_state_is_repaired_after_a_reset() {
     for _ in 0..40 {
         client.apply("add").await.expect(200);
     }
-    until("the nodes are repaired", TIMEOUT, async || {
-        for id in cluster.ids() {
-            let answer = cluster.client(id).get("/health").await;
-            check(answer.status == 200, || format!("node {id}: {answer}"))?;
-        }
-        Ok(())
-    })
-    .await;
+    for id in cluster.ids() {
+        cluster.client(id).wait_for("/health").await;
+    }
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
-        let answer = cluster.client(id).post("/fsm/query", "get").await;
-        assert_eq!(answer.expect(200).text(), "40", "node {id}");
+        assert_eq!(counter(&cluster.client(id)).await, "40", "node {id}");
     }
 }
 
@@ -227,11 +207,7 @@ async fn a_cluster_without_a_state_can_be_reset() {
         client.apply("add").await.expect(200);
     }
     for id in cluster.ids() {
-        until("a snapshot has the broken state", TIMEOUT, async || {
-            let stats = cluster.client(id).stats().await;
-            check(stats.snapshot_index > Some(60), || format!("{stats:?}"))
-        })
-        .await;
+        cluster.client(id).wait_for_snapshot(61).await;
     }
     cluster.kill_each(&cluster.ids());
     cluster.start_each(&cluster.ids());
@@ -242,7 +218,7 @@ async fn a_cluster_without_a_state_can_be_reset() {
         answer.map_err(|error| error.to_string())
     };
     let target = format!("/fsm/activate?module={}", active.module);
-    until("the leader reports how to continue", TIMEOUT, async || {
+    eventually("the leader reports how to continue", async || {
         let answer = post(target.clone()).await?;
         answer.has_status(409)?;
         let detail = answer.problem(409).detail;
@@ -250,21 +226,21 @@ async fn a_cluster_without_a_state_can_be_reset() {
     })
     .await;
     // The nodes may still elect another leader after their restart.
-    until("the leader refuses commands", TIMEOUT, async || {
+    eventually("the leader refuses commands", async || {
         let answer = post("/fsm/apply".to_owned()).await?;
         let code = answer.problem(503).code;
         check(code == "quarantined", || code)
     })
     .await;
 
-    until("the state is reset", TIMEOUT, async || {
+    eventually("the state is reset", async || {
         let answer = post(format!("{target}&state=reset")).await?;
         answer.has_status(200)
     })
     .await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader_client().await;
     for n in 1..=50 {
-        let answer = cluster.client(leader).apply("add").await;
+        let answer = leader.apply("add").await;
         assert_eq!(answer.expect(200).text(), n.to_string());
     }
     cluster.assert_equal_digests().await;

@@ -72,26 +72,26 @@ pub(crate) struct Fsm {
 }
 
 pub(crate) async fn fsm(client: &Client) -> Fsm {
-    client.get("/fsm").await.expect(200).json()
+    client.get_json("/fsm").await
 }
 
-/// Uploads a module and waits until it is [`ready`].
-pub(crate) async fn upload(cluster: &mut Cluster, bytes: Bytes) -> ModuleView {
-    let leader = cluster.leader().await;
+/// Uploads a module, waits until it is [`ready`], and returns its id.
+pub(crate) async fn upload(cluster: &mut Cluster, bytes: Bytes) -> String {
+    let leader = cluster.leader_client().await;
     let size = bytes.len() as u64;
-    let answer = cluster.client(leader).post("/fsm/modules", bytes).await;
+    let answer = leader.post("/fsm/modules", bytes).await;
     let view: ModuleView = answer.expect(201).json();
     assert_eq!(view.size, size);
     ready(cluster, &view.module, TIMEOUT).await;
-    view
+    view.module
 }
 
 /// Waits until a module is compiled on every running node.
 pub(crate) async fn ready(cluster: &mut Cluster, module: &String, deadline: Duration) {
-    let leader = cluster.leader().await;
+    let leader = cluster.leader_client().await;
     let running = cluster.running();
     until("every node has the module ready", deadline, async || {
-        let fsm = fsm(&cluster.client(leader)).await;
+        let fsm = fsm(&leader).await;
         let is_ready = |id: &u64| {
             fsm.nodes
                 .iter()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster, Outcome, guest};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -55,7 +55,7 @@ impl Writers {
     async fn wait_for_writes(&self) {
         let count = || self.acknowledged.load(Ordering::Relaxed);
         let goal = count() + 50;
-        until("more writes are acknowledged", TIMEOUT, async || {
+        eventually("more writes are acknowledged", async || {
             check(count() >= goal, || format!("{} of {goal}", count()))
         })
         .await;
@@ -86,12 +86,11 @@ async fn write(client: &Client, key: &str, then_delete: bool) -> Option<Option<S
 
 /// Sends an activation or a rollback, and returns the version of the module that is active afterwards.
 async fn switch(cluster: &mut Cluster, request: &str) -> Value {
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     client
         .post_ok(&format!("/machines/map/{request}"), "")
         .await;
-    let machine: Value = client.get("/machines/map").await.expect(200).json();
+    let machine: Value = client.get_json("/machines/map").await;
     machine["active"]["version"].clone()
 }
 
@@ -106,7 +105,7 @@ async fn the_map_goes_through_four_languages_and_back_without_losing_a_write() {
         activations.insert(language, format!("activate?module={}", module.module));
     }
     let client = cluster.client(1);
-    client.add_machine("map", guest("map-rust"), "").await;
+    client.add_guest("map", "map-rust").await;
     for text in AWKWARD {
         let command = json!({"op": "set", "key": text, "value": text});
         client
@@ -125,14 +124,9 @@ async fn the_map_goes_through_four_languages_and_back_without_losing_a_write() {
         cluster.restart(killed).await;
         if language == "js" {
             // The log no longer has its beginning, so the new node needs a snapshot.
-            until("every node has purged its log", TIMEOUT, async || {
-                for id in cluster.ids() {
-                    let stats = cluster.client(id).stats().await;
-                    check(stats.purged_index > Some(0), || format!("{stats:?}"))?;
-                }
-                Ok(())
-            })
-            .await;
+            for id in cluster.ids() {
+                cluster.client(id).wait_for_purge_beyond(Some(0)).await;
+            }
             cluster.grow_to(4).await;
         }
     }
@@ -164,8 +158,7 @@ async fn the_map_goes_through_four_languages_and_back_without_losing_a_write() {
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
 async fn the_exports_in_go_survive_large_commands_and_collections() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     // Without collections, the commands would need several times this memory.
     client
         .add_machine("map", guest("map-go"), "&memory_mb=128")

@@ -1,8 +1,8 @@
 //! Several state machines over one log: each has its own state, module and troubles.
 
 use futures::future::join_all;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -20,9 +20,8 @@ struct Listed {
 /// Three nodes with these machines beside the main one, each a counter that fails on command.
 pub(crate) async fn start(names: &[&str], flags: &[&str]) -> (Cluster, Client) {
     let mut cluster = Cluster::start_with(3, flags).await;
-    let module = upload(&mut cluster, faulty()).await.module;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let module = upload(&mut cluster, faulty()).await;
+    let client = cluster.leader_client().await;
     for name in names {
         let added = add(&client, name, &module).await;
         assert_eq!(added, 201, "{name}");
@@ -38,53 +37,43 @@ async fn add(client: &Client, name: &str, module: &str) -> u16 {
         .status
 }
 
-pub(crate) async fn apply(client: &Client, machine: &str, command: &str) -> String {
-    let target = format!("/machines/{machine}/apply");
-    let answer = client.post_until_final(&target, command.to_owned()).await;
-    answer.expect(200).text().to_owned()
-}
-
-pub(crate) async fn query(client: &Client, machine: &str, query: &str) -> String {
-    let target = format!("/machines/{machine}/query");
-    let answer = client.post_until_final(&target, query.to_owned()).await;
-    answer.expect(200).text().to_owned()
-}
-
 async fn listed(client: &Client) -> Vec<Listed> {
-    client.get("/machines").await.expect(200).json()
+    client.get_json("/machines").await
 }
 
 #[tokio::test]
 async fn machines_have_their_own_states_modules_and_events() {
     let (mut cluster, client) = start(&["one", "two"], &[]).await;
-    let books = upload(&mut cluster, ledger()).await.module;
+    let books = upload(&mut cluster, ledger()).await;
     assert_eq!(add(&client, "books", &books).await, 201);
     assert_eq!(add(&client, "books", &books).await, 200, "repeated");
     // Each of them would begin with an empty state.
     let together = join_all((0..4).map(|_| add(&client, "together", &books))).await;
     assert_eq!(together.iter().filter(|status| **status == 201).count(), 1);
     let other = listed(&client).await;
-    let names: Vec<&str> = other.iter().map(|it| it.machine.as_str()).collect();
+    let names: Vec<&str> = other.iter().map(|listed| listed.machine.as_str()).collect();
     assert_eq!(names, ["main", "books", "one", "together", "two"]);
     assert_eq!(other[1].name.as_deref(), Some("ledger"));
 
     client.put("key", "value").await;
     for expected in ["1", "2"] {
-        assert_eq!(apply(&client, "one", "add").await, expected);
+        assert_eq!(client.command("one", "add").await, expected);
     }
-    assert_eq!(apply(&client, "two", "add").await, "1");
+    assert_eq!(client.command("two", "add").await, "1");
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(query(&client, "one", "get").await, "2");
-        assert_eq!(query(&client, "two", "get").await, "1");
-        assert_eq!(client.value("key").await.expect("the key"), "value");
+        assert_eq!(client.query("one", "get").await, "2");
+        assert_eq!(client.query("two", "get").await, "1");
+        client.assert_value("key", "value").await;
     }
 
     // Also a machine that has had no command for a while.
-    until("all digests name the same entry", TIMEOUT, async || {
+    eventually("all digests name the same entry", async || {
         let stats = client.stats().await;
         let all = stats.machines.into_values().chain([stats.fsm]);
-        let marks: Vec<_> = all.map(|it| it.digest.expect("a digest")).collect();
+        let marks: Vec<_> = all
+            .map(|machine| machine.digest.expect("a digest"))
+            .collect();
         let is_same = marks.iter().all(|mark| mark.index == marks[0].index);
         check(is_same, || format!("{marks:?}"))
     })
@@ -92,15 +81,12 @@ async fn machines_have_their_own_states_modules_and_events() {
 
     let metrics = client.get("/metrics").await.expect(200);
     let info = r#"rkv_fsm_module_info{machine="books",name="ledger","#;
-    assert!(metrics.text().contains(info), "{metrics}");
+    assert_contains!(metrics.text(), info);
 
-    let mut events = client
-        .listen("/machines/two/events", None)
-        .await
-        .expect("a stream");
-    apply(&client, "one", "emit 1").await;
+    let mut events = client.stream("/machines/two/events").await;
+    client.command("one", "emit 1").await;
     let of_other = client.stats().await.last_log_index;
-    apply(&client, "two", "emit 1").await;
+    client.command("two", "emit 1").await;
     let event = events.next().await.json();
     assert_eq!(event.key, "emitted");
     // The stream of one machine has no events of another, which came first.
@@ -110,11 +96,11 @@ async fn machines_have_their_own_states_modules_and_events() {
     let reset = format!("/machines/one/activate?module={books}&state=reset");
     client.post_ok(&reset, "").await;
     client.post("/machines/one/apply", "add").await.problem(422);
-    assert_eq!(apply(&client, "two", "add").await, "2");
+    assert_eq!(client.command("two", "add").await, "2");
     client
         .post_ok("/machines/one/rollback?state=previous", "")
         .await;
-    assert_eq!(query(&client, "one", "get").await, "2");
+    assert_eq!(client.query("one", "get").await, "2");
     cluster.assert_equal_digests().await;
 }
 
@@ -129,7 +115,7 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
         for n in 0..40 {
             let machine = (n + round) % 2;
             counts[machine] += 1;
-            let count = apply(&client, ["one", "two"][machine], "add").await;
+            let count = client.command(["one", "two"][machine], "add").await;
             assert_eq!(count, counts[machine].to_string());
             client.put(&format!("key-{n}"), round.to_string()).await;
         }
@@ -137,15 +123,13 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
             cluster.grow_to(4).await;
             continue;
         }
-        let all = cluster.ids();
-        cluster.kill_together(&all);
-        cluster.start_each(&all);
+        cluster.kill_and_start_all();
         cluster.ready().await;
     }
     for id in cluster.ids() {
         let client = cluster.client(id);
         for (machine, count) in ["one", "two"].into_iter().zip(counts) {
-            assert_eq!(query(&client, machine, "get").await, count.to_string());
+            assert_eq!(client.query(machine, "get").await, count.to_string());
         }
         let purged = client.stats().await.purged_index;
         assert!(purged > Some(30), "{purged:?}");
@@ -157,23 +141,21 @@ async fn machines_survive_restarts_and_reach_new_nodes() {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_new_node_is_ready_only_when_a_slow_machine_has_caught_up() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     // The last attempt of a command gets ten times this fuel.
     client
         .add_machine("slow", faulty(), "&fuel=300000000")
         .await;
     // More than one batch, so that the machine shows its module before it gets to the slow command.
     for _ in 0..22 {
-        join_all((0..50).map(|_| apply(&client, "slow", "add"))).await;
+        join_all((0..50).map(|_| client.command("slow", "add"))).await;
     }
     let spun = client.post_until_final("/machines/slow/apply", "spin");
     spun.await.problem(422);
-    let id = cluster.prepare();
-    cluster.node_mut(id).start();
+    let id = cluster.start_new_node();
     let new = cluster.client(id);
     new.wait_for("/readyz").await;
-    let stats: Value = new.get("/stats").await.expect(200).json();
+    let stats: Value = new.get_json("/stats").await;
     assert_eq!(stats["machines"]["slow"]["traps"], 1, "{stats}");
 }
 
@@ -184,16 +166,15 @@ async fn the_trouble_of_a_machine_delays_no_other() {
     let target = "/machines/bad/apply";
     for trouble in ["panic", "spin", "recurse", "eat"] {
         client.post_until_final(target, trouble).await.problem(422);
-        apply(&client, "good", "add").await;
+        client.command("good", "add").await;
     }
-    apply(&client, "bad", "panic-in 1").await;
-    apply(&client, "good", "add").await;
+    client.command("bad", "panic-in 1").await;
+    client.command("good", "add").await;
 
     // Enough fuel for minutes.
     let module = listed(&client).await;
-    assert!(module.iter().any(|it| it.machine == "bad"));
-    let active: Value = client.get("/machines/bad").await.expect(200).json();
-    let module = active["active"]["module"].as_str().expect("a module");
+    assert!(module.iter().any(|listed| listed.machine == "bad"));
+    let module = &client.module_of("bad").await;
     let slow = format!("/machines/bad/activate?module={module}&state=reset&fuel=100000000000");
     client.post_ok(&slow, "").await;
     let mut spinning = Box::pin(client.post(target, "spin"));
@@ -202,7 +183,7 @@ async fn the_trouble_of_a_machine_delays_no_other() {
         tokio::select! {
             biased;
             answer = &mut spinning => panic!("it has ended: {answer}"),
-            answer = apply(&client, "good", "add") => assert_eq!(answer, count.to_string()),
+            answer = client.command("good", "add") => assert_eq!(answer, count.to_string()),
         }
     }
     cluster.kill_each(&cluster.ids());
@@ -211,12 +192,8 @@ async fn the_trouble_of_a_machine_delays_no_other() {
 #[tokio::test]
 async fn a_removed_machine_leaves_nothing() {
     let (mut cluster, client) = start(&["jobs"], &[]).await;
-    let active: Value = client.get("/machines/jobs").await.expect(200).json();
-    let module = active["active"]["module"]
-        .as_str()
-        .expect("a module")
-        .to_owned();
-    apply(&client, "jobs", "add").await;
+    let module = client.module_of("jobs").await;
+    client.command("jobs", "add").await;
     let uploaded = format!("/fsm/modules/{module}");
     client.delete(&uploaded).await.problem(409);
     client.delete("/machines/main").await.problem(400);
@@ -229,14 +206,14 @@ async fn a_removed_machine_leaves_nothing() {
     client.delete("/machines/jobs").await.expect(200);
     client.delete("/machines/never").await.problem(404);
     assert_eq!(add(&client, "jobs", &module).await, 201);
-    assert_eq!(apply(&client, "jobs", "add").await, "1");
+    assert_eq!(client.command("jobs", "add").await, "1");
     client.delete("/machines/jobs?force=true").await.expect(200);
     client.delete("/kept/jobs").await.expect(200);
     client.delete(&uploaded).await.expect(200);
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
         let folder = cluster.data_dir(id).join("machines");
-        until("its files are deleted", TIMEOUT, async || {
+        eventually("its files are deleted", async || {
             let left = std::fs::read_dir(&folder).map_or(0, Iterator::count);
             check(left == 0, || format!("{left} folders"))
         })
@@ -250,8 +227,7 @@ async fn a_removed_machine_leaves_nothing() {
 async fn machines_come_and_go_during_snapshots() {
     let flags = ["--snapshot-entries", "5", "--keep-entries", "1"];
     let (mut cluster, client) = start(&["stays"], &flags).await;
-    let all: Value = client.get("/machines/stays").await.expect(200).json();
-    let module = all["active"]["module"].as_str().expect("a module");
+    let module = &client.module_of("stays").await;
     let backups = async {
         loop {
             let backup = client.get("/backup").await;
@@ -263,7 +239,7 @@ async fn machines_come_and_go_during_snapshots() {
         for count in 1..=30 {
             assert_eq!(add(&client, "goes", module).await, 201);
             for machine in ["goes", "stays"] {
-                apply(&client, machine, "add").await;
+                client.command(machine, "add").await;
             }
             client.put("key", count.to_string()).await;
             client.delete("/machines/goes").await.expect(200);
@@ -274,7 +250,7 @@ async fn machines_come_and_go_during_snapshots() {
         () = backups => {}
     }
     assert_eq!(cluster.running().len(), 3, "a node has exited");
-    assert_eq!(query(&client, "stays", "get").await, "30");
+    assert_eq!(client.query("stays", "get").await, "30");
     cluster.assert_equal_digests().await;
 }
 
@@ -283,7 +259,7 @@ async fn machines_come_and_go_during_snapshots() {
 async fn machines_have_their_own_logs() {
     let (_cluster, client) = start(&["one", "two"], &[]).await;
     let texts = async |path: &str| {
-        let messages: Vec<Value> = client.get(path).await.expect(200).json();
+        let messages: Vec<Value> = client.get_json(path).await;
         let text = |message: &Value| message["text"].as_str().expect("a text").to_owned();
         messages.iter().map(text).collect::<String>()
     };

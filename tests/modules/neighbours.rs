@@ -2,49 +2,39 @@
 
 use futures::future::join_all;
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
 use serde_json::{Value, json};
 
 use crate::deadly::{POISON, supervise};
-use crate::guests::{Fsm, faulty, jobs};
-use crate::machines::{apply, query, start};
+use crate::guests::{faulty, jobs};
+use crate::machines::start;
 
 const ROOT: [(&str, &str); 1] = [("authorization", "Basic cm9vdDpzZWNyZXQ=")];
 
 /// One node with a counter beside the store.
 async fn start_one(name: &str, flags: &[&str]) -> (Cluster, Client) {
-    let cluster = Cluster::start_with(1, flags).await;
-    let client = cluster.client(1);
+    let (cluster, client) = Cluster::single(flags).await;
     client.add_machine(name, faulty(), "").await;
     (cluster, client)
 }
 
-/// Makes the leader ask for a snapshot, as it does after each activation in the main machine. Returns the index of that.
-pub(crate) async fn ask_for_snapshot(client: &Client) -> u64 {
-    let overview: Value = client.get("/fsm").await.expect(200).json();
+/// Makes the leader ask for a snapshot, as it does after each activation in the main machine. Waits until it is written.
+pub(crate) async fn take_snapshot(client: &Client) {
+    let overview: Value = client.get_json("/fsm").await;
     let module = overview["active"]["module"].as_str().expect("a module");
     let fuel = overview["active"]["limits"]["fuel_per_entry"]
         .as_u64()
         .expect("a limit");
     let target = format!("/fsm/activate?module={module}&fuel={}", fuel + 1);
     let switched: Value = client.post_ok(&target, "").await.json();
-    switched["index"].as_u64().expect("an index")
-}
-
-pub(crate) async fn wait_for_snapshot(client: &Client, index: u64) {
-    until("there is a snapshot", TIMEOUT, async || {
-        let newest = client.stats().await.snapshot_index;
-        check(newest >= Some(index), || format!("{newest:?}"))
-    })
-    .await;
+    let index = switched["index"].as_u64().expect("an index");
+    client.wait_for_snapshot(index).await;
 }
 
 async fn require_users(client: &Client) {
     client.post("/users/root", "secret").await.expect(200);
-    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
-        client.send(Method::PUT, path, "").await.expect(200);
-    }
+    client.enable_auth().await;
 }
 
 /// The snapshot listed the machine and did not have its state, so the node never started again.
@@ -55,28 +45,27 @@ async fn a_node_starts_after_a_removal_between_a_checkpoint_and_its_snapshot() {
     // So it gets both entries at once.
     cluster.node_mut(id).kill9();
     for _ in 0..40 {
-        apply(&client, "stays", "add").await;
+        client.command("stays", "add").await;
     }
-    wait_for_snapshot(&client, 1).await;
+    client.wait_for_snapshot(1).await;
     client.delete("/machines/goes").await.expect(200);
     cluster.restart(id).await;
     let follower = cluster.client(id);
-    wait_for_snapshot(&follower, 1).await;
+    follower.wait_for_snapshot(1).await;
     cluster.restart_with(id, None).await;
-    assert_eq!(query(&follower, "stays", "get").await, "40");
+    assert_eq!(follower.query("stays", "get").await, "40");
 }
 
 /// Each trap replaced the instance from which the state was being read.
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     // The query also exceeds the tenfold fuel of its last attempt.
     client.add_machine("jobs", jobs(), "&fuel=2000000").await;
     let job = json!({ "add": { "task": "x".repeat(100_000) } }).to_string();
     for _ in 0..40 {
-        apply(&client, "jobs", &job).await;
+        client.command("jobs", &job).await;
     }
     let too_long = " ".repeat(4_000_000) + "\"open\"";
     let traps = (0..4).map(async |_| {
@@ -86,7 +75,7 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
         }
     });
     let snapshots = async {
-        wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+        take_snapshot(&client).await;
         client.get("/backup").await.expect(200);
     };
     tokio::select! {
@@ -94,29 +83,27 @@ async fn a_large_machine_that_traps_all_the_time_prevents_no_snapshot() {
         () = snapshots => {}
     }
     cluster.restart_with(1, None).await;
-    assert_eq!(apply(&client, "jobs", &job).await, "41");
+    assert_eq!(client.command("jobs", &job).await, "41");
 }
 
 /// Its snapshot does not fit beside its state.
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_machine_that_is_more_than_half_full_is_saved_and_can_get_more_memory() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     client.add_machine("jobs", jobs(), "&memory_mb=16").await;
-    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    take_snapshot(&client).await;
     let job = json!({ "add": { "task": "x".repeat(100_000) } }).to_string();
     for _ in 0..100 {
-        apply(&client, "jobs", &job).await;
+        client.command("jobs", &job).await;
     }
-    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    take_snapshot(&client).await;
     assert_eq!(client.get("/readyz").await.text(), "ok\n");
 
-    let overview: Fsm = client.get("/machines/jobs").await.expect(200).json();
-    let module = overview.active.module;
+    let module = client.module_of("jobs").await;
     let more = format!("/machines/jobs/activate?module={module}&memory_mb=128");
     client.post_ok(&more, "").await;
-    assert_eq!(apply(&client, "jobs", &job).await, "101");
+    assert_eq!(client.command("jobs", &job).await, "101");
 }
 
 /// The wrong state stayed in the node's snapshots, and was back after a restart.
@@ -129,20 +116,20 @@ async fn the_repair_of_a_machine_lasts() {
         .restart_with(id, Some("command-garbled=1*return->off"))
         .await;
     let wrong = cluster.client(id);
-    apply(&client, "one", "add").await;
-    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
-    apply(&client, "two", "add").await;
-    until("the machine was repaired", TIMEOUT, async || {
+    client.command("one", "add").await;
+    take_snapshot(&client).await;
+    client.command("two", "add").await;
+    eventually("the machine was repaired", async || {
         let one = &wrong.stats().await.machines["one"];
         check(one.repairs > 0 && one.quarantine.is_none(), || {
             format!("{one:?}")
         })
     })
     .await;
-    assert_eq!(query(&wrong, "one", "get").await, "1");
+    assert_eq!(wrong.query("one", "get").await, "1");
     cluster.restart_with(id, None).await;
     for machine in ["one", "two"] {
-        assert_eq!(query(&wrong, machine, "get").await, "1");
+        assert_eq!(wrong.query(machine, "get").await, "1");
     }
     cluster.assert_equal_digests().await;
 }
@@ -151,13 +138,13 @@ async fn the_repair_of_a_machine_lasts() {
 #[tokio::test]
 async fn a_command_that_crashes_the_node_is_skipped_in_a_new_machine() {
     let (mut cluster, client) = start_one("old", &["--checkpoint-interval-ms", "200"]).await;
-    wait_for_snapshot(&client, ask_for_snapshot(&client).await).await;
+    take_snapshot(&client).await;
     cluster.restart_with(1, Some(POISON)).await;
     client.add_machine("new", faulty(), "").await;
-    apply(&client, "new", "add").await;
+    client.command("new", "add").await;
     let sent = client.try_send(Method::POST, "/machines/new/apply", "add poison");
     assert!(sent.await.is_err());
-    until("the machine serves again", TIMEOUT, async || {
+    eventually("the machine serves again", async || {
         supervise(&mut cluster);
         let asked = client.try_send(Method::POST, "/machines/new/query", "get");
         let answer = asked.await.map_err(|error| error.to_string())?;
@@ -169,8 +156,7 @@ async fn a_command_that_crashes_the_node_is_skipped_in_a_new_machine() {
 #[tokio::test]
 async fn neither_rights_nor_other_machines_wait_for_the_main_one() {
     let (mut cluster, client) = start_one("good", &["--request-timeout-ms", "3000"]).await;
-    let good: Fsm = client.get("/machines/good").await.expect(200).json();
-    let module = good.active.module;
+    let module = client.module_of("good").await;
     let slow = format!("/fsm/activate?module={module}&state=reset&fuel=100000000000");
     client.post_ok(&slow, "").await;
     require_users(&client).await;
@@ -192,7 +178,7 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
         .restart_with(1, Some("apply-fails=2*return->off"))
         .await;
     let listen = async |path: &str| client.listen(&format!("{path}/events"), None).await;
-    query(&client, "good", "get").await;
+    client.query("good", "get").await;
     let mut good = listen("/machines/good").await.expect("a stream");
     for machine in ["/machines/bad", "/fsm"] {
         let mut events = listen(machine).await.expect("a stream");
@@ -201,12 +187,12 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
             .await
             .problem(504);
         assert_eq!(events.next().await.event, "failed");
-        assert_eq!(listen(machine).await.err().map(|it| it.status), Some(503));
-        let ready = client.get("/readyz").await;
-        assert!(
-            ready.text().contains("[!]machine bad: quarantine"),
-            "{ready}"
+        assert_eq!(
+            listen(machine).await.err().map(|answer| answer.status),
+            Some(503)
         );
+        let ready = client.get("/readyz").await;
+        assert_contains!(ready.text(), "[!]machine bad: quarantine");
     }
     cluster.node(1).wait_for_log("has halted").await;
     let log = cluster.node(1).log();
@@ -215,7 +201,7 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
         halted.expect("a line").contains(r#""machine":"bad""#),
         "{log}"
     );
-    apply(&client, "good", "emit 1").await;
+    client.command("good", "emit 1").await;
     assert_eq!(good.next().await.json().key, "emitted");
     listen("/machines/good").await.expect("a stream");
 }
@@ -224,7 +210,7 @@ async fn a_quarantine_ends_the_streams_of_its_machine_and_no_other() {
 async fn a_stream_ends_with_its_machine_or_with_the_right_to_it() {
     let (_cluster, client) = start_one("goes", &[]).await;
     client.add_machine("stays", faulty(), "").await;
-    let listen = async |path| client.listen(path, None).await.expect("a stream");
+    let listen = async |path| client.stream(path).await;
     let mut goes = listen("/machines/goes/events").await;
     let mut stays = listen("/machines/stays/events").await;
     client.delete("/machines/goes").await.expect(200);
@@ -254,7 +240,7 @@ async fn a_follower_forwards_for_a_machine_after_others_were_busy() {
         for answer in join_all(commands).await {
             answer.expect(200);
         }
-        assert_eq!(query(&client, name, "get").await, CLIENTS.to_string());
+        assert_eq!(client.query(name, "get").await, CLIENTS.to_string());
     }
     client.send(Method::PUT, "/keys/a", "1").await.expect(200);
 }

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use reqwest::Method;
 use rkv_tests::Cluster;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 
 use crate::faults::start;
-use crate::guests::fsm;
 
 /// Waits until the only warning of each node begins with `name`.
 async fn wait_for_warning(cluster: &Cluster, name: Option<&str>) {
     for id in cluster.ids() {
         let client = cluster.client(id);
-        until("the nodes are ready and warn", TIMEOUT, async || {
+        eventually("the nodes are ready and warn", async || {
             let answer = client.get("/readyz").await;
             let warnings = answer
                 .text()
@@ -39,13 +38,13 @@ async fn commands_go_on_after_a_timer_that_panics() {
     apply("panic-in 100").await.expect(200);
     wait_for_warning(&cluster, Some("timers")).await;
     assert_eq!(apply("add").await.expect(200).text(), "2");
-    let view: serde_json::Value = client.get("/fsm").await.expect(200).json();
+    let view: serde_json::Value = client.get_json("/fsm").await;
     let warning = view["nodes"][0]["warnings"][0].as_str().unwrap_or_default();
     assert!(warning.contains("clock stands still"), "{view}");
     cluster.assert_equal_digests().await;
 
     // A restart replays the same. Another activation ends the trouble with its cause.
-    let active = fsm(&client).await.active.module;
+    let active = client.active_module().await;
     let reset = format!("/fsm/activate?module={active}&state=reset");
     client.post_ok(&reset, "").await;
     wait_for_warning(&cluster, None).await;
@@ -69,7 +68,7 @@ async fn a_module_that_cannot_read_its_snapshots_keeps_its_state_over_a_restart(
     wait_for_warning(&cluster, Some("snapshot")).await;
     cluster.kill_each(&cluster.ids());
     cluster.start_each(&cluster.ids());
-    until("the state is whole after a restart", TIMEOUT, async || {
+    eventually("the state is whole after a restart", async || {
         let answer = client.try_send(Method::POST, "/fsm/query", "get").await?;
         answer.has_status(200)?;
         check(answer.text() == "80", || answer.to_string())

@@ -1,6 +1,6 @@
 //! The README's example `quota`, which takes over the map of the bundled store.
 
-use rkv_tests::{Client, Cluster, guest};
+use rkv_tests::{Client, Cluster, assert_contains, guest};
 use serde_json::Value;
 
 use crate::guests::upload;
@@ -14,11 +14,10 @@ async fn keys_in_the_map(client: &Client) -> usize {
 
 #[tokio::test]
 async fn quota_enforces_its_limit_and_leaves_the_keys_on_disk() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     client.put("acme/a", "1").await;
     client.put("quota/acme/", "keys=2").await;
-    let module = upload(&mut cluster, guest("rkv-quota")).await.module;
+    let module = upload(&mut cluster, guest("rkv-quota")).await;
     let activate = format!("/fsm/activate?module={module}");
 
     client.post_ok(&activate, "").await;
@@ -26,7 +25,7 @@ async fn quota_enforces_its_limit_and_leaves_the_keys_on_disk() {
     client.put("acme/b", "2").await;
     let refused = client.post("/keys/acme/c", "3").await.problem(422);
     let expected = "acme/ would have 3 keys, and its quota is 2";
-    assert!(refused.detail.contains(expected), "{}", refused.detail);
+    assert_contains!(refused.detail, expected);
 
     let rolled_back = client.post_until_final("/fsm/rollback", "").await;
     rolled_back.expect(200);
@@ -35,5 +34,5 @@ async fn quota_enforces_its_limit_and_leaves_the_keys_on_disk() {
 
     client.post_ok(&activate, "").await;
     let refused = client.post("/keys/acme/d", "4").await.problem(422);
-    assert!(refused.detail.contains("4 keys"), "{}", refused.detail);
+    assert_contains!(refused.detail, "4 keys");
 }

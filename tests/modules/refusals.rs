@@ -1,6 +1,6 @@
 //! Requests to `/fsm` that are refused.
 
-use rkv_tests::Cluster;
+use rkv_tests::{Cluster, assert_contains};
 
 use crate::guests::{fsm, quota, upload};
 
@@ -8,9 +8,7 @@ const UNKNOWN: &str = "000000000000000000000000000000000000000000000000000000000
 
 #[tokio::test]
 async fn an_invalid_module_is_refused_with_the_reason() {
-    let mut cluster = Cluster::start_with(1, &["--max-module-bytes", "524288"]).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let (_cluster, client) = Cluster::single(&["--max-module-bytes", "524288"]).await;
     let cases: [(&[u8], &str); 3] = [
         (b"hello", "not a WebAssembly binary"),
         (b"\0asm\x01\0\0\0\x7f", "cannot be made a component"),
@@ -18,25 +16,23 @@ async fn an_invalid_module_is_refused_with_the_reason() {
     ];
     for (bytes, words) in cases {
         let problem = client.post("/fsm/modules", bytes).await.problem(422);
-        assert!(problem.detail.contains(words), "{}", problem.detail);
+        assert_contains!(problem.detail, words);
     }
     let limit = client.post("/fsm/modules", vec![0; 1 << 20]).await;
     assert_eq!(limit.problem(413).limit, Some(1 << 19));
-    let modules: Vec<serde_json::Value> = client.get("/fsm/modules").await.expect(200).json();
+    let modules: Vec<serde_json::Value> = client.get_json("/fsm/modules").await;
     assert_eq!(modules.len(), 1, "only the bundled store: {modules:?}");
 }
 
 #[tokio::test]
 async fn modules_can_be_listed_and_removed_unless_they_are_needed() {
-    let mut cluster = Cluster::start(1).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
-    let bundled = fsm(&client).await.active.module;
-    let module = upload(&mut cluster, quota()).await.module;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let bundled = client.active_module().await;
+    let module = upload(&mut cluster, quota()).await;
     client.post("/fsm/modules", quota()).await.expect(200);
 
     let path = format!("/fsm/modules/{module}");
-    let info: serde_json::Value = client.get(&path).await.expect(200).json();
+    let info: serde_json::Value = client.get_json(&path).await;
     assert_eq!(info["description"]["schema"], 3);
     client.delete(&path).await.expect(200);
     client.get(&path).await.problem(404);
@@ -52,7 +48,7 @@ async fn modules_can_be_listed_and_removed_unless_they_are_needed() {
 async fn an_invalid_activation_changes_nothing() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     let client = cluster.client(leader);
     let before = fsm(&client).await.active;
 
@@ -74,11 +70,7 @@ async fn an_invalid_activation_changes_nothing() {
         .post(&format!("{target}&expect={UNKNOWN}"), "")
         .await
         .problem(409);
-    assert!(
-        conflict.detail.contains(&before.module),
-        "{}",
-        conflict.detail
-    );
+    assert_contains!(conflict.detail, &before.module);
     client.post("/fsm/rollback", "").await.problem(409);
 
     let after = fsm(&client).await.active;

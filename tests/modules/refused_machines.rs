@@ -8,15 +8,14 @@ use crate::guests::{faulty, upload};
 
 /// A single node, and a module that keeps its state in memory, so that a quota is refused.
 async fn start() -> (Cluster, Client, String) {
-    let mut cluster = Cluster::start(1).await;
-    let module = upload(&mut cluster, faulty()).await.module;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let module = upload(&mut cluster, faulty()).await;
     (cluster, client, module)
 }
 
 async fn module_of(client: &Client, name: &str) -> Option<Value> {
-    let all: Vec<Value> = client.get("/machines").await.expect(200).json();
-    let machine = all.into_iter().find(|it| it["machine"] == name)?;
+    let all: Vec<Value> = client.get_json("/machines").await;
+    let machine = all.into_iter().find(|machine| machine["machine"] == name)?;
     Some(machine["module"].clone())
 }
 

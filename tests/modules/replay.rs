@@ -1,7 +1,7 @@
 //! Dry runs also replay the newest commands, with the active module and with the new one.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster, assert_contains};
 use serde::Deserialize;
 use serde_json::Value;
@@ -50,8 +50,8 @@ struct Versions {
 impl Versions {
     async fn start(size: u64, flags: &[&str]) -> Self {
         let mut cluster = Cluster::start_with(size, flags).await;
-        let old = upload(&mut cluster, faulty()).await.module;
-        let new = upload(&mut cluster, faulty_next()).await.module;
+        let old = upload(&mut cluster, faulty()).await;
+        let new = upload(&mut cluster, faulty_next()).await;
         let leader = cluster.leader().await;
         let versions = Self {
             cluster,
@@ -151,7 +151,7 @@ async fn other_results_of_a_new_version_are_named() {
     // The state that the activation replaced is kept, so the commands after it can be replayed.
     versions.activate(&versions.new, "").await;
     apply_all(&client, "/fsm", &["add", "refuse", "who"]).await;
-    let back = until("the replaced state is written", TIMEOUT, async || {
+    let back = eventually("the replaced state is written", async || {
         // An entry after the last byte makes it usable.
         apply_all(&client, "/fsm", &["add"]).await;
         let back = replay(&client, "/fsm", &versions.old, "").await;
@@ -174,11 +174,8 @@ async fn a_module_that_traps_again_and_again_ends_only_its_replay() {
     apply_all(&client, "/fsm", &["add"]).await;
     apply_all(&client, "/fsm", &["who"; 12]).await;
     let replay = replay(&client, "/fsm", &versions.new, "").await;
-    assert_eq!(
-        (replay.commands, replay.differences),
-        (11, 10),
-        "{replay:?}"
-    );
+    assert_eq!(replay.commands, 11, "{replay:?}");
+    assert_eq!(replay.differences, 10, "{replay:?}");
     assert!(
         replay
             .found()
@@ -202,9 +199,9 @@ async fn a_replay_changes_nothing_on_its_node() {
     versions.cluster.wait_until_applied().await;
     let node = versions.cluster.follower().await;
     let tried = versions.cluster.client(node);
-    let mut events = tried.listen("/fsm/events", None).await.expect("a stream");
+    let mut events = tried.stream("/fsm/events").await;
     let traps = async || {
-        let fsm: Value = tried.get("/fsm").await.expect(200).json();
+        let fsm: Value = tried.get_json("/fsm").await;
         let nodes = fsm["nodes"].as_array().expect("nodes").clone();
         nodes
             .into_iter()
@@ -237,7 +234,7 @@ async fn the_newest_commands_are_replayed_from_a_snapshot() {
     apply_all(&client, "/fsm", &["refuse"]).await;
     // The log is kept from the older of two snapshots, and a quick burst of commands leads to only one.
     let mut sent = 1;
-    until("the log has lost the first commands", TIMEOUT, async || {
+    eventually("the log has lost the first commands", async || {
         apply_all(&client, "/fsm", &["add"; 50]).await;
         sent += 50;
         let all = replay(&client, "/fsm", &versions.new, "?commands=100000").await;
@@ -266,16 +263,13 @@ async fn the_number_of_commands_can_be_chosen() {
     assert!(off.get("replay").is_none(), "{off}");
     for (query, commands, differences) in [("?commands=2", 2, 0), ("?commands=100000", 3, 1)] {
         let replay = replay(&client, "/fsm", &versions.new, query).await;
-        assert_eq!(
-            (replay.commands, replay.differences),
-            (commands, differences),
-            "{replay:?}"
-        );
+        assert_eq!(replay.commands, commands, "{replay:?}");
+        assert_eq!(replay.differences, differences, "{replay:?}");
     }
     for bad in ["100001", "-1", "many", "", "1.5"] {
         let target = format!("/fsm/modules/{}/dry-run?commands={bad}", versions.new);
         let problem = client.post(&target, "").await.problem(400);
-        assert!(problem.detail.contains("commands"), "{problem:?}");
+        assert_contains!(problem.detail, "commands");
     }
 }
 

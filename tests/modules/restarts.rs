@@ -1,19 +1,13 @@
 //! A restart changes no result of a memory machine, or else the machine stops. The words are those of `tests/guests/wasi`.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, guest};
-use serde_json::Value;
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains, guest};
 
 use crate::foreign::upload_large;
 
-const FLAGS: [&str; 4] = [
-    "--checkpoint-interval-ms",
-    "200",
-    "--snapshot-entries",
-    "30",
-];
-const APPLY: &str = "/machines/it/apply";
+const FLAGS: [&str; 2] = ["--checkpoint-interval-ms=200", "--snapshot-entries=30"];
+
 const QUERY: &str = "/machines/it/query";
 
 async fn start(nodes: u64, flags: &[&str]) -> Cluster {
@@ -25,16 +19,12 @@ async fn start(nodes: u64, flags: &[&str]) -> Cluster {
     cluster
 }
 
-async fn send(client: &Client, path: &str, word: &'static str) -> String {
-    client.post_ok(path, word).await.text().to_owned()
-}
-
 /// Sends `word` until the node has a newer snapshot.
 async fn fill_a_snapshot(client: &Client, word: &'static str) -> u64 {
     let (before, mut commands) = (client.stats().await.applied_index, 0);
-    until("a snapshot is taken", TIMEOUT, async || {
+    eventually("a snapshot is taken", async || {
         for _ in 0..10 {
-            send(client, APPLY, word).await;
+            client.command("it", word).await;
             commands += 1;
         }
         let stats = client.stats().await;
@@ -47,7 +37,7 @@ async fn fill_a_snapshot(client: &Client, word: &'static str) -> u64 {
 /// Waits until the node refuses `last` because its results have changed, or answers it. Returns whether it has answered.
 /// Panics at any answer but `expected`, also in a stale read.
 async fn has_or_stops(client: &Client, expected: &str, may_stop: bool) -> bool {
-    until("the node answers or stops", TIMEOUT, async || {
+    eventually("the node answers or stops", async || {
         let mut has_answered = true;
         for path in [&format!("{QUERY}?consistency=stale"), QUERY] {
             let answer = client.try_send(Method::POST, path, "last").await?;
@@ -71,25 +61,23 @@ async fn assert_equal_results(mut cluster: Cluster, words: [&'static str; 2]) {
     let client = cluster.client(leader);
     let cold = cluster.others(leader)[0];
     for word in words {
-        send(&client, QUERY, word).await;
-        cluster.node_mut(cold).kill9();
-        cluster.restart(cold).await;
-        let result = send(&client, APPLY, word).await;
+        client.query("it", word).await;
+        cluster.kill_and_restart(cold).await;
+        let result = client.command("it", word).await;
         for id in cluster.ids() {
-            assert_eq!(send(&cluster.client(id), QUERY, "last").await, result);
+            assert_eq!(cluster.client(id).query("it", "last").await, result);
         }
-        cluster.kill_together(&cluster.ids());
-        cluster.start_each(&cluster.ids());
+        cluster.kill_and_start_all();
         cluster.ready().await;
         for id in cluster.ids() {
-            assert_eq!(send(&cluster.client(id), QUERY, "last").await, result);
+            assert_eq!(cluster.client(id).query("it", "last").await, result);
         }
     }
     fill_a_snapshot(&client, words[0]).await;
     cluster.grow_to(4).await;
     for word in words {
-        let result = send(&client, APPLY, word).await;
-        assert_eq!(send(&cluster.client(4), QUERY, "last").await, result);
+        let result = client.command("it", word).await;
+        assert_eq!(cluster.client(4).query("it", "last").await, result);
     }
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
@@ -120,8 +108,8 @@ async fn the_caches_of_python_change_no_result_on_any_node() {
 async fn a_single_node_stops_a_machine_whose_results_have_changed_until_it_is_rebuilt() {
     let mut cluster = start(1, &[]).await;
     let client = cluster.client(1);
-    send(&client, QUERY, "generator").await;
-    let drawn = send(&client, APPLY, "generator").await;
+    client.query("it", "generator").await;
+    let drawn = client.command("it", "generator").await;
     for _ in 0..2 {
         cluster.node_mut(1).kill9();
         cluster.node_mut(1).start();
@@ -129,15 +117,13 @@ async fn a_single_node_stops_a_machine_whose_results_have_changed_until_it_is_re
     }
     client.put("neighbour", "works").await;
 
-    let machine: Value = client.get("/machines/it").await.expect(200).json();
-    let module = machine["active"]["module"].as_str().expect("a module");
+    let module = &client.module_of("it").await;
     let rebuild = format!("/machines/it/activate?module={module}&from=snapshot");
     client.post_ok(&rebuild, "").await;
-    let rebuilt = send(&client, QUERY, "last").await;
+    let rebuilt = client.query("it", "last").await;
     assert!(rebuilt.starts_with('[') && rebuilt != drawn, "{rebuilt}");
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
-    assert_eq!(send(&client, QUERY, "last").await, rebuilt);
+    cluster.kill_and_restart(1).await;
+    assert_eq!(client.query("it", "last").await, rebuilt);
 }
 
 #[tokio::test]
@@ -148,7 +134,7 @@ async fn a_node_whose_results_have_changed_copies_the_state_of_a_peer_or_stops()
         let client = cluster.client(1);
         // After the snapshot, a replay seeds the generator at another entry.
         fill_a_snapshot(&client, "generator").await;
-        let drawn = send(&client, APPLY, "generator").await;
+        let drawn = client.command("it", "generator").await;
         cluster.assert_equal_digests().await;
         let killed = if is_total {
             cluster.ids()
@@ -172,22 +158,16 @@ async fn a_node_whose_results_have_changed_copies_the_state_of_a_peer_or_stops()
 async fn a_snapshot_that_lacks_what_a_query_reads_does_not_count() {
     let mut cluster = start(1, &FLAGS).await;
     let client = cluster.client(1);
-    assert_eq!(send(&client, QUERY, "counted").await, "0");
+    assert_eq!(client.query("it", "counted").await, "0");
     let mut count = 0;
     // In the second round, the node has answered no query since its start.
     for _ in 0..2 {
         count += fill_a_snapshot(&client, "count").await;
         let stats = client.get("/stats").await;
-        assert!(
-            stats
-                .text()
-                .contains("the snapshot lacks a part of the state"),
-            "{stats}"
-        );
+        assert_contains!(stats.text(), "the snapshot lacks a part of the state");
         let log = client.get("/machines/it/log").await;
-        assert!(log.text().contains("is restored: counted"), "{log}");
-        cluster.node_mut(1).kill9();
-        cluster.restart(1).await;
+        assert_contains!(log.text(), "is restored: counted");
+        cluster.kill_and_restart(1).await;
     }
-    assert_eq!(send(&client, QUERY, "counted").await, count.to_string());
+    assert_eq!(client.query("it", "counted").await, count.to_string());
 }

@@ -2,16 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use rkv_tests::{Client, Cluster, assert_contains, guest};
+use rkv_tests::{Cluster, assert_contains};
 
 const MACHINES: [(&str, &str); 2] = [("memory", "rkv-wasi"), ("stored", "rkv-wasi-stored")];
-
-async fn call(client: &Client, (machine, route): (&str, &str), word: &'static str) -> String {
-    let answer = client
-        .post_ok(&format!("/machines/{machine}/{route}"), word)
-        .await;
-    answer.text().to_owned()
-}
 
 #[tokio::test]
 async fn nodes_agree_on_clocks_and_random_bytes_through_a_crash_and_a_join_by_snapshot() {
@@ -19,38 +12,34 @@ async fn nodes_agree_on_clocks_and_random_bytes_through_a_crash_and_a_join_by_sn
         Cluster::start_with(3, &["--snapshot-entries", "20", "--keep-entries", "2"]).await;
     let client = cluster.client(1);
     for (name, package) in MACHINES {
-        client.add_machine(name, guest(package), "").await;
+        client.add_guest(name, package).await;
     }
     let mut seen = BTreeSet::new();
     for round in 0..3 {
         for (name, _) in MACHINES {
-            let commands = (0..20).map(|_| call(&client, (name, "apply"), "inputs"));
+            let commands = (0..20).map(|_| client.command(name, "inputs"));
             for inputs in futures::future::join_all(commands).await {
                 assert!(seen.insert(inputs.rsplit(' ').next().map(str::to_owned)));
             }
-            let last = call(&client, (name, "apply"), "inputs").await;
+            let last = client.command(name, "inputs").await;
             for id in cluster.ids() {
-                assert_eq!(
-                    call(&cluster.client(id), (name, "query"), "last").await,
-                    last
-                );
+                assert_eq!(cluster.client(id).query(name, "last").await, last);
             }
         }
         match round {
             0 => {
-                cluster.node_mut(2).kill9();
-                cluster.restart(2).await;
+                cluster.kill_and_restart(2).await;
             }
             _ => cluster.grow_to(4).await,
         }
     }
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
-        let stats: serde_json::Value = cluster.client(id).get("/stats").await.json();
+        let stats: serde_json::Value = cluster.client(id).get_json("/stats").await;
         assert!(
             MACHINES
                 .iter()
-                .all(|it| stats["machines"][it.0]["repairs"] == 0),
+                .all(|machine| stats["machines"][machine.0]["repairs"] == 0),
             "{stats}"
         );
     }
@@ -60,10 +49,9 @@ async fn nodes_agree_on_clocks_and_random_bytes_through_a_crash_and_a_join_by_sn
 async fn two_clusters_with_the_same_log_draw_different_bytes() {
     let mut drawn = Vec::new();
     for _ in 0..2 {
-        let cluster = Cluster::start(1).await;
-        let client = cluster.client(1);
-        client.add_machine("a", guest("rkv-wasi-stored"), "").await;
-        let inputs = call(&client, ("a", "query"), "adopt").await;
+        let (_cluster, client) = Cluster::single(&[]).await;
+        client.add_guest("a", "rkv-wasi-stored").await;
+        let inputs = client.query("a", "adopt").await;
         drawn.push(inputs.rsplit(' ').next().map(str::to_owned));
     }
     assert_ne!(drawn[0], drawn[1]);
@@ -71,9 +59,8 @@ async fn two_clusters_with_the_same_log_draw_different_bytes() {
 
 #[tokio::test]
 async fn a_denied_call_points_to_outboxes_in_the_log_of_its_machine() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("a", guest("rkv-wasi"), "").await;
+    let (_cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("a", "rkv-wasi").await;
     let refused = client.post("/machines/a/apply", "http").await.problem(422);
     assert_contains!(refused.detail, "WASI", "logs");
     let log = client.get("/machines/a/log").await.expect(200);

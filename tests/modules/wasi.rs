@@ -13,22 +13,19 @@
 //! | `file`, `socket` | whether it can create that file, or connect to that address |
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::time::UNIX_EPOCH;
-use std::{fs, process};
 
-use rkv_tests::{Answer, Client, Cluster, guest, rkvd};
+use rkv_tests::command_line::command;
+use rkv_tests::{Answer, Client, Cluster, Exit, assert_exit, guest, output_of};
 use tempfile::TempDir;
 
 async fn apply(client: &Client, command: &str) -> Answer {
     client
         .post_until_final("/machines/probe/apply", command.to_owned())
         .await
-}
-
-async fn see(client: &Client, command: &str) -> String {
-    apply(client, command).await.expect(200).text().to_owned()
 }
 
 fn now_ms() -> u128 {
@@ -52,15 +49,14 @@ async fn results_are_equal(cluster: &mut Cluster) {
     for restarted in cluster.ids() {
         let client = cluster.client(cluster.others(restarted)[0]);
         let before = now_ms();
-        let clock = see(&client, "clock").await;
+        let clock = client.command("probe", "clock").await;
         let time: u128 = clock.parse().expect("a number");
         assert!((before..=now_ms()).contains(&time), "{time} after {before}");
-        let random = see(&client, "random").await;
+        let random = client.command("probe", "random").await;
         assert!(randoms.insert(random.clone()), "{random} again");
         let seen = [("clock", clock), ("random", random)];
         assert_all_nodes_have(cluster, &seen).await;
-        cluster.node_mut(restarted).kill9();
-        cluster.restart(restarted).await;
+        cluster.kill_and_restart(restarted).await;
         cluster.leader().await;
         assert_all_nodes_have(cluster, &seen).await;
     }
@@ -90,7 +86,7 @@ async fn the_host_is_out_of_reach(client: &Client) {
 
 async fn output_and_failures_are_logged(client: &Client) {
     apply(client, "fail pears").await;
-    see(client, "print apples").await;
+    client.command("probe", "print apples").await;
     // This node has applied both commands once it answers a query.
     client.post_ok("/machines/probe/query", "print").await;
     let log = client.get("/machines/probe/log").await.expect(200);
@@ -99,71 +95,62 @@ async fn output_and_failures_are_logged(client: &Client) {
     }
 }
 
-/// The exit code and the output of `rkv module check`.
-fn check(module: &str, commands: &str) -> (Option<i32>, String) {
+/// Runs `rkv module check`.
+async fn check(module: &str, commands: &str) -> Exit {
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("probe.wasm"), guest(module)).expect("writes");
     fs::write(folder.path().join("commands.txt"), commands).expect("writes");
-    let output = process::Command::new(rkvd().with_file_name("rkv"))
-        .args([
-            "module",
-            "check",
-            "probe.wasm",
-            "--",
-            "--entries",
-            "commands.txt",
-        ])
-        .current_dir(folder.path())
-        .output()
-        .expect("rkv starts");
-    let printed = [output.stdout, output.stderr].concat();
-    (
-        output.status.code(),
-        String::from_utf8_lossy(&printed).into_owned(),
-    )
+    let mut rkv = command(&[], "module check probe.wasm -- --entries commands.txt");
+    rkv.current_dir(folder.path());
+    // Without a timeout, because an interpreter takes long to compile.
+    let output = output_of(rkv).await;
+    let log = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    Exit {
+        status: output.status,
+        log,
+    }
 }
 
 async fn try_probe(module: &str) {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client(1);
-    client.add_machine("probe", guest(module), "").await;
+    client.add_guest("probe", module).await;
     results_are_equal(&mut cluster).await;
     the_host_is_out_of_reach(&client).await;
     output_and_failures_are_logged(&client).await;
     cluster.assert_equal_digests().await;
     drop(cluster);
 
-    let (code, printed) = check(module, "clock\nrandom\nprint apples\n");
-    assert_eq!(code, Some(0), "{printed}");
+    let exit = check(module, "clock\nrandom\nprint apples\n").await;
+    assert_exit(&exit, 0, &[]);
 }
 
-fn assert_is_reported(module: &str, commands: &str) {
-    let (code, printed) = check(module, commands);
-    assert_eq!(code, Some(1), "{printed}");
-    assert!(printed.contains("comes out differently"), "{printed}");
+async fn assert_is_reported(module: &str, commands: &str) {
+    let exit = check(module, commands).await;
+    assert_exit(&exit, 1, &["comes out differently"]);
 }
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
 async fn rust_for_wasip2_is_deterministic_and_confined() {
     try_probe("probe-rust").await;
-    assert_is_reported("probe-rust", "generator");
-    assert_is_reported("probe-rust", "order");
+    assert_is_reported("probe-rust", "generator").await;
+    assert_is_reported("probe-rust", "order").await;
 }
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
 async fn rust_for_wasip1_is_deterministic_and_confined() {
     try_probe("probe-wasip1").await;
-    assert_is_reported("probe-wasip1", "generator");
-    assert_is_reported("probe-wasip1", "order");
+    assert_is_reported("probe-wasip1", "generator").await;
+    assert_is_reported("probe-wasip1", "order").await;
 }
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
 async fn python_is_deterministic_and_confined() {
     try_probe("probe-python").await;
-    assert_is_reported("probe-python", "generator");
+    assert_is_reported("probe-python", "generator").await;
 }
 
 #[tokio::test]
@@ -171,14 +158,13 @@ async fn python_is_deterministic_and_confined() {
 async fn javascript_is_deterministic_and_confined() {
     try_probe("probe-js").await;
     // This engine has no generator of its own, and its sets keep the order of insertion.
-    let (code, printed) = check("probe-js", "generator\norder\n");
-    assert_eq!(code, Some(0), "{printed}");
+    assert_exit(&check("probe-js", "generator\norder\n").await, 0, &[]);
 }
 
 #[tokio::test]
 #[ignore = "needs the tools of hack/guests.sh"]
 async fn go_is_deterministic_and_confined() {
     try_probe("probe-go").await;
-    assert_is_reported("probe-go", "generator");
-    assert_is_reported("probe-go", "order");
+    assert_is_reported("probe-go", "generator").await;
+    assert_is_reported("probe-go", "order").await;
 }

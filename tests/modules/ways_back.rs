@@ -1,7 +1,7 @@
 //! Undoing an activation: the previous state, and the newest snapshot.
 
-use rkv_tests::Cluster;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::eventually;
+use rkv_tests::{Cluster, assert_contains};
 use serde_json::Value;
 
 use crate::guests::{faulty, fsm, ledger, quota, upload};
@@ -9,11 +9,10 @@ use crate::guests::{faulty, fsm, ledger, quota, upload};
 #[tokio::test]
 async fn a_rollback_to_the_previous_state_reports_the_dropped_commands() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     client.put("a", "old").await;
-    let bundled = fsm(&client).await.active.module;
-    let module = upload(&mut cluster, quota()).await.module;
+    let bundled = client.active_module().await;
+    let module = upload(&mut cluster, quota()).await;
     let target = format!("/fsm/activate?module={module}");
     client.post_ok(&target, "").await;
     client.put("a", "new").await;
@@ -26,22 +25,18 @@ async fn a_rollback_to_the_previous_state_reports_the_dropped_commands() {
     assert_eq!(switched["dropped_commands"], 2, "{switched}");
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(client.value("a").await.expect("kept"), "old");
+        client.assert_value("a", "old").await;
         client.get("/keys/b").await.problem(404);
     }
 
     // The dropped state is now the previous one, also on a new node.
     cluster.grow_to(4).await;
-    let leader = cluster.leader().await;
-    let switched: Value = cluster
-        .client(leader)
-        .post_ok("/kept/main/restore", "")
-        .await
-        .json();
+    let leader = cluster.leader_client().await;
+    let switched: Value = leader.post_ok("/kept/main/restore", "").await.json();
     assert_eq!(switched["dropped_commands"], 0, "{switched}");
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(client.value("b").await.expect("back"), "new", "node {id}");
+        client.assert_value("b", "new").await;
     }
     cluster.assert_equal_digests().await;
 }
@@ -52,7 +47,7 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
         Cluster::start_with(3, &["--snapshot-entries", "50", "--keep-entries", "5"]).await;
     let leader = cluster.leader().await;
     cluster.client(leader).put("kept", "1").await;
-    let module = upload(&mut cluster, ledger()).await.module;
+    let module = upload(&mut cluster, ledger()).await;
     let target = format!("/fsm/activate?module={module}&state=reset");
     let activated = cluster.client(leader).post_until_final(&target, "").await;
     let index = activated.expect(200).json::<Value>()["index"].as_u64();
@@ -64,17 +59,8 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
             .await
             .problem(422);
     }
-    until(
-        "the activation was purged from the log",
-        TIMEOUT,
-        async || {
-            let stats = cluster.client(leader).stats().await;
-            check(index.is_some() && stats.purged_index > index, || {
-                format!("{stats:?}")
-            })
-        },
-    )
-    .await;
+    assert!(index.is_some());
+    cluster.client(leader).wait_for_purge_beyond(index).await;
     cluster.kill_each(&cluster.ids());
     cluster.start_each(&cluster.ids());
     cluster.leader().await;
@@ -91,7 +77,7 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
     );
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(client.value("kept").await.expect("back"), "1", "node {id}");
+        client.assert_value("kept", "1").await;
     }
     let client = cluster.client(leader);
     client.delete("/fsm/previous").await.expect(200);
@@ -107,34 +93,32 @@ async fn the_previous_state_survives_snapshots_and_restarts() {
 #[tokio::test]
 async fn a_module_started_from_a_snapshot_has_all_later_writes() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "60"]).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     for n in 0..150 {
         client.put(&format!("key-{}", n % 40), n.to_string()).await;
     }
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     let target = format!("/fsm/activate?module={module}&from=snapshot");
     client
         .post_until_final(&format!("{target}&state=reset"), "")
         .await
         .problem(400);
-    until("every node has a snapshot", TIMEOUT, async || {
+    eventually("every node has a snapshot", async || {
         client.post_until_final(&target, "").await.has_status(200)
     })
     .await;
     client.put("after", "it").await;
     for id in cluster.ids() {
         let client = cluster.client(id);
-        assert_eq!(client.value("key-39").await.expect("there"), "119");
-        assert_eq!(client.value("key-29").await.expect("there"), "149");
-        assert_eq!(fsm(&client).await.active.module, module);
+        client.assert_value("key-39", "119").await;
+        client.assert_value("key-29", "149").await;
+        assert_eq!(client.active_module().await, module);
     }
     cluster.assert_equal_digests().await;
     cluster.assert_same_state().await;
     // A node that replays the activation must get the same state.
     let follower = cluster.follower().await;
-    cluster.node_mut(follower).kill9();
-    cluster.restart(follower).await;
+    cluster.kill_and_restart(follower).await;
     cluster.assert_equal_digests().await;
     cluster.assert_same_state().await;
 }
@@ -142,9 +126,8 @@ async fn a_module_started_from_a_snapshot_has_all_later_writes() {
 #[tokio::test]
 async fn commands_that_trapped_are_skipped_when_the_log_is_replayed() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "40"]).await;
-    let module = upload(&mut cluster, faulty()).await.module;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let module = upload(&mut cluster, faulty()).await;
+    let client = cluster.leader_client().await;
     let reset = format!("/fsm/activate?module={module}&state=reset&fuel=50000000");
     client.post_ok(&reset, "").await;
     for n in 1..=70 {
@@ -154,7 +137,7 @@ async fn commands_that_trapped_are_skipped_when_the_log_is_replayed() {
             client.apply("panic").await.problem(422);
         }
     }
-    until("every node has a snapshot", TIMEOUT, async || {
+    eventually("every node has a snapshot", async || {
         let target = format!("/fsm/activate?module={module}&from=snapshot");
         client.post_until_final(&target, "").await.has_status(200)
     })
@@ -169,23 +152,22 @@ async fn commands_that_trapped_are_skipped_when_the_log_is_replayed() {
 #[tokio::test]
 async fn limits_that_are_too_low_for_the_state_are_refused() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     let value = "v".repeat(500_000);
     for n in 0..8 {
         client.put(&format!("large-{n}"), value.clone()).await;
     }
     let before = fsm(&client).await.active;
-    let module = upload(&mut cluster, quota()).await.module;
+    let module = upload(&mut cluster, quota()).await;
     for memory_mb in [1, 3] {
         let target = format!("/fsm/activate?module={module}&memory_mb={memory_mb}");
         let refused = client.post_until_final(&target, "").await.problem(422);
-        assert!(refused.detail.contains("memory"), "{}", refused.detail);
+        assert_contains!(refused.detail, "memory");
     }
     for id in cluster.ids() {
         let client = cluster.client(id);
         client.get("/health").await.expect(200);
-        assert_eq!(client.value("large-7").await.expect("there"), value);
+        client.assert_value("large-7", &value).await;
         assert_eq!(fsm(&client).await.active.since, before.since);
     }
     cluster.assert_equal_digests().await;

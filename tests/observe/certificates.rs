@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Ca, NamedNodes, node_files};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Ca, NamedNodes, assert_contains, node_files};
 
 use crate::page::Page;
 
@@ -20,12 +20,9 @@ async fn expire_and_renew(flags: &[&str]) {
     let address = nodes.node(1).spec().raft_addr.ip();
     ca.issue(address);
     let files = node_files(nodes.cluster.folder());
-    nodes.node(1).spec_mut().flags.extend([
-        format!("--join-cert={}", files[0].display()),
-        format!("--join-key={}", files[1].display()),
-        format!("--join-ca={}", ca.file().display()),
-        "--tls-clients=optional".to_owned(),
-    ]);
+    let flags = &mut nodes.node(1).spec_mut().flags;
+    flags.extend(ca.flags("join"));
+    flags.push("--tls-clients=optional".to_owned());
     nodes.start_node(1);
     nodes.voters(1).await;
     let node = nodes.client(1);
@@ -35,11 +32,11 @@ async fn expire_and_renew(flags: &[&str]) {
     }
     nodes.logs(1, WARNING).await;
     let ready = node.get("/readyz?verbose").await.expect(200);
-    assert!(ready.text().contains(WARNING), "{}", ready.text());
+    assert_contains!(ready.text(), WARNING);
     assert_eq!(Page::of(&node).await.value(SERIES), Some(EXPIRED_AT));
 
     ca.issue(address);
-    until("the new certificate is in use", TIMEOUT, async || {
+    eventually("the new certificate is in use", async || {
         let page = Page::of(&node).await;
         check(page.value(SERIES) > Some(EXPIRED_AT), || page.0)
     })

@@ -1,6 +1,6 @@
 //! Changes of the leader and of the members in the log and in `/servers`.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster};
 use serde::Deserialize;
 use serde_json::Value;
@@ -26,7 +26,7 @@ fn lines(cluster: &Cluster, id: u64) -> Vec<Line> {
 /// Waits for a line with this message and field.
 async fn wait_for_line(cluster: &Cluster, id: u64, message: &str, field: &str, value: &Value) {
     let what = format!("node {id} logs '{message}' with {field}={value}");
-    until(&what, TIMEOUT, async || {
+    eventually(&what, async || {
         let lines = lines(cluster, id);
         let found = lines
             .iter()
@@ -43,28 +43,16 @@ async fn every_node_logs_a_change_of_the_leader() {
     cluster.node_mut(old).kill9();
     let new = cluster.leader().await;
     let term = cluster.client(new).stats().await.term;
-    wait_for_line(
-        &cluster,
-        new,
-        "this node has become the leader",
-        "term",
-        &term.into(),
-    )
-    .await;
+    let message = "this node has become the leader";
+    wait_for_line(&cluster, new, message, "term", &term.into()).await;
     for id in cluster.running().into_iter().filter(|id| *id != new) {
         wait_for_line(&cluster, id, "another node leads", "leader", &new.into()).await;
     }
     let next = cluster.follower().await;
     let path = format!("/leader?id={next}");
     cluster.client(new).post(&path, "").await.expect(200);
-    wait_for_line(
-        &cluster,
-        new,
-        "this node has stepped down",
-        "term",
-        &term.into(),
-    )
-    .await;
+    let message = "this node has stepped down";
+    wait_for_line(&cluster, new, message, "term", &term.into()).await;
 }
 
 /// With two of three nodes dead there is no election, so the last node stays without a leader.
@@ -81,18 +69,11 @@ async fn a_node_logs_that_the_leader_is_lost() {
 }
 
 #[tokio::test]
-async fn every_node_logs_a_change_of_the_members() {
+async fn every_node_logs_the_members_and_no_line_has_duplicate_fields_or_rust_syntax() {
     let cluster = Cluster::start(2).await;
     for id in cluster.ids() {
         let message = "the members of the cluster";
         wait_for_line(&cluster, id, message, "voters", &"[1, 2]".into()).await;
-    }
-}
-
-#[tokio::test]
-async fn log_lines_have_unique_fields_without_rust_syntax() {
-    let cluster = Cluster::start(2).await;
-    for id in cluster.ids() {
         for line in lines(&cluster, id) {
             assert!(line.target.starts_with("rkv"), "{line:?}");
             assert!(!line.level.is_empty(), "{line:?}");
@@ -105,7 +86,7 @@ async fn log_lines_have_unique_fields_without_rust_syntax() {
 
 async fn wait_for_reachable(node: &Client, id: u64, reachable: bool) {
     let what = format!("node {id} is shown with reachable={reachable}");
-    until(&what, TIMEOUT, async || {
+    eventually(&what, async || {
         let servers = node.servers().await;
         let server = servers.iter().find(|server| server.id == id);
         let server = server.ok_or("it is no member")?;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, guest};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, guest};
 
 use crate::page::Page;
 
@@ -41,10 +41,7 @@ async fn exported() -> BTreeSet<String> {
     let mut cluster = Cluster::start_with(3, &flags).await;
     let seats = guest("rkv-example-seats");
     cluster.client(1).add_machine("seats", seats, "").await;
-    cluster
-        .client(1)
-        .add_machine("post", guest("rkv-post"), "")
-        .await;
+    cluster.client(1).add_guest("post", "rkv-post").await;
     let asked = cluster
         .client(1)
         .post_until_final("/machines/post/commands/ask", r#"{"numbers":[1]}"#)
@@ -52,7 +49,7 @@ async fn exported() -> BTreeSet<String> {
     asked.expect(200);
     // With a certificate for clients, too.
     cluster.secure().await;
-    until("the node has a certificate", TIMEOUT, async || {
+    eventually("the node has a certificate", async || {
         let page = Page::of(&cluster.client(1)).await;
         let ends = page.value("rkv_tls_certificate_end_timestamp_seconds");
         let expiry = page.value(r#"rkv_tls_expiry_timestamp_seconds{certificate="server"}"#);
@@ -71,12 +68,12 @@ async fn exported() -> BTreeSet<String> {
         .get("/log?archived=1&faults=0")
         .await
         .expect(200);
-    let leader = cluster.leader().await;
+    let leader = cluster.leader_client().await;
     let mut number = 0;
-    until("the log is purged", TIMEOUT, async || {
+    eventually("the log is purged", async || {
         number += 1;
-        cluster.client(leader).put(&format!("k{number}"), "x").await;
-        let page = Page::of(&cluster.client(leader)).await;
+        leader.put(&format!("k{number}"), "x").await;
+        let page = Page::of(&leader).await;
         check(page.value("rkv_raft_purged_index").is_some(), || page.0)
     })
     .await;
@@ -120,8 +117,7 @@ async fn documents_list_exactly_the_existing_metrics() {
 
 #[tokio::test]
 async fn metrics_count_requests_and_commands() {
-    let cluster = Cluster::start(1).await;
-    let node: Client = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     let posted = r#"rkv_http_requests_total{route="/keys/{key}",method="POST",code="200"}"#;
     let growth = |before: &Page, after: &Page, series: &str| {
         after.value(series).unwrap_or_default() - before.value(series).unwrap_or_default()
@@ -161,7 +157,7 @@ async fn metrics_count_requests_and_commands() {
     assert!(after.value("process_resident_memory_bytes") > Some(1e6));
     assert!(after.value("process_open_fds") < after.value("process_max_fds"));
     // Threads report their allocations with a delay.
-    until("the scrapes count as allocations", TIMEOUT, async || {
+    eventually("the scrapes count as allocations", async || {
         let grown = growth(&after, &Page::of(&node).await, "rkv_allocations_total");
         check(grown > 1e3, || format!("{grown} allocations"))
     })

@@ -1,14 +1,13 @@
 //! The series of etcd's dashboard and alert rules.
 
 use rkv_tests::Cluster;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 
 use crate::page::Page;
 
 #[tokio::test]
 async fn calls_are_counted_with_their_codes_and_bytes() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     let value = "eHh4".repeat(1_000);
     let put = format!(r#"{{"key": "YQ==", "value": "{value}"}}"#);
     node.post("/v3/kv/put", put).await.expect(200);
@@ -45,9 +44,8 @@ async fn calls_are_counted_with_their_codes_and_bytes() {
 
 #[tokio::test]
 async fn a_node_reports_its_id_its_role_and_the_versions() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
-    let versions: serde_json::Value = node.get("/version").await.expect(200).json();
+    let (_cluster, node) = Cluster::single(&[]).await;
+    let versions: serde_json::Value = node.get_json("/version").await;
     let server = &versions["etcdserver"];
     let server = format!("etcd_server_version{{server_version={server}}}");
     let page = Page::of(&node).await;
@@ -70,7 +68,7 @@ async fn a_lost_peer_shows_as_failures_and_a_lost_majority_as_no_leader() {
     let to_peer =
         |page: &Page, name: &str| page.value(&format!("etcd_network_peer_{name}{{To=\"{peer}\"}}"));
     // Only heartbeats are timed, and the first one can follow the write.
-    let healthy = until("a round trip is measured", TIMEOUT, async || {
+    let healthy = eventually("a round trip is measured", async || {
         let page = Page::of(&node).await;
         let round_trips = to_peer(&page, "round_trip_time_seconds_count");
         check(round_trips > Some(0.0), || page.0.clone()).map(|()| page)
@@ -81,7 +79,7 @@ async fn a_lost_peer_shows_as_failures_and_a_lost_majority_as_no_leader() {
     let received = format!("etcd_network_peer_received_bytes_total{{From=\"{leader}\"}}");
     assert!(Page::of(&cluster.client(peer)).await.value(&received) > Some(1e5));
     cluster.node_mut(peer).kill9();
-    until("the loss shows", TIMEOUT, async || {
+    eventually("the loss shows", async || {
         let page = Page::of(&node).await;
         let has_failed =
             to_peer(&page, "sent_failures_total") > to_peer(&healthy, "sent_failures_total");

@@ -1,10 +1,10 @@
 //! `/livez`, `/readyz` and `rkvd health`.
 
 use std::net::SocketAddr;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, NodeSpec, assert_exit};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
+use rkv_tests::{Client, Cluster, NodeSpec, assert_contains, assert_exit, output_of};
 
 /// The command `rkvd health` for one node.
 fn health(addr: SocketAddr, flags: &[&str]) -> Command {
@@ -14,11 +14,6 @@ fn health(addr: SocketAddr, flags: &[&str]) -> Command {
         .args(flags)
         .stdin(Stdio::null());
     command
-}
-
-async fn run(mut command: Command) -> Output {
-    let done = tokio::task::spawn_blocking(move || command.output()).await;
-    done.expect("no panic").expect("rkvd runs")
 }
 
 /// The names of the checks in a verbose answer, and whether each has passed.
@@ -43,7 +38,7 @@ async fn a_healthy_node_passes_every_check() {
     for id in cluster.ids() {
         let node = cluster.client(id);
         for path in ["/livez", "/readyz"] {
-            assert_eq!(node.get(path).await.expect(200).text(), "ok\n");
+            assert_eq!(node.get_text(path).await, "ok\n");
         }
         let verbose = node.get("/readyz?verbose").await.expect(200);
         let names = [
@@ -67,24 +62,20 @@ async fn a_healthy_node_passes_every_check() {
 
 #[tokio::test]
 async fn an_unknown_check_excludes_nothing_and_a_path_names_one() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(&[]).await;
     // etcd and Kubernetes ignore such names, because the checks differ between versions.
     node.get("/readyz?exclude=disc").await.expect(200);
     node.get("/livez?exclude=quorum").await.expect(200);
     let one = node.get("/readyz/disk").await.expect(200);
     assert_eq!(one.text(), "[+]disk ok\nok\n");
     let problem = node.get("/livez/disk").await.problem(404);
-    assert!(problem.detail.contains("log_writer"), "{problem:?}");
+    assert_contains!(problem.detail, "log_writer");
     let excluded = node.get("/readyz?exclude=quorum&verbose").await.expect(200);
-    assert!(
-        excluded.text().contains("[+]quorum excluded: ok\n"),
-        "{excluded}"
-    );
+    assert_contains!(excluded.text(), "[+]quorum excluded: ok\n");
 }
 
 async fn wait_for_failing(node: &Client, wanted: &[&str]) {
-    until("exactly these checks fail", TIMEOUT, async || {
+    eventually("exactly these checks fail", async || {
         let answer = node.get("/readyz?verbose").await;
         let failing: Vec<&str> = checks(answer.text())
             .into_iter()
@@ -102,8 +93,8 @@ async fn wait_for_failing(node: &Client, wanted: &[&str]) {
 async fn a_node_without_a_quorum_is_not_ready_and_reports_the_reason() {
     let mut cluster = Cluster::start(3).await;
     let survivor = cluster.leader().await;
-    let addr = cluster.node(survivor).spec().http_addr;
-    let ready = run(health(addr, &[])).await;
+    let addr = cluster.http_addr(survivor);
+    let ready = output_of(health(addr, &[])).await;
     assert_eq!(ready.status.code(), Some(0), "{ready:?}");
     let said = String::from_utf8_lossy(&ready.stdout).into_owned();
     assert_eq!(said, format!("{addr} is ready\n"));
@@ -111,57 +102,53 @@ async fn a_node_without_a_quorum_is_not_ready_and_reports_the_reason() {
     let others = cluster.others(survivor);
     cluster.kill_together(&others);
     let node = cluster.client(survivor);
-    until("the node is not ready", TIMEOUT, async || {
+    eventually("the node is not ready", async || {
         let answer = node.get("/readyz").await;
         let named = answer.text().contains("[-]quorum failed: ");
         check(answer.status == 503 && named, || answer.to_string())
     })
     .await;
-    assert_eq!(node.get("/livez").await.expect(200).text(), "ok\n");
+    assert_eq!(node.get_text("/livez").await, "ok\n");
     let rest = "/readyz?exclude=leader&exclude=quorum";
-    assert_eq!(node.get(rest).await.expect(200).text(), "ok\n");
-    let unready = run(health(addr, &[])).await;
+    assert_eq!(node.get_text(rest).await, "ok\n");
+    let unready = output_of(health(addr, &[])).await;
     assert_eq!(unready.status.code(), Some(1), "{unready:?}");
     let said = String::from_utf8_lossy(&unready.stderr).into_owned();
     assert_eq!(said.lines().count(), 1, "{said}");
-    assert!(said.contains("quorum failed"), "{said}");
-    let alive = run(health(addr, &["--live"])).await;
+    assert_contains!(said, "quorum failed");
+    let alive = output_of(health(addr, &["--live"])).await;
     assert_eq!(alive.status.code(), Some(0), "{alive:?}");
 
     cluster.start_each(&others);
     cluster.ready().await;
-    assert_eq!(node.get("/readyz").await.expect(200).text(), "ok\n");
+    assert_eq!(node.get_text("/readyz").await, "ok\n");
 }
 
 /// A paused process still accepts connections but never answers.
 #[tokio::test]
 async fn the_health_check_of_a_paused_node_times_out() {
     let cluster = Cluster::start(1).await;
-    let addr = cluster.node(1).spec().http_addr;
+    let addr = cluster.http_addr(1);
     cluster.node(1).pause();
-    let hung = run(health(addr, &["--timeout-ms", "300"])).await;
+    let hung = output_of(health(addr, &["--timeout-ms", "300"])).await;
     cluster.node(1).resume();
     assert_eq!(hung.status.code(), Some(1), "{hung:?}");
     let said = String::from_utf8_lossy(&hung.stderr).into_owned();
-    assert!(said.contains("nothing within 300ms"), "{said}");
+    assert_contains!(said, "nothing within 300ms");
 }
 
 /// Its supervisor starts it again, which helps once the disk has room.
 #[tokio::test]
 async fn a_node_that_cannot_write_ends() {
     let mut cluster = Cluster::start(2).await;
-    let failing_id = {
-        let id = cluster.prepare();
-        let node = cluster.node_mut(id);
-        // Its disk fails only after it has become a voter.
-        node.spec_mut().failpoints = Some("log-write-fails=60*off->return".to_owned());
-        node.start();
-        id
-    };
+    let failing_id = cluster.prepare();
+    // Its disk fails only after it has become a voter.
+    let failpoints = Some("log-write-fails=60*off->return");
+    cluster.node_mut(failing_id).start_with(failpoints);
     cluster.ready().await;
     let writer = cluster.client(1);
     let mut number = 0;
-    until("its log has failed", TIMEOUT, async || {
+    eventually("its log has failed", async || {
         number += 1;
         let path = format!("/keys/k{number}?val=x");
         let _ = writer.try_follow(reqwest::Method::POST, &path, "").await;
@@ -178,17 +165,17 @@ async fn a_node_that_cannot_write_ends() {
 async fn a_node_that_has_not_joined_is_not_ready() {
     let mut cluster = Cluster::start(1).await;
     let id = cluster.prepare();
-    let unreachable = cluster.node(id).spec().raft_addr;
+    let unreachable = cluster.raft_addr(id);
     cluster.node_mut(id).spec_mut().join = vec![unreachable];
     cluster.node_mut(id).start();
     let node = cluster.client(id);
-    until("it answers", TIMEOUT, async || {
+    eventually("it answers", async || {
         let answer = node.try_send(reqwest::Method::GET, "/livez", "").await;
         answer.map(|_| ()).map_err(|error| error.to_string())
     })
     .await;
     wait_for_failing(&node, &["leader", "quorum", "module", "voter"]).await;
-    assert_eq!(node.get("/livez").await.expect(200).text(), "ok\n");
+    assert_eq!(node.get_text("/livez").await, "ok\n");
 }
 
 #[tokio::test]
@@ -202,7 +189,7 @@ async fn a_node_that_was_paused_is_ready_only_once_it_has_caught_up() {
     let leader = cluster.client(leader);
     paused.wait_for("/readyz").await;
     cluster.node(id).pause();
-    until("it has missed an election timeout", TIMEOUT, async || {
+    eventually("it has missed an election timeout", async || {
         let servers = leader.servers().await;
         let is_over = servers
             .iter()

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster, Loopback, Process, require_program};
 use serde_json::Value;
 
@@ -42,8 +42,7 @@ fn run<I: AsRef<OsStr>>(program: &Path, arguments: &[I], input: &str) -> Output 
 async fn promtool_accepts_the_metrics() {
     let promtool = find("promtool");
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("checked", "x").await;
+    cluster.leader_client().await.put("checked", "x").await;
     for id in cluster.ids() {
         let page = Page::of(&cluster.client(id)).await;
         // This gauge has the name that it has in etcd, which promtool takes for that of a counter.
@@ -90,7 +89,7 @@ impl Server {
         let targets: Vec<String> = cluster
             .ids()
             .into_iter()
-            .map(|id| format!("'{}'", cluster.node(id).spec().http_addr))
+            .map(|id| format!("'{}'", cluster.http_addr(id)))
             .collect();
         let config = folder.path().join("prometheus.yml");
         let rules = hack("deploy/prometheus/rkv.rules.yml");
@@ -117,7 +116,7 @@ impl Server {
             client: Client::new(addr),
             _folder: folder,
         };
-        until("prometheus is ready", TIMEOUT, async || {
+        eventually("prometheus is ready", async || {
             assert!(server.process.is_running(), "{}", server.process.log());
             server.client.passes("/-/ready").await
         })
@@ -126,7 +125,7 @@ impl Server {
     }
 
     async fn ask(&self, path: &str) -> Value {
-        self.client.get(path).await.expect(200).json()
+        self.client.get_json(path).await
     }
 
     /// The values of a query, by instance.
@@ -152,14 +151,14 @@ async fn prometheus_scrapes_all_nodes_without_an_alert() {
     }
     cluster.assert_same_state().await;
     let server = Server::start(&prometheus, &cluster).await;
-    until("all three are up", TIMEOUT, async || {
+    eventually("all three are up", async || {
         let up = server.query("up").await;
         let all = up.len() == 3 && up.iter().all(|(_, up)| *up == 1.0);
         check(all, || format!("{up:?}\n{}", server.process.log()))
     })
     .await;
     let leads = server.query("rkv_raft_is_leader==1").await;
-    let addr = cluster.node(leader).spec().http_addr.to_string();
+    let addr = cluster.http_addr(leader).to_string();
     assert_eq!(leads, [(addr.clone(), 1.0)]);
     let commands = server.query("rkv_fsm_commands_total").await;
     assert_eq!(commands.len(), 3, "{commands:?}");
@@ -176,7 +175,7 @@ async fn prometheus_scrapes_all_nodes_without_an_alert() {
     // Wait for another evaluation of the rules, now that all nodes were scraped.
     let rules = async || server.ask("/api/v1/rules").await["data"]["groups"][0].clone();
     let before = rules().await["lastEvaluation"].clone();
-    until("the rules were evaluated", TIMEOUT, async || {
+    eventually("the rules were evaluated", async || {
         let group = rules().await;
         let rules = group["rules"].as_array().cloned().unwrap_or_default();
         let done = !rules.is_empty() && rules.iter().all(|rule| rule["health"] == "ok");

@@ -1,8 +1,8 @@
 //! Request ids in answers and logs, and the format of logs.
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Answer, Client, Cluster};
 use serde_json::Value;
 
 const DEBUG: &[&str] = &["--log", "info,rkv=debug"];
@@ -18,49 +18,40 @@ fn lines(cluster: &Cluster, id: u64, wanted: impl Fn(&Value) -> bool) -> Vec<Val
 
 /// Waits for the first line for which `wanted` returns true. A node writes its log after it has answered.
 async fn first_line(cluster: &Cluster, id: u64, wanted: impl Fn(&Value) -> bool) -> Value {
-    until("the line is in the log", TIMEOUT, async || {
+    eventually("the line is in the log", async || {
         let first = lines(cluster, id, &wanted).into_iter().next();
         first.ok_or_else(|| cluster.node(id).log())
     })
     .await
 }
 
-fn http() -> reqwest::Client {
-    reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .expect("a client")
+async fn post_with_id(node: &Client, path: &str, id: &str) -> Answer {
+    let headers = [("x-request-id", id)];
+    node.send_with(Method::POST, path, &headers, "").await
 }
 
-async fn post_with_id(cluster: &Cluster, id: u64, path: &str, name: &str) -> reqwest::Response {
-    let url = format!("http://{}{path}", cluster.node(id).spec().http_addr);
-    let request = http().post(url).header("X-Request-Id", name);
-    request.send().await.expect("an answer")
-}
-
-fn id_of(response: &reqwest::Response) -> String {
-    let id = response.headers().get("x-request-id").expect("an id");
-    id.to_str().expect("text").to_owned()
-}
-
-#[tokio::test]
-async fn a_request_id_from_the_client_is_logged_on_every_node() {
-    let mut cluster = Cluster::start_with(3, DEBUG).await;
-    let leader = cluster.leader().await;
-    let answer = post_with_id(&cluster, leader, "/keys/followed?val=x", "order-66").await;
-    assert_eq!(
-        (answer.status().as_u16(), id_of(&answer).as_str()),
-        (200, "order-66")
-    );
+/// Waits until each node has logged the command that has this value in `field`, exactly once.
+async fn wait_until_applied_once(cluster: &Cluster, field: &str, value: &Value) {
     for id in cluster.ids() {
-        until("the command is in the log", TIMEOUT, async || {
-            let applied = lines(&cluster, id, |line| {
-                line["request_id"] == "order-66" && line["message"] == "applied a command"
+        eventually("the command is in the log", async || {
+            let applied = lines(cluster, id, |line| {
+                line[field] == *value && line["message"] == "applied a command"
             });
             check(applied.len() == 1, || format!("node {id}: {applied:?}"))
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn a_given_or_generated_request_id_leads_to_the_command_in_the_log_of_every_node() {
+    let mut cluster = Cluster::start_with(3, DEBUG).await;
+    let leader = cluster.leader().await;
+    let client = cluster.client(leader);
+    let answer = post_with_id(&client, "/keys/followed?val=x", "order-66").await;
+    assert_eq!(answer.expect(200).header("x-request-id"), "order-66");
+
+    wait_until_applied_once(&cluster, "request_id", &"order-66".into()).await;
     let answered = first_line(&cluster, leader, |line| {
         line["request_id"] == "order-66" && line["message"] == "answered"
     })
@@ -69,13 +60,8 @@ async fn a_request_id_from_the_client_is_logged_on_every_node() {
     assert_eq!(answered["status"], 200, "{answered:?}");
     // Keys must not be logged.
     assert!(!cluster.node(leader).log().contains("/keys/followed"));
-}
 
-#[tokio::test]
-async fn a_request_without_an_id_gets_one_and_its_log_index_is_logged() {
-    let mut cluster = Cluster::start_with(3, DEBUG).await;
-    let leader = cluster.leader().await;
-    let client: Client = cluster.client(leader);
+    // A request without an id gets one, which is logged with its log index.
     let answer = client
         .send(Method::POST, "/keys/made?val=x", "")
         .await
@@ -85,16 +71,8 @@ async fn a_request_without_an_id_gets_one_and_its_log_index_is_logged() {
         line["request_id"] == generated && line["index"].is_u64()
     })
     .await;
-    let index = proposed["index"].clone();
-    for id in cluster.ids() {
-        until("the command is in the log", TIMEOUT, async || {
-            let applied = lines(&cluster, id, |line| {
-                line["index"] == index && line["message"] == "applied a command"
-            });
-            check(applied.len() == 1, || format!("node {id}: {applied:?}"))
-        })
-        .await;
-    }
+    wait_until_applied_once(&cluster, "index", &proposed["index"]).await;
+
     let again = client
         .send(Method::POST, "/keys/made?val=y", "")
         .await
@@ -104,16 +82,17 @@ async fn a_request_without_an_id_gets_one_and_its_log_index_is_logged() {
 
 #[tokio::test]
 async fn an_error_contains_the_request_id_and_invalid_ids_are_replaced() {
-    let cluster = Cluster::start(1).await;
+    let (_cluster, client) = Cluster::single(&[]).await;
     let long = "x".repeat(65);
     for (given, kept) in [("a-b.c/d", true), (long.as_str(), false), ("a b", false)] {
-        let answer = post_with_id(&cluster, 1, "/keys/both?val=x&consistency", given).await;
-        assert_eq!(id_of(&answer) == given, kept);
-        let answer = post_with_id(&cluster, 1, "/nowhere", given).await;
-        let id = id_of(&answer);
-        let problem: Value = serde_json::from_slice(&answer.bytes().await.expect("a body"))
-            .expect("a problem document");
-        assert_eq!(problem["request_id"], id.as_str(), "{problem}");
+        let answer = post_with_id(&client, "/keys/both?val=x&consistency", given).await;
+        let id = answer.header("x-request-id");
+        assert!(!id.is_empty(), "{answer}");
+        assert_eq!(id == given, kept);
+        let answer = post_with_id(&client, "/nowhere", given).await;
+        let id = answer.header("x-request-id");
+        let problem: Value = answer.parse();
+        assert_eq!(problem["request_id"], id, "{problem}");
         assert_eq!(id == given, kept);
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use rkv_tests::command_line::said;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Client, Cluster, Links, NamedNodes, Traffic, assert_contains};
+use rkv_tests::{Answer, Client, Cluster, NamedNodes, Traffic, assert_contains};
 use serde_json::{Value, json};
 
 use crate::page::Page;
@@ -17,28 +16,10 @@ async fn read_health_key(node: &Client) -> Answer {
     node.post("/v3/kv/range", r#"{"key":"aGVhbHRo"}"#).await
 }
 
-async fn wait_for_pass(node: &Client, path: &str) {
-    until("the check passes", TIMEOUT, async || {
-        node.passes(path).await
-    })
-    .await;
-}
-
-async fn wait_for_failure(node: &Client, path: &str, reason: &str) {
-    until("the check fails", TIMEOUT, async || {
-        let answer = node.try_send(reqwest::Method::GET, path, "").await?;
-        let has_failed = answer.status == 503 && answer.text().contains(reason);
-        check(has_failed, || answer.to_string())
-    })
-    .await;
-}
-
 /// A balancer kept such a follower in its pool.
 #[tokio::test]
 async fn a_follower_that_is_cut_off_is_unhealthy_and_alive() {
-    let links = Links::default();
-    let mut cluster = Cluster::with_links(links.clone(), ETCD_HEALTH);
-    cluster.grow_to(3).await;
+    let (mut cluster, links) = Cluster::start_linked(3, ETCD_HEALTH).await;
     let id = cluster.follower().await;
     let node = cluster.client(id);
     let others = BTreeSet::from_iter(cluster.others(id));
@@ -46,27 +27,28 @@ async fn a_follower_that_is_cut_off_is_unhealthy_and_alive() {
     // Already before the node has missed its leader.
     node.get("/health").await.expect(503);
     let no_leader = r#"{"health":"false","reason":"RAFT NO LEADER"}"#;
-    wait_for_failure(&node, "/health", no_leader).await;
-    wait_for_failure(&node, "/readyz", "[-]linearizable_read failed: ").await;
+    node.wait_for_text("/health", 503, no_leader).await;
+    node.wait_for_text("/readyz", 503, "[-]linearizable_read failed: ")
+        .await;
     let local = node.get("/health?serializable=true").await.expect(200);
     assert_eq!(local.text(), HEALTHY);
     let live = node.get("/livez?verbose").await.expect(200);
     assert_eq!(live.text(), "[+]serializable_read ok\nok\n");
     for path in ["/readyz?exclude=linearizable_read", "/readyz/non_learner"] {
-        assert_eq!(node.get(path).await.expect(200).text(), "ok\n");
+        assert_eq!(node.get_text(path).await, "ok\n");
     }
     links.heal();
-    wait_for_pass(&node, "/health").await;
+    node.wait_for("/health").await;
 }
 
 #[tokio::test]
 async fn an_alarm_fails_health_unless_it_is_excluded() {
-    let cluster = Cluster::start_with(1, ETCD_HEALTH).await;
-    let node = cluster.client(1);
+    let (_cluster, node) = Cluster::single(ETCD_HEALTH).await;
     assert_eq!(node.get("/health").await.expect(200).text(), HEALTHY);
     let raise = r#"{"action":"ACTIVATE","memberID":1,"alarm":"NOSPACE"}"#;
     node.post("/v3/maintenance/alarm", raise).await.expect(200);
-    wait_for_failure(&node, "/health?serializable=true", "ALARM NOSPACE").await;
+    node.wait_for_text("/health?serializable=true", 503, "ALARM NOSPACE")
+        .await;
     for path in ["/health?exclude=NOSPACE", "/livez", "/readyz"] {
         node.get(path).await.expect(200);
     }
@@ -78,16 +60,16 @@ async fn a_rebuilt_node_is_healthy_only_once_it_votes() {
     let mut nodes = NamedNodes::new(3, ETCD_HEALTH);
     (1..=3).for_each(|position| nodes.start_node(position));
     // The founder is not ready while it has the only vote.
-    wait_for_pass(&nodes.client(1), "/readyz").await;
+    nodes.client(1).wait_for("/readyz").await;
     assert_eq!(nodes.client(1).stats().await.voters.len(), 3);
     nodes.voters(3).await;
     nodes.wipe(3);
     nodes.start_node(3);
     let node = nodes.client(3);
-    wait_for_pass(&node, "/health?serializable=true").await;
+    node.wait_for("/health?serializable=true").await;
     let stats = node.stats().await;
     assert!(stats.voters.contains(&stats.id), "{stats:?}");
-    wait_for_pass(&node, "/health").await;
+    node.wait_for("/health").await;
     read_health_key(&node).await.expect(200);
 }
 
@@ -96,15 +78,18 @@ async fn a_node_that_waits_to_join_is_unhealthy() {
     let mut named = NamedNodes::new(3, ETCD_HEALTH);
     named.start_node(1);
     let path = "/health?serializable=true";
-    wait_for_failure(&named.client(1), path, r#""health":"false""#).await;
+    named
+        .client(1)
+        .wait_for_text(path, 503, r#""health":"false""#)
+        .await;
 
     let mut cluster = Cluster::empty(ETCD_HEALTH);
     let id = cluster.prepare();
-    let unreachable = cluster.node(id).spec().raft_addr;
+    let unreachable = cluster.raft_addr(id);
     cluster.node_mut(id).spec_mut().join = vec![unreachable];
     cluster.node_mut(id).start();
     let node = cluster.client(id);
-    wait_for_failure(&node, path, "does not vote").await;
+    node.wait_for_text(path, 503, "does not vote").await;
     assert_contains!(read_health_key(&node).await.text(), "does not vote");
     node.get("/livez").await.expect(200);
 }
@@ -121,8 +106,10 @@ async fn a_learner_by_choice_answers_health_checks_as_a_learner_of_etcd() {
     first.post("/v3/cluster/member/add", add).await.expect(200);
     nodes.start_node(second);
     let learner = nodes.client(second);
-    wait_for_pass(&learner, "/health").await;
-    wait_for_failure(&learner, "/readyz", "[-]non_learner failed: ").await;
+    learner.wait_for("/health").await;
+    learner
+        .wait_for_text("/readyz", 503, "[-]non_learner failed: ")
+        .await;
     let probed = read_health_key(&learner).await;
     assert_contains!(probed.text(), "rpc not supported for learner");
     let other_key = r#"{"key":"YQ=="}"#;
@@ -136,7 +123,7 @@ async fn the_status_begins_with_a_lost_majority() {
     let survivor = cluster.leader().await;
     let others = cluster.others(survivor);
     cluster.kill_together(&others);
-    let nodes = [cluster.node(survivor).spec().http_addr];
+    let nodes = [cluster.http_addr(survivor)];
     let status = said(&nodes, &["status"], 0).await;
     let first = "no majority: 1 of 3 nodes answering, 2 needed";
     assert!(status.starts_with(first), "{status}");
@@ -144,10 +131,11 @@ async fn the_status_begins_with_a_lost_majority() {
     assert_eq!(status.matches("\tsilent").count(), 2, "{status}");
     let dir = cluster.data_dir(survivor);
     let recover = format!("rkvd recover --data-dir {} --yes\n", dir.display());
-    assert!(status.contains(&recover), "{status}");
+    assert_contains!(status, &recover);
 
     let node = cluster.client(survivor);
-    wait_for_failure(&node, "/readyz", "[-]quorum failed: ").await;
+    node.wait_for_text("/readyz", 503, "[-]quorum failed: ")
+        .await;
     let page = Page::of(&node).await;
     for name in [
         "rkv_ready",
@@ -161,5 +149,5 @@ async fn the_status_begins_with_a_lost_majority() {
     assert!(node.servers().await.iter().all(|server| !server.leader));
     let of_etcd: Value = node.post("/v3/maintenance/status", "{}").await.json();
     assert_eq!(of_etcd["errors"], json!(["etcdserver: no leader"]));
-    assert_eq!(node.get("/health").await.expect(200).text(), "health");
+    assert_eq!(node.get_text("/health").await, "health");
 }

@@ -13,16 +13,16 @@ use crate::tools::{download, fill, restored};
 async fn every_node_returns_a_complete_backup() {
     let mut cluster = Cluster::start(3).await;
     let folder = TempDir::new().expect("a folder");
-    let leader = cluster.leader().await;
-    fill(&cluster.client(leader), "rest", 2_000).await;
-    cluster.client(leader).remove("rest-000007").await;
+    let leader = cluster.leader_client().await;
+    fill(&leader, "rest", 2_000).await;
+    leader.remove("rest-000007").await;
     cluster.assert_same_state().await;
-    let keys = cluster.client(leader).keys().await;
-    let value = cluster.client(leader).value("rest-001234").await;
+    let keys = leader.keys().await;
+    let value = leader.value("rest-001234").await;
     for id in cluster.ids() {
         let file = folder.path().join(format!("{id}.rkv"));
         let index = download(&cluster.client(id), &file).await;
-        let last = cluster.client(leader).stats().await.last_log_index;
+        let last = leader.stats().await.last_log_index;
         assert!(Some(index) <= last, "{index} of {last:?}");
         let copy = restored(&file).await;
         assert_eq!(copy.client(1).keys().await, keys, "of node {id}");
@@ -73,16 +73,13 @@ async fn a_backup_under_load_is_consistent_and_has_all_acknowledged_writes() {
 
 #[tokio::test]
 async fn overlapping_backups_wait_for_each_other_in_a_bounded_queue() {
-    let cluster = Cluster::start(1).await;
+    let (cluster, client) = Cluster::single(&[]).await;
     // More than the socket buffers hold.
     let value = vec![7; 1 << 20];
     for n in 0..24 {
-        cluster
-            .client(1)
-            .put(&format!("large-{n}"), value.clone())
-            .await;
+        client.put(&format!("large-{n}"), value.clone()).await;
     }
-    let address = cluster.node(1).spec().http_addr;
+    let address = cluster.http_addr(1);
     // Its headers have arrived, and nobody reads its body.
     let http = reqwest::Client::builder()
         .no_proxy()
@@ -91,7 +88,6 @@ async fn overlapping_backups_wait_for_each_other_in_a_bounded_queue() {
     let slow = http.get(format!("http://{address}/backup")).send().await;
     let slow = slow.expect("an answer");
     assert_eq!(slow.status(), 200);
-    let client = cluster.client(1);
     let backup = |_| client.send(Method::GET, "/backup", "");
     let mut others: FuturesUnordered<_> = (0..17).map(backup).collect();
     let refused = others.next().await.expect("an answer");

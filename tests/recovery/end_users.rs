@@ -1,26 +1,21 @@
 //! Issuers and allowed origins are part of a backup.
 
 use reqwest::Method;
-use rkv_tests::{Client, Cluster, guest};
+use rkv_tests::{Client, Cluster};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::tools::{download, restored};
 
 async fn settings(node: &Client) -> [Value; 2] {
-    let issuers = node.get("/issuers").await.expect(200).json();
-    [
-        issuers,
-        node.get("/machines/seats/origins").await.expect(200).json(),
-    ]
+    let issuers = node.get_json("/issuers").await;
+    [issuers, node.get_json("/machines/seats/origins").await]
 }
 
 #[tokio::test]
 async fn a_restored_cluster_has_the_issuers_and_origins() {
-    let cluster = Cluster::start(1).await;
-    let node = cluster.client(1);
-    node.add_machine("seats", guest("rkv-example-seats"), "")
-        .await;
+    let (_cluster, node) = Cluster::single(&[]).await;
+    node.add_guest("seats", "rkv-example-seats").await;
     node.post("/users/root", "secret").await.expect(200);
     let key = json!({ "kty": "OKP", "crv": "Ed25519", "kid": "one", "x": "A".repeat(43) });
     let issuer =

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use fastrand::Rng;
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Exit, assert_exit};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
+use rkv_tests::{Cluster, Exit, assert_exit, copy_folder};
 
 use crate::maps::{FLAGS, damage, map_of, write_until_purged};
-use crate::tools::{copy, download, files, fill, recover, recover_with, restore, run, verify};
+use crate::tools::{download, files, fill, recover, recover_with, restore, run, verify};
 
 /// A single node with a snapshot that names its map. It takes no further snapshots, so the map gets ahead.
 async fn with_named_map() -> Cluster {
@@ -30,7 +30,7 @@ async fn wait_for_flush(cluster: &Cluster) {
         stats["fsm"]["map"]["flushes"].as_u64().expect("a number")
     };
     let before = flushes().await;
-    until("the map is flushed", TIMEOUT, async || {
+    eventually("the map is flushed", async || {
         client.put("filler", "x").await;
         check(flushes().await > before + 2, String::new)
     })
@@ -74,15 +74,15 @@ async fn a_log_that_was_copied_before_its_map_is_refused_and_can_be_recovered() 
     assert_eq!(cluster.client(1).pairs().await, pairs);
     cluster.client(1).put("new", "y").await;
     cluster.restart_with(1, None).await;
-    assert_eq!(cluster.client(1).value("new").await.expect("written"), "y");
+    cluster.client(1).assert_value("new", "y").await;
 }
 
 #[tokio::test]
 async fn a_single_node_is_recovered_without_its_damaged_last_write() {
-    let mut cluster = Cluster::start_with(1, &[]).await;
-    cluster.client(1).put("earlier", "stays").await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.put("earlier", "stays").await;
     let (dir, log) = (cluster.data_dir(1), cluster.data_dir(1).join("log.wal"));
-    cluster.client(1).put("last", "may be lost").await;
+    client.put("last", "may be lost").await;
     cluster.node_mut(1).stop().await;
     let mut bytes = fs::read(&log).expect("the log");
     // Only zeros follow the last frame, which may have the last command or only the committed index.
@@ -99,18 +99,12 @@ async fn a_single_node_is_recovered_without_its_damaged_last_write() {
     let killed = recover(&dir, true, Some("recover-before-vote=return")).await;
     assert_eq!(killed.status.code(), None, "{}", killed.log);
     assert_refused(&mut cluster, 1, &["rkvd recover"]).await;
-    assert_exit(
-        &recover(&dir, true, None).await,
-        0,
-        &[loss, "continues after entry"],
-    );
+    let exit = recover(&dir, true, None).await;
+    assert_exit(&exit, 0, &[loss, "continues after entry"]);
     assert_exit(&verify(&dir).await, 0, &[]);
     cluster.restart(1).await;
-    cluster.client(1).put("new", "y").await;
-    assert_eq!(
-        cluster.client(1).value("earlier").await.expect("kept"),
-        "stays"
-    );
+    client.put("new", "y").await;
+    client.assert_value("earlier", "stays").await;
 }
 
 #[tokio::test]
@@ -125,10 +119,10 @@ async fn each_file_of_another_cluster_is_refused() {
     let (theirs, mut ours) = (clusters.remove(0), clusters.remove(0));
     let (dir, other) = (ours.data_dir(1), theirs.data_dir(1));
     let good = ours.folder().join("good");
-    copy(&dir, &good);
+    copy_folder(&dir, &good);
     let put_back = || {
         fs::remove_dir_all(&dir).expect("remove");
-        copy(&good, &dir);
+        copy_folder(&good, &dir);
     };
     for name in ["log.wal", "node.redb"] {
         fs::copy(other.join(name), dir.join(name)).expect("copy");
@@ -137,7 +131,7 @@ async fn each_file_of_another_cluster_is_refused() {
     }
     for folder in ["snapshots", "maps"] {
         fs::remove_dir_all(dir.join(folder)).expect("remove");
-        copy(&other.join(folder), &dir.join(folder));
+        copy_folder(&other.join(folder), &dir.join(folder));
     }
     assert_refused(&mut ours, 1, &["of another cluster"]).await;
     put_back();
@@ -153,10 +147,10 @@ async fn each_file_of_another_cluster_is_refused() {
 
 #[tokio::test]
 async fn foreign_files_stay_and_hinder_nothing() {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    cluster.client(1).put("kept", "x").await;
+    let (mut cluster, client) = Cluster::single(&FLAGS).await;
+    client.put("kept", "x").await;
     let file = cluster.folder().join("backup.rkv");
-    download(&cluster.client(1), &file).await;
+    download(&client, &file).await;
     cluster.node_mut(1).kill9();
     let dir = cluster.data_dir(1);
     fs::remove_dir_all(&dir).expect("remove");
@@ -177,7 +171,7 @@ async fn foreign_files_stay_and_hinder_nothing() {
     cluster.restart(1).await;
     write_until_purged(&cluster, 1).await;
     cluster.restart_with(1, None).await;
-    assert_eq!(cluster.client(1).value("kept").await.expect("kept"), "x");
+    client.assert_value("kept", "x").await;
     cluster.node_mut(1).kill9();
     fs::remove_file(dir.join("LOCK")).expect("remove");
     assert_exit(&verify(&dir).await, 0, &["lost+found", "is ignored"]);
@@ -186,31 +180,28 @@ async fn foreign_files_stay_and_hinder_nothing() {
 
 #[tokio::test]
 async fn a_running_node_writes_a_deleted_map_again_and_warns_of_a_deleted_log() {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    cluster.client(1).put("kept", "x").await;
+    let (mut cluster, client) = Cluster::single(&FLAGS).await;
+    client.put("kept", "x").await;
     write_until_purged(&cluster, 1).await;
     let map = map_of(&cluster, 1);
     fs::remove_file(&map).expect("remove");
-    until("the map is back", TIMEOUT, async || {
-        check(map.exists(), String::new)
-    })
-    .await;
+    eventually("the map is back", async || check(map.exists(), String::new)).await;
     cluster
         .node(1)
         .wait_for_log("was deleted or replaced")
         .await;
     cluster.restart_with(1, None).await;
-    assert_eq!(cluster.client(1).value("kept").await.expect("kept"), "x");
+    client.assert_value("kept", "x").await;
 
     fs::remove_file(cluster.data_dir(1).join("log.wal")).expect("remove");
-    until("it warns", TIMEOUT, async || {
-        let ready = cluster.client(1).get("/readyz").await;
+    eventually("it warns", async || {
+        let ready = client.get("/readyz").await;
         let has_warning = ready.text().contains("log.wal was deleted");
         check(has_warning, || ready.to_string())
     })
     .await;
     let file = cluster.folder().join("backup.rkv");
-    download(&cluster.client(1), &file).await;
+    download(&client, &file).await;
     assert_exit(&verify_backup(&file).await, 0, &["up to entry"]);
 }
 
@@ -252,10 +243,9 @@ async fn start_and_list(cluster: &mut Cluster) -> Started {
         }
         let path = "/keys?values=true&prefix=key-&limit=10000";
         let list = client.try_send(Method::GET, path, "").await?;
-        match list.status == 200 {
-            true => Ok(Started::Serves(list.text().to_owned())),
-            false if list.text().contains("quarantined") => Ok(Started::Quarantined),
-            false => Err(list.to_string()),
+        match list.status {
+            200 => Ok(Started::Serves(list.text().to_owned())),
+            _ => list.has_text("quarantined").map(|()| Started::Quarantined),
         }
     })
     .await
@@ -275,7 +265,7 @@ fn flip_a_bit(path: &Path, rng: &mut Rng) {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn verify_agrees_with_a_start_and_a_restore_about_flipped_bits() {
-    let flips = std::env::var("RKV_FLIPS").map_or(12, |it| it.parse().expect("a number"));
+    let flips = std::env::var("RKV_FLIPS").map_or(12, |text| text.parse().expect("a number"));
     let mut cluster = with_named_map().await;
     fill(&cluster.client(1), "key", 1_000).await;
     // The last commit of the log then has none of those keys. If the kill costs its receipt, damage there looks like a crash.
@@ -288,18 +278,15 @@ async fn verify_agrees_with_a_start_and_a_restore_about_flipped_bits() {
     assert!(matches!(&right, Started::Serves(list) if list.contains("key-000999")));
     cluster.node_mut(1).kill9();
     let (dir, good) = (cluster.data_dir(1), cluster.folder().join("good"));
-    copy(&dir, &good);
+    copy_folder(&dir, &good);
     let (log, map) = (dir.join("log.wal"), map_of(&cluster, 1));
     let targets = [&log, &map, &backup, &newest_snapshot(&dir)];
     let (rng, mut served) = (&mut Rng::with_seed(60), 0);
     for target in targets.into_iter().cycle().take(flips) {
         flip_a_bit(target, rng);
         if *target == backup {
-            assert_exit(
-                &restore(&backup, &dir.join("new"), 1).await,
-                2,
-                &["backup.rkv"],
-            );
+            let exit = restore(&backup, &dir.join("new"), 1).await;
+            assert_exit(&exit, 2, &["backup.rkv"]);
             assert!(!verify_backup(&backup).await.status.success());
             fs::write(&backup, &whole).expect("write");
             continue;
@@ -315,7 +302,7 @@ async fn verify_agrees_with_a_start_and_a_restore_about_flipped_bits() {
             cluster.node_mut(1).kill9();
         }
         fs::remove_dir_all(&dir).expect("remove");
-        copy(&good, &dir);
+        copy_folder(&good, &dir);
     }
     println!("{served} of {flips} flips were followed by right answers");
 }

@@ -12,11 +12,11 @@
 use std::fs;
 
 use rkv_tests::wait::{TIMEOUT, until};
-use rkv_tests::{Client, Cluster, assert_contains, assert_exit};
+use rkv_tests::{Client, Cluster, assert_contains, assert_exit, copy_folder};
 use serde_json::{Value, json};
 
 use crate::samples::{expect_answers, unpack, unstarted};
-use crate::tools::{contents, copy, migrate, restore, run};
+use crate::tools::{contents, migrate, restore, run};
 
 /// The first format whose sample has a log version that a node runs.
 const FIRST_RUNNING: u32 = 7;
@@ -47,7 +47,7 @@ async fn data_and_backup_open(format: u32) {
     let exit = restore(&old.join("backup.rkv"), &from_backup.data_dir(1), 1).await;
     assert_exit(&exit, 0, &["next"]);
     // Saves compiling the modules again.
-    copy(&dir.join("cache"), &from_backup.data_dir(1).join("cache"));
+    copy_folder(&dir.join("cache"), &from_backup.data_dir(1).join("cache"));
     from_backup.restart(1).await;
     expect_all(&from_backup.client(1), format).await;
     let stats = from_backup.client(1).stats().await;
@@ -76,11 +76,11 @@ async fn expect_all(client: &Client, format: u32) {
         assert_eq!(count.expect(200).text(), "4");
     }
     match format {
-        4 => assert_contains!(client.get("/ca").await.expect(200).text(), "\"switched\""),
+        4 => assert_contains!(client.get_text("/ca").await, "\"switched\""),
         5 => {
             let back = client.post_until_final("/fsm/rollback?state=previous", "");
             back.await.expect(200);
-            assert_eq!(client.value("changed").await.expect("a value"), "before");
+            client.assert_value("changed", "before").await;
         }
         6 => {
             // Also with today's SDK.
@@ -126,7 +126,7 @@ formats! {
 /// Checks that node 1 serves the kept backup of format 7, which has the rows of a removed service.
 async fn expect_kept_backup(cluster: &Cluster) {
     let client = cluster.client(1);
-    let stats: Value = client.get("/stats").await.expect(200).json();
+    let stats: Value = client.get_json("/stats").await;
     let name = stats["kept_backups"][0]["file"].as_str();
     let path = format!("/backup?kept={}", name.expect("a kept backup"));
     let file = cluster.folder().join("kept.rkv");
@@ -142,13 +142,10 @@ async fn a_migration_takes_the_kept_backups_and_the_folder_for_credentials_along
     // The smallest sample needs the least time.
     unpack("1", &old).await;
     unpack("7", &other).await;
-    copy(&other.join("kept"), &old.join("kept"));
+    copy_folder(&other.join("kept"), &old.join("kept"));
     fs::create_dir(old.join("client")).expect("a folder");
-    assert_exit(
-        &migrate(&[&old], &cluster.data_dir(1), None).await,
-        0,
-        &["next"],
-    );
+    let exit = migrate(&[&old], &cluster.data_dir(1), None).await;
+    assert_exit(&exit, 0, &["next"]);
     assert!(cluster.data_dir(1).join("client").is_dir());
     cluster.restart(1).await;
     expect_kept_backup(&cluster).await;
@@ -175,13 +172,13 @@ async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
     for refusal in refusals {
         assert_contains!(refusal.problem(409).detail, "rkv upgrade finish");
     }
-    assert_eq!(client.value("changed").await.expect("a value"), "after");
+    client.assert_value("changed", "after").await;
 
     client.post_ok("/upgrade", "").await;
     client.delete("/machines/post").await.expect(200);
     // The rollback state is from before the upgrade.
     client.post_ok("/fsm/rollback?state=previous", "").await;
-    assert_eq!(client.value("changed").await.expect("a value"), "before");
+    client.assert_value("changed", "before").await;
     cluster.kill_together(&[1]);
     cluster.restart(1).await;
     let client = cluster.client(1);
@@ -189,7 +186,7 @@ async fn a_switch_that_discards_is_refused_until_the_upgrade_is_finished() {
         let path = format!("/kept/{machine}/restore");
         client.post_until_final(&path, "").await.expect(200);
     }
-    assert_eq!(client.value("changed").await.expect("a value"), "after");
+    client.assert_value("changed", "after").await;
     let taken = client.post_ok("/machines/post/commands/mail_take", "{}");
     assert_contains!(taken.await.text(), "hello ann", "hello bob");
 }

@@ -3,8 +3,8 @@
 use std::fs;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Answer, Client, Cluster, assert_exit, guest};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Answer, Client, Cluster, assert_contains, assert_exit, guest};
 use serde_json::{Value, json};
 
 use crate::tools::restore;
@@ -13,14 +13,6 @@ const OFTEN: &[&str] = &["--snapshot-entries", "100"];
 /// No checkpoints for digests, and no repairs.
 const UNCHECKED: &[&str] = &["--checkpoint-interval-ms", "3600000"];
 
-async fn upload(client: &Client, package: &str) -> String {
-    let uploaded = client
-        .follow(Method::POST, "/fsm/modules", guest(package))
-        .await;
-    assert!([200, 201].contains(&uploaded.status), "{uploaded}");
-    uploaded.module()
-}
-
 async fn send(client: &Client, machine: &str, command: Value) -> Answer {
     client
         .post(&format!("/machines/{machine}/apply"), command.to_string())
@@ -28,15 +20,13 @@ async fn send(client: &Client, machine: &str, command: Value) -> Answer {
 }
 
 async fn summary(client: &Client, machine: &str) -> Value {
-    let path = format!("/machines/{machine}/query");
-    let answer = client.post_until_final(&path, r#""summary""#).await;
-    serde_json::from_slice(&answer.expect(200).body).unwrap()
+    serde_json::from_str(&client.query(machine, r#""summary""#).await).unwrap()
 }
 
 /// Writes keys until the node has a newer snapshot.
 async fn until_snapshot(client: &Client) {
     let before = client.stats().await.snapshot_index;
-    until("there is a newer snapshot", TIMEOUT, async || {
+    eventually("there is a newer snapshot", async || {
         for _ in 0..20 {
             client.put("filler", "x").await;
         }
@@ -76,43 +66,37 @@ async fn restart_cold(cluster: &mut Cluster) {
 
 #[tokio::test]
 async fn adding_a_machine_again_after_a_cold_start_keeps_its_state() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-rows"), "").await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("x", "rkv-rows").await;
     send(&client, "x", json!("note")).await.expect(200);
     restart_cold(&mut cluster).await;
-    client.add_machine("x", guest("rkv-rows"), "").await;
+    client.add_guest("x", "rkv-rows").await;
     assert_eq!(summary(&client, "x").await["count"], 1);
 }
 
 #[tokio::test]
 async fn a_ready_node_has_loaded_its_machines() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-rows"), "").await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("x", "rkv-rows").await;
     send(&client, "x", json!("note")).await.expect(200);
     cluster.node_mut(1).kill9();
-    cluster.node_mut(1).spec_mut().failpoints = Some("activate-before=sleep(1500)".to_owned());
-    cluster.node_mut(1).start();
+    cluster
+        .node_mut(1)
+        .start_with(Some("activate-before=sleep(1500)"));
     client.wait_for("/readyz").await;
-    let listed: Value = client.get("/machines").await.expect(200).json();
-    assert_eq!(
-        (&listed[1]["name"], &listed[1]["loading"]),
-        (&json!("rows"), &json!(false))
-    );
+    let listed: Value = client.get_json("/machines").await;
+    assert_eq!(listed[1]["name"], "rows");
+    assert_eq!(listed[1]["loading"], false);
 }
 
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn rights_hold_from_the_first_request_after_a_restart() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("a", guest("rkv-rows"), "").await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("a", "rkv-rows").await;
     client.put("key", "secret").await;
     client.post("/users/root", "secret").await.expect(200);
-    for path in ["/users/root/roles/root", "/auth?enabled=true"] {
-        client.send(Method::PUT, path, "").await.expect(200);
-    }
+    client.enable_auth().await;
     restart_cold(&mut cluster).await;
     client.get("/keys/key?consistency=stale").await.expect(401);
     client.delete("/machines/a").await.expect(401);
@@ -128,7 +112,7 @@ async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
     cluster.grow_to(1).await;
     cluster.set_failpoints(None);
     let client = cluster.client(1);
-    client.add_machine("halted", guest("rkv-rows"), "").await;
+    client.add_guest("halted", "rkv-rows").await;
     client
         .add_machine("full", guest("rkv-rows"), "&memory_mb=16")
         .await;
@@ -141,7 +125,7 @@ async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
     let full = summary(&client, "full").await;
     let ready = client.get("/readyz").await.expect(200);
     for trouble in ["machine halted: quarantine", "machine full: memory"] {
-        assert!(ready.text().contains(trouble), "{ready}");
+        assert_contains!(ready.text(), trouble);
     }
     until_snapshot(&client).await;
     until_snapshot(&client).await;
@@ -150,14 +134,14 @@ async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
     let copy = restored(&client).await;
     cluster.grow_to(2).await;
     for other in [copy.client(1), cluster.client(2)] {
-        assert_eq!(other.value("key").await.unwrap(), "value");
+        other.assert_value("key", "value").await;
         assert_eq!(summary(&other, "full").await, full);
         // The outcome of the third was unknown.
         assert_eq!(summary(&other, "halted").await["count"], 3);
     }
     let activate = format!(
         "/machines/full/activate?memory_mb=128&module={}",
-        upload(&client, "rkv-rows").await
+        client.upload("rkv-rows").await.module()
     );
     client.post_ok(&activate, "").await;
     assert_eq!(summary(&client, "full").await, full);
@@ -165,15 +149,12 @@ async fn a_full_and_a_quarantined_machine_cost_the_keys_nothing() {
 
 #[tokio::test]
 async fn a_deleted_module_stays_as_long_as_a_replay_needs_it() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-faulty"), "").await;
-    let (first, next) = (
-        upload(&client, "rkv-faulty").await,
-        upload(&client, "rkv-faulty-next").await,
-    );
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("x", "rkv-faulty").await;
+    let first = client.upload("rkv-faulty").await.module();
+    let next = client.upload("rkv-faulty-next").await.module();
     client.post("/machines/x/apply", "add").await.expect(200);
-    for module in [upload(&client, "next-rkv-faulty").await, next] {
+    for module in [client.upload("next-rkv-faulty").await.module(), next] {
         // A short id will do.
         let activate = format!("/machines/x/activate?module={}", &module[..12]);
         client.post_ok(&activate, "").await;
@@ -183,28 +164,19 @@ async fn a_deleted_module_stays_as_long_as_a_replay_needs_it() {
         .await
         .expect(200);
     client.post("/machines/x/apply", "panic").await.expect(422);
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
-    assert_eq!(
-        client
-            .post_until_final("/machines/x/query", "get")
-            .await
-            .text(),
-        "1"
-    );
+    cluster.kill_and_restart(1).await;
+    assert_eq!(client.query("x", "get").await, "1");
 }
 
 #[tokio::test]
 async fn a_follower_that_joins_and_restarts_needs_no_repair() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("a", guest("rkv-rows"), "").await;
-    client.add_machine("b", guest("rkv-faulty"), "").await;
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("a", "rkv-rows").await;
+    client.add_guest("b", "rkv-faulty").await;
     cluster.grow_to(3).await;
     client.post("/machines/b/apply", "add").await.expect(200);
     client.post("/machines/b/apply", "panic").await.expect(422);
-    cluster.node_mut(3).kill9();
-    cluster.restart(3).await;
+    cluster.kill_and_restart(3).await;
     cluster.assert_equal_digests().await;
     for id in cluster.ids() {
         assert!(!cluster.node(id).log().contains("has halted"));
@@ -215,9 +187,8 @@ async fn a_follower_that_joins_and_restarts_needs_no_repair() {
 
 #[tokio::test]
 async fn a_key_outlasts_many_large_answers() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-rows"), "").await;
+    let (_cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("x", "rkv-rows").await;
     let keyed = async |key: String, command: Value| {
         let headers = [("idempotency-key", key.as_str())];
         client
@@ -246,9 +217,8 @@ async fn a_key_outlasts_many_large_answers() {
 
 #[tokio::test]
 async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
-    let module = upload(&client, "rkv-rows").await;
+    let (_cluster, client) = Cluster::single(&[]).await;
+    let module = client.upload("rkv-rows").await.module();
     // 100 of them have 400 GiB.
     for number in 0..100 {
         let path = format!("/machines/m{number}?module={module}&memory_mb=4096&force=true");
@@ -264,7 +234,7 @@ async fn limits_that_add_up_to_more_than_the_node_has_are_warned_of() {
 async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss() {
     let mut cluster = Cluster::start_with(2, OFTEN).await;
     let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-faulty"), "").await;
+    client.add_guest("x", "rkv-faulty").await;
     for (command, status) in [
         ("break-restore", 200),
         ("add", 200),
@@ -277,18 +247,13 @@ async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss
             .expect(status);
     }
     until_snapshot(&client).await;
-    let next = upload(&client, "rkv-faulty-next").await;
+    let next = client.upload("rkv-faulty-next").await.module();
     let activate = format!("/machines/x/activate?module={next}&from=snapshot");
     client.post_ok(&activate, "").await;
     cluster.assert_equal_digests().await;
     let copy = restored(&client).await;
     for node in [cluster.client(2), copy.client(1)] {
-        assert_eq!(
-            node.post_until_final("/machines/x/query", "get")
-                .await
-                .text(),
-            "2"
-        );
+        assert_eq!(node.query("x", "get").await, "2");
     }
 }
 
@@ -296,41 +261,31 @@ async fn a_machine_that_broke_before_its_first_snapshot_is_mended_without_a_loss
 async fn a_refused_activation_from_a_snapshot_leaves_no_hold() {
     let cluster = Cluster::start_with(2, UNCHECKED).await;
     let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-faulty"), "").await;
+    client.add_guest("x", "rkv-faulty").await;
     client.post("/machines/x/apply", "add").await.expect(200);
-    let module = upload(&client, "rkv-example-ledger").await;
+    let module = client.upload("rkv-example-ledger").await.module();
     let activate = format!("/machines/x/activate?module={module}&from=snapshot");
     client.post_until_final(&activate, "").await.problem(422);
     let after_hold = client.stats().await.applied_index;
-    until("snapshots go on without writes", TIMEOUT, async || {
-        let now = cluster.client(2).stats().await.snapshot_index;
-        check(now >= after_hold, || format!("{now:?}"))
-    })
-    .await;
+    cluster
+        .client(2)
+        .wait_for_snapshot(after_hold.expect("an index"))
+        .await;
 }
 
 #[tokio::test]
 async fn a_leader_without_a_state_resets_that_of_the_others_only_by_force() {
-    let mut cluster = Cluster::empty(UNCHECKED);
-    cluster.set_failpoints(Some("apply-fails=1*return->off".to_owned()));
-    cluster.grow_to(1).await;
+    let mut cluster = Cluster::start_failing(1, UNCHECKED, "apply-fails=1*return->off").await;
     cluster.set_failpoints(None);
     cluster.grow_to(2).await;
     let client = cluster.client(1);
-    client.add_machine("x", guest("rkv-faulty"), "").await;
+    client.add_guest("x", "rkv-faulty").await;
     client.post("/machines/x/apply", "add").await.problem(504);
-    let module = upload(&client, "rkv-faulty").await;
+    let module = client.upload("rkv-faulty").await.module();
     let reset = format!("/machines/x/activate?module={module}&state=reset");
     let refused = client.post(&reset, "").await.problem(409);
-    assert!(
-        refused.detail.contains("Node 2 has the state"),
-        "{refused:?}"
-    );
-    let count = cluster
-        .client(2)
-        .post_until_final("/machines/x/query", "get")
-        .await;
-    assert_eq!(count.expect(200).text(), "1");
+    assert_contains!(refused.detail, "Node 2 has the state");
+    assert_eq!(cluster.client(2).query("x", "get").await, "1");
 
     client
         .post(&format!("{reset}&force=true"), "")

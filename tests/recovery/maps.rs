@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, SmallDisk, Workload, assert_contains, assert_exit, guest};
-use serde_json::Value;
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
+use rkv_tests::{Cluster, SmallDisk, Workload, assert_contains, assert_exit};
 
 use crate::tools::{contents, files, fill, restore, run, verify};
 
@@ -17,10 +16,6 @@ pub(crate) const FLAGS: [&str; 6] = [
     "--checkpoint-interval-ms",
     "200",
 ];
-
-async fn stats(client: &Client) -> Value {
-    client.get("/stats").await.expect(200).json()
-}
 
 /// Writes until a node has purged its log, so that only its map has the keys that were written before.
 pub(crate) async fn write_until_purged(cluster: &Cluster, id: u64) {
@@ -64,14 +59,13 @@ pub(crate) fn damage(path: &Path, text: &[u8]) {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn snapshots_stay_small_and_the_tools_read_the_map() {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
+    let (mut cluster, client) = Cluster::single(&FLAGS).await;
     for number in 0..8 {
-        cluster
-            .client(1)
+        client
             .put(&format!("large-{number}"), vec![b'x'; 1 << 20])
             .await;
     }
-    cluster.client(1).put("needle", "in\tthe map").await;
+    client.put("needle", "in\tthe map").await;
     write_until_purged(&cluster, 1).await;
     cluster.node_mut(1).kill9();
     let (dir, map) = (cluster.data_dir(1), map_of(&cluster, 1));
@@ -82,24 +76,14 @@ async fn snapshots_stay_small_and_the_tools_read_the_map() {
 
     let before = contents(&dir);
     assert_exit(&verify(&dir).await, 0, &["pairs of kv"]);
-    assert_exit(
-        &run(&["dump".as_ref(), map.as_ref()]).await,
-        0,
-        &["needle\t", "in\\tthe map"],
-    );
+    let exit = run(&["dump".as_ref(), map.as_ref()]).await;
+    assert_exit(&exit, 0, &["needle\t", "in\\tthe map"]);
     assert!(before == contents(&dir), "the tools change nothing");
     let restored = restore(&snapshot, &cluster.folder().join("restored"), 1).await;
     assert_exit(&restored, 2, &["a node's own snapshot", "rkv backup"]);
 
     cluster.restart(1).await;
-    assert_eq!(
-        cluster
-            .client(1)
-            .value("needle")
-            .await
-            .expect("it is there"),
-        "in\tthe map"
-    );
+    client.assert_value("needle", "in\tthe map").await;
     assert_eq!(map_of(&cluster, 1), map, "the map was not filled anew");
     cluster.node_mut(1).kill9();
     damage(&map, b"the map");
@@ -116,9 +100,10 @@ async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
         // Once the snapshot of the repair has gone, too.
         write_until_purged(&cluster, victim).await;
         cluster.node_mut(victim).kill9();
-        match is_lost {
-            true => fs::remove_file(map_of(&cluster, victim)).expect("it is removed"),
-            false => damage(&map_of(&cluster, victim), b"a value to damage"),
+        if is_lost {
+            fs::remove_file(map_of(&cluster, victim)).expect("it is removed")
+        } else {
+            damage(&map_of(&cluster, victim), b"a value to damage")
         }
         cluster.node_mut(victim).start();
         let client = cluster.client(victim);
@@ -131,7 +116,7 @@ async fn a_damaged_or_lost_map_is_never_served_and_is_repaired() {
             Ok(())
         })
         .await;
-        assert_eq!(stats(&client).await["fsm"]["repairs"], 1);
+        assert_eq!(client.stats().await.fsm.repairs, 1);
         cluster.ready().await;
     }
     cluster.assert_equal_digests().await;
@@ -155,8 +140,7 @@ async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() 
         "install-after=return",
         "map-flush=3*off->return",
     ] {
-        cluster.node_mut(joiner).spec_mut().failpoints = Some(failpoints.to_owned());
-        cluster.node_mut(joiner).start();
+        cluster.node_mut(joiner).start_with(Some(failpoints));
         let exit = cluster.node_mut(joiner).exit(4 * TIMEOUT).await;
         assert!(!exit.status.success(), "{failpoints}");
     }
@@ -165,19 +149,18 @@ async fn a_node_that_dies_in_a_flush_or_in_its_join_loses_and_doubles_nothing() 
     workload.stop().await.verify_everywhere(&mut cluster).await;
     cluster.assert_same_state().await;
     cluster.assert_equal_digests().await;
-    assert_eq!(stats(&cluster.client(joiner)).await["fsm"]["repairs"], 0);
+    assert_eq!(cluster.client(joiner).stats().await.fsm.repairs, 0);
 }
 
 /// `--keep-entries` alone would keep all of them.
 #[tokio::test]
 async fn large_entries_do_not_stay_in_the_log() {
     let flags = ["--snapshot-bytes", "1000000", "--keep-entries", "10000"];
-    let cluster = Cluster::start_with(1, &flags).await;
-    let client = cluster.client(1);
-    until("the log is purged", TIMEOUT, async || {
+    let (_cluster, client) = Cluster::single(&flags).await;
+    eventually("the log is purged", async || {
         client.post("/keys/one", vec![1; 200_000]).await.expect(200);
-        let purged = &stats(&client).await["purged_index"];
-        check(purged.as_u64() > Some(0), || purged.to_string())
+        let purged = client.stats().await.purged_index;
+        check(purged > Some(0), || format!("{purged:?}"))
     })
     .await;
 }
@@ -198,8 +181,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
     for filler in &fillers {
         fs::write(filler, vec![1; 200 << 20]).expect("it fits");
     }
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     let mut written = 0;
     let refusal = loop {
         let answer = client
@@ -220,7 +202,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
     fillers
         .iter()
         .for_each(|filler| fs::remove_file(filler).expect("it is there"));
-    until("puts are accepted again", TIMEOUT, async || {
+    eventually("puts are accepted again", async || {
         client.post("/keys/again", "x").await.has_status(200)
     })
     .await;
@@ -234,8 +216,7 @@ async fn when_all_disks_fill_up_puts_are_refused_and_no_node_stops() {
 async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
     let (cluster, _disk) = Cluster::start_on_disk(64, &[]).await;
     let client = cluster.client(1);
-    let module = client.get("/fsm").await.json::<serde_json::Value>()["active"]["module"].clone();
-    let module = module.as_str().expect("a module");
+    let module = client.active_module().await;
     let path = format!("/fsm/activate?module={module}&quota_mb=1000");
     client.post(&path, "").await.expect(200);
     for key in 0.. {
@@ -249,7 +230,7 @@ async fn a_small_disk_that_its_own_keys_have_filled_recovers_after_deletes() {
     for key in client.keys().await {
         client.remove(&key).await;
     }
-    let history: serde_json::Value = client.get("/history").await.json();
+    let history: serde_json::Value = client.get_json("/history").await;
     let path = format!("/history/compact?revision={}", history["revision"]);
     client.post(&path, "").await.expect(200);
     let dropped = client.delete("/fsm/previous").await;
@@ -267,9 +248,7 @@ async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
     let mut cluster = Cluster::start_with(3, &FLAGS[..4]).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
-    client
-        .add_machine("rows", guest("rkv-rows-stored"), "")
-        .await;
+    client.add_guest("rows", "rkv-rows-stored").await;
     write_until_purged(&cluster, leader).await;
     let away = cluster.follower().await;
     let maps = |cluster: &Cluster, id| files(&cluster.data_dir(id).join("maps"), "redb").len();
@@ -278,13 +257,13 @@ async fn a_removed_machine_leaves_the_disks_of_a_quiet_cluster() {
     client.delete("/machines/rows").await.expect(200);
     client.delete("/kept/rows").await.expect(200);
     for id in cluster.ids().into_iter().filter(|id| *id != away) {
-        until("the map is deleted", TIMEOUT, async || {
+        eventually("the map is deleted", async || {
             check(maps(&cluster, id) == 1, || format!("not on node {id}"))
         })
         .await;
     }
     cluster.node_mut(away).start();
-    until("the node that was away deletes it", TIMEOUT, async || {
+    eventually("the node that was away deletes it", async || {
         client.put("any", "entry").await;
         check(maps(&cluster, away) == 1, String::new)
     })

@@ -6,11 +6,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rkv_tests::{Cluster, assert_exit};
+use rkv_tests::{Cluster, assert_exit, copy_folder, flip_byte};
 
 use crate::formats::expect_refusal;
 use crate::samples::{expect_answers, unpack, unstarted};
-use crate::tools::{contents, copy, flip, migrate, recover, recover_with, run};
+use crate::tools::{contents, migrate, recover, recover_with, run};
 
 const SAMPLE: &str = "killed-0.2.0";
 
@@ -33,7 +33,7 @@ async fn expect_migrated(cluster: &mut Cluster, old: &[&Path], chosen: &str) {
 async fn a_killed_cluster_comes_back_with_every_acknowledged_write_by_the_way_that_its_error_names()
 {
     let (mut cluster, [behind, leader, follower]) = with_old_nodes().await;
-    copy(&behind, &cluster.data_dir(1));
+    copy_folder(&behind, &cluster.data_dir(1));
     expect_refusal(&cluster).await;
     fs::remove_dir_all(cluster.data_dir(1)).expect("it is removed");
 
@@ -49,9 +49,9 @@ async fn a_killed_cluster_comes_back_with_every_acknowledged_write_by_the_way_th
 
     cluster.grow_to(3).await;
     cluster.node_mut(1).kill9();
-    let leader = cluster.leader().await;
-    expect_answers(&cluster.client(leader), SAMPLE).await;
-    cluster.client(leader).put("written-now", "x").await;
+    let leader = cluster.leader_client().await;
+    expect_answers(&leader, SAMPLE).await;
+    leader.put("written-now", "x").await;
     cluster.restart(1).await;
     cluster.assert_equal_digests().await;
 }
@@ -67,7 +67,7 @@ async fn directories_that_may_lack_acknowledged_writes_are_refused() {
     let (cluster, [behind, leader, follower]) = with_old_nodes().await;
     let (new, foreign) = (cluster.data_dir(1), cluster.folder().join("foreign"));
     unpack("2", &foreign).await;
-    flip(&follower.join("log.wal"), 10_000);
+    flip_byte(&follower.join("log.wal"), 10_000);
     let cases: [(&[&Path], &str); 5] = [
         (&[&leader], "no majority"),
         (&[&leader, &leader], "each directory once"),
@@ -92,7 +92,7 @@ async fn a_single_survivor_is_recovered_at_a_log_version_that_a_node_runs() {
     assert_exit(&keeping, 2, &["log version 10", "0.4.0"]);
     assert_exit(&recover(&leader, true, None).await, 0, &["next"]);
     cluster.prepare();
-    copy(&leader, &cluster.data_dir(2));
+    copy_folder(&leader, &cluster.data_dir(2));
     cluster.node_mut(2).spec_mut().join.clear();
     cluster.restart(2).await;
     expect_answers(&cluster.client(2), SAMPLE).await;

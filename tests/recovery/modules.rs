@@ -1,7 +1,7 @@
 //! Backups contain the state machine, its state, and the previous state.
 
 use bytes::Bytes;
-use rkv_tests::wait::{TIMEOUT, until};
+use rkv_tests::wait::eventually;
 use rkv_tests::{Client, Cluster, assert_exit, guest};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -13,7 +13,7 @@ pub(crate) async fn activate(client: &Client, bytes: Bytes) -> String {
     let uploaded = client.post_until_final("/fsm/modules", bytes).await;
     let module = uploaded.expect(201).module();
     let target = format!("/fsm/activate?module={module}&state=reset");
-    until("the module is active", TIMEOUT, async || {
+    eventually("the module is active", async || {
         client.post_until_final(&target, "").await.has_status(200)
     })
     .await;
@@ -49,20 +49,19 @@ async fn a_restored_cluster_runs_the_same_module_and_can_roll_back() {
     new.grow_to(3).await;
     for id in new.ids() {
         assert_eq!(balance(&new, id).await, expected, "node {id}");
-        let fsm: Value = new.client(id).get("/fsm").await.expect(200).json();
+        let fsm: Value = new.client(id).get_json("/fsm").await;
         assert_eq!(fsm["active"]["module"], module.as_str());
         assert_eq!(fsm["history"][0]["name"], "kv");
     }
     let leader = new.leader().await;
     let back = "/fsm/rollback?state=previous";
-    until("the store is active", TIMEOUT, async || {
+    eventually("the store is active", async || {
         let answer = new.client(leader).post_until_final(back, "").await;
         answer.has_status(200)
     })
     .await;
     for id in new.ids() {
-        let value = new.client(id).value("kept").await;
-        assert_eq!(value.expect("kept"), "from before", "node {id}");
+        new.client(id).assert_value("kept", "from before").await;
     }
 }
 
@@ -71,17 +70,13 @@ async fn a_backup_has_all_machines() {
     let folder = TempDir::new().expect("a folder");
     let old = Cluster::start(1).await;
     let client = old.client(1);
-    let apply = async |client: &Client, machine: &str| {
-        let target = format!("/machines/{machine}/apply");
-        let answer = client.post_until_final(&target, "add").await;
-        answer.expect(200).text().to_owned()
-    };
+
     client.put("key", "value").await;
     for machine in ["one", "two"] {
-        client.add_machine(machine, guest("rkv-faulty"), "").await;
-        apply(&client, machine).await;
+        client.add_guest(machine, "rkv-faulty").await;
+        client.command(machine, "add").await;
     }
-    apply(&client, "one").await;
+    client.command("one", "add").await;
     let file = folder.path().join("machines.rkv");
     download(&client, &file).await;
     drop(old);
@@ -90,21 +85,23 @@ async fn a_backup_has_all_machines() {
     new.grow_to(2).await;
     for id in new.ids() {
         let client = new.client(id);
-        assert_eq!(client.value("key").await.expect("the key"), "value");
+        client.assert_value("key", "value").await;
         for (machine, count) in [("one", "2"), ("two", "1")] {
-            let target = format!("/machines/{machine}/query");
-            let answer = client.post_until_final(&target, "get").await;
-            assert_eq!(answer.expect(200).text(), count, "{machine} on node {id}");
+            assert_eq!(
+                client.query(machine, "get").await,
+                count,
+                "{machine} on node {id}"
+            );
         }
     }
-    assert_eq!(apply(&new.client(1), "two").await, "2");
+    assert_eq!(new.client(1).command("two", "add").await, "2");
 }
 
 #[tokio::test]
 async fn a_recovered_node_has_all_machines() {
     let mut cluster = Cluster::start(2).await;
     let client = cluster.client(1);
-    client.add_machine("one", guest("rkv-faulty"), "").await;
+    client.add_guest("one", "rkv-faulty").await;
     let apply = async |command| {
         client
             .post_until_final("/machines/one/apply", command)
@@ -114,12 +111,9 @@ async fn a_recovered_node_has_all_machines() {
     apply("panic").await.problem(422);
     client.put("key", "value").await;
     destroy_others(&mut cluster, 1);
-    assert_exit(
-        &recover(&cluster.data_dir(1), true, None).await,
-        0,
-        &["is alone"],
-    );
+    let exit = recover(&cluster.data_dir(1), true, None).await;
+    assert_exit(&exit, 0, &["is alone"]);
     cluster.restart(1).await;
     assert_eq!(apply("add").await.expect(200).text(), "2");
-    assert_eq!(client.value("key").await.expect("the key"), "value");
+    client.assert_value("key", "value").await;
 }

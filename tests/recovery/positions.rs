@@ -1,7 +1,6 @@
 //! A restored or recovered cluster must not reuse log indexes, event ids or fencing tokens of the
 //! old one.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
 use rkv_tests::{Client, Cluster, assert_exit, guest};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -27,7 +26,7 @@ async fn take_locks(client: &Client, name: &str, count: usize) -> Positions {
             format!(r#"{{"acquire":{{"lock":"{name}-{n}","owner":"somebody","ttl_ms":60000}}}}"#);
         let granted = client.apply(command).await;
         let granted = granted.expect(200);
-        let granted: Value = serde_json::from_slice(&granted.body).expect("JSON");
+        let granted: Value = granted.parse();
         token = granted["token"].as_u64().expect("a token");
     }
     let last = events.take(count).await.pop().expect("events");
@@ -78,8 +77,7 @@ async fn a_restored_cluster_does_not_reuse_positions_from_after_the_backup() {
 
     new.grow_to(3).await;
     for id in new.ids() {
-        new.node_mut(id).kill9();
-        new.restart(id).await;
+        new.kill_and_restart(id).await;
     }
     new.wait_until_applied().await;
     new.assert_equal_digests().await;
@@ -113,19 +111,18 @@ async fn a_recovered_cluster_does_not_reuse_positions_of_the_lost_majority() {
     // The survivor's locks and tokens are unchanged.
     let query = r#"{"holder":{"lock":"kept-59"}}"#;
     let holder = client.post_ok("/fsm/query", query).await;
-    let holder: Value = serde_json::from_slice(&holder.body).expect("JSON");
+    let holder: Value = holder.parse();
     assert_eq!(holder["token"], kept.token);
 
     cluster.grow_to(3).await;
     take_locks(&cluster.client(survivor), "later", 100).await;
-    until("a snapshot of the new log", TIMEOUT, async || {
-        let stats = client.stats().await;
-        check(stats.snapshot_index > founded, || format!("{stats:?}"))
-    })
-    .await;
+    client
+        .wait_for_stats("a snapshot of the new log", |stats| {
+            stats.snapshot_index > founded
+        })
+        .await;
     for id in cluster.ids() {
-        cluster.node_mut(id).kill9();
-        cluster.restart(id).await;
+        cluster.kill_and_restart(id).await;
     }
     cluster.wait_until_applied().await;
     cluster.assert_equal_digests().await;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, Workload, assert_exit};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, Workload, assert_contains, assert_exit};
 use tempfile::TempDir;
 
 use crate::tools::{contents, destroy_others, fill, recover, recover_with, verify};
@@ -156,8 +156,7 @@ async fn cluster_id(data_dir: &Path) -> String {
 #[tokio::test]
 async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.client(leader).put("shared", "x").await;
+    cluster.leader_client().await.put("shared", "x").await;
     cluster.assert_same_state().await;
     let survivor = cluster.follower().await;
     let all = cluster.ids();
@@ -167,24 +166,20 @@ async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
     cluster.start_each(&old);
     cluster.node_mut(survivor).start();
     let client = cluster.client(survivor);
-    until("the survivor leads", TIMEOUT, async || {
+    eventually("the survivor leads", async || {
         let state = client.try_send(reqwest::Method::GET, "/state", "").await?;
         check(state.body == "Leader", || state.to_string())
     })
     .await;
     client.put("new", "x").await;
     let term = client.stats().await.term;
-    until(
-        "the old peers continue their cluster",
-        TIMEOUT,
-        async || {
-            let answer = cluster
-                .client(old[0])
-                .try_follow(reqwest::Method::POST, "/keys/old?val=x", "")
-                .await?;
-            answer.has_status(200)
-        },
-    )
+    eventually("the old peers continue their cluster", async || {
+        let answer = cluster
+            .client(old[0])
+            .try_follow(reqwest::Method::POST, "/keys/old?val=x", "")
+            .await?;
+        answer.has_status(200)
+    })
     .await;
     cluster
         .node(survivor)
@@ -199,10 +194,7 @@ async fn old_peers_that_return_do_not_affect_the_recovered_cluster() {
     let spec = cluster.node(old[0]).spec();
     let path = format!("/nodes/{}?addr={}", old[0], spec.raft_addr);
     let refused = client.post(&path, "").await.problem(409);
-    assert!(
-        refused.detail.contains("removed from this cluster"),
-        "{refused:?}"
-    );
+    assert_contains!(refused.detail, "removed from this cluster");
 }
 
 #[tokio::test]
@@ -217,8 +209,7 @@ async fn running_nodes_and_other_folders_are_refused() {
     assert!(contents(folder.path()).is_empty());
     // A node that has not joined yet has no data of a cluster.
     cluster.node_mut(1).kill9();
-    let waiting = cluster.prepare();
-    cluster.node_mut(waiting).start();
+    let waiting = cluster.start_new_node();
     cluster.node(waiting).wait_for_log("not admitted yet").await;
     cluster.node_mut(waiting).kill9();
     let refused = recover(&cluster.data_dir(waiting), true, None).await;

@@ -4,17 +4,17 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use rkv_tests::{Client, Cluster, assert_exit};
+use rkv_tests::{Client, Cluster, assert_exit, flip_byte};
 use tempfile::TempDir;
 
-use crate::tools::{contents, download, fill, flip, restore, restore_with, restored, run};
+use crate::tools::{contents, download, fill, restore, restore_with, restored, run};
 
 /// Writes a backup to a file. Returns the file and the log index of the backup.
 async fn backup(folder: &Path, keys: usize) -> (PathBuf, u64) {
-    let cluster = Cluster::start(1).await;
-    fill(&cluster.client(1), "key", keys).await;
+    let (_cluster, client) = Cluster::single(&[]).await;
+    fill(&client, "key", keys).await;
     let file = folder.join("backup.rkv");
-    let index = download(&cluster.client(1), &file).await;
+    let index = download(&client, &file).await;
     (file, index)
 }
 
@@ -49,8 +49,7 @@ async fn nodes_can_join_a_restored_cluster() {
     );
     new.client(leader).put("later", "x").await;
     for id in new.ids() {
-        new.node_mut(id).kill9();
-        new.restart(id).await;
+        new.kill_and_restart(id).await;
     }
     new.assert_same_state().await;
     let ids = [
@@ -68,11 +67,12 @@ async fn a_restored_node_is_ready_only_with_its_own_addresses_in_the_member_list
     let id = cluster.prepare();
     assert_exit(&restore(&file, &cluster.data_dir(id), id).await, 0, &[]);
     // Slow commits widen the gap between the election and the new member list.
-    cluster.node_mut(id).spec_mut().failpoints = Some("log-before-commit=sleep(300)".to_owned());
-    cluster.node_mut(id).start();
+    cluster
+        .node_mut(id)
+        .start_with(Some("log-before-commit=sleep(300)"));
     cluster.client(id).wait_for("/readyz/voter").await;
     let listed = cluster.client(id).servers().await.remove(0).addr;
-    assert_eq!(listed, cluster.node(id).spec().raft_addr.to_string());
+    assert_eq!(listed, cluster.raft_addr(id).to_string());
 }
 
 #[tokio::test]
@@ -84,20 +84,14 @@ async fn a_damaged_backup_is_refused_and_nothing_is_written() {
     let data_dir = folder.path().join("new");
     for cut in [0, 10, length / 2, length - 1] {
         fs::write(&file, &good[..cut as usize]).expect("write");
-        assert_exit(
-            &restore(&file, &data_dir, 1).await,
-            2,
-            &["nothing was written"],
-        );
+        let exit = restore(&file, &data_dir, 1).await;
+        assert_exit(&exit, 2, &["nothing was written"]);
     }
     for place in [3, 30, length / 3, length / 2, length - 50, length - 3] {
         fs::write(&file, &good).expect("write");
-        flip(&file, place);
-        assert_exit(
-            &restore(&file, &data_dir, 1).await,
-            2,
-            &["nothing was written"],
-        );
+        flip_byte(&file, place);
+        let exit = restore(&file, &data_dir, 1).await;
+        assert_exit(&exit, 2, &["nothing was written"]);
     }
     assert!(!data_dir.exists());
     let missing = folder.path().join("missing.rkv");
@@ -153,19 +147,12 @@ async fn an_interrupted_restore_can_be_repeated() {
 #[ignore = "needs root"]
 async fn what_root_restores_belongs_to_the_owner_of_the_folder() {
     let cluster = Cluster::start(1).await;
-    let backup = cluster.client(1).get("/backup").await.expect(200);
-    let (file, service) = (
-        cluster.folder().join("backup"),
-        cluster.folder().join("service"),
-    );
-    fs::write(&file, &backup.body).expect("writes");
+    let file = PathBuf::from(cluster.save_backup(1, "backup").await);
+    let service = cluster.folder().join("service");
     fs::create_dir(&service).expect("a folder");
     chown(&service, Some(4711), Some(4712)).expect("this needs root");
-    assert_exit(
-        &restore(&file, &service.join("nodes/1"), 1).await,
-        0,
-        &["user 4711"],
-    );
+    let exit = restore(&file, &service.join("nodes/1"), 1).await;
+    assert_exit(&exit, 0, &["user 4711"]);
     let mut paths = vec![service];
     while let Some(path) = paths.pop() {
         let found = path.metadata().expect("it is there");
@@ -180,7 +167,7 @@ async fn what_root_restores_belongs_to_the_owner_of_the_folder() {
                 .into_iter()
                 .flatten()
                 .flatten()
-                .map(|it| it.path()),
+                .map(|entry| entry.path()),
         );
     }
 }

@@ -41,7 +41,7 @@ pub(crate) async fn expect_answers(client: &Client, sample: &str) {
     client.wait_for("/readyz").await;
     for (path, expected) in recorded {
         client.wait_for(&path).await;
-        let found: Value = client.get(&path).await.expect(200).json();
+        let found: Value = client.get_json(&path).await;
         assert_eq!(fields_of(&found, &expected), expected, "{sample}: {path}");
     }
 }

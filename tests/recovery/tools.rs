@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::fs::FileExt;
+
 use std::path::{Path, PathBuf};
 
-use rkv_tests::wait::TIMEOUT;
-use rkv_tests::{Answer, Client, Cluster, Exit, NodeSpec, Process, assert_exit};
-use tempfile::TempDir;
+use rkv_tests::{Answer, Client, Cluster, Exit, NodeSpec, assert_exit, run_to_exit};
 
 /// Runs `rkvd` with these arguments until it exits.
 pub(crate) async fn run(arguments: &[&OsStr]) -> Exit {
@@ -17,12 +15,9 @@ pub(crate) async fn run(arguments: &[&OsStr]) -> Exit {
 
 /// Like [`run`], with failpoints.
 pub(crate) async fn run_with(arguments: &[&OsStr], failpoints: Option<&str>) -> Exit {
-    let folder = TempDir::new().expect("a folder");
     let mut command = NodeSpec::bare_command_with(failpoints);
     command.args(arguments);
-    let log = folder.path().join("output");
-    let mut process = Process::spawn(command, &log).expect("the daemon starts");
-    process.exit(TIMEOUT).await
+    run_to_exit(command).await
 }
 
 pub(crate) async fn restore(file: &Path, data_dir: &Path, id: u64) -> Exit {
@@ -125,15 +120,6 @@ pub(crate) async fn fill(client: &Client, name: &str, keys: usize) {
     }
 }
 
-/// Changes the byte at position `at`.
-pub(crate) fn flip(path: &Path, at: u64) {
-    let file = fs::OpenOptions::new().read(true).write(true).open(path);
-    let file = file.expect("open");
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at).expect("read");
-    file.write_all_at(&[byte[0] ^ 0x10], at).expect("write");
-}
-
 /// All files below a folder, with their contents.
 pub(crate) fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
@@ -146,15 +132,6 @@ pub(crate) fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         }
     }
     found
-}
-
-/// Copies a folder recursively.
-pub(crate) fn copy(from: &Path, to: &Path) {
-    for (path, content) in contents(from) {
-        let target = to.join(path.strip_prefix(from).expect("below it"));
-        fs::create_dir_all(target.parent().expect("a folder")).expect("create");
-        fs::write(target, content).expect("write");
-    }
 }
 
 /// The files below a folder with this extension.

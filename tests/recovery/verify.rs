@@ -3,33 +3,29 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Cluster, assert_exit};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Cluster, assert_exit, copy_folder, flip_byte};
 use tempfile::TempDir;
 
-use crate::tools::{contents, copy, files, fill, flip, verify};
+use crate::tools::{contents, files, fill, verify};
 
 const FLAGS: [&str; 4] = ["--snapshot-entries", "60", "--keep-entries", "10"];
 
 /// The data directory of a killed node that has snapshots, a module and a purged log.
 async fn data_dir(folder: &TempDir) -> PathBuf {
-    let mut cluster = Cluster::start_with(1, &FLAGS).await;
-    until(
-        "there are two snapshots and later entries",
-        TIMEOUT,
-        async || {
-            fill(&cluster.client(1), "key", 2_000).await;
-            let stats = cluster.client(1).stats().await;
-            // By then the beginning of the log has been purged.
-            let later = stats.fsm.snapshots.first() > Some(&200);
-            let enough = later && stats.fsm.snapshots.len() == 2;
-            check(enough, || format!("{stats:?}"))
-        },
-    )
+    let (mut cluster, client) = Cluster::single(&FLAGS).await;
+    eventually("there are two snapshots and later entries", async || {
+        fill(&client, "key", 2_000).await;
+        let stats = client.stats().await;
+        // By then the beginning of the log has been purged.
+        let later = stats.fsm.snapshots.first() > Some(&200);
+        let enough = later && stats.fsm.snapshots.len() == 2;
+        check(enough, || format!("{stats:?}"))
+    })
     .await;
     cluster.node_mut(1).kill9();
     let kept = folder.path().join("good");
-    copy(&cluster.data_dir(1), &kept);
+    copy_folder(&cluster.data_dir(1), &kept);
     kept
 }
 
@@ -83,14 +79,14 @@ async fn each_kind_of_damage_is_reported() {
     ];
     for (path, at, expected) in cases {
         let bad = folder.path().join("bad");
-        copy(&good, &bad);
-        flip(&bad.join(path.strip_prefix(&good).expect("below it")), at);
+        copy_folder(&good, &bad);
+        flip_byte(&bad.join(path.strip_prefix(&good).expect("below it")), at);
         assert_exit(&verify(&bad).await, 1, &[expected]);
         fs::remove_dir_all(&bad).expect("remove");
     }
     for path in [&snapshot, &module, &log, &database] {
         let bad = folder.path().join("bad");
-        copy(&good, &bad);
+        copy_folder(&good, &bad);
         let cut = bad.join(path.strip_prefix(&good).expect("below it"));
         let file = fs::OpenOptions::new().write(true).open(&cut).expect("open");
         file.set_len(middle(path)).expect("cut");
@@ -98,14 +94,14 @@ async fn each_kind_of_damage_is_reported() {
         fs::remove_dir_all(&bad).expect("remove");
     }
     let bad = folder.path().join("bad");
-    copy(&good, &bad);
+    copy_folder(&good, &bad);
     let file = fs::OpenOptions::new().write(true).open(bad.join("log.wal"));
     file.expect("open").set_len(FIRST_EXTENT).expect("cut");
     assert_exit(&verify(&bad).await, 1, &["DAMAGED log.wal", "empty"]);
     fs::remove_dir_all(&bad).expect("remove");
     for path in [&log, &database] {
         let bad = folder.path().join("bad");
-        copy(&good, &bad);
+        copy_folder(&good, &bad);
         fs::remove_file(bad.join(path.strip_prefix(&good).expect("below it"))).expect("remove");
         assert_exit(&verify(&bad).await, 1, &["DAMAGED", "it is gone"]);
         fs::remove_dir_all(&bad).expect("remove");
@@ -113,21 +109,15 @@ async fn each_kind_of_damage_is_reported() {
     for path in files(&good.join("snapshots"), "snap") {
         fs::remove_file(path).expect("remove");
     }
-    assert_exit(
-        &verify(&good).await,
-        1,
-        &["DAMAGED snapshots", "begins behind"],
-    );
+    let exit = verify(&good).await;
+    assert_exit(&exit, 1, &["DAMAGED snapshots", "begins behind"]);
 }
 
 #[tokio::test]
 async fn a_folder_that_is_not_a_data_directory_is_refused() {
     let folder = TempDir::new().expect("a folder");
     assert_exit(&verify(folder.path()).await, 2, &["not the data directory"]);
-    assert_exit(
-        &verify(&folder.path().join("missing")).await,
-        2,
-        &["not the data directory"],
-    );
+    let exit = verify(&folder.path().join("missing")).await;
+    assert_exit(&exit, 2, &["not the data directory"]);
     assert!(contents(folder.path()).is_empty());
 }

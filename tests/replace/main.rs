@@ -65,7 +65,9 @@ async fn main() {
     trial.end_phase("again").await;
 
     trial.log_version = newer;
-    trial.step(async |it| finish(it, newer).await).await;
+    trial
+        .step(async |cluster| finish(cluster, newer).await)
+        .await;
     trial.step(take_backups).await;
     trial.replace(&ids, &flags.to).await;
     trial.end_phase("finish").await;
@@ -73,7 +75,7 @@ async fn main() {
     trial.step(change_over).await;
     trial.replace(&ids, &flags.to).await;
     trial
-        .step(async |it| drop(it.insist(Method::POST, "/fsm/rollback", &[200]).await))
+        .step(async |cluster| drop(cluster.insist(Method::POST, "/fsm/rollback", &[200]).await))
         .await;
     trial.end_phase("store").await;
     println!(

@@ -67,7 +67,9 @@ impl Trial {
         let name = format!("step-{}", self.steps);
         let clients = Clients::start_named(&self.cluster, &name, self.clients);
         let counters = self.counters.iter();
-        let loads: Vec<_> = counters.map(|it| it.start(&self.cluster)).collect();
+        let loads: Vec<_> = counters
+            .map(|counter| counter.start(&self.cluster))
+            .collect();
         clients.progress().await;
         action(&mut self.cluster).await;
         clients.progress().await;
@@ -102,7 +104,8 @@ impl Trial {
     /// Prints what the clients saw since the last call, and checks all writes since the start on every node.
     pub(crate) async fn end_phase(&mut self, name: &str) {
         let reports = std::mem::take(&mut self.reports);
-        let count = |outcome| -> usize { reports.iter().map(|it| it.history.count(outcome)).sum() };
+        let histories = || reports.iter().map(|report| &report.history);
+        let count = |outcome| -> usize { histories().map(|all| all.count(outcome)).sum() };
         let gap = reports.iter().map(|report| report.longest_gap).max();
         println!(
             "{name:<7} {} writes acknowledged, {} of unknown outcome, {} reads; the longest gap of a \

@@ -92,7 +92,7 @@ pub(crate) async fn count(run: Arc<Run>, history: Arc<History>, number: u32) {
     let (mut sum, mut unknown) = (0, 0);
     while !run.is_over() {
         match user
-            .call("library add", async |it| it.add(&key, 1).await)
+            .call("library add", async |client| client.add(&key, 1).await)
             .await
         {
             Ok(now) => {
@@ -197,7 +197,7 @@ pub(crate) async fn lock(run: Arc<Run>, history: Arc<History>, newest: Arc<Atomi
     let mut user = User::new(&run, &history);
     let name = format!("{PREFIX}lock");
     while !run.is_over() {
-        let taken = async |it: &Client| it.try_lock(&name, "x", TTL).await;
+        let taken = async |client: &Client| client.try_lock(&name, "x", TTL).await;
         // Read before the request: its answer can be so late that another owner has followed.
         let before = newest.load(Ordering::SeqCst);
         if let Ok(Ok(lock)) = user.call("library lock", taken).await {

@@ -177,7 +177,11 @@ impl Run {
             let kills = lock(&self.kills).get(&incident.node).copied();
             repairs.check_log(&incident, kills.unwrap_or_default())
         });
-        let reported = || all_stats.iter().try_for_each(|it| repairs.check_stats(it));
+        let reported = || {
+            all_stats
+                .iter()
+                .try_for_each(|stats| repairs.check_stats(stats))
+        };
         if let Err(found) = logged.and_then(|()| reported()) {
             self.violation(found);
         }

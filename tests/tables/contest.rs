@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use futures::future::join_all;
 use rkv_client::Error;
 use rkv_tests::command_line::addresses;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
 
 use super::*;
 
@@ -34,7 +34,7 @@ async fn compete(client: &rkv_client::Client, number: u64, sales: &Sales, open: 
         }
         // Four clients for a seat, on average. Those that are sold are still asked for.
         let last = (sold + 16).min(*open.lock().unwrap());
-        let free = (0..last).find(|it| !sales.lock().unwrap().contains_key(&it.to_string()));
+        let free = (0..last).find(|seat| !sales.lock().unwrap().contains_key(&seat.to_string()));
         let seat = match free.filter(|_| rng.u8(..8) == 0) {
             Some(oldest) => oldest,
             None => rng.usize(last.saturating_sub(24)..last),
@@ -65,7 +65,7 @@ async fn no_seat_is_sold_twice_and_no_sale_is_lost() {
     // The last seats are on sale only after the last event, so each event meets clients.
     let (sales, open) = (Sales::default(), Mutex::new(300));
     let wait_for = async |sold: usize| {
-        until("seats are sold", TIMEOUT, async || {
+        eventually("seats are sold", async || {
             let count = sales.lock().unwrap().len();
             check(count >= sold, || count.to_string())
         })

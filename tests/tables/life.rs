@@ -1,12 +1,12 @@
 //! Jobs and timers across restarts, joins and restores.
 
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{NodeSpec, run_program};
+use rkv_tests::assert_contains;
+use rkv_tests::wait::{check, eventually};
 
 use super::*;
 
 async fn expect_index(client: &Client, rows: u32) {
-    until("the index is built", TIMEOUT, async || {
+    eventually("the index is built", async || {
         let path = format!("{SEATS}/queries/priced");
         let priced = client.post(&path, r#"{"euros":0}"#).await;
         check(priced.text() == rows.to_string(), || priced.to_string())
@@ -17,7 +17,7 @@ async fn expect_index(client: &Client, rows: u32) {
 
 /// Waits until `/readyz` has one warning about the service with this beginning, or none, and compares the metric.
 async fn expect_warning(client: &Client, begin: Option<&str>) {
-    until("the node warns", TIMEOUT, async || {
+    eventually("the node warns", async || {
         let ready = client.get("/readyz").await;
         let lines = ready.text().lines();
         let mut all = lines.filter_map(|line| line.strip_prefix("[!]machine seats: "));
@@ -29,7 +29,7 @@ async fn expect_warning(client: &Client, begin: Option<&str>) {
     let count = u8::from(begin.is_some());
     let metric = format!("\nrkv_fsm_warnings{{machine=\"seats\"}} {count}\n");
     let metrics = client.get("/metrics").await.expect(200);
-    assert!(metrics.text().contains(&metric), "{metrics}");
+    assert_contains!(metrics.text(), &metric);
 }
 
 #[tokio::test]
@@ -41,13 +41,10 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
     let with_quota = |mb: u32| format!("{SEATS}/activate?module={module}&quota_mb={mb}");
     // The rows take 2.4 MiB, and the index 0.5.
     client.post_ok(&with_quota(3), "").await;
-    until("the job waits half way", TIMEOUT, async || {
-        let job = &get(&client, "schema").await["jobs"][0];
-        check(job["state"] == "full" && job["rows"] != 0, || {
-            job.to_string()
-        })
-    })
-    .await;
+    let is_half_way =
+        |schema: &Value| schema["jobs"][0]["state"] == "full" && schema["jobs"][0]["rows"] != 0;
+    let schema = format!("{SEATS}/schema");
+    client.wait_for_json(&schema, is_half_way).await;
     expect_warning(&client, Some("quota: ")).await;
     let building = client
         .post(&format!("{SEATS}/queries/priced"), r#"{"euros":0}"#)
@@ -59,11 +56,9 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
             .ends_with("still being built (code 8)")
     );
     hold(&client, 0, ["behind the job"]).await;
-    let backup = cluster.folder().join("backup.rkv");
-    std::fs::write(&backup, client.get("/backup").await.expect(200).body).expect("writes");
+    let backup = cluster.save_backup(1, "backup.rkv").await;
 
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     cluster.grow_to(2).await;
     client.post_ok(&with_quota(100), "").await;
     expect_index(&cluster.client(2), 12_001).await;
@@ -72,14 +67,8 @@ async fn a_job_waits_for_room_and_goes_on_after_a_crash_a_join_and_a_restore() {
 
     let mut restored = Cluster::empty(&[]);
     let id = restored.prepare();
-    let mut restore = NodeSpec::bare_command();
-    restore
-        .arg("restore")
-        .arg(&backup)
-        .args(["--id", "1", "--data-dir"])
-        .arg(restored.data_dir(id));
-    let said = run_program(restore).await;
-    assert!(said.contains("\nmachine seats: seats 0."), "{said}");
+    let said = restored.restore(id, &backup).await;
+    assert_contains!(said, "\nmachine seats: seats 0.");
     restored.restart(id).await;
     let client = restored.client(id);
     client.post_ok(&with_quota(100), "").await;
@@ -93,7 +82,7 @@ async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
     let seats = json!({ "show": 1, "seats": ["a", "b", "cursed", "d", "e"], "seconds": 0 });
     command(&client, "hold", seats).await.expect(200);
     let expect_left = async |count: usize| {
-        until("the holds have expired", TIMEOUT, async || {
+        eventually("the holds have expired", async || {
             let left = rows(&client).await;
             check(left.len() == count, || format!("{left:?}"))
         })
@@ -101,8 +90,7 @@ async fn a_timer_that_panics_is_listed_and_runs_with_the_next_module() {
     };
     expect_left(1).await;
     expect_warning(&client, Some("timers: 1 row is set aside")).await;
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     expect_warning(&client, Some("timers: 1 row is set aside")).await;
     let later = json!({ "show": 2, "seats": ["a"], "seconds": 0 });
     command(&client, "hold", later).await.expect(200);

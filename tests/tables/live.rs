@@ -1,9 +1,9 @@
 //! Live queries.
 
 use reqwest::Method;
-use rkv_tests::command_line::{addresses, command as rkv};
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{EventStream, Process, StreamEnd, assert_contains};
+use rkv_tests::command_line::command as rkv;
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{EventStream, StreamEnd, assert_contains};
 
 use super::*;
 
@@ -30,7 +30,7 @@ impl Customer {
         let (position, index) = (
             self.history[self.seen.0..]
                 .iter()
-                .position(|it| *it == event.data),
+                .position(|result| *result == event.data),
             event.id.parse().unwrap(),
         );
         assert!(
@@ -54,14 +54,12 @@ impl Customer {
 
 #[tokio::test]
 #[ignore = "needs much time"]
-#[expect(clippy::too_many_lines, reason = "one scenario")]
 async fn each_stream_follows_its_own_query_through_commands_switches_and_reconnects() {
     let mut cluster = Cluster::empty(&["--snapshot-entries", "50", "--keep-entries", "5"]);
     cluster.found_secure().await;
     cluster.grow_to(3).await;
     let root = cluster.client(1);
-    root.add_machine("seats", guest("rkv-example-seats"), "")
-        .await;
+    root.add_guest("seats", "rkv-example-seats").await;
     let mut modules = Vec::new();
     for package in ["rkv-example-seats", "seats-ts", "rkv-seats-2"] {
         modules.push(upload(&root, package).await);
@@ -83,10 +81,8 @@ async fn each_stream_follows_its_own_query_through_commands_switches_and_reconne
     }
     let (mut random, mut switches) = (fastrand::Rng::with_seed(1), 0);
     for step in 0..150 {
-        let (customer, seat) = (
-            &mut customers[random.usize(..2)],
-            random.u8(..12).to_string(),
-        );
+        let customer = &mut customers[random.usize(..2)];
+        let seat = random.u8(..12).to_string();
         let operate = async |rest: String| {
             root.post_until_final(&format!("{SEATS}/{rest}"), "")
                 .await
@@ -109,7 +105,7 @@ async fn each_stream_follows_its_own_query_through_commands_switches_and_reconne
                 )
             }
             2 | 3 => {
-                let address = cluster.node(random.u64(1..=3)).spec().http_addr;
+                let address = cluster.http_addr(random.u64(1..=3));
                 customer.stream = customer
                     .client
                     .at(address)
@@ -165,8 +161,7 @@ async fn a_stream_ends_with_its_right_its_token_and_its_machine() {
     let mut cluster = Cluster::empty(&[]);
     cluster.found_secure().await;
     let root = cluster.client(1);
-    root.add_machine("seats", guest("rkv-example-seats"), "")
-        .await;
+    root.add_guest("seats", "rkv-example-seats").await;
     let ann = root.with_credentials(&cluster.add_user("ann", &[FOR_CUSTOMERS]).await);
     assert_eq!(
         ann.listen(&format!("{SEATS}/changes"), None)
@@ -232,7 +227,7 @@ async fn a_follower_that_installs_a_snapshot_runs_its_queries_again() {
 async fn limits_refuse_clearly_and_equal_queries_share_a_run() {
     let cluster = Cluster::start_with(1, &["--max-event-listeners", "3"]).await;
     let (client, path) = (cluster.client(1), "/machines/post/queries/padding");
-    client.add_machine("post", guest("rkv-post"), "").await;
+    client.add_guest("post", "rkv-post").await;
     let refusal =
         async |path: &str, arguments: &str| client.watch_query(path, arguments).await.unwrap_err();
     assert_contains!(
@@ -297,23 +292,12 @@ async fn rkv_prints_results_and_refusals_and_survives_its_node() {
     let mut cluster = Cluster::start_electing(3, &[]).await;
     cluster
         .client(1)
-        .add_machine("ledger", guest("rkv-example-ledger"), "")
+        .add_guest("ledger", "rkv-example-ledger")
         .await;
-    let arguments = [
-        "machine",
-        "call",
-        "ledger",
-        "balance",
-        r#"{"account":"a"}"#,
-        "--watch",
-    ];
-    let watcher = Process::spawn(
-        rkv(&addresses(&cluster), &arguments),
-        &cluster.folder().join("watch"),
-    )
-    .unwrap();
+    let arguments = r#"machine call ledger balance {"account":"a"} --watch"#;
+    let watcher = cluster.spawn(rkv(&cluster, arguments), "watch");
     let prints = async |lines: usize| {
-        until("a line is printed", TIMEOUT, async || {
+        eventually("a line is printed", async || {
             check(watcher.log().lines().count() >= lines, || watcher.log())
         })
         .await;

@@ -23,11 +23,8 @@ const SEATS: &str = "/machines/seats";
 /// A cluster with the example `seats`.
 async fn start(nodes: u64, flags: &[&str]) -> (Cluster, Client) {
     let mut cluster = Cluster::start_with(nodes, flags).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
-    client
-        .add_machine("seats", guest("rkv-example-seats"), "")
-        .await;
+    let client = cluster.leader_client().await;
+    client.add_guest("seats", "rkv-example-seats").await;
     (cluster, client)
 }
 
@@ -52,11 +49,7 @@ async fn activate(client: &Client, package: &str) -> Answer {
 }
 
 async fn get(client: &Client, rest: &str) -> Value {
-    client
-        .get(&format!("{SEATS}/{rest}"))
-        .await
-        .expect(200)
-        .json()
+    client.get_json(&format!("{SEATS}/{rest}")).await
 }
 
 async fn rows(client: &Client) -> Vec<Value> {

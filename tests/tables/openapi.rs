@@ -25,8 +25,7 @@ const CASES: &str = include_str!("../../host/services/schema/src/openapi/cases.j
 #[ignore = "needs a validator from PyPI"]
 async fn every_openapi_document_is_valid() {
     require_program("python3", "hack/setup.sh --guests");
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (cluster, client) = Cluster::single(&[]).await;
     let mut validator = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tables/validate.sh"));
     let mut add = |name: &str, document: &Value| {
         assert_eq!(document["openapi"], "3.0.3", "{name}");
@@ -35,12 +34,12 @@ async fn every_openapi_document_is_valid() {
         validator.arg(path);
     };
     for name in SERVICES {
-        client.add_machine(name, guest(name), "").await;
+        client.add_guest(name, name).await;
         let path = format!("/machines/{name}/openapi.json");
-        let document: Value = client.get(&path).await.expect(200).json();
+        let document: Value = client.get_json(&path).await;
         add(name, &document);
     }
-    let mut document: Value = client.get("/openapi.json").await.expect(200).json();
+    let mut document: Value = client.get_json("/openapi.json").await;
     add("node", &document);
     let cases: Vec<[Value; 2]> = serde_json::from_str(CASES).expect("pairs");
     document["components"]["schemas"]["Seat"] = json!({});

@@ -4,26 +4,18 @@ use std::process::Stdio;
 
 use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, command as rkv, said, warned};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
 
 use super::*;
 
 /// Runs `rkv machine VERB seats ARGUMENTS`, and returns its output, or its errors if `code` is not 0.
 async fn machine(cluster: &Cluster, words: &[&str], code: i32) -> String {
-    let (nodes, all) = (
-        addresses(cluster),
-        [&["machine", words[0], "seats"], &words[1..]].concat(),
-    );
+    let nodes = addresses(cluster);
+    let all = [&["machine", words[0], "seats"], &words[1..]].concat();
     match code {
         0 => said(&nodes, &all, code).await,
         _ => warned(&nodes, &all, code).await,
     }
-}
-
-fn file(cluster: &Cluster, name: &str, content: impl AsRef<[u8]>) -> String {
-    let path = cluster.folder().join(name);
-    std::fs::write(&path, content).expect("writes");
-    path.display().to_string()
 }
 
 #[tokio::test]
@@ -37,7 +29,7 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
     ] {
         machine(&cluster, &["put", "bookings", row], 0).await;
     }
-    until("the timer has run", TIMEOUT, async || {
+    eventually("the timer has run", async || {
         check(rows(&client).await.len() == 3, String::new)
     })
     .await;
@@ -74,7 +66,7 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
         ),
     ] {
         let told = machine(&cluster, &["put", "bookings", row], 1).await;
-        assert!(told.contains(reason), "{told}");
+        assert_contains!(told, reason);
     }
     let smuggled = client
         .post(
@@ -82,15 +74,12 @@ async fn rows_are_put_filtered_and_deleted_with_their_indexes_and_timers() {
             r#"{"begin_import":{"tables":["bookings"],"replace":true}}"#,
         )
         .await;
-    assert!(
-        smuggled.problem(422).detail.contains("there is no command"),
-        "{smuggled}"
-    );
+    assert_contains!(smuggled.problem(422).detail, "there is no command");
     for code in [0, 3] {
         machine(&cluster, &["delete", "bookings", r#"[1,"A1"]"#], code).await;
     }
     assert_eq!(machine(&cluster, &count, 0).await, "1\n");
-    let told = warned(&addresses(&cluster), &["machine", "verify", "seats"], 0).await;
+    let told = warned(&cluster, "machine verify seats", 0).await;
     assert_eq!(told, "2 rows checked, 0 faults\n");
 }
 
@@ -126,23 +115,15 @@ async fn one_service_is_restored_from_a_backup() {
     hold(&client, 1, 0..700).await;
     machine(&cluster, &["counter", "41"], 0).await;
     let before = machine(&cluster, &["export"], 0).await;
-    let backup = file(
-        &cluster,
-        "backup.rkv",
-        client.get("/backup").await.expect(200).body,
-    );
+    let backup = cluster.save_backup(1, "backup.rkv").await;
     hold(&client, 2, ["later"]).await;
     client.put("other", "stays").await;
 
     let exported = machine(&cluster, &["export", "--from", &backup], 0).await;
     assert_eq!(exported, before);
-    let cut = file(
-        &cluster,
-        "cut.ndjson",
-        exported.replace("{\"end\":true}\n", ""),
-    );
+    let cut = cluster.write_file("cut.ndjson", exported.replace("{\"end\":true}\n", ""));
     assert_contains!(machine(&cluster, &["import", &cut], 1).await, "cut short");
-    let whole = file(&cluster, "whole.ndjson", exported);
+    let whole = cluster.write_file("whole.ndjson", exported);
     assert_contains!(
         machine(&cluster, &["import", &whole, "--replace"], 1).await,
         "--yes"
@@ -152,7 +133,7 @@ async fn one_service_is_restored_from_a_backup() {
         "700 rows imported\n"
     );
     assert_eq!(machine(&cluster, &["export"], 0).await, before);
-    assert_eq!(client.value("other").await.expect("a value"), "stays");
+    client.assert_value("other", "stays").await;
 }
 
 #[tokio::test]
@@ -170,7 +151,7 @@ async fn an_import_finds_a_table_that_was_renamed_or_hidden_in_the_export() {
             json!({"table": table, "row": {"$v": 1, "show": 2, "seat": table, "customer": ""}});
         let export =
             format!("{{\"rkv_export\":1,{header},\"columns\":{{}}}}\n{row}\n{{\"end\":true}}\n");
-        let path = file(&cluster, "export.ndjson", export);
+        let path = cluster.write_file("export.ndjson", export);
         machine(&cluster, &["import", &path, "--replace", "--yes"], 0).await;
         let rows = rows(&client).await;
         assert!(rows.len() == 1 && rows[0]["seat"] == table, "{rows:?}");
@@ -180,13 +161,12 @@ async fn an_import_finds_a_table_that_was_renamed_or_hidden_in_the_export() {
 #[tokio::test]
 async fn an_import_warns_of_defaults_and_steady_times() {
     let (cluster, _) = start(1, &[]).await;
-    let path = file(
-        &cluster,
+    let path = cluster.write_file(
         "rows.ndjson",
         r#"{"show":1,"seat":"A1","customer":"","until":900000}"#,
     );
     let words = ["machine", "import", "seats", &path, "--table", "bookings"];
-    let told = warned(&addresses(&cluster), &words, 0).await;
+    let told = warned(&cluster, &words, 0).await;
     assert_contains!(
         told,
         "rows that lack bookings.ticket get",
@@ -199,7 +179,7 @@ async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
     let (cluster, client) = start(1, &[]).await;
     let good = "\u{feff}Bookings\r\nShow;Seat;Customer;Ticket;Until\r\n1;A1;=1+1;T;\r\n;;;;\r\n1;\"A;2\";\"a\"\"b\";;\r\n";
     let import = async |content: String, code| {
-        let path = file(&cluster, "rows.csv", content);
+        let path = cluster.write_file("rows.csv", content);
         machine(
             &cluster,
             &["import", &path, "--table", "bookings", "--batch", "1"],
@@ -219,10 +199,7 @@ async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
         ),
     ] {
         let told = import(format!("{good}{last}"), 1).await;
-        assert!(
-            told.contains(&format!("nothing was imported: {reason}")),
-            "{told}"
-        );
+        assert_contains!(told, &format!("nothing was imported: {reason}"));
     }
     assert_eq!(rows(&client).await.len(), 0);
     import(good.to_owned(), 0).await;
@@ -245,17 +222,15 @@ async fn a_bad_file_changes_nothing_and_csv_comes_back_as_it_was() {
 async fn a_partial_or_lossy_csv_erases_nothing() {
     let (cluster, client) = start(1, &[]).await;
     let import = async |content: &str, flags: &[&str], code| {
-        let path = file(&cluster, "rows.csv", content);
+        let path = cluster.write_file("rows.csv", content);
         let words = [&["import", &path, "--table", "bookings"], flags].concat();
         machine(&cluster, &words, code).await
     };
     import("show,seat,customer,ticket\n1,A1,ann,T1\n", &[], 0).await;
     import("show,seat,customer\n1,A1,bob\n1,A2,cat\n", &[], 0).await;
     let merged = rows(&client).await;
-    assert_eq!(
-        (&merged[0]["customer"], &merged[0]["ticket"]),
-        (&"bob".into(), &"T1".into())
-    );
+    assert_eq!(merged[0]["customer"], "bob");
+    assert_eq!(merged[0]["ticket"], "T1");
     for lossy in [
         "show,seat,customer\n1.23457E+06,A1,ann\n",
         "show,seat,ticket\n1,A1,4.11111E+15\n",
@@ -276,11 +251,7 @@ async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
     let row = |seat| {
         format!("{{\"show\":1,\"seat\":\"{seat}\",\"customer\":\"\",\"ticket\":\"{seat}\"}}\n")
     };
-    let path = file(
-        &cluster,
-        "rows.ndjson",
-        (0..ROWS).map(row).collect::<String>(),
-    );
+    let path = cluster.write_file("rows.ndjson", (0..ROWS).map(row).collect::<String>());
     let words = ["import", &path, "--table", "bookings", "--replace", "--yes"];
     let slowly = [
         &["machine", "import", "seats"],
@@ -288,7 +259,7 @@ async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
         &["--batch", "2"],
     ]
     .concat();
-    let mut import = rkv(&addresses(&cluster), &slowly)
+    let mut import = rkv(&cluster, &slowly)
         .stdout(Stdio::null())
         .spawn()
         .expect("it starts");
@@ -312,8 +283,8 @@ async fn an_import_that_is_killed_is_reported_and_can_be_repeated() {
         "machine seats: import: "
     );
 
-    let told = warned(&addresses(&cluster), &["machine", "export", "seats"], 0).await;
-    assert!(told.contains("an import had not ended"), "{told}");
+    let told = warned(&cluster, "machine export seats", 0).await;
+    assert_contains!(told, "an import had not ended");
     let merged = machine(&cluster, &words[..4], 1).await;
     assert_contains!(merged, "nothing was imported", "another import has emptied");
 

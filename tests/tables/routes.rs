@@ -9,17 +9,13 @@ async fn commands_and_queries_have_routes_on_every_node() {
     let (mut cluster, _) = start(3, &[]).await;
     let follower = cluster.follower().await;
     let client = cluster.client(follower);
-    let (path, body) = (
-        format!("{SEATS}/commands/hold"),
-        r#"{"show":1,"seats":["A1","A2"]}"#,
-    );
+    let path = format!("{SEATS}/commands/hold");
+    let body = r#"{"show":1,"seats":["A1","A2"]}"#;
     for _ in 0..2 {
         let once = client.send_with(Method::POST, &path, &[("idempotency-key", "k")], body);
         let held = once.await.expect(200);
-        assert_eq!(
-            (held.text(), held.header("content-type")),
-            ("null", "application/json")
-        );
+        assert_eq!(held.text(), "null");
+        assert_eq!(held.header("content-type"), "application/json");
     }
     let again = command(&client, "hold", json!({ "show": 1, "seats": ["A3", "A2"] })).await;
     assert!(
@@ -93,19 +89,15 @@ async fn rows_come_in_pages_with_the_defaults_of_the_active_module() {
     hold(&client, 2, ["a"]).await;
     activate(&client, "rkv-seats-2").await.expect(200);
     let first = get(&client, "tables/bookings?prefix=1&limit=2").await;
-    assert_eq!(
-        (&first["items"][1]["euros"], &first["next"]),
-        (&json!(0), &json!(r#"[1,"b"]"#))
-    );
+    assert_eq!(first["items"][1]["euros"], 0);
+    assert_eq!(first["next"], r#"[1,"b"]"#);
     let second = get(
         &client,
         "tables/bookings?prefix=%5B1%5D&after=%5B1,%22b%22%5D",
     )
     .await;
-    assert_eq!(
-        (&second["items"][0]["seat"], &second["items"][1]),
-        (&json!("c"), &Value::Null)
-    );
+    assert_eq!(second["items"][0]["seat"], "c");
+    assert_eq!(second["items"][1], Value::Null);
 }
 
 #[tokio::test]
@@ -124,10 +116,8 @@ async fn the_routes_and_the_document_follow_the_active_module() {
         "changes": changes, "effects": [effect], "warnings": ["the query mine is removed"], "jobs": [],
         "way_back": [], "types_changed": true,
     });
-    assert_eq!(
-        (&tried["tables"], &tried["state_changed"]),
-        (&expected, &json!(false))
-    );
+    assert_eq!(tried["tables"], expected);
+    assert_eq!(tried["state_changed"], false);
 
     let priced = async || {
         client
@@ -149,10 +139,7 @@ async fn the_routes_and_the_document_follow_the_active_module() {
 async fn a_listener_learns_that_the_state_was_set_back() {
     let (_cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-3").await.expect(200);
-    let mut events = client
-        .listen(&format!("{SEATS}/events"), None)
-        .await
-        .expect("a stream");
+    let mut events = client.stream(&format!("{SEATS}/events")).await;
     hold(&client, 1, ["a"]).await;
     let changed = events.next().await;
     assert!(changed.data.contains("bookings/1/a"), "{changed:?}");

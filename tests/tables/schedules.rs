@@ -1,11 +1,10 @@
 //! Schedules and `init` on real nodes, with the real clock.
 
-use std::fs;
 use std::time::Duration;
 
 use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, run, said};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
 use rkv_tests::{Answer, Client, Cluster};
 use serde_json::{Value, json};
 
@@ -13,8 +12,8 @@ const MINUTE_MS: u64 = 60_000;
 
 /// Writes a version of the service, and returns its path. Each run and each `init` adds a row.
 fn version(cluster: &Cluster, name: &str, cron: Option<&str>) -> String {
-    let crons = cron.map_or_else(String::new, |it| {
-        format!("tick: cron('{it}', (tx) => {{ tx.insert(runs, {{ id: tx.nextId(), due: Number(tx.due) }}); }})")
+    let crons = cron.map_or_else(String::new, |times| {
+        format!("tick: cron('{times}', (tx) => {{ tx.insert(runs, {{ id: tx.nextId(), due: Number(tx.due) }}); }})")
     });
     let source = format!(
         "import {{ command, cron, query, service, t, table }} from 'rkv';
@@ -34,9 +33,7 @@ fn version(cluster: &Cluster, name: &str, cron: Option<&str>) -> String {
           }},
         }});"
     );
-    let path = cluster.folder().join(format!("{name}.ts"));
-    fs::write(&path, source).unwrap();
-    path.to_str().unwrap().to_owned()
+    cluster.write_file(&format!("{name}.ts"), source)
 }
 
 async fn ask(client: &Client, query: &str, arguments: Value) -> Answer {
@@ -62,13 +59,9 @@ async fn replace_leader(cluster: &mut Cluster) {
 
 async fn switch_and_return(cluster: &Cluster, module: &str) {
     let nodes = addresses(cluster);
-    said(
-        &nodes,
-        &["machine", "activate", "ticks", module, "--yes"],
-        0,
-    )
-    .await;
-    said(&nodes, &["machine", "rollback", "ticks", "--yes"], 0).await;
+    let line = format!("machine activate ticks {module} --yes");
+    said(&nodes, &line, 0).await;
+    said(&nodes, "machine rollback ticks --yes", 0).await;
 }
 
 #[tokio::test]
@@ -76,13 +69,10 @@ async fn switch_and_return(cluster: &Cluster, module: &str) {
 async fn a_schedule_runs_once_for_each_period_through_leader_kills_and_switches() {
     let mut cluster = Cluster::start(3).await;
     let (nodes, client) = (addresses(&cluster), cluster.client(1));
-    let [first, second] = ["first", "second"].map(|it| version(&cluster, it, Some("* * * * *")));
-    said(
-        &nodes,
-        &["machine", "add", "ticks", &first, "--unchecked"],
-        0,
-    )
-    .await;
+    let [first, second] =
+        ["first", "second"].map(|name| version(&cluster, name, Some("* * * * *")));
+    let line = format!("machine add ticks {first} --unchecked");
+    said(&nodes, &line, 0).await;
     let second = said(&nodes, &["module", "upload", &second], 0).await;
     let second = second.trim();
 
@@ -116,25 +106,21 @@ async fn a_schedule_runs_once_for_each_period_through_leader_kills_and_switches(
         );
         assert_eq!(ask(&client, "inits", json!({})).await.json::<u64>(), 1);
     }
-    until(
-        "the schema shows the last and the next run",
-        TIMEOUT,
-        async || {
-            let minute = dues(&client).await.last().unwrap() / MINUTE_MS;
-            let due: String = ask(&client, "iso", json!({ "minute": minute }))
-                .await
-                .json();
-            let next: String = ask(&client, "iso", json!({ "minute": minute + 1 }))
-                .await
-                .json();
-            let shown = schedule(&client).await;
-            let last = shown["last"].as_str().unwrap_or_default();
-            let is_right = (due.as_str()..next.as_str()).contains(&last)
-                && shown["next"] == next
-                && shown["failing"] == false;
-            check(is_right, || format!("{shown} after the run of {due}"))
-        },
-    )
+    eventually("the schema shows the last and the next run", async || {
+        let minute = dues(&client).await.last().unwrap() / MINUTE_MS;
+        let due: String = ask(&client, "iso", json!({ "minute": minute }))
+            .await
+            .json();
+        let next: String = ask(&client, "iso", json!({ "minute": minute + 1 }))
+            .await
+            .json();
+        let shown = schedule(&client).await;
+        let last = shown["last"].as_str().unwrap_or_default();
+        let is_right = (due.as_str()..next.as_str()).contains(&last)
+            && shown["next"] == next
+            && shown["failing"] == false;
+        check(is_right, || format!("{shown} after the run of {due}"))
+    })
     .await;
     cluster.assert_equal_digests().await;
 }
@@ -142,8 +128,7 @@ async fn a_schedule_runs_once_for_each_period_through_leader_kills_and_switches(
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn ship_adds_changes_and_removes_a_schedule_without_confirmation() {
-    let cluster = Cluster::start(1).await;
-    let (nodes, client) = (addresses(&cluster), cluster.client(1));
+    let (cluster, client) = Cluster::single(&[]).await;
     for (name, cron, expected) in [
         ("none", None, "is active"),
         ("added", Some("* * * * *"), "new schedule tick"),
@@ -151,7 +136,7 @@ async fn ship_adds_changes_and_removes_a_schedule_without_confirmation() {
         ("removed", None, "the schedule tick is removed"),
     ] {
         let script = version(&cluster, name, cron);
-        let shipped = run(&nodes, &["machine", "ship", "ticks", &script], b"").await;
+        let shipped = run(&cluster, &["machine", "ship", "ticks", &script], b"").await;
         assert!(shipped.status.success(), "{name}: {shipped:?}");
         let told = String::from_utf8([shipped.stdout, shipped.stderr].concat()).unwrap();
         assert_contains!(told, expected);

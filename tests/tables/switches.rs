@@ -3,7 +3,7 @@
 use reqwest::Method;
 use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, said, warned};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 
 use super::*;
 
@@ -19,12 +19,8 @@ async fn a_switch_that_deletes_rows_needs_confirmation() {
         "--yes accepts that"
     );
     assert_eq!(rows(&client).await.len(), 2);
-    said(
-        &nodes,
-        &["machine", "activate", "seats", &dropping, "--yes"],
-        0,
-    )
-    .await;
+    let line = format!("machine activate seats {dropping} --yes");
+    said(&nodes, &line, 0).await;
 
     activate(&client, "rkv-example-seats").await.expect(200);
     hold(&client, 1, ["new"]).await;
@@ -43,15 +39,15 @@ async fn a_switch_that_deletes_rows_needs_confirmation() {
             "confirm=true"
         );
     }
-    warned(&nodes, &["machine", "rollback", "seats"], 1).await;
+    warned(&nodes, "machine rollback seats", 1).await;
     assert_eq!(rows(&client).await.len(), 1);
-    let told = warned(&nodes, &["machine", "rollback", "seats", "--yes"], 0).await;
+    let told = warned(&nodes, "machine rollback seats --yes", 0).await;
     assert!(
         told.starts_with("deletes the table bookings (1 row)\n"),
         "{told}"
     );
 
-    let history = said(&nodes, &["machine", "history", "seats"], 0).await;
+    let history = said(&nodes, "machine history seats", 0).await;
     assert_eq!(history.lines().count(), 4, "{history}");
     assert!(
         history.starts_with("20") && history.contains(&format!("Z\t-\t{dropping}\tseats 0.")),
@@ -64,10 +60,7 @@ async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
     let (mut cluster, client) = start(2, &[]).await;
     activate(&client, "rkv-seats-0").await.expect(200);
     let trap = command(&client, "subtract", json!({ "from": 100, "amount": 101 })).await;
-    assert!(
-        trap.problem(422).detail.contains("`rkv machine logs`"),
-        "{trap}"
-    );
+    assert_contains!(trap.problem(422).detail, "`rkv machine logs`");
 
     let follower = cluster.follower().await;
     let follower = cluster.client(follower);
@@ -81,7 +74,7 @@ async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
                 .json::<[u64; 2]>()
         };
         let first = clocks().await;
-        until("both clocks advance", TIMEOUT, async || {
+        eventually("both clocks advance", async || {
             let now = clocks().await;
             check(now[0] > first[0] && now[1] > first[1], || {
                 format!("{now:?}")
@@ -94,23 +87,18 @@ async fn an_overflow_traps_and_a_query_of_an_idle_service_sees_the_time_pass() {
         1,
         "ticks do not count"
     );
-    let stats = said(&addresses(&cluster), &["machine", "stats", "seats"], 0).await;
-    assert!(stats.contains("\nsubtract\t1\t0\t1\t"), "{stats}");
+    let stats = said(&cluster, "machine stats seats", 0).await;
+    assert_contains!(stats, "\nsubtract\t1\t0\t1\t");
     let metrics = client.get("/metrics").await.expect(200);
-    assert!(
-        metrics.text().contains("rkv_service_traps_total{"),
-        "{metrics}"
-    );
+    assert_contains!(metrics.text(), "rkv_service_traps_total{");
 }
 
 #[tokio::test]
 async fn a_state_that_comes_back_knows_its_idempotency_keys() {
     let (mut cluster, client) = start(1, &[]).await;
     activate(&client, "rkv-seats-2").await.expect(200);
-    let (path, body) = (
-        format!("{SEATS}/commands/hold"),
-        r#"{"show":1,"seats":["a"]}"#,
-    );
+    let path = format!("{SEATS}/commands/hold");
+    let body = r#"{"show":1,"seats":["a"]}"#;
     let hold_once = async || {
         client
             .send_with(Method::POST, &path, &[("idempotency-key", "k")], body)
@@ -123,8 +111,7 @@ async fn a_state_that_comes_back_knows_its_idempotency_keys() {
         ("/kept/seats/restore", 1),
     ] {
         client.post_ok(path, "").await;
-        cluster.node_mut(1).kill9();
-        cluster.restart(1).await;
+        cluster.kill_and_restart(1).await;
         assert_eq!(rows(&client).await.len(), expected_rows);
     }
     // Applied again, the command would be refused as a duplicate.

@@ -13,28 +13,19 @@ const HOLD: &str = r#"{"show":1,"seats":["A1","B\u009b"]}"#;
 #[tokio::test]
 async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let file = |package: &str| {
-        let path = cluster.folder().join(package);
-        std::fs::write(&path, guest(package)).expect("writes");
-        path.display().to_string()
-    };
-    said(&nodes, &["put", "kept", "1"], 0).await;
-    said(
-        &nodes,
-        &["machine", "ship", "seats", &file("rkv-example-seats")],
-        0,
-    )
-    .await;
-    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
+    let seats = cluster.write_file("rkv-example-seats", guest("rkv-example-seats"));
+    let next = cluster.write_file("rkv-seats-2", guest("rkv-seats-2"));
+    said(&cluster, "put kept 1", 0).await;
+    said(&cluster, &["machine", "ship", "seats", &seats], 0).await;
+    assert_eq!(said(&cluster, "get kept", 0).await, "1");
     assert_eq!(
-        said(&nodes, &["machine", "call", "seats", "hold", HOLD], 0).await,
+        said(&cluster, &["machine", "call", "seats", "hold", HOLD], 0).await,
         ""
     );
-    let mine = said(&nodes, &["machine", "call", "seats", "mine"], 0).await;
-    assert!(mine.contains(r#""seat":"B\u009b""#), "{mine}");
-    let wrong = warned(&nodes, &["machine", "call", "seats", "sell"], 1).await;
-    assert!(wrong.contains("Its commands: buy, hold"), "{wrong}");
+    let mine = said(&cluster, "machine call seats mine", 0).await;
+    assert_contains!(mine, r#""seat":"B\u009b""#);
+    let wrong = warned(&cluster, "machine call seats sell", 1).await;
+    assert_contains!(wrong, "Its commands: buy, hold");
     for (arguments, lines) in [
         (&[][..], 2),
         (&["--limit", "1"], 1),
@@ -43,32 +34,25 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
     ] {
         let all = [&["machine", "rows", "seats", "bookings"], arguments].concat();
         assert_eq!(
-            said(&nodes, &all, 0).await.lines().count(),
+            said(&cluster, &all, 0).await.lines().count(),
             lines,
             "{all:?}"
         );
     }
-    let described = said(&nodes, &["machine", "describe", "seats"], 0).await;
+    let described = said(&cluster, "machine describe seats", 0).await;
     for line in [
         "table bookings: Booking, key (show, seat)",
         "  timer until(until)",
         "command hold(show: uint32, seats: [string], seconds?: uint64)",
         "query mine(after?: string) -> PageOfBooking",
     ] {
-        assert!(described.lines().any(|it| it == line), "{described}");
+        assert!(
+            described.lines().any(|printed| printed == line),
+            "{described}"
+        );
     }
-    let told = warned(
-        &nodes,
-        &[
-            "machine",
-            "ship",
-            "seats",
-            "--unchecked",
-            &file("rkv-seats-2"),
-        ],
-        0,
-    )
-    .await;
+    let ship = ["machine", "ship", "seats", "--unchecked", &next];
+    let told = warned(&cluster, &ship, 0).await;
     assert_contains!(
         told,
         "\nnew index bookings.euros\nwarning: the query mine is removed"
@@ -79,91 +63,62 @@ async fn a_service_is_shipped_beside_the_keys_described_called_and_listed() {
 #[ignore = "needs much time"]
 async fn a_role_may_call_single_commands() {
     let (mut cluster, _) = start(1, &[]).await;
-    let nodes = addresses(&cluster);
-    said(&nodes, &["role", "add", "app"], 0).await;
-    let right = |verb, only| {
-        [
-            "role",
-            verb,
-            "app",
-            "call",
-            "--machine",
-            "seats",
-            "--only",
-            only,
-        ]
-    };
-    said(&nodes, &right("grant", "hold,mine"), 0).await;
-    warned(&nodes, &right("grant", ""), 1).await;
-    let told = warned(&nodes, &right("grant", "hold,by"), 0).await;
+    said(&cluster, "role add app", 0).await;
+    let right = |verb, only| format!("role {verb} app call --machine seats --only {only}");
+    said(&cluster, &right("grant", "hold,mine"), 0).await;
+    warned(&cluster, &right("grant", ""), 1).await;
+    let told = warned(&cluster, &right("grant", "hold,by"), 0).await;
     assert_contains!(told, "has no `by` at present, only buy, hold, mine");
-    said(&nodes, &right("revoke", "by"), 0).await;
+    said(&cluster, &right("revoke", "by"), 0).await;
     let listed = "app\tcall --machine seats --only hold, call --machine seats --only mine\n";
-    assert_eq!(said(&nodes, &["role", "ls"], 0).await, listed);
+    assert_eq!(said(&cluster, "role ls", 0).await, listed);
     for (user, role) in [("root", "root"), ("shop", "app")] {
-        let mut add = rkv(&nodes, &["user", "add", user, "--role", role]);
+        let mut add = rkv(&cluster, &["user", "add", user, "--role", role]);
         add.env("RKV_NEW_PASSWORD", "password");
         run_program(add).await;
     }
-    said(&nodes, &["auth", "on", "--user", "root:password"], 0).await;
+    said(&cluster, "auth on --user root:password", 0).await;
     cluster.node_mut(1).kill9();
     cluster.node_mut(1).start();
-    let as_shop = |arguments: &[&'static str]| [arguments, &["--user", "shop:password"]].concat();
-    let hold = as_shop(&["machine", "call", "seats", "hold", HOLD]);
-    said(&nodes, &hold, 0).await;
-    let mine = said(&nodes, &as_shop(&["machine", "call", "seats", "mine"]), 0).await;
-    assert!(mine.contains(r#""customer":"shop""#), "{mine}");
-    said(
-        &nodes,
-        &as_shop(&["api", "GET", "/machines/seats/openapi.json"]),
-        0,
-    )
-    .await;
-    let as_root = |arguments: &[&'static str]| [arguments, &["--user", "root:password"]].concat();
-    let whole = ["role", "grant", "app", "call", "--machine", "seats"];
-    said(&nodes, &as_root(&whole), 0).await;
-    let raw = [
-        "machine",
-        "call",
-        "seats",
-        "--raw",
-        r#"{"hold":{"show":1,"seats":[]}}"#,
-        "--deletes",
-    ];
-    said(&nodes, &as_shop(&raw[..5]), 0).await;
-    assert_contains!(warned(&nodes, &as_shop(&raw), 1).await, "do not permit");
-    said(&nodes, &as_root(&raw), 0).await;
-    said(
-        &nodes,
-        &as_root(&["role", "revoke", "app", "call", "--machine", "seats"]),
-        0,
-    )
-    .await;
-    said(&nodes, &as_root(&right("grant", "hold,mine")), 0).await;
-    let revoke = [&right("revoke", "hold")[..], &["--user", "root:password"]].concat();
-    said(&nodes, &revoke, 0).await;
+    let as_shop = |line: &str| format!("{line} --user shop:password");
+    let hold = format!("machine call seats hold {HOLD}");
+    said(&cluster, &as_shop(&hold), 0).await;
+    let mine = said(&cluster, &as_shop("machine call seats mine"), 0).await;
+    assert_contains!(mine, r#""customer":"shop""#);
+    let document = "api GET /machines/seats/openapi.json";
+    said(&cluster, &as_shop(document), 0).await;
+
+    let as_root =
+        async |line: &str| said(&cluster, &format!("{line} --user root:password"), 0).await;
+    as_root("role grant app call --machine seats").await;
+    let raw = r#"machine call seats --raw {"hold":{"show":1,"seats":[]}}"#;
+    said(&cluster, &as_shop(raw), 0).await;
+    let deletes = format!("{raw} --deletes");
+    let told = warned(&cluster, &as_shop(&deletes), 1).await;
+    assert_contains!(told, "do not permit");
+    as_root(&deletes).await;
+    as_root("role revoke app call --machine seats").await;
+    as_root(&right("grant", "hold,mine")).await;
+
+    as_root(&right("revoke", "hold")).await;
     for (denied, needs) in [
-        (hold, "the right `call --machine seats --only hold`"),
-        (as_shop(&["machine", "rm", "seats"]), "the right `modules`"),
-        (
-            as_shop(&["machine", "rows", "seats", "bookings"]),
-            "the role root",
-        ),
+        (&*hold, "the right `call --machine seats --only hold`"),
+        ("machine rm seats", "the right `modules`"),
+        ("machine rows seats bookings", "the role root"),
     ] {
-        let told = warned(&nodes, &denied, 1).await;
-        assert!(told.contains(needs), "{denied:?}: {told}");
-        assert!(told.contains("do not permit"), "{denied:?}: {told}");
+        let told = warned(&cluster, &as_shop(denied), 1).await;
+        assert_contains!(told, needs, "do not permit");
     }
     for denied in [
-        as_shop(&["machine", "call", "seats", "buy"]),
-        as_shop(&["machine", "put", "seats", "bookings", "{}"]),
-        as_shop(&["machine", "export", "seats"]),
-        as_shop(&["machine", "query", "seats", "--raw", "\"mine\""]),
-        as_shop(&["machine", "call", "seats", "--raw", "\"mine\""]),
-        as_shop(&["machine", "events", "seats"]),
+        "machine call seats buy",
+        "machine put seats bookings {}",
+        "machine export seats",
+        r#"machine query seats --raw "mine""#,
+        r#"machine call seats --raw "mine""#,
+        "machine events seats",
     ] {
-        let told = warned(&nodes, &denied, 1).await;
-        assert!(told.contains("do not permit"), "{denied:?}: {told}");
+        let told = warned(&cluster, &as_shop(denied), 1).await;
+        assert!(told.contains("do not permit"), "{denied}: {told}");
     }
 }
 
@@ -179,14 +134,13 @@ async fn a_generated_client_books_a_seat() {
 
 #[tokio::test]
 async fn a_machine_that_is_refused_leaves_nothing_and_can_be_added_again() {
-    let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
-    let module = upload(&cluster.client(1), "rkv-example-seats").await;
+    let (cluster, client) = Cluster::single(&[]).await;
+    let module = upload(&client, "rkv-example-seats").await;
     let add = ["machine", "add", "seats", &module];
-    let told = warned(&nodes, &[&add[..], &["--memory-mb", "1"]].concat(), 1).await;
-    assert!(told.contains("--memory-mb"), "{told}");
-    let machines = cluster.client(1).get("/machines").await.expect(200);
+    let told = warned(&cluster, &[&add[..], &["--memory-mb", "1"]].concat(), 1).await;
+    assert_contains!(told, "--memory-mb");
+    let machines = client.get("/machines").await.expect(200);
     assert!(!machines.text().contains("seats"), "{machines}");
-    said(&nodes, &add, 0).await;
-    hold(&cluster.client(1), 1, ["A1"]).await;
+    said(&cluster, &add, 0).await;
+    hold(&client, 1, ["A1"]).await;
 }

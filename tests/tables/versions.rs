@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rkv_tests::assert_contains;
 use rkv_tests::command_line::{addresses, said, warned};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
 
 use super::*;
 
@@ -96,8 +96,7 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
             None => rkv(&["rollback", "billing"]).await,
         };
         let leader = cluster.leader().await;
-        cluster.node_mut(leader).kill9();
-        cluster.restart(leader).await;
+        cluster.kill_and_restart(leader).await;
     }
 
     let this_month = format!("bills_at<={}", rkv_tuple::time::format(now_ms as i64));
@@ -133,7 +132,7 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
         invoices
             .iter()
             .zip(1..)
-            .all(|(it, number)| it["number"] == number && it["amount"] == "19.90")
+            .all(|(row, number)| row["number"] == number && row["amount"] == "19.90")
     );
     assert_eq!(
         rkv(&[
@@ -157,23 +156,16 @@ async fn billing_writes_one_invoice_for_each_month_through_versions_rollbacks_an
 async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again() {
     let old = seats_of_format_6();
     let built = guest("released-seats");
-    let cluster = Cluster::start(1).await;
-    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let (cluster, client) = Cluster::single(&[]).await;
     client.add_machine("seats", old, "").await;
     hold(&client, 1, ["old"]).await;
-    let put = [
-        "machine",
-        "put",
-        "seats",
-        "bookings",
-        r#"{"show":2,"seat":"put","customer":""}"#,
-    ];
+    let put = r#"machine put seats bookings {"show":2,"seat":"put","customer":""}"#;
     assert_contains!(
-        warned(&nodes, &put, 1).await,
+        warned(&cluster, put, 1).await,
         "built with an earlier rkv-tables"
     );
     assert_eq!(
-        said(&nodes, &["machine", "export", "seats"], 0)
+        said(&cluster, "machine export seats", 0)
             .await
             .lines()
             .count(),
@@ -182,8 +174,8 @@ async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again(
 
     let new = upload_bytes(&client, built).await;
     let activate = ["machine", "activate", "seats", &new, "--unchecked"];
-    said(&nodes, &activate, 0).await;
-    said(&nodes, &put, 0).await;
+    said(&cluster, &activate, 0).await;
+    said(&cluster, put, 0).await;
     command(
         &client,
         "hold",
@@ -191,11 +183,11 @@ async fn a_module_of_an_earlier_release_takes_turns_with_its_source_built_again(
     )
     .await
     .expect(200);
-    said(&nodes, &["machine", "rollback", "seats"], 0).await;
-    until("the old module runs the timer", TIMEOUT, async || {
+    said(&cluster, "machine rollback seats", 0).await;
+    eventually("the old module runs the timer", async || {
         check(rows(&client).await.len() == 2, String::new)
     })
     .await;
-    said(&nodes, &activate, 0).await;
-    said(&nodes, &["machine", "verify", "seats"], 0).await;
+    said(&cluster, &activate, 0).await;
+    said(&cluster, "machine verify seats", 0).await;
 }

@@ -11,7 +11,7 @@ async fn transfers(client: &Client, count: usize) -> Vec<String> {
     let mut rng = fastrand::Rng::with_seed(7);
     let mut account = move || ACCOUNTS[rng.usize(..ACCOUNTS.len())];
     let all = (1..=count)
-        .map(|it| json!({ "from": account(), "to": account(), "amount": 1 + it * 37 % 9_000 }));
+        .map(|n| json!({ "from": account(), "to": account(), "amount": 1 + n * 37 % 9_000 }));
     let answer = async |transfer| {
         let answer = call(client, "ledger transfer", transfer).await;
         match answer.status {
@@ -24,12 +24,9 @@ async fn transfers(client: &Client, count: usize) -> Vec<String> {
 }
 
 async fn ledger() -> Cluster {
-    let cluster = Cluster::start(1).await;
-    cluster
-        .client(1)
-        .add_machine("ledger", guest("ledger-ts"), "")
-        .await;
-    open_accounts(&cluster.client(1), &ACCOUNTS, 10_000).await;
+    let (cluster, client) = Cluster::single(&[]).await;
+    client.add_guest("ledger", "ledger-ts").await;
+    open_accounts(&client, &ACCOUNTS, 10_000).await;
     cluster
 }
 
@@ -62,19 +59,23 @@ async fn correct_a_wrong_fee(count: usize) {
         ))
         .await;
 
-    let now = async |cluster| said(&addresses(cluster), &["machine", "export", "ledger"], 0).await;
+    let now = async |cluster| said(cluster, "machine export ledger", 0).await;
     assert_eq!(archive.said(export).await, now(&wrong).await);
     let (rows, report) = texts(archive.output(&[], &instead).await, 0);
     assert_eq!(rows, now(&right).await);
     assert_ne!(rows, now(&wrong).await);
-    let differences = got.iter().zip(&expected).filter(|it| it.0 != it.1).count();
+    let differences = got
+        .iter()
+        .zip(&expected)
+        .filter(|pair| pair.0 != pair.1)
+        .count();
     assert_contains!(
         report,
         &format!("ledger transfer: {differences} of {count}")
     );
 
     let mut answers = got.iter().zip(&expected);
-    let has_reversal = answers.any(|it| it.0.starts_with('{') != it.1.starts_with('{'));
+    let has_reversal = answers.any(|pair| pair.0.starts_with('{') != pair.1.starts_with('{'));
     assert_eq!(report.contains("refused instead of accepted"), has_reversal);
 
     let slip = LEDGER.replace("target.balance += amount;", "target.balance += 1 as never;");
@@ -105,7 +106,7 @@ async fn a_repair_adds_and_deletes_rows_and_stops_at_shifted_counters() {
     let (cluster, archive) = (Cluster::start(1).await, Archive::in_folder());
     cluster
         .client(1)
-        .add_machine("ledger", guest("rkv-example-ledger"), "")
+        .add_guest("ledger", "rkv-example-ledger")
         .await;
     let nodes = addresses(&cluster);
     let script = r#"
@@ -138,7 +139,7 @@ async fn a_repair_adds_and_deletes_rows_and_stops_at_shifted_counters() {
         repair("wrong right", 4).await,
         "by hand: 1, right already: 2"
     );
-    let rows = said(&nodes, &["machine", "rows", "ledger", "accounts"], 0).await;
+    let rows = said(&nodes, "machine rows ledger accounts", 0).await;
     let rows: Vec<Value> = rows
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))

@@ -27,8 +27,8 @@ async fn small_archive() -> (Cluster, Archive) {
 async fn a_missing_cut_altered_or_foreign_object_is_named() {
     let ((mut cluster, mut archive), (stranger, foreign)) =
         tokio::join!(small_archive(), small_archive());
-    assert_eq!(pairs(&archive.said(READERS[0]).await), "a=1 b=2 c=3");
-    let has_entries = |it: &PathBuf| !it.to_string_lossy().ends_with("-0");
+    assert_eq!(archive.latest().await, "a=1 b=2 c=3");
+    let has_entries = |path: &PathBuf| !path.to_string_lossy().ends_with("-0");
     let segment = archive
         .objects("log")
         .into_iter()
@@ -46,7 +46,7 @@ async fn a_missing_cut_altered_or_foreign_object_is_named() {
             (None, "is missing"),
         ] {
             bytes
-                .map_or_else(|| fs::remove_file(object), |it| fs::write(object, it))
+                .map_or_else(|| fs::remove_file(object), |bytes| fs::write(object, bytes))
                 .expect("writes");
             for reader in READERS {
                 assert_contains!(archive.refused(reader).await, cause);
@@ -62,7 +62,7 @@ async fn a_missing_cut_altered_or_foreign_object_is_named() {
     // The cluster still has the entries of the missing segment.
     let _archiver = archive.start(&cluster, "");
     archive.catch_up(&mut cluster).await;
-    assert_eq!(pairs(&archive.said(READERS[0]).await), "a=1 b=2 c=3");
+    assert_eq!(archive.latest().await, "a=1 b=2 c=3");
     let intruder = archive.start(&stranger, "").exit(TIMEOUT).await;
     rkv_tests::assert_exit(&intruder, 1, &["objects of another cluster"]);
 }
@@ -113,6 +113,6 @@ async fn a_full_disk_stops_a_restore_and_only_delays_the_archiver() {
     assert_contains!(full, "No space left");
     fs::remove_file(filler).expect("it is removed");
     archive.catch_up(&mut cluster).await;
-    assert_eq!(pairs(&archive.said(READERS[0]).await), "a=1");
+    assert_eq!(archive.latest().await, "a=1");
     archiver.kill9();
 }

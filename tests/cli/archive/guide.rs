@@ -27,8 +27,8 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
     }
     let script = "rkv put app/149 old; rkv backup night.rkv >&2";
     let revisions = texts(archive.output(&nodes, script).await, 0).0;
-    let all = pairs(&said(&nodes, &["export"], 0).await);
-    said(&nodes, &["del", "--prefix", "app/", "--yes"], 0).await;
+    let all = pairs(&said(&nodes, "export", 0).await);
+    said(&nodes, "del --prefix app/ --yes", 0).await;
     client.put("app/007", "newer").await;
     archive.catch_up(&mut cluster).await;
     let log = archive
@@ -46,14 +46,9 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
         ("index:4710", format!("index:{}", index - 1)),
         ("revision 305", format!("revision {revision}")),
     ];
-    follow(
-        &archive,
-        &cluster,
-        section(GUIDE, "A wrong delete"),
-        &numbers,
-    )
-    .await;
-    let now = said(&nodes, &["export"], 0).await;
+    let text = section(GUIDE, "A wrong delete");
+    follow(&archive, &cluster, text, &numbers).await;
+    let now = said(&nodes, "export", 0).await;
     assert_eq!(pairs(&now), all.replace("007=old", "007=newer"));
     for source in [&format!("--revision {revision}"), "--from night.rkv"] {
         let then = archive
@@ -67,7 +62,7 @@ async fn a_wrong_delete_is_undone_and_a_lost_cluster_goes_on() {
     follow(&archive, &cluster, section(GUIDE, "A lost cluster"), &[]).await;
     cluster.node_mut(1).spec_mut().data_dir = archive.path("new");
     cluster.restart(1).await;
-    assert_eq!(said(&nodes, &["export"], 0).await, now);
+    assert_eq!(said(&nodes, "export", 0).await, now);
     client.put("app/d", "4").await;
     // The archiver has never stopped.
     archive.catch_up(&mut cluster).await;
@@ -84,7 +79,7 @@ async fn the_rows_of_a_bad_version_are_repaired() {
     let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
     let (client, nodes) = (cluster.client(1), addresses(&cluster));
     let _archiver = archive.begin(&cluster).await;
-    client.add_machine("ledger", guest("ledger-ts"), "").await;
+    client.add_guest("ledger", "ledger-ts").await;
     open_accounts(&client, &["ann", "bob", "cy"], 100).await;
     let bad = ship_the_fee(&archive, &nodes).await;
     for (from, amount) in [("ann", 10), ("bob", 5)] {
@@ -98,22 +93,12 @@ async fn the_rows_of_a_bad_version_are_repaired() {
     let text = section(GUIDE, "A bad version");
     let (shipping, repairing) = text.split_at(text.find("Export the rows").expect("a step"));
     let shipping = shipping.replace("index:8200", "index:...");
-    follow(
-        &archive,
-        &cluster,
-        &shipping,
-        &[("9f2c41d07b3a", bad.clone())],
-    )
-    .await;
+    let mut numbers = vec![("9f2c41d07b3a", bad)];
+    follow(&archive, &cluster, &shipping, &numbers).await;
     let index = format!("index:{}", archive.catch_up(&mut cluster).await);
-    follow(
-        &archive,
-        &cluster,
-        repairing,
-        &[("9f2c41d07b3a", bad), ("index:8200", index)],
-    )
-    .await;
-    let balances = said(&nodes, &["machine", "query", "ledger", "accounts"], 0).await;
+    numbers.push(("index:8200", index));
+    follow(&archive, &cluster, repairing, &numbers).await;
+    let balances = said(&nodes, "machine query ledger accounts", 0).await;
     let balances: Value = serde_json::from_str(&balances).expect("JSON");
     assert_eq!(
         balances,

@@ -69,8 +69,7 @@ async fn a_shorter_retention_frees_a_full_disk() {
     let archiver = archive.start(&cluster, "--keep-for 4s");
     archive.catch_up(&mut cluster).await;
     archiver.pause();
-    let export = archive.said("rkv export --from $PLACE --at latest").await;
-    assert_eq!(pairs(&export), "large=new");
+    assert_eq!(archive.latest().await, "large=new");
 }
 
 /// Passes the requests of one connection to `server`, except those that a slow and strict server would delay or refuse.

@@ -28,10 +28,7 @@ impl History {
             ("post", "rkv-post"),
             ("jobs", "rkv-jobs"),
         ] {
-            cluster
-                .client(1)
-                .add_machine(name, guest(package), "")
-                .await;
+            cluster.client(1).add_guest(name, package).await;
         }
         let rng = fastrand::Rng::with_seed(seed);
         Self {
@@ -44,14 +41,9 @@ impl History {
         }
     }
 
-    async fn leader(&mut self) -> Client {
-        let leader = self.cluster.leader().await;
-        self.cluster.client(leader)
-    }
-
     /// Any of these requests may be refused. A refusal is a part of the history too.
     async fn change(&mut self) {
-        let (client, number) = (self.leader().await, self.rng.u64(1..30));
+        let (client, number) = (self.cluster.leader_client().await, self.rng.u64(1..30));
         let (key, nodes) = (format!("key/{number}"), addresses(&self.cluster));
         match self.rng.u8(..20) {
             0..6 => client.put(&key, vec![b'v'; self.rng.usize(..3_000)]).await,
@@ -113,12 +105,7 @@ impl History {
             4 => {
                 let old = self.cluster.follower().await;
                 self.cluster.grow_to(4).await;
-                said(
-                    &addresses(&self.cluster),
-                    &["node", "rm", &old.to_string(), "--yes"],
-                    0,
-                )
-                .await;
+                said(&self.cluster, &["node", "rm", &old.to_string(), "--yes"], 0).await;
                 self.cluster.forget(old);
             }
             1 | 5 | 8 => {
@@ -133,7 +120,7 @@ impl History {
         for _ in 0..self.rng.u8(3..12) {
             self.change().await;
         }
-        let client = self.leader().await;
+        let client = self.cluster.leader_client().await;
         let stats = client.stats().await;
         let (name, machine) = stats.all_machines().nth(round % 4).expect("four machines");
         self.probes
@@ -176,7 +163,7 @@ impl History {
                 .await;
             let exports = async |file: &str| {
                 let all = ["export", "machine export seats", "machine export post"]
-                    .map(|it| format!("rkv {it} --from {file}"));
+                    .map(|verb| format!("rkv {verb} --from {file}"));
                 archive.said(&all.join("\n")).await
             };
             assert_eq!(

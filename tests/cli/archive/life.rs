@@ -23,7 +23,7 @@ async fn a_node_keeps_the_log_for_an_archiver_and_a_gap_is_a_fault() {
     // A node forgets its archiver with a restart.
     cluster.node_mut(1).stop().await;
     cluster.restart(1).await;
-    until("the log is purged", TIMEOUT, async || {
+    eventually("the log is purged", async || {
         client.put("a", "1").await;
         let status = client.get(&format!("/log?after={inside}")).await.status;
         check(status == 410, || status.to_string())
@@ -48,26 +48,13 @@ async fn a_node_keeps_the_log_for_an_archiver_and_a_gap_is_a_fault() {
         "The nearest that can",
         ") and 20"
     );
-    assert_eq!(
-        pairs(&archive.said("rkv export --from $PLACE --at latest").await),
-        "a=1 b=2"
-    );
-    until(
-        "the metrics have the archive's time and its fault",
-        TIMEOUT,
-        async || {
-            let metrics = client.get("/metrics").await;
-            let lines = [
-                "\nrkv_archive_timestamp_seconds 1",
-                "\nrkv_archive_faults 1",
-            ];
-            check(
-                lines.iter().all(|line| metrics.text().contains(line)),
-                String::new,
-            )
-        },
-    )
-    .await;
+    assert_eq!(archive.latest().await, "a=1 b=2");
+    for line in [
+        "\nrkv_archive_timestamp_seconds 1",
+        "\nrkv_archive_faults 1",
+    ] {
+        client.wait_for_text("/metrics", 200, line).await;
+    }
 }
 
 #[tokio::test]
@@ -102,28 +89,23 @@ async fn old_objects_are_deleted_and_a_long_log_gets_a_new_base() {
     for _ in 0..20 {
         cluster.client(1).put("large", vec![b'x'; 1 << 20]).await;
     }
-    until("there is a second base", TIMEOUT, async || {
+    eventually("there is a second base", async || {
         check(archiver.log().matches("stored a base").count() == 2, || {
             archiver.log()
         })
     })
     .await;
     archiver.kill9();
-    let (old, archiver) = (
-        archive.objects("base"),
-        archive.start(&cluster, "--keep-for 4s"),
-    );
-    until("the old bases are deleted", TIMEOUT, async || {
+    let old = archive.objects("base");
+    let archiver = archive.start(&cluster, "--keep-for 4s");
+    eventually("the old bases are deleted", async || {
         cluster.client(1).put("large", "small").await;
-        check(old.iter().all(|it| !it.exists()), || archiver.log())
+        check(old.iter().all(|base| !base.exists()), || archiver.log())
     })
     .await;
     archive.catch_up(&mut cluster).await;
     archiver.pause();
-    assert_eq!(
-        pairs(&archive.said("rkv export --from $PLACE --at latest").await),
-        "large=small"
-    );
+    assert_eq!(archive.latest().await, "large=small");
 }
 
 #[tokio::test]
@@ -135,10 +117,7 @@ async fn an_emptied_place_gets_a_new_base() {
     archive.said("mv $PLACE/* .").await;
     archive.catch_up(&mut cluster).await;
     assert_contains!(archiver.log(), "was deleted");
-    assert_eq!(
-        pairs(&archive.said("rkv export --from $PLACE --at latest").await),
-        "a=1"
-    );
+    assert_eq!(archive.latest().await, "a=1");
 }
 
 #[tokio::test]
@@ -166,10 +145,7 @@ async fn a_directory_that_was_set_back_does_not_continue_the_archive() {
             client.put("new", "1").await;
         }
     }
-    assert_eq!(
-        pairs(&archive.said("rkv export --from $PLACE --at latest").await),
-        "lost=5"
-    );
+    assert_eq!(archive.latest().await, "lost=5");
 }
 
 #[tokio::test]
@@ -178,7 +154,7 @@ async fn an_activation_from_a_snapshot_is_replayed() {
     let mut cluster = Cluster::start_with(1, &["--snapshot-entries", "20"]).await;
     let (client, mut archive) = (cluster.client(1), Archive::in_folder());
     let _archiver = archive.begin(&cluster).await;
-    client.add_machine("counter", guest("rkv-faulty"), "").await;
+    client.add_guest("counter", "rkv-faulty").await;
     for _ in 0..50 {
         client.post_ok("/machines/counter/apply", "add").await;
     }

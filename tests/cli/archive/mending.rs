@@ -14,8 +14,7 @@ struct Tools {
 
 /// Harms the object at `position` of an archive with a base, its part and two segments.
 async fn is_mended(mut archive: Archive, list: &str, harm: &str, position: usize) {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     client.put("a", "1").await;
     let mut archiver = archive.start(&cluster, "--keep-for 14d");
     archiver.wait_for_log("stored a base", TIMEOUT).await;
@@ -38,7 +37,7 @@ async fn is_mended(mut archive: Archive, list: &str, harm: &str, position: usize
 
     archiver.wait_for_log("mending the archive", TIMEOUT).await;
     client.put("d", "1").await;
-    until("the newest write can be restored", TIMEOUT, async || {
+    eventually("the newest write can be restored", async || {
         let export = archive
             .output(&[], "rkv export --from $PLACE --at latest")
             .await;

@@ -12,7 +12,7 @@ mod sample;
 
 use std::collections::BTreeMap;
 
-use rkv_tests::Client;
+use rkv_tests::{Client, output_of};
 use serde_json::json;
 
 use super::*;
@@ -77,14 +77,17 @@ impl Archive {
     }
 
     async fn output(&self, nodes: &[SocketAddr], script: &str) -> Output {
-        let mut shell = self.shell(nodes, script);
-        let ran = tokio::task::spawn_blocking(move || shell.output()).await;
-        ran.expect("no panic").expect("bash runs")
+        output_of(self.shell(nodes, script)).await
     }
 
     /// The standard output of a script that needs no cluster.
     async fn said(&self, script: &str) -> String {
         texts(self.output(&[], script).await, 0).0
+    }
+
+    /// The [`pairs`] of the newest state that can be restored.
+    async fn latest(&self) -> String {
+        pairs(&self.said("rkv export --from $PLACE --at latest").await)
     }
 
     async fn json(&self, script: &str) -> Value {
@@ -102,12 +105,12 @@ impl Archive {
     async fn catch_up(&self, cluster: &mut Cluster) -> u64 {
         let leader = cluster.leader().await;
         let index = committed(&cluster.client(leader)).await;
-        until("the archive has the last entry", TIMEOUT, async || {
+        eventually("the archive has the last entry", async || {
             let status = self.output(&[], "rkv archive status $PLACE -o json").await;
             let json: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
             let last = json["spans"]
                 .as_array()
-                .and_then(|it| it.last()?["to"]["index"].as_u64());
+                .and_then(|spans| spans.last()?["to"]["index"].as_u64());
             check(last >= Some(index), || format!("{index}: {status:?}"))
         })
         .await;
@@ -117,9 +120,9 @@ impl Archive {
     /// The objects of one kind in a folder, oldest first.
     fn objects(&self, kind: &str) -> Vec<PathBuf> {
         let clusters = fs::read_dir(self.path(&self.place)).expect("a place");
-        let folders = clusters.map(|it| it.expect("a folder").path().join(kind));
+        let folders = clusters.map(|entry| entry.expect("a folder").path().join(kind));
         let files = folders.flat_map(fs::read_dir).flatten();
-        let mut objects: Vec<PathBuf> = files.map(|it| it.expect("a file").path()).collect();
+        let mut objects: Vec<PathBuf> = files.map(|entry| entry.expect("a file").path()).collect();
         objects.sort();
         objects
     }

@@ -42,7 +42,9 @@ async fn both_kinds_of_read_work() {
 #[test]
 fn each_group_of_routes_has_an_example() {
     let groups = REFERENCE.split("\n## ");
-    let groups: Vec<&str> = groups.filter(|it| it.contains("\n| request")).collect();
+    let groups: Vec<&str> = groups
+        .filter(|group| group.contains("\n| request"))
+        .collect();
     assert!(groups.len() >= 9, "{}", groups.len());
     for group in groups {
         assert!(!transcript(group).is_empty(), "{group}");
@@ -81,7 +83,7 @@ async fn three_hosts_form_a_secure_cluster() {
             let node = node.expect("it starts");
             let (_, address) = command.rsplit_once(' ').expect("an address");
             let health = format!("rkvd health --server-addr {address} >&2; echo $?");
-            until("the node is ready", TIMEOUT, async || {
+            eventually("the node is ready", async || {
                 let code = run_program(in_shell(&format!("set +e; {health}"))).await;
                 check(code == "0\n", || node.log())
             })

@@ -41,7 +41,7 @@ fn relative_targets(prose: &str) -> Vec<String> {
 /// The anchor that GitHub gives a heading.
 fn anchor(heading: &str) -> String {
     let title = heading.trim_start_matches('#').trim().to_lowercase();
-    let is_kept = |it: &char| it.is_alphanumeric() || matches!(it, '-' | '_');
+    let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, '-' | '_');
     title.replace(' ', "-").chars().filter(is_kept).collect()
 }
 
@@ -85,7 +85,9 @@ fn the_index_lists_each_page_of_the_manual_once() {
     collect_pages(&manual, &mut pages);
     pages.retain(|page| *page != index);
     let text = prose(&index);
-    let items = text.lines().filter(|it| it.trim_start().starts_with("- "));
+    let items = text
+        .lines()
+        .filter(|line| line.trim_start().starts_with("- "));
     let mut listed: Vec<PathBuf> = items
         .filter_map(|item| Some(manual.join(relative_targets(item).first()?)))
         .collect();

@@ -53,18 +53,18 @@ async fn curl_alone_loads_the_map_replaces_it_and_goes_back() {
 async fn a_new_store_builds_from_its_own_folder_and_ships_without_a_warning() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
-    said(&nodes, &["put", "kept", "1"], 0).await;
+    said(&nodes, "put kept 1", 0).await;
     let place = place_with_build_cache("my-store");
     let new = "rkv module new my-store --store";
     assert!(GUIDE.contains(new));
     let new = format!("{new} && ln -s ../target my-store/target");
     run_program(shell(&[], &new, &place)).await;
     let manifest = fs::read_to_string(place.join("my-store/Cargo.toml")).expect("a manifest");
-    assert!(manifest.contains("path = \"sdk/kv\""), "{manifest}");
+    assert_contains!(manifest, "path = \"sdk/kv\"");
 
     follow("Add a rule to the store", &nodes, &place).await;
-    assert_eq!(said(&nodes, &["get", "kept"], 0).await, "1");
+    assert_eq!(said(&nodes, "get kept", 0).await, "1");
     let test = "CARGO_TARGET_DIR=target rkv module test my-store";
     let tested = run_program(shell(&[], test, &place)).await;
-    assert!(tested.contains("1 passed"), "{tested}");
+    assert_contains!(tested, "1 passed");
 }

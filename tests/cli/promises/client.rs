@@ -16,14 +16,14 @@ async fn add_users(nodes: &[SocketAddr]) {
         let added = run(nodes, &["user", "add", user, "--role", role], b"pw\n").await;
         assert!(added.status.success(), "{added:?}");
     }
-    said(nodes, &["auth", "on"], 0).await;
+    said(nodes, "auth on", 0).await;
 }
 
 #[track_caller]
 fn assert_fails(output: &Output, code: i32, cause: &str) {
     let told = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{told}");
-    assert!(told.contains(cause), "{told}");
+    assert_contains!(told, cause);
 }
 
 #[tokio::test]
@@ -47,24 +47,19 @@ async fn a_write_whose_answer_is_lost_stays_unknown_after_its_right_is_gone() {
     let cluster = Cluster::start(1).await;
     let nodes = addresses(&cluster);
     add_users(&nodes).await;
-    let token = run(&nodes, &["login", "ann"], b"pw\n").await.stdout;
+    let token = run(&nodes, "login ann", b"pw\n").await.stdout;
     let (job, cable) = (Job::new(), Cable::to(&nodes).await);
     cable.mute();
     let mut put = command(cable.addresses(), &["put", "k", "1", "--timeout", "2m"]);
     // The token still has its line break.
     put.env("RKV_TOKEN", String::from_utf8(token).expect("text"));
     let mut put = Process::spawn(put, &job.file("put")).expect("it starts");
-    until("the write is applied", TIMEOUT, async || {
-        let read = run(&nodes, &["--user", "root:pw", "get", "k"], b"").await;
+    eventually("the write is applied", async || {
+        let read = run(&nodes, "--user root:pw get k", b"").await;
         check(read.status.success(), || put.log())
     })
     .await;
-    said(
-        &nodes,
-        &["--user", "root:pw", "user", "revoke", "ann", "app"],
-        0,
-    )
-    .await;
+    said(&nodes, "--user root:pw user revoke ann app", 0).await;
     cable.mend();
     assert_exit(&put.exit(TIMEOUT).await, 5, &["may have taken effect"]);
 }
@@ -75,11 +70,11 @@ async fn a_password_works_without_a_majority_and_a_wrong_one_is_named() {
     let follower = cluster.follower().await;
     let nodes = addresses(&cluster);
     add_users(&nodes).await;
-    let wrong = run(&nodes, &["--user", "bob:pw", "status"], b"").await;
+    let wrong = run(&nodes, "--user bob:pw status", b"").await;
     assert_fails(&wrong, 1, "login as \"bob\" failed");
     cluster.node_mut(follower).kill9();
-    let status = said(&nodes, &["--user", "root:pw", "status"], 0).await;
-    assert!(status.contains("state machine: kv"), "{status}");
+    let status = said(&nodes, "--user root:pw status", 0).await;
+    assert_contains!(status, "state machine: kv");
 }
 
 /// A node with a certificate of a CA of its own, which also signs those of its clients.
@@ -94,7 +89,7 @@ async fn with_own_ca(job: &Job) -> (Cluster, Ca) {
     ];
     let mut cluster = Cluster::empty(&flags.each_ref().map(String::as_str));
     let id = cluster.prepare();
-    ca.issue(cluster.node(id).spec().http_addr.ip());
+    ca.issue(cluster.http_addr(id).ip());
     cluster.restart(id).await;
     (cluster, ca)
 }
@@ -104,9 +99,9 @@ async fn a_certificate_that_is_refused_is_named_and_the_next_node_is_tried() {
     let (here, there) = (Job::new(), Job::new());
     let ((ours, ca), (foreign, foreign_ca)) = tokio::join!(with_own_ca(&here), with_own_ca(&there));
     add_users(&addresses(&ours)).await;
-    let [ours, foreign] = [&ours, &foreign].map(|it| format!("https://{}", addresses(it)[0]));
+    let [ours, foreign] = [&ours, &foreign].map(|nodes| format!("https://{}", addresses(nodes)[0]));
     let path = |name| here.file(name).display().to_string();
-    let both = [ca.file(), foreign_ca.file()].map(|it| fs::read(it).expect("a CA"));
+    let both = [ca.file(), foreign_ca.file()].map(|file| fs::read(file).expect("a CA"));
     fs::write(path("both.crt"), both.concat()).expect("writes");
     let rkv = async |nodes: &str, trusted, [cert, key]: [String; 2], words: &[&str]| {
         fs::write(path("user.crt"), cert).expect("writes");
@@ -140,10 +135,6 @@ async fn nodes_of_two_clusters_get_no_write() {
     // A client without credentials also gets the cluster id.
     add_users(&addresses(&other)).await;
     let nodes = [addresses(&one), addresses(&other)].concat();
-    assert_fails(
-        &run(&nodes, &["put", "k", "1"], b"").await,
-        1,
-        "two clusters",
-    );
+    assert_fails(&run(&nodes, "put k 1", b"").await, 1, "two clusters");
     said(&nodes[..1], &["get", "k"], 3).await;
 }

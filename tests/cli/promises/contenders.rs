@@ -43,7 +43,7 @@ fn deadly_signals() -> Vec<Signal> {
         Signal::PIPE,
     ];
     let named = (1..32).filter_map(Signal::from_named_raw);
-    named.filter(|it| !harmless.contains(it)).collect()
+    named.filter(|signal| !harmless.contains(signal)).collect()
 }
 
 fn number(variable: &str) -> Option<u64> {
@@ -63,7 +63,9 @@ fn contend(job: &Job, cable: &Cable, number: usize) -> Process {
 /// The token and the contender of each owner. Fails if one has written after the next one had begun.
 fn owners(job: &Job) -> Vec<(u64, usize)> {
     let text = fs::read_to_string(job.file("ids")).unwrap_or_default();
-    let lines = text.split_inclusive('\n').filter(|it| it.ends_with('\n'));
+    let lines = text
+        .split_inclusive('\n')
+        .filter(|line| line.ends_with('\n'));
     let mut owners = Vec::<(u64, usize)>::new();
     for (number, line) in lines.enumerate() {
         let (token, contender) = line.trim().split_once(' ').expect("two numbers");
@@ -87,14 +89,18 @@ fn owners(job: &Job) -> Vec<(u64, usize)> {
 
 /// Waits for an owner with a higher token than this one, and restarts the contenders that have exited.
 async fn next_owner(job: &Job, all: &mut [Contender], after: u64) -> (u64, usize) {
-    until("the lock has a new owner", TIMEOUT, async || {
-        for (number, it) in all.iter_mut().enumerate() {
-            if !it.rkv.is_running() {
-                it.rkv = contend(job, &it.cable, number);
+    eventually("the lock has a new owner", async || {
+        for (number, contender) in all.iter_mut().enumerate() {
+            if !contender.rkv.is_running() {
+                contender.rkv = contend(job, &contender.cable, number);
             }
         }
         let newest = owners(job).pop().filter(|(token, _)| *token > after);
-        newest.ok_or_else(|| all.iter().map(|it| it.rkv.log()).collect::<String>())
+        newest.ok_or_else(|| {
+            all.iter()
+                .map(|contender| contender.rkv.log())
+                .collect::<String>()
+        })
     })
     .await
 }

@@ -40,16 +40,14 @@ async fn a_program_has_time_to_clean_up() {
     let mut owner = job.start(cable.addresses(), &words, script).await;
     cable.cut();
     assert_exit(&owner.exit(TIMEOUT).await, 124, &["clean\n"]);
-    said(&nodes, &["lock", "a", "--grace", "6s", "--", "true"], 2).await;
+    said(&nodes, "lock a --grace 6s -- true", 2).await;
 }
 
 #[tokio::test]
 async fn a_lock_outlasts_its_time_while_it_is_renewed() {
     let cluster = Cluster::start(1).await;
-    let arguments = [
-        "lock", "a", "--ttl", "3s", "--grace", "1ms", "--", "sleep", "4",
-    ];
-    said(&addresses(&cluster), &arguments, 0).await;
+    let arguments = "lock a --ttl 3s --grace 1ms -- sleep 4";
+    said(&cluster, arguments, 0).await;
 }
 
 #[tokio::test]
@@ -63,7 +61,7 @@ async fn no_signal_to_rkv_leaves_the_program_running() {
         let ended = end_by(signal, &mut owner);
         tokio::join!(ended, job.assert_gone_before_the_next(&nodes));
         let status = owner.exit(TIMEOUT).await.status;
-        let in_a_shell = status.code().or(status.signal().map(|it| 128 + it));
+        let in_a_shell = status.code().or(status.signal().map(|signal| 128 + signal));
         let is_request = [Signal::INT, Signal::TERM].contains(&signal);
         let expected = if is_request {
             124
@@ -167,7 +165,7 @@ async fn who_waits_for_a_lock_whose_key_is_deleted_waits_for_its_owner() {
     };
     let before = reads().await;
     let mut next = job.next_owner(&nodes);
-    until("the next one has seen the owner", TIMEOUT, async || {
+    eventually("the next one has seen the owner", async || {
         check(reads().await != before, || format!("{before:?}"))
     })
     .await;
@@ -191,7 +189,6 @@ async fn a_lock_of_the_library_is_lost_with_its_key() {
 #[tokio::test]
 async fn the_exit_code_is_that_of_a_shell_and_the_lock_is_free() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     for (program, code) in [
         (&["sh", "-c", "ulimit -c 0; kill -SEGV $$"][..], 139),
         (&["sh", "-c", "kill -KILL $$"], 137),
@@ -200,12 +197,12 @@ async fn the_exit_code_is_that_of_a_shell_and_the_lock_is_free() {
         (&["no-such-program"], 1),
     ] {
         said(
-            &nodes,
+            &cluster,
             &[&LASTING[..], &["a", "--"], program].concat(),
             code,
         )
         .await;
-        said(&nodes, &["get", "a"], 3).await;
+        said(&cluster, "get a", 3).await;
     }
 }
 
@@ -213,7 +210,7 @@ async fn the_exit_code_is_that_of_a_shell_and_the_lock_is_free() {
 #[tokio::test]
 async fn ignored_signals_and_earlier_children_are_left_alone() {
     let cluster = Cluster::start(1).await;
-    let rkv = command(&addresses(&cluster), &[]);
+    let rkv = command(&cluster, &[]);
     let script = r#"trap '' HUP; export RKV_PID=$$
         exec "$0" lock a -- sh -c 'kill -HUP $RKV_PID $PPID $$; sleep 0.2; echo done' > >(sort)"#;
     let mut shell = Command::new("bash");

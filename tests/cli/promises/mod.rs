@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use rkv_tests::command_line::{addresses, command, run, said};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
 use rkv_tests::{Cable, Cluster, Process, assert_exit};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, setrlimit};
 use tempfile::TempDir;
@@ -36,7 +36,7 @@ fn heeding_signals(program: impl AsRef<OsStr>) -> Command {
 
 /// Sends a signal until the process has ended. Rust's handler for stack overflows swallows the first SIGSEGV or SIGBUS.
 async fn end_by(signal: Signal, process: &mut Process) {
-    until("the signal has ended it", TIMEOUT, async || {
+    eventually("the signal has ended it", async || {
         if !process.is_running() {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl Job {
     }
 
     async fn ids(&self) -> Vec<Pid> {
-        until("the program runs", TIMEOUT, async || {
+        eventually("the program runs", async || {
             let ids = fs::read_to_string(self.file("ids")).unwrap_or_default();
             let log = || fs::read_to_string(self.file("owner")).unwrap_or_default();
             check(ids.ends_with('\n'), log)?;

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, SmallDisk, command_line, guest};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
+use rkv_tests::{Client, Cluster, SmallDisk, assert_contains, command_line, guest};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -17,11 +17,11 @@ use super::budget::{
 /// Gives the store a quota that is far above its disk. The activation also starts a rollback state.
 async fn raise_quota(cluster: &Cluster) {
     let nodes = command_line::addresses(cluster);
-    command_line::said(&nodes, &["upgrade", "store", "--quota-mb", "1000"], 0).await;
+    command_line::said(&nodes, "upgrade store --quota-mb 1000", 0).await;
 }
 
 pub(super) async fn wait_until_a_put_is_accepted(client: &Client) {
-    until("a put is accepted", TIMEOUT, async || {
+    eventually("a put is accepted", async || {
         let is_put = Writer::send(client, Method::PUT, "probe", "x").await;
         check(is_put, || "it is answered 507".to_owned())
     })
@@ -53,7 +53,7 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
     wait_for_warning(&client, "less than its reserve").await;
 
     let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["del", "--prefix", "data/0/", "--yes"], 0).await;
+    command_line::said(&nodes, "del --prefix data/0/ --yes", 0).await;
     writers[0].keys.clear();
     wait_until_a_put_is_accepted(&client).await;
     for _ in 0..100 {
@@ -65,10 +65,10 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
 
     // Puts are accepted, but there is no room for a copy of all remaining values.
     raise_quota(&cluster).await;
-    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    command_line::said(&nodes, "del --prefix data/ --yes", 0).await;
     wait_until_a_put_is_accepted(&client).await;
     until("the file shrinks", 8 * TIMEOUT, async || {
-        command_line::said(&nodes, &["compact"], 0).await;
+        command_line::said(&nodes, "compact", 0).await;
         let map = stats(&client).await["fsm"]["map"].clone();
         check(map["file_bytes"].as_u64() < Some(8 << 20), || {
             map.to_string()
@@ -85,7 +85,6 @@ async fn deleting_a_quarter_frees_full_disks_despite_a_rollback_state() {
 async fn concurrent_commands_do_not_each_take_all_room_for_copies() {
     let (cluster, _disk) = Cluster::start_on_disk(DISK_MIB, &[]).await;
     let (client, mut writers) = (cluster.client(1), Writer::all());
-    let nodes = command_line::addresses(&cluster);
     raise_quota(&cluster).await;
     let filler = leave_free(&cluster, 1, 94);
     fill(&mut writers, &client).await;
@@ -94,14 +93,14 @@ async fn concurrent_commands_do_not_each_take_all_room_for_copies() {
     wait_until_a_put_is_accepted(&client).await;
 
     raise_quota(&cluster).await;
-    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    command_line::said(&cluster, "del --prefix data/ --yes", 0).await;
     let probe = async |_| {
         for _ in 0..200 {
             assert!(Writer::send(&client, Method::DELETE, "probe", "").await);
         }
     };
     tokio::join!(
-        command_line::said(&nodes, &["compact"], 0),
+        command_line::said(&cluster, "compact", 0),
         futures::future::join_all((0..8).map(probe))
     );
     wait_until_a_put_is_accepted(&client).await;
@@ -124,10 +123,9 @@ async fn a_disk_that_is_full_of_long_keys_can_be_emptied() {
     };
     futures::future::join_all((0..8).map(fill)).await;
 
-    let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    command_line::said(&cluster, "del --prefix data/ --yes", 0).await;
     // The last deletes may have found room for their history.
-    command_line::said(&nodes, &["compact"], 0).await;
+    command_line::said(&cluster, "compact", 0).await;
     wait_until_a_put_is_accepted(&client).await;
     assert_eq!(client.keys().await, [""; 0]);
     expect_no_full_disk(&cluster);
@@ -142,8 +140,7 @@ async fn the_log_fits_the_disk_of_the_smallest_member() {
     cluster.grow_to(3).await;
     wait_for_warning(&cluster.client(3), "the disk of node 3 is sized for 6 MiB").await;
     let (client, value) = (cluster.client(1), "x".repeat(100_000));
-    let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["upgrade", "store", "--quota-mb", "6"], 0).await;
+    command_line::said(&cluster, "upgrade store --quota-mb 6", 0).await;
     for _ in 0..1_500 {
         assert!(Writer::send(&client, Method::PUT, "key", &value).await);
     }
@@ -226,7 +223,7 @@ async fn fill_and_delete_scattered(client: &Client, value: &str, done: &watch::S
             check(status == 200, || format!("it is answered {status}"))
         })
         .await;
-        done.send_modify(|it| *it += 1);
+        done.send_modify(|count| *count += 1);
     };
     futures::future::join_all(deleted.chunks(BATCH).map(delete)).await;
 }
@@ -240,13 +237,11 @@ async fn scattered_deletes_do_not_fill_the_disk() {
     let (client, value) = (cluster.client(1), "v".repeat(400));
     raise_quota(&cluster).await;
     fill_and_delete_scattered(&client, &value, &watch::Sender::new(0)).await;
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     assert_eq!(client.value(&scattered_key(4)).await, None);
     assert_eq!(client.value(&scattered_key(5)).await, Some(value.into()));
 
-    let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    command_line::said(&cluster, "del --prefix data/ --yes", 0).await;
     wait_until_a_put_is_accepted(&client).await;
     expect_no_full_disk(&cluster);
 }
@@ -263,7 +258,10 @@ async fn a_renewal_does_not_queue_behind_deletes_that_wait_for_flushes() {
     let deleted = watch::Sender::new(0);
     let renew = async {
         let mut started = deleted.subscribe();
-        started.wait_for(|it| *it >= 10).await.expect("deletes");
+        started
+            .wait_for(|count| *count >= 10)
+            .await
+            .expect("deletes");
         let answer = client.try_follow(Method::PUT, "/leases/7", "").await;
         let answer = answer.expect("the node answers");
         assert_eq!(answer.status, 200, "{answer}");
@@ -319,14 +317,13 @@ async fn a_module_that_does_not_fit_is_refused() {
         assert!([201, 507].contains(&answer.status), "{answer}");
         refusal = answer.to_string();
     }
-    assert!(refusal.contains("storing this module needs"), "{refusal}");
+    assert_contains!(refusal, "storing this module needs");
     let first: Value = upload(0).await.expect(200).json();
 
     // The remedy of the refusal works without further writes.
     let first = first["module"].as_str().expect("an id");
-    let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["module", "rm", first], 0).await;
-    until("another module fits", TIMEOUT, async || {
+    command_line::said(&cluster, &["module", "rm", first], 0).await;
+    eventually("another module fits", async || {
         upload(9).await.has_status(201)
     })
     .await;
@@ -349,13 +346,11 @@ async fn a_memory_machine_stops_growing_while_its_snapshots_still_fit() {
     fill(&mut writers, &client).await;
     assert!(writers[0].keys.len() > 30, "{}", writers[0].keys.len());
     let refused = client.post_until_final(&activate, "").await.expect(409);
-    assert!(refused.text().contains("for a rollback"), "{refused}");
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    assert_contains!(refused.text(), "for a rollback");
+    cluster.kill_and_restart(1).await;
     expect_keys(&writers, &client).await;
-    let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
-    command_line::said(&nodes, &["compact"], 0).await;
+    command_line::said(&cluster, "del --prefix data/ --yes", 0).await;
+    command_line::said(&cluster, "compact", 0).await;
     wait_until_a_put_is_accepted(&client).await;
 }
 
@@ -385,9 +380,8 @@ async fn root_can_empty_a_memory_machine_that_small_commands_have_filled() {
         assert!([200, 507].contains(&answer.status), "{answer}");
     }
 
-    let nodes = command_line::addresses(&cluster);
     let call = ["machine", "call", "rows", "--raw", &remove, "--deletes"];
-    command_line::said(&nodes, &call, 0).await;
+    command_line::said(&cluster, &call, 0).await;
     until("large rows are accepted again", 2 * TIMEOUT, async || {
         grow(100_000).await.has_status(200)
     })

@@ -7,7 +7,7 @@ use std::fs;
 
 use futures::future::join_all;
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
 use rkv_tests::{Client, Cluster, SmallDisk, command_line};
 use serde_json::Value;
 
@@ -37,7 +37,7 @@ impl Writer {
     /// Repeats a request until its outcome is known. Returns whether it was carried out, and not refused as too large.
     pub(super) async fn send(client: &Client, method: Method, key: &str, body: &str) -> bool {
         let path = format!("/keys/{key}");
-        until("the outcome of a write is known", TIMEOUT, async || {
+        eventually("the outcome of a write is known", async || {
             let sent = client.try_follow(method.clone(), &path, body.to_owned());
             let answer = sent.await.map_err(|error| error.to_string())?;
             check([200, 507].contains(&answer.status), || answer.to_string())?;
@@ -72,7 +72,7 @@ impl Writer {
 }
 
 pub(super) async fn stats(client: &Client) -> Value {
-    client.get("/stats").await.expect(200).json()
+    client.get_json("/stats").await
 }
 
 pub(super) async fn fill(writers: &mut [Writer], client: &Client) {
@@ -125,7 +125,8 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
     let (client, mut writers) = (cluster.client(leader), Writer::all());
     fill(&mut writers, &client).await;
     let map = stats(&client).await["fsm"]["map"].clone();
-    let [used, quota] = ["used_bytes", "quota_bytes"].map(|it| map[it].as_u64().expect("a size"));
+    let [used, quota] =
+        ["used_bytes", "quota_bytes"].map(|field| map[field].as_u64().expect("a size"));
     assert!(used > quota / 10 * 8, "the quota is what refuses: {map}");
 
     // Twice, since the first snapshot is still on the follower's disk when the second one arrives.
@@ -154,11 +155,13 @@ async fn full_nodes_catch_up_join_and_are_emptied_without_help() {
     })
     .await;
 
-    let nodes = command_line::addresses(&cluster);
-    command_line::said(&nodes, &["del", "--prefix", "data/", "--yes"], 0).await;
+    command_line::said(&cluster, "del --prefix data/ --yes", 0).await;
     writers.iter_mut().for_each(|writer| writer.keys.clear());
     fill(&mut writers, &client).await;
-    let written: usize = writers.iter().map(|it| it.keys.len() * VALUE_BYTES).sum();
+    let written: usize = writers
+        .iter()
+        .map(|writer| writer.keys.len() * VALUE_BYTES)
+        .sum();
     assert!(written as u64 > quota / 10 * 7, "{written} bytes fit again");
     for id in cluster.ids() {
         expect_keys(&writers, &cluster.client(id)).await;
@@ -195,13 +198,8 @@ async fn a_backup_without_room_is_refused_before_it_takes_any() {
         assert!(writer.add(&client).await);
     }
     client.get("/backup").await.expect(200);
-    until("the map is flushed", TIMEOUT, async || {
-        let map = stats(&client).await["fsm"]["map"].clone();
-        check(map["file_bytes"].as_u64() > Some(18 << 20), || {
-            map.to_string()
-        })
-    })
-    .await;
+    let is_flushed = |stats: &Value| stats["fsm"]["map"]["file_bytes"].as_u64() > Some(18 << 20);
+    client.wait_for_json("/stats", is_flushed).await;
 
     // More than the reserve of 16 MiB, and too little for 10 MB more.
     let filler = leave_free(&cluster, 1, 24);
@@ -237,8 +235,8 @@ async fn a_follower_without_room_for_a_snapshot_says_so_and_goes_on_when_it_has_
     .await;
     let folder = cluster.data_dir(away).join("snapshots");
     let files = fs::read_dir(folder).expect("a folder").flatten();
-    let mut partial = files.filter(|it| it.path().extension() == Some("partial".as_ref()));
-    assert!(partial.all(|it| it.metadata().expect("a file").len() == 0));
+    let mut partial = files.filter(|file| file.path().extension() == Some("partial".as_ref()));
+    assert!(partial.all(|file| file.metadata().expect("a file").len() == 0));
     assert!(
         !cluster
             .node(leader)

@@ -39,13 +39,12 @@ async fn an_idle_node_postpones_its_snapshot_and_serves_reads() {
     client.put("key", "x").await;
     let before = client.stats().await.last_log_index;
     let filler = disk.fill();
-    until("the snapshot is postponed", TIMEOUT, async || {
-        let log = cluster.node(1).log();
-        check(log.contains("a snapshot is postponed"), || log)
-    })
-    .await;
+    cluster
+        .node(1)
+        .wait_for_log("a snapshot is postponed")
+        .await;
     wait_for_warning(&client, "less than its reserve").await;
-    assert_eq!(client.value("key").await.expect("a value"), "x");
+    client.assert_value("key", "x").await;
 
     fs::remove_file(filler).expect("the filler exists");
     until("the snapshot is taken", 2 * TIMEOUT, async || {
@@ -65,11 +64,7 @@ async fn a_node_restarts_on_a_full_disk_and_serves_reads() {
     cluster.node_mut(1).kill9();
     let filler = disk.fill();
     cluster.node_mut(1).start();
-    until("the key is read", TIMEOUT, async || {
-        let answer = client.try_follow(Method::GET, "/keys/key", "").await?;
-        answer.has_status(200)
-    })
-    .await;
+    client.wait_for("/keys/key").await;
     fs::remove_file(filler).expect("the filler exists");
     wait_until_a_put_is_accepted(&client).await;
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use reqwest::Method;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::{Client, key_path};
 use crate::answer::Answer;
@@ -50,6 +52,20 @@ impl Client {
         self.post_until_final("/fsm/apply", command).await
     }
 
+    /// Sends a command to a state machine with [`Self::post_ok`], and returns the response.
+    pub async fn command(&self, machine: &str, command: &str) -> String {
+        let path = format!("/machines/{machine}/apply");
+        let answer = self.post_ok(&path, command.to_owned()).await;
+        answer.text().to_owned()
+    }
+
+    /// Sends a query to a state machine with [`Self::post_ok`], and returns the response.
+    pub async fn query(&self, machine: &str, query: &str) -> String {
+        let path = format!("/machines/{machine}/query");
+        let answer = self.post_ok(&path, query.to_owned()).await;
+        answer.text().to_owned()
+    }
+
     /// Uploads the [guest](crate::guest()) of this package, with [`Self::post_until_final`].
     pub async fn upload(&self, package: &str) -> Answer {
         let module = crate::guest(package);
@@ -62,9 +78,78 @@ impl Client {
         wait::until(&what, TIMEOUT, async || self.passes(check_path).await).await;
     }
 
+    /// Waits until the statistics of this node meet a condition, at most for [`TIMEOUT`].
+    pub async fn wait_for_stats(&self, what: &str, holds: impl Fn(&Stats) -> bool) {
+        wait::until(what, TIMEOUT, async || {
+            let stats = self.stats().await;
+            check(holds(&stats), || format!("{stats:?}"))
+        })
+        .await;
+    }
+
+    /// Waits until this node has a snapshot that contains the entry `index`.
+    pub async fn wait_for_snapshot(&self, index: u64) {
+        let what = format!("a snapshot has entry {index}");
+        self.wait_for_stats(&what, |stats| stats.snapshot_index >= Some(index))
+            .await;
+    }
+
+    /// Waits until this node has purged the entry after `index` from its log.
+    pub async fn wait_for_purge_beyond(&self, index: Option<u64>) {
+        let what = format!("the log is purged beyond {index:?}");
+        self.wait_for_stats(&what, |stats| stats.purged_index > index)
+            .await;
+    }
+
+    /// Waits until the JSON at `path` meets a condition, at most for [`TIMEOUT`].
+    pub async fn wait_for_json(&self, path: &str, holds: impl Fn(&Value) -> bool) {
+        let what = format!("{}{path} is as expected", self.base);
+        wait::until(&what, TIMEOUT, async || {
+            let found: Value = self.get_json(path).await;
+            check(holds(&found), || found.to_string())
+        })
+        .await;
+    }
+
+    /// Waits until the answer to `path` has this status and contains `text`, at most for [`TIMEOUT`].
+    pub async fn wait_for_text(&self, path: &str, status: u16, text: &str) -> Answer {
+        let what = format!("{}{path} answers {status} with {text:?}", self.base);
+        wait::until(&what, TIMEOUT, async || {
+            let answer = self.try_send(Method::GET, path, "").await?;
+            answer.has_status(status)?;
+            answer.has_text(text)?;
+            Ok(answer)
+        })
+        .await
+    }
+
+    /// `GET` that panics unless the answer is 200, with JSON of this type.
+    pub async fn get_json<T: DeserializeOwned>(&self, path: &str) -> T {
+        self.get(path).await.expect(200).json()
+    }
+
+    /// `GET` that panics unless the answer is 200, with text.
+    pub async fn get_text(&self, path: &str) -> String {
+        self.get(path).await.expect(200).text().to_owned()
+    }
+
+    /// Gives the role `root` to the user `root`, who must exist, and turns authentication on.
+    pub async fn enable_auth(&self) {
+        for path in ["/users/root/roles/root", "/auth?enabled=true"] {
+            self.send(Method::PUT, path, "").await.expect(200);
+        }
+    }
+
+    /// The id of the module of this state machine. Panics if there is none.
+    pub async fn module_of(&self, machine: &str) -> String {
+        let overview: Value = self.get_json(&format!("/machines/{machine}")).await;
+        let module = overview["active"]["module"].as_str();
+        module.expect("an active module").to_owned()
+    }
+
     /// The id of the main state machine's module. Panics if there is none.
     pub async fn active_module(&self) -> String {
-        let overview: serde_json::Value = self.get("/fsm").await.expect(200).json();
+        let overview: Value = self.get_json("/fsm").await;
         let module = overview["active"]["module"].as_str();
         module.expect("an active module").to_owned()
     }
@@ -105,13 +190,28 @@ impl Client {
             check([200, 201].contains(&uploaded.status), || {
                 uploaded.to_string()
             })?;
-            let module = uploaded.json::<serde_json::Value>()["module"].clone();
-            let module = module.as_str().ok_or("no module")?;
+            let module = uploaded.module();
             let target = format!("/machines/{name}?module={module}{limits}");
             let added = self.follow(Method::PUT, &target, "").await;
             check([200, 201].contains(&added.status), || added.to_string())
         })
         .await;
+    }
+
+    /// [`Self::add_machine`] with the [guest](crate::guest()) of this package, and the default limits.
+    pub async fn add_guest(&self, name: &str, package: &str) {
+        self.add_machine(name, crate::guest(package), "").await;
+    }
+
+    /// Reads a key linearizably, and panics unless it has this value.
+    pub async fn assert_value(&self, key: &str, expected: impl AsRef<[u8]>) {
+        let (found, expected) = (self.value(key).await, expected.as_ref());
+        assert_eq!(
+            found,
+            Some(Bytes::copy_from_slice(expected)),
+            "{key} on {}",
+            self.base
+        );
     }
 
     /// Reads a key linearizably.
@@ -129,12 +229,12 @@ impl Client {
 
     /// Lists all keys linearizably.
     pub async fn keys(&self) -> Vec<String> {
-        self.get("/keys").await.expect(200).json()
+        self.get_json("/keys").await
     }
 
     /// Lists all keys of this node's local state.
     pub async fn stale_keys(&self) -> Vec<String> {
-        self.get("/keys?consistency=stale").await.expect(200).json()
+        self.get_json("/keys?consistency=stale").await
     }
 
     /// Reads all keys with their values linearizably, in one request.
@@ -175,17 +275,17 @@ impl Client {
 
     /// `GET /servers`.
     pub async fn servers(&self) -> Vec<Server> {
-        self.get("/servers").await.expect(200).json()
+        self.get_json("/servers").await
     }
 
     /// `GET /stats`.
     pub async fn stats(&self) -> Stats {
-        self.get("/stats").await.expect(200).json()
+        self.get_json("/stats").await
     }
 
     /// `GET /stats?scope=cluster`.
     pub async fn cluster_stats(&self) -> ClusterStats {
-        self.get("/stats?scope=cluster").await.expect(200).json()
+        self.get_json("/stats?scope=cluster").await
     }
 }
 

@@ -171,7 +171,7 @@ async fn forward(
     let ended = tokio::select! {
         ended = carry(dialler_reads, acceptor_writes, first, there) => ended,
         ended = carry(acceptor_reads, dialler_writes, Vec::new(), back) => ended,
-        _ = port.wait_for(|it| *it == Traffic::Reset) => Err(io::ErrorKind::ConnectionReset.into()),
+        _ = port.wait_for(|now| *now == Traffic::Reset) => Err(io::ErrorKind::ConnectionReset.into()),
     };
     if ended.is_err() {
         // Reset both sides. An ordinary close would still deliver the last data.

@@ -73,7 +73,7 @@ fn node_id(process: &Path) -> Option<u64> {
     let arguments = fs::read(process.join("cmdline")).ok()?;
     let mut arguments = arguments
         .split(|byte| *byte == 0)
-        .skip_while(|it| *it != b"--id");
+        .skip_while(|argument| *argument != b"--id");
     std::str::from_utf8(arguments.nth(1)?).ok()?.parse().ok()
 }
 

@@ -5,9 +5,9 @@ mod random;
 use std::collections::BTreeMap;
 
 use reqwest::Method;
-use rkv_tests::wait::{TIMEOUT, check, until};
-use rkv_tests::{Client, Cluster, assert_contains, guest};
-use serde_json::{Value, json};
+use rkv_tests::wait::{check, eventually};
+use rkv_tests::{Client, Cluster, assert_contains};
+use serde_json::Value;
 
 use crate::tools::restored;
 
@@ -21,7 +21,7 @@ async fn switch(client: &Client, request: &str) -> Value {
 }
 
 async fn list(client: &Client) -> Vec<Value> {
-    client.get("/kept").await.expect(200).json()
+    client.get_json("/kept").await
 }
 
 /// The cause of each kept state, the oldest first.
@@ -49,13 +49,6 @@ fn pairs<const N: usize>(all: [(&str, &str); N]) -> Pairs {
         .into()
 }
 
-async fn with_small_limits() -> Cluster {
-    let mut cluster = Cluster::empty(&[]);
-    cluster.set_failpoints(Some(SMALL_LIMITS.to_owned()));
-    cluster.grow_to(1).await;
-    cluster
-}
-
 /// A new cluster from the backup of a kept state.
 async fn restored_from(cluster: &Cluster, kept: &Value) -> Cluster {
     let name = kept["backup"].as_str().expect("a name");
@@ -67,8 +60,7 @@ async fn restored_from(cluster: &Cluster, kept: &Value) -> Cluster {
 
 #[tokio::test]
 async fn a_repeated_switch_changes_nothing_and_says_so() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let next = client.upload("next-store").await.module();
     client.put("row", "good").await;
@@ -80,15 +72,10 @@ async fn a_repeated_switch_changes_nothing_and_says_so() {
     ];
     for (request, active) in steps {
         client.put("row", request.clone()).await;
-        let (first, second) = (
-            switch(&client, &request).await,
-            switch(&client, &request).await,
-        );
-        assert_eq!(
-            (&first["changed"], &second["changed"]),
-            (&json!(true), &json!(false)),
-            "{request}"
-        );
+        let first = switch(&client, &request).await;
+        let second = switch(&client, &request).await;
+        assert_eq!(first["changed"], true, "{request}");
+        assert_eq!(second["changed"], false, "{request}");
         assert_eq!(first["index"], second["index"]);
         assert_contains!(second["warnings"].to_string(), "nothing was changed");
         assert_eq!(client.active_module().await, *active);
@@ -102,8 +89,7 @@ async fn a_repeated_switch_changes_nothing_and_says_so() {
 
 #[tokio::test]
 async fn the_good_values_outlast_a_correction_and_a_rollback() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;
     let next = client.upload("next-store").await.module();
     client.put("row", "good").await;
@@ -137,7 +123,7 @@ async fn the_good_values_outlast_a_correction_and_a_rollback() {
 
 #[tokio::test]
 async fn a_state_that_a_rollback_sets_aside_outgrows_the_limit_of_ordinary_states() {
-    let mut cluster = with_small_limits().await;
+    let mut cluster = Cluster::start_failing(1, &[], SMALL_LIMITS).await;
     let client = cluster.client(1);
     let next = client.upload("next-store").await.module();
     switch(&client, &format!("activate?module={next}")).await;
@@ -146,8 +132,7 @@ async fn a_state_that_a_rollback_sets_aside_outgrows_the_limit_of_ordinary_state
     for number in 0..100 {
         client.put(&format!("later-{number}"), "x").await;
     }
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     assert!(list(&client).await[0]["bytes"].as_u64() > Some(4 << 10));
     assert_eq!(
         pairs_of(&client, &kept).await,
@@ -160,7 +145,7 @@ async fn a_state_that_a_rollback_sets_aside_outgrows_the_limit_of_ordinary_state
 
 #[tokio::test]
 async fn without_room_a_switch_is_refused_until_a_state_is_deleted_or_it_is_forced() {
-    let cluster = with_small_limits().await;
+    let cluster = Cluster::start_failing(1, &[], SMALL_LIMITS).await;
     let client = cluster.client(1);
     let reset = format!(
         "activate?module={}&state=reset",
@@ -188,8 +173,7 @@ async fn without_room_a_switch_is_refused_until_a_state_is_deleted_or_it_is_forc
 
 #[tokio::test]
 async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     let folder = cluster.data_dir(1).join("maps");
     let files = || {
         let all = std::fs::read_dir(&folder).expect("a folder");
@@ -197,7 +181,7 @@ async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
         names.sort();
         names
     };
-    client.add_machine("side", guest("next-store"), "").await;
+    client.add_guest("side", "next-store").await;
     let put = rkv_kv_api::Message::encode_to_vec(&rkv_kv_api::Command::put("row", "1"));
     client.post_ok("/machines/side/apply", put).await;
     let (module, before) = (client.upload("next-store").await.module(), files());
@@ -219,8 +203,7 @@ async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
         .await
         .problem(409);
     client.delete("/machines/side?force=true").await.expect(200);
-    cluster.node_mut(1).kill9();
-    cluster.restart(1).await;
+    cluster.kill_and_restart(1).await;
     assert_eq!(causes(&client).await, ["removal"]);
     assert_eq!(
         pairs_of(&client, &removed["kept"]).await,
@@ -230,7 +213,7 @@ async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
     shown.client(1).get("/machines/side").await.expect(200);
 
     client.delete("/kept/side").await.expect(200);
-    until("its file is deleted", TIMEOUT, async || {
+    eventually("its file is deleted", async || {
         check(files().len() == 1, || format!("{:?}", files()))
     })
     .await;
@@ -242,8 +225,7 @@ async fn a_removed_machine_keeps_its_file_until_its_state_is_deleted() {
 
 #[tokio::test]
 async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
-    let mut cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (mut cluster, client) = Cluster::single(&[]).await;
     client.put("row", "old").await;
     let mut maps = std::fs::read_dir(cluster.data_dir(1).join("maps")).expect("a folder");
     let retired = maps.next().expect("a map").expect("a file").path();
@@ -252,15 +234,7 @@ async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
         client.active_module().await
     );
     let index = switch(&client, &reset).await["index"].as_u64();
-    until(
-        "a snapshot refers to the retired map",
-        TIMEOUT,
-        async || {
-            let stats = client.stats().await;
-            check(stats.snapshot_index >= index, || format!("{stats:?}"))
-        },
-    )
-    .await;
+    client.wait_for_snapshot(index.expect("an index")).await;
     cluster.node_mut(1).kill9();
     std::fs::remove_file(retired).expect("the file");
     cluster.restart(1).await;
@@ -277,20 +251,14 @@ async fn a_damaged_kept_state_is_reported_and_does_not_stop_its_machine() {
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_kept_state_ends_on_every_node_when_its_week_is_over() {
-    let mut cluster = Cluster::empty(&[]);
-    cluster.set_failpoints(Some("short-week=return".to_owned()));
-    cluster.grow_to(3).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
-    client.add_machine("side", guest("next-store"), "").await;
+    let mut cluster = Cluster::start_failing(3, &[], "short-week=return").await;
+    let client = cluster.leader_client().await;
+    client.add_guest("side", "next-store").await;
     let removed: Value = client.delete("/machines/side").await.expect(200).json();
     assert_eq!(removed["kept"]["cause"], "removal");
     for id in cluster.ids() {
-        until("the machine is gone", TIMEOUT, async || {
-            let stats: Value = cluster.client(id).get("/stats").await.json();
-            check(stats["machines"]["side"].is_null(), || stats.to_string())
-        })
-        .await;
+        let is_gone = |stats: &Value| stats["machines"]["side"].is_null();
+        cluster.client(id).wait_for_json("/stats", is_gone).await;
         assert_eq!(list(&cluster.client(id)).await.len(), 0);
     }
 }
@@ -309,7 +277,7 @@ async fn on_a_full_disk_a_kept_state_stays_and_the_refusals_name_it() {
     }
     let kept = switch(&client, "rollback?state=previous").await["kept"].clone();
     let filler = disk.fill();
-    until("writes are refused", TIMEOUT, async || {
+    eventually("writes are refused", async || {
         let answer = client.post("/keys/more?val=x", "").await;
         check(
             answer.status == 507 && answer.text().contains("rkv kept rm"),

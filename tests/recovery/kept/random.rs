@@ -7,7 +7,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use reqwest::Method;
 use rkv_kv_api::{Command, Message};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 use rkv_tests::{Client, Cluster};
 
 use super::{SMALL_LIMITS, list, pairs_of};
@@ -58,11 +58,6 @@ impl Run {
         }
     }
 
-    async fn leader(&mut self) -> Client {
-        let leader = self.cluster.leader().await;
-        self.cluster.client(leader)
-    }
-
     async fn some_request(&mut self, client: &Client) -> (Method, String) {
         let module = &self.modules[self.rng.usize(..5) / 2];
         if client.get(MACHINE).await.status == 404 && self.rng.bool() {
@@ -85,7 +80,7 @@ impl Run {
 
     /// Sends a switch, sometimes twice, cut off, or with a kill during it. Returns whether there was no room for it.
     async fn step(&mut self) -> bool {
-        let client = self.leader().await;
+        let client = self.cluster.leader_client().await;
         let (method, path) = self.some_request(&client).await;
         let send = || client.try_follow(method.clone(), &path, "");
         let moment = Duration::from_micros(self.rng.u64(..30_000));
@@ -111,7 +106,7 @@ impl Run {
 
     /// Exports the protected states, and deletes all but `stay` of them. An ordinary state must not be needed.
     async fn export(&mut self, stay: usize) {
-        let client = self.leader().await;
+        let client = self.cluster.leader_client().await;
         let mut all = list(&client).await;
         all.retain(|kept| kept["protected"] == true);
         for kept in all.iter().rev().skip(stay) {
@@ -130,14 +125,11 @@ impl Run {
         let old = self.cluster.ids();
         self.cluster.grow_to(old.len() as u64 + 1).await;
         for id in old {
-            let path = format!(
-                "/nodes/{id}?addr={}",
-                self.cluster.node(id).spec().raft_addr
-            );
+            let path = format!("/nodes/{id}?addr={}", self.cluster.raft_addr(id));
             let new = self
                 .cluster
                 .client(*self.cluster.ids().last().expect("a node"));
-            until("an old node is removed", TIMEOUT, async || {
+            eventually("an old node is removed", async || {
                 let answer = new.try_follow(Method::DELETE, &path, "").await;
                 check(
                     answer
@@ -154,7 +146,8 @@ impl Run {
     /// Returns the acknowledged keys that no state has, and how often a switch has found no room.
     async fn lost_keys(mut self, steps: u32) -> (Vec<String>, u32) {
         let add = format!("{MACHINE}?module={}", self.modules[0]);
-        self.leader()
+        self.cluster
+            .leader_client()
             .await
             .follow(Method::PUT, &add, "")
             .await
@@ -175,7 +168,7 @@ impl Run {
         tokio::select! { _ = writing => {}, () = switching => {} }
         self.replace_all_nodes().await;
         self.export(0).await;
-        let client = self.leader().await;
+        let client = self.cluster.leader_client().await;
         if client.get(MACHINE).await.status == 200 {
             client.delete(MACHINE).await.expect(200);
         }

@@ -104,7 +104,10 @@ impl Nemesis {
     }
 
     fn expect_most(&self, machine: &str, results: &[Response]) {
-        let failures: Vec<&String> = results.iter().filter_map(|it| it.as_ref().err()).collect();
+        let failures: Vec<&String> = results
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .collect();
         let (failed, all) = (failures.len(), results.len());
         if 2 * failed > all {
             self.run.violation(format!(

@@ -103,7 +103,7 @@ impl Nemesis {
             count.map_err(|_| answer.to_string())
         });
         let count = read.await?;
-        let with = |outcome| outcomes.iter().filter(|it| **it == outcome).count();
+        let with = |outcome| outcomes.iter().filter(|seen| **seen == outcome).count();
         let least = with(Outcome::Acknowledged);
         if !(least..=least + with(Outcome::Unknown)).contains(&count) {
             self.run.violation(format!(

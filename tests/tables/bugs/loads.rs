@@ -1,7 +1,6 @@
 //! Normal use of the examples, with refusals, queries and timers that fire.
 
 use rkv_tests::Client;
-use rkv_tests::wait::{TIMEOUT, check, until};
 use serde_json::{Value, json};
 
 /// The users of one machine.
@@ -12,13 +11,7 @@ pub(super) struct Users {
 
 impl Users {
     pub(super) async fn active_module(&self) -> String {
-        let answer = self
-            .client
-            .get(&format!("/machines/{}", self.machine))
-            .await;
-        let machine: Value = answer.expect(200).json();
-        let module = machine["active"]["module"].as_str();
-        module.expect("an active module").to_owned()
+        self.client.module_of(&self.machine).await
     }
 
     async fn call(&self, route: &str, arguments: Value, status: u16) -> Value {
@@ -42,12 +35,14 @@ impl Users {
     /// Waits until timers have brought every row of a table into the expected state.
     async fn wait_for_rows(&self, table: &str, is_settled: impl Fn(&Value) -> bool) {
         let path = format!("/machines/{}/tables/{table}?limit=10000", self.machine);
-        until("the timers have fired", TIMEOUT, async || {
-            let page: Value = self.client.get(&path).await.expect(200).json();
-            let rows = page["items"].as_array().expect("rows");
-            check(rows.iter().all(&is_settled), || page.to_string())
-        })
-        .await;
+        let are_settled = |page: &Value| {
+            page["items"]
+                .as_array()
+                .expect("rows")
+                .iter()
+                .all(&is_settled)
+        };
+        self.client.wait_for_json(&path, are_settled).await;
     }
 }
 
@@ -113,10 +108,8 @@ pub(super) async fn billing(users: &Users) {
 
     let mut ids = Vec::new();
     for number in 0..20 {
-        let (customer, plan) = (
-            format!("customer-{}", number % 8),
-            ["team", "solo"][number % 2],
-        );
+        let customer = format!("customer-{}", number % 8);
+        let plan = ["team", "solo"][number % 2];
         // The months since then are billed at once.
         let since = (number % 5 == 0).then(|| format!("{}-11-15T09:30:00Z", year - 2));
         let subscribe = json!({ "customer": customer, "plan": plan, "since": since });

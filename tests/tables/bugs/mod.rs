@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use reqwest::Method;
 use rkv_tests::Cluster;
-use rkv_tests::command_line::{addresses, run, said};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::command_line::{run, said};
+use rkv_tests::wait::{check, eventually};
 use serde_json::Value;
 
 use loads::Users;
@@ -86,7 +86,7 @@ async fn misses(
     let client = cluster.client(1);
     let loaded = async |machine: String| {
         let add = format!("/machines/{machine}?module={original}");
-        until("the machine is added", TIMEOUT, async || {
+        eventually("the machine is added", async || {
             let added = client.follow(Method::PUT, &add, "").await;
             check([200, 201].contains(&added.status), || added.to_string())
         })
@@ -132,7 +132,7 @@ async fn is_reported(
 ) -> Result<(), String> {
     let ship = ["--timeout=5m", "machine", "ship", machine, file];
     let ship = [&ship[..], &["--strict", "--unchecked"]].concat();
-    let output = run(&addresses(cluster), &ship, b"").await;
+    let output = run(cluster, &ship, b"").await;
     let report = String::from_utf8_lossy(&output.stderr);
     let named: BTreeSet<&str> = report.lines().filter_map(differing_function).collect();
     if output.status.success() || named != change.functions {
@@ -161,7 +161,7 @@ async fn makes_no_difference(
     file: &str,
 ) -> Result<(), String> {
     let upload = ["--timeout=5m", "module", "upload", file];
-    let module = said(&addresses(cluster), &upload, 0).await;
+    let module = said(cluster, &upload, 0).await;
     let path = format!("/machines/{machine}/modules/{}/dry-run", module.trim());
     let answer = cluster.client(1).post_until_final(&path, "").await;
     answer.has_status(200)?;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use rkv_tests::Cluster;
-use rkv_tests::command_line::{addresses, said};
+use rkv_tests::command_line::said;
 
 use super::loads::{self, Users};
 use super::{Change, assert_none, bug, edited, example, harmless, misses};
@@ -20,7 +20,7 @@ async fn try_all(service: &str, source: &str, load: impl AsyncFn(&Users), change
     let original = write("original", source);
     let original = original.to_str().expect("a path in UTF-8");
     let upload = ["--timeout=5m", "module", "upload", original];
-    let module = said(&addresses(&cluster), &upload, 0).await;
+    let module = said(&cluster, &upload, 0).await;
     let mut variants = Vec::new();
     for (number, change) in changes.into_iter().enumerate() {
         let file = write(&format!("variant-{number}"), &edited(source, &change.edits));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use rkv_tests::command_line::{addresses, said};
+use rkv_tests::command_line::said;
 use rkv_tests::{Cluster, require_program, run_program};
 use serde_json::json;
 
@@ -16,7 +16,7 @@ const SETUP: &str = "hack/setup.sh --console";
 
 /// The `node_modules` with the packages of `packages/package.json`.
 fn installed() -> PathBuf {
-    let data = env::var_os("XDG_DATA_HOME").filter(|it| !it.is_empty());
+    let data = env::var_os("XDG_DATA_HOME").filter(|path| !path.is_empty());
     let usual = || Path::new(&env::var_os("HOME").expect("a home")).join(".local/share");
     let folder = data
         .map_or_else(usual, PathBuf::from)
@@ -53,7 +53,7 @@ async fn packages_give_the_results_of_node_on_each_node_and_after_restarts() {
     let expected = results_of_node(project).await;
     assert_eq!(expected.len(), 7, "{expected:?}");
     let ship = ["machine", "ship", "packages", project.to_str().unwrap()];
-    said(&addresses(&cluster), &ship, 0).await;
+    said(&cluster, &ship, 0).await;
 
     let expect_results = async |cluster: &Cluster, id: u64, function: &str| {
         let (client, path) = (cluster.client(id), format!("/machines/packages/{function}"));
@@ -71,8 +71,7 @@ async fn packages_give_the_results_of_node_on_each_node_and_after_restarts() {
     // In each round, one node has empty caches, and another has also filled its caches by queries.
     for (restarted, queried) in [(1, 2), (2, 3), (3, 1)] {
         expect_results(&cluster, queried, "commands/store").await;
-        cluster.node_mut(restarted).kill9();
-        cluster.restart(restarted).await;
+        cluster.kill_and_restart(restarted).await;
         expect_results(&cluster, queried, "queries/compute").await;
         expect_results(&cluster, restarted, "commands/store").await;
         for id in cluster.ids() {

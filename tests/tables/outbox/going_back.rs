@@ -1,7 +1,6 @@
 //! A receiver that removes duplicates by their key charges each order once, however the service goes back.
 
 use rkv_tests::command_line::run;
-use rkv_tests::{NodeSpec, run_program};
 
 use super::*;
 
@@ -9,10 +8,8 @@ const ORDERS: usize = 5;
 
 /// Writes a version of the service, and returns its path.
 fn source(cluster: &Cluster, version: u32) -> String {
-    let path = cluster.folder().join(format!("shop-{version}.ts"));
     let text = include_str!("orders.ts").replace("number = 1;", &format!("number = {version};"));
-    std::fs::write(&path, text).expect("writes");
-    path.to_str().expect("UTF-8").to_owned()
+    cluster.write_file(&format!("shop-{version}.ts"), text)
 }
 
 async fn call(cluster: &Cluster, name: &str, arguments: Value) -> Answer {
@@ -23,7 +20,7 @@ async fn call(cluster: &Cluster, name: &str, arguments: Value) -> Answer {
 /// Adds the service with orders whose timers wait for the till.
 async fn add_shop(cluster: &Cluster) {
     let add = ["machine", "add", "shop", &source(cluster, 1)];
-    said(&addresses(cluster), &add, 0).await;
+    said(cluster, &add, 0).await;
     for id in 0..ORDERS {
         call(cluster, "order", json!({ "id": id }))
             .await
@@ -33,32 +30,24 @@ async fn add_shop(cluster: &Cluster) {
 }
 
 fn start_relay(cluster: &Cluster, receiver: &Receiver) -> Process {
-    let arguments = [
-        "machine",
-        "relay",
-        "shop",
-        "charges",
-        "--url",
-        &receiver.url,
-    ];
-    let log = cluster.folder().join("relay");
-    Process::spawn(rkv(&addresses(cluster), &arguments), &log).expect("it starts")
+    let arguments = format!("machine relay shop charges --url {}", receiver.url);
+    cluster.spawn(rkv(cluster, &arguments), "relay")
 }
 
 async fn kill_leader(cluster: &mut Cluster) {
     let leader = cluster.leader().await;
-    cluster.node_mut(leader).kill9();
-    cluster.restart(leader).await;
+    cluster.kill_and_restart(leader).await;
     cluster.leader().await;
 }
 
 /// Lets the timers run, and waits until the receiver has the messages of `runs` runs for each order, all under one key.
 async fn charge(cluster: &Cluster, receiver: &Receiver, runs: usize) {
     call(cluster, "open", json!({})).await.expect(200);
-    said(&addresses(cluster), &["machine", "retry", "shop"], 0).await;
+    said(cluster, "machine retry shop", 0).await;
     until("all messages have arrived", 3 * TIMEOUT, async || {
         // Each run has its own note.
-        let bodies = BTreeSet::from_iter(receiver.requests().iter().map(|it| it.body.to_string()));
+        let bodies =
+            BTreeSet::from_iter(receiver.requests().iter().map(|sent| sent.body.to_string()));
         check(bodies.len() == runs * ORDERS, || format!("{bodies:?}"))
     })
     .await;
@@ -78,15 +67,13 @@ async fn each_order_is_charged_once_through_ship_guard_and_rollbacks() {
     let receiver = Receiver::start(|_| Some((OK, String::new()))).await;
     add_shop(&cluster).await;
     let _relay = start_relay(&cluster, &receiver);
-    let (nodes, second, broken) = (
-        addresses(&cluster),
-        source(&cluster, 2),
-        source(&cluster, 3),
-    );
+    let nodes = addresses(&cluster);
+    let second = source(&cluster, 2);
+    let broken = source(&cluster, 3);
     let ship = ["machine", "ship", "shop", &second];
     said(&nodes, &ship, 0).await;
     kill_leader(&mut cluster).await;
-    said(&nodes, &["machine", "rollback", "shop"], 0).await;
+    said(&nodes, "machine rollback shop", 0).await;
 
     let guarded = ["machine", "ship", "shop", &broken, "--guard", "5s", "--yes"];
     let load = async {
@@ -109,7 +96,7 @@ async fn each_order_is_charged_once_through_ship_guard_and_rollbacks() {
     said(&nodes, &ship, 0).await;
     kill_leader(&mut cluster).await;
     charge(&cluster, &receiver, 1).await;
-    said(&nodes, &["machine", "rollback", "shop", "--previous"], 0).await;
+    said(&nodes, "machine rollback shop --previous", 0).await;
     kill_leader(&mut cluster).await;
     charge(&cluster, &receiver, 2).await;
     cluster.assert_equal_digests().await;
@@ -121,21 +108,13 @@ async fn each_order_is_charged_once_after_a_backup_is_restored() {
     let cluster = Cluster::start(1).await;
     let receiver = Receiver::start(|_| Some((OK, String::new()))).await;
     add_shop(&cluster).await;
-    let backup = cluster.folder().join("backup.rkv");
-    let bytes = cluster.client(1).get("/backup").await.expect(200).body;
-    std::fs::write(&backup, bytes).expect("writes");
+    let backup = cluster.save_backup(1, "backup.rkv").await;
     let _relay = start_relay(&cluster, &receiver);
     charge(&cluster, &receiver, 1).await;
 
     let mut restored = Cluster::empty(&[]);
     let id = restored.prepare();
-    let mut restore = NodeSpec::bare_command();
-    restore
-        .arg("restore")
-        .arg(&backup)
-        .args(["--id", "1", "--data-dir"])
-        .arg(restored.data_dir(id));
-    run_program(restore).await;
+    restored.restore(id, &backup).await;
     restored.restart(id).await;
     let _second_relay = start_relay(&restored, &receiver);
     charge(&restored, &receiver, 2).await;

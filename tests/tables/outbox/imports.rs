@@ -9,7 +9,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
     let cluster = start_post(1, &[]).await;
-    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let client = cluster.client(1);
     let call = async |name: &str, arguments: Value| {
         let answer = client
             .post(&format!("{POST}/commands/{name}"), arguments.to_string())
@@ -20,8 +20,8 @@ async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
     for from in (0..3_000).step_by(500) {
         call("post", json!({"from": from, "to": from + 500, "keys": 1})).await;
     }
-    let export = said(&nodes, &["machine", "export", "post"], 0).await;
-    let import = rkv(&nodes, &["machine", "import", "post", "-", "--yes"]);
+    let export = said(&cluster, "machine export post", 0).await;
+    let import = rkv(&cluster, "machine import post - --yes");
     let (mut import, mut input) =
         Process::spawn_with_input(import, &cluster.folder().join("import")).expect("it starts");
     // The letters follow the message in `asked`, and exceed the buffers. So that message is checked when this write ends.
@@ -33,8 +33,9 @@ async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
     )
     .await;
     drop(input);
+    let exit = import.exit(3 * TIMEOUT).await;
     assert_exit(
-        &import.exit(3 * TIMEOUT).await,
+        &exit,
         1,
         &["nothing was imported", "does not wait in asked"],
     );
@@ -44,56 +45,32 @@ async fn a_reply_during_the_check_of_a_merge_is_not_overwritten() {
 #[tokio::test]
 async fn a_merge_beside_messages_that_wait_for_replies_needs_confirmation() {
     let cluster = start_post(1, &[]).await;
-    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let client = cluster.client(1);
     let ask = json!({"numbers": [1]}).to_string();
     client
         .post(&format!("{POST}/commands/ask"), ask)
         .await
         .expect(200);
-    let rows = cluster.folder().join("rows.csv");
-    std::fs::write(&rows, "number,text\n1,paid\n").unwrap();
-    let import = [
-        "machine",
-        "import",
-        "post",
-        rows.to_str().unwrap(),
-        "--table",
-        "replies",
-        "--yes",
-    ];
-    let refusal = warned(&nodes, &import[..6], 1).await;
+    let rows = cluster.write_file("rows.csv", "number,text\n1,paid\n");
+    let import = format!("machine import post {rows} --table replies");
+    let refusal = warned(&cluster, &import, 1).await;
     assert_contains!(refusal, "wait in the outbox asked", "--yes");
     let export = ["machine", "export", "post"];
-    assert!(!said(&nodes, &export, 0).await.contains("paid"));
-    warned(&nodes, &import, 0).await;
-    assert!(said(&nodes, &export, 0).await.contains("paid"));
+    assert!(!said(&cluster, &export, 0).await.contains("paid"));
+    warned(&cluster, &format!("{import} --yes"), 0).await;
+    assert!(said(&cluster, &export, 0).await.contains("paid"));
 }
 
 #[tokio::test]
 async fn a_dry_run_tells_that_an_outbox_cannot_be_replaced_alone() {
     let cluster = start_post(1, &[]).await;
-    let nodes = addresses(&cluster);
-    said(
-        &nodes,
-        &["machine", "call", "post", "ask", r#"{"numbers":[1]}"#],
-        0,
-    )
-    .await;
-    let path = cluster.folder().join("export.ndjson");
-    std::fs::write(&path, said(&nodes, &["machine", "export", "post"], 0).await).unwrap();
-    let import = [
-        "machine",
-        "import",
-        "post",
-        path.to_str().unwrap(),
-        "--replace",
-        "--dry-run",
-        "--table",
-        "asked",
-    ];
-    let refusal = warned(&nodes, &import, 1).await;
+    said(&cluster, r#"machine call post ask {"numbers":[1]}"#, 0).await;
+    let export = said(&cluster, "machine export post", 0).await;
+    let file = cluster.write_file("export.ndjson", export);
+    let import = format!("machine import post {file} --replace --dry-run");
+    let refusal = warned(&cluster, &format!("{import} --table asked"), 1).await;
     assert_contains!(refusal, "replacing the outbox asked would");
-    assert_contains!(said(&nodes, &import[..6], 0).await, "can be imported");
+    assert_contains!(said(&cluster, &import, 0).await, "can be imported");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +92,7 @@ async fn a_relay_reports_a_delivery_after_the_import_that_has_held_it_back() {
     })
     .await;
     let relay = relay(&cluster, "mail", &receiver, "relay");
-    until("the relay is held back", TIMEOUT, async || {
+    eventually("the relay is held back", async || {
         check(
             relay
                 .log()
@@ -126,7 +103,7 @@ async fn a_relay_reports_a_delivery_after_the_import_that_has_held_it_back() {
         )
     })
     .await;
-    said(&nodes, &["machine", "retry", "post"], 0).await;
+    said(&nodes, "machine retry post", 0).await;
     expect_backlog(&client, "mail", (0, 0), TIMEOUT).await;
     // On a slow machine, the first request can time out.
     let log = relay.log();

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use rkv_tests::command_line::{addresses, command as rkv, said, warned};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually, until};
 use rkv_tests::{Process, assert_contains, assert_exit};
 
 use super::*;
@@ -25,31 +25,15 @@ const OK: &str = "200 OK";
 
 async fn start_post(nodes: u64, flags: &[&str]) -> Cluster {
     let cluster = Cluster::start_electing(nodes, flags).await;
-    cluster
-        .client(1)
-        .add_machine("post", guest("rkv-post"), "")
-        .await;
+    cluster.client(1).add_guest("post", "rkv-post").await;
     cluster
 }
 
 fn relay(cluster: &Cluster, outbox: &str, receiver: &Receiver, log: &str) -> Process {
-    let arguments = [
-        "machine",
-        "relay",
-        "post",
-        outbox,
-        "--url",
-        &receiver.url,
-        "--request-timeout",
-        "2s",
-        "--concurrency",
-        "200",
-    ];
-    Process::spawn(
-        rkv(&addresses(cluster), &arguments),
-        &cluster.folder().join(log),
-    )
-    .expect("it starts")
+    let url = &receiver.url;
+    let arguments =
+        format!("machine relay post {outbox} --url {url} --request-timeout 2s --concurrency 200");
+    cluster.spawn(rkv(cluster, &arguments), log)
 }
 
 async fn expect_backlog(
@@ -87,7 +71,7 @@ async fn deliver_with_faults(count: u64) {
         ))
     })
     .await;
-    let mut relays = [0, 1].map(|it| relay(&cluster, "mail", &receiver, &format!("relay-{it}")));
+    let mut relays = [0, 1].map(|at| relay(&cluster, "mail", &receiver, &format!("relay-{at}")));
     let nodes = addresses(&cluster)
         .into_iter()
         .map(|address| address.to_string());
@@ -128,17 +112,14 @@ async fn deliver_with_faults(count: u64) {
             } else {
                 cluster.follower().await
             };
-            cluster.node_mut(victim).kill9();
-            cluster.restart(victim).await;
+            cluster.kill_and_restart(victim).await;
         }
     }
     expect_backlog(&cluster.client(1), "mail", (0, 0), 10 * TIMEOUT).await;
     let (mut ids, mut accepted) = (BTreeMap::new(), BTreeSet::new());
     for request in receiver.requests() {
-        let (number, id) = (
-            request.body["number"].as_u64().expect("a number"),
-            request.headers["idempotency-key"].clone(),
-        );
+        let number = request.body["number"].as_u64().expect("a number");
+        let id = request.headers["idempotency-key"].clone();
         assert!(number < count, "the message {number} was undone");
         assert!(
             number < keys || accepted.contains(&(number - keys)),
@@ -147,13 +128,8 @@ async fn deliver_with_faults(count: u64) {
         assert_eq!(*ids.entry(number).or_insert(id.clone()), id);
         accepted.extend(request.is_accepted.then_some(number));
     }
-    assert_eq!(
-        (
-            accepted.len() as u64,
-            BTreeSet::from_iter(ids.values()).len() as u64
-        ),
-        (count, count)
-    );
+    assert_eq!(accepted.len() as u64, count);
+    assert_eq!(BTreeSet::from_iter(ids.values()).len() as u64, count);
     for relay in &mut relays {
         assert_exit(&relay.stop().await, 0, &[]);
     }
@@ -174,11 +150,9 @@ async fn a_hundred_thousand_messages_arrive_in_order() {
 #[tokio::test]
 async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() {
     let cluster = start_post(1, &[]).await;
-    let (client, nodes, is_fixed) = (
-        cluster.client(1),
-        addresses(&cluster),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let client = cluster.client(1);
+    let nodes = addresses(&cluster);
+    let is_fixed = Arc::new(AtomicBool::new(false));
     let fixed = Arc::clone(&is_fixed);
     let receiver = Receiver::start(move |request| {
         match request
@@ -205,7 +179,7 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
     let _relay = relay(&cluster, "asked", &receiver, "relay");
     expect_backlog(&client, "asked", (5, 5), TIMEOUT).await;
     assert_eq!(receiver.requests().len(), 11);
-    let dead = said(&nodes, &["machine", "call", "post", "asked_dead"], 0).await;
+    let dead = said(&nodes, "machine call post asked_dead", 0).await;
     for cause in [
         "follows no redirect",
         "no answer within 2s",
@@ -216,7 +190,7 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
         assert!(dead.contains(cause), "{cause} is not in {dead}");
     }
     assert_contains!(
-        said(&nodes, &["machine", "describe", "post"], 0).await,
+        said(&nodes, "machine describe post", 0).await,
         "outbox asked: backlog 5, dead letters 5"
     );
     assert_contains!(
@@ -229,10 +203,10 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
     );
 
     is_fixed.store(true, Ordering::SeqCst);
-    said(&nodes, &["machine", "call", "post", "asked_retry"], 0).await;
+    said(&nodes, "machine call post asked_retry", 0).await;
     expect_backlog(&client, "asked", (0, 0), TIMEOUT).await;
     assert_eq!(
-        said(&nodes, &["machine", "rows", "post", "replies"], 0)
+        said(&nodes, "machine rows post replies", 0)
             .await
             .matches("fine")
             .count(),
@@ -244,13 +218,13 @@ async fn bad_answers_end_as_dead_letters_which_are_visible_and_can_be_retried() 
         1,
     )
     .await;
-    assert!(wrong.contains("Its outboxes: asked, mail"), "{wrong}");
+    assert_contains!(wrong, "Its outboxes: asked, mail");
 }
 
 #[tokio::test]
 async fn ids_survive_an_export_and_no_rollback_repeats_one() {
     let cluster = start_post(1, &[]).await;
-    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let client = cluster.client(1);
     let take = async |machine: &str| {
         let taken = client
             .post(&format!("/machines/{machine}/commands/asked_take"), "")
@@ -290,34 +264,22 @@ async fn ids_survive_an_export_and_no_rollback_repeats_one() {
         "{second}"
     );
 
-    let export = cluster.folder().join("export");
-    std::fs::write(
-        &export,
-        said(&nodes, &["machine", "export", "post"], 0).await,
-    )
-    .unwrap();
-    client.add_machine("copy", guest("rkv-post"), "").await;
-    let import = [
-        "machine",
-        "import",
-        "copy",
-        export.to_str().unwrap(),
-        "--replace",
-        "--yes",
-    ];
+    let export = said(&cluster, "machine export post", 0).await;
+    let export = cluster.write_file("export", export);
+    client.add_guest("copy", "rkv-post").await;
+    let import = ["machine", "import", "copy", &export, "--replace", "--yes"];
     assert_contains!(
-        warned(&nodes, &import[..4], 1).await,
+        warned(&cluster, &import[..4], 1).await,
         "may have been delivered"
     );
-    said(&nodes, &import, 0).await;
+    said(&cluster, &import, 0).await;
     assert_eq!(take("copy").await["id"], second["id"]);
 }
 
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_relay_drains_an_outbox_that_fills_the_quota_with_little_fuel() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (cluster, client) = Cluster::single(&[]).await;
     client
         .add_machine("post", guest("rkv-post"), "&quota_mb=1&fuel=10000000")
         .await;
@@ -358,7 +320,7 @@ async fn a_relay_that_stops_before_an_outcome_is_stored_says_so() {
     })
     .await;
     let mut relay = relay(&cluster.lock().unwrap(), "mail", &receiver, "relay");
-    until("the message arrives", TIMEOUT, async || {
+    eventually("the message arrives", async || {
         check(!receiver.requests().is_empty(), || relay.log())
     })
     .await;

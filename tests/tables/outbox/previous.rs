@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn the_plan_of_previous_lists_commands_and_messages() {
     let cluster = start_post(1, &[]).await;
-    let (client, nodes) = (cluster.client(1), addresses(&cluster));
+    let client = cluster.client(1);
     let path = format!("{POST}/previous");
     client.get(&path).await.expect(409);
     let command = async |name: &str, arguments: Value| -> Value {
@@ -23,16 +23,16 @@ async fn the_plan_of_previous_lists_commands_and_messages() {
     command("asked_ack", json!({"messages": [reply]})).await;
     command("ask", json!({"numbers": [2]})).await;
 
-    let plan: Value = client.get(&path).await.expect(200).json();
+    let plan: Value = client.get_json(&path).await;
     assert_eq!(plan["dropped_commands"], 3, "{plan}");
     assert_eq!(plan["warnings"], json!([]), "{plan}");
     let schema: Value = client.get(&format!("{POST}/schema")).await.json();
     assert_eq!(schema["outboxes"]["asked"]["stable_ids"], true);
     let export = ["machine", "export", "post", "--table", "asked"];
-    let earlier = said(&nodes, &[&export[..], &["--previous"]].concat(), 0).await;
-    assert_ne!(said(&nodes, &export, 0).await, earlier);
+    let earlier = said(&cluster, &[&export[..], &["--previous"]].concat(), 0).await;
+    assert_ne!(said(&cluster, &export, 0).await, earlier);
     let back = ["machine", "rollback", "post", "--previous"];
-    let told = warned(&nodes, &back, 0).await;
+    let told = warned(&cluster, &back, 0).await;
     assert_contains!(
         told,
         "discards 3 commands",
@@ -44,13 +44,13 @@ async fn the_plan_of_previous_lists_commands_and_messages() {
         rows.map(str::to_owned).collect()
     };
     assert_eq!(rows(&earlier).len(), 1, "{earlier}");
-    assert_eq!(rows(&said(&nodes, &export, 0).await), rows(&earlier));
+    assert_eq!(rows(&said(&cluster, &export, 0).await), rows(&earlier));
     let again = command("asked_take", json!({})).await;
     assert_eq!(again["messages"][0]["id"], taken["messages"][0]["id"]);
 
     // After a reset, the rollback state is outside the map.
     let reset = format!("{activation}&state=reset");
     client.post_ok(&reset, "").await;
-    let told = warned(&nodes, &back, 0).await;
+    let told = warned(&cluster, &back, 0).await;
     assert_contains!(told, "delivers 1 message of the rollback state");
 }

@@ -77,7 +77,9 @@ async fn serve(
             is_accepted: false,
         };
         let response = respond(&request);
-        request.is_accepted = response.as_ref().is_some_and(|it| it.0.starts_with('2'));
+        request.is_accepted = response
+            .as_ref()
+            .is_some_and(|answer| answer.0.starts_with('2'));
         all.lock().ok()?.push(request);
         if let Some((head, body)) = response {
             let text = format!(

@@ -52,31 +52,20 @@ async fn a_folder_with_an_index_is_built_with_its_warnings() {
     let source = "import { query, service } from 'rkv';
         export default service({ name: 'app', queries: { price: query({}, () => new Intl.NumberFormat().format(1)) } });";
     fs::write(folder.path().join("index.ts"), source).unwrap();
-    let built = run(
-        &[],
-        &["module", "build", folder.path().to_str().unwrap()],
-        b"",
-    )
-    .await;
-    let told = String::from_utf8_lossy(&built.stderr);
-    assert!(built.status.success(), "{told}");
+    let path = folder.path().to_str().unwrap();
+    let told = warned(&[], &["module", "build", path], 0).await;
     assert_contains!(told, "warning: ", "Intl");
 }
 
 #[tokio::test]
 async fn ship_finds_state_in_a_closure() {
     let cluster = Cluster::start(1).await;
-    let script = cluster.folder().join("counter.ts");
+
     let source = "import { command, service, t } from 'rkv';
         const next = ((count) => (by: number) => count += by)(0);
         export default service({ name: 'counter', commands: { add: command({ by: t.u8 }, (_, { by }) => next(by)) } });";
-    fs::write(&script, source).unwrap();
-    let shipped = run(
-        &addresses(&cluster),
-        &["machine", "ship", "counter", script.to_str().unwrap()],
-        b"",
-    )
-    .await;
+    let script = cluster.write_file("counter.ts", source);
+    let shipped = run(&cluster, &["machine", "ship", "counter", &script], b"").await;
     let told = String::from_utf8_lossy(&shipped.stderr);
     assert!(
         told.contains("FAILED  keeps nothing in its memory") && !shipped.status.success(),
@@ -102,20 +91,9 @@ async fn a_generated_client_is_typed_and_exact_and_fails_over() {
 async fn a_generated_client_consumes_an_outbox_and_a_declined_card_reaches_the_service() {
     let cluster = Cluster::start(1).await;
     let script = file("shop.ts");
-    let add = [
-        "machine",
-        "add",
-        "shop",
-        script.to_str().unwrap(),
-        "--unchecked",
-    ];
-    said(&addresses(&cluster), &add, 0).await;
-    let generated = said(
-        &addresses(&cluster),
-        &["machine", "client", "shop", "--ts"],
-        0,
-    )
-    .await;
+    let add = ["machine", "add", "shop", &script, "--unchecked"];
+    said(&cluster, &add, 0).await;
+    let generated = said(&cluster, "machine client shop --ts", 0).await;
     fs::write(cluster.folder().join("shop.mts"), generated).unwrap();
     run_caller("consumer.mts", &cluster).await;
 }

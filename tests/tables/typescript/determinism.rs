@@ -28,8 +28,7 @@ async fn result(client: &Client, name: &str) -> Value {
 async fn a_mistake_fails_one_command_and_is_undone() {
     // On a busy machine, the endless loop takes longer than the default timeout to use its fuel.
     let mut cluster = Cluster::start_with(2, &["--request-timeout-ms", "25000"]).await;
-    let leader = cluster.leader().await;
-    let client = cluster.client(leader);
+    let client = cluster.leader_client().await;
     add_script(
         &client,
         "hazards",
@@ -72,10 +71,7 @@ async fn a_mistake_fails_one_command_and_is_undone() {
     }
     result(&client, "log").await;
     let log = client.get(&format!("{HAZARDS}/log")).await.expect(200);
-    assert!(
-        log.text().contains("at exception (hazards.ts:37:") && log.text().contains("seen {n: 1n}"),
-        "{log}"
-    );
+    assert_contains!(log.text(), "at exception (hazards.ts:37:", "seen {n: 1n}");
     cluster.assert_equal_digests().await;
 }
 
@@ -104,8 +100,7 @@ async fn results_depend_only_on_the_log() {
         depths.push(result(&client, "depth").await.as_u64().unwrap());
         numbers
             .extend(serde_json::from_value::<[f64; 2]>(result(&client, "random").await).unwrap());
-        cluster.node_mut(1).kill9();
-        cluster.restart(1).await;
+        cluster.kill_and_restart(1).await;
     }
     assert!(depths[0] == depths[1] && depths[0] > 1_000, "{depths:?}");
     numbers.sort_by(f64::total_cmp);
@@ -123,8 +118,7 @@ async fn results_depend_only_on_the_log() {
 
 #[tokio::test]
 async fn the_first_command_of_an_instance_does_not_pay_for_its_start() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(1);
+    let (_cluster, client) = Cluster::single(&[]).await;
     // A start takes about ten million.
     add_script(&client, "hazards", "hazards.ts", "&fuel=1000000").await;
     run(&client, "loop").await.0.expect(422);

@@ -1,7 +1,7 @@
 //! The dry run of a service, which replays the calls that a node has recorded.
 
 use rkv_tests::assert_contains;
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{check, eventually};
 
 use super::*;
 
@@ -28,23 +28,16 @@ struct Shop(Cluster);
 impl Shop {
     async fn start(flags: &[&str]) -> Self {
         let shop = Self(Cluster::start_with(1, flags).await);
-        let add = [
-            "machine",
-            "add",
-            "shop",
-            &shop.edited("", ""),
-            "--unchecked",
-        ];
-        said(&addresses(&shop.0), &add, 0).await;
+        let source = shop.edited("", "");
+        let add = ["machine", "add", "shop", &source, "--unchecked"];
+        said(&shop.0, &add, 0).await;
         shop
     }
 
     /// The path of the source with one replacement.
     fn edited(&self, from: &str, to: &str) -> String {
         assert!(SHOP.contains(from), "{from}");
-        let path = self.0.folder().join("shop.ts");
-        std::fs::write(&path, SHOP.replacen(from, to, 1)).unwrap();
-        path.to_str().unwrap().to_owned()
+        self.0.write_file("shop.ts", SHOP.replacen(from, to, 1))
     }
 
     async fn call(&self, name: &str, arguments: Value) {
@@ -53,18 +46,13 @@ impl Shop {
     }
 
     async fn ship(&self, (from, to): (&str, &str), flags: &[&str], code: i32) -> String {
-        let ship = [
-            "machine",
-            "ship",
-            "shop",
-            &self.edited(from, to),
-            "--unchecked",
-        ];
-        warned(&addresses(&self.0), &[&ship, flags].concat(), code).await
+        let source = self.edited(from, to);
+        let ship = ["machine", "ship", "shop", &source, "--unchecked"];
+        warned(&self.0, &[&ship, flags].concat(), code).await
     }
 
     async fn wait_for_mail(&self) {
-        until("the timer has run", TIMEOUT, async || {
+        eventually("the timer has run", async || {
             let backlog = self.0.client(1);
             let backlog = backlog
                 .post("/machines/shop/queries/mail_backlog", "")
@@ -189,7 +177,7 @@ async fn a_reply_function_that_throws_stops_ship_and_counts_as_an_exception() {
     assert_contains!(told, "mail_ack: 1 call, 1 differs, 1 now throws");
     shop.ship(edit, &["--yes"], 0).await;
     deliver(2).await;
-    let stats: Value = client.get("/stats").await.expect(200).json();
+    let stats: Value = client.get_json("/stats").await;
     let failing = &stats["machines"]["shop"]["active_calls"]["failing"];
     assert_eq!(failing["mail_ack"]["failures"], 1, "{stats}");
 }

@@ -13,22 +13,19 @@ fn version(cluster: &Cluster, file: &str, body: &str) -> String {
         "import {{ command, service, t }} from 'rkv';
         export default service({{ name: 'sums', commands: {{ half: command({{ n: t.u8 }}, (_, {{ n }}) => {{ {body} }}) }} }});"
     );
-    let path = cluster.folder().join(file);
-    fs::write(&path, source).unwrap();
-    path.to_str().unwrap().to_owned()
+    cluster.write_file(file, source)
 }
 
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_version_that_throws_is_stopped_or_switched_back() {
     let cluster = Cluster::start(1).await;
-    let nodes = addresses(&cluster);
     let good = version(&cluster, "good.ts", "");
     let undefined = version(&cluster, "undefined.ts", "missing(n);");
     let picky = version(&cluster, "picky.ts", "if (n == 99) throw new Error('odd');");
     let ship = async |file: &str, options: &[&str], code: i32| {
         let arguments = [&["machine", "ship", "sums", file][..], options].concat();
-        warned(&nodes, &arguments, code).await
+        warned(&cluster, &arguments, code).await
     };
     let call = ["machine", "call", "sums", "half", r#"{"n":99}"#];
 
@@ -48,7 +45,7 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
         ship(&picky, &["--unchecked", "--strict"], 1).await,
         "replayed no command"
     );
-    said(&nodes, &call, 0).await;
+    said(&cluster, &call, 0).await;
     assert_contains!(
         ship(&picky, &["--unchecked"], 1).await,
         "--yes accepts that"
@@ -56,7 +53,7 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
 
     let load = async {
         loop {
-            run(&nodes, &call, b"").await;
+            run(&cluster, &call, b"").await;
         }
     };
     let told = tokio::select! {
@@ -64,7 +61,7 @@ async fn a_version_that_throws_is_stopped_or_switched_back() {
         () = load => unreachable!(),
     };
     assert_contains!(told, "half threw", "has switched back", "picky.ts:2");
-    said(&nodes, &call, 0).await;
+    said(&cluster, &call, 0).await;
 
     // The failures of the earlier activation do not count against this one.
     let told = ship(&picky, &["--unchecked", "--yes", "--guard", "1s"], 0).await;

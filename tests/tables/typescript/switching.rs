@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use futures::future::join_all;
 use rkv_tests::command_line::{addresses, said};
-use rkv_tests::wait::{TIMEOUT, check, until};
+use rkv_tests::wait::{TIMEOUT, check, eventually};
 
 use super::*;
 
@@ -68,10 +68,8 @@ async fn switch(client: &Client, machine: &str, to_script: bool) {
     );
     client.post_ok(&path, "").await;
     let schema: Value = client
-        .get(&format!("/machines/{machine}/schema"))
-        .await
-        .expect(200)
-        .json();
+        .get_json(&format!("/machines/{machine}/schema"))
+        .await;
     assert_eq!(
         [&schema["changes"], &schema["warnings"]],
         [&json!([]); 2],
@@ -83,7 +81,7 @@ async fn switch(client: &Client, machine: &str, to_script: bool) {
 #[ignore = "needs much time"]
 async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
     let (mut cluster, client) = start(3, &[]).await;
-    client.add_machine("billing", guest("billing-ts"), "").await;
+    client.add_guest("billing", "billing-ts").await;
     let nodes = addresses(&cluster);
     let library = rkv_client::Client::connect(
         &Vec::from_iter(nodes.iter().map(ToString::to_string)).join(","),
@@ -98,13 +96,11 @@ async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
     let (year, month, _) =
         rkv_tuple::time::to_date(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
     let months = year * 12 + i64::from(month) - 1 - SINCE_MONTHS as i64;
-    let (since, progress) = (
-        format!("{}-{:02}-15", months / 12, months % 12 + 1),
-        Progress::default(),
-    );
+    let since = format!("{}-{:02}-15", months / 12, months % 12 + 1);
+    let progress = Progress::default();
     let more_rounds = async || {
         let wanted = progress.rounds.get() + 2 * CLIENTS;
-        until("the clients go on", TIMEOUT, async || {
+        eventually("the clients go on", async || {
             check(progress.rounds.get() >= wanted, String::new)
         })
         .await;
@@ -132,7 +128,7 @@ async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
             .parse()
             .expect("a number")
     };
-    until("the holds have expired", TIMEOUT, async || {
+    eventually("the holds have expired", async || {
         let left = count("seats", "bookings", &[]).await;
         check(left == rounds, || format!("{left} of {rounds}"))
     })
