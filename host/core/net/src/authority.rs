@@ -81,7 +81,7 @@ pub fn found_pair(
     present: Option<&Authorities>,
 ) -> Result<AuthorityPair, rcgen::Error> {
     // Each generation needs a distinct name, because TLS libraries look up an issuer by name.
-    let number = present.map_or_else(String::new, |it| format!(" {}", it.steps / 3 + 2));
+    let number = present.map_or_else(String::new, |old| format!(" {}", old.steps / 3 + 2));
     Ok(AuthorityPair {
         nodes: found(&format!("rkv nodes {cluster}{number}"))?,
         clients: found(&format!("rkv {cluster}{number}"))?,
@@ -131,7 +131,7 @@ pub fn issue(
     subject: &str,
     names: &[String],
 ) -> Result<Issued, rcgen::Error> {
-    sign(authority, purpose, (subject, names), new_key()?)
+    sign(authority, purpose, subject, names, new_key()?)
 }
 
 /// Issues a new certificate for a user's existing key, which is in PEM format.
@@ -143,18 +143,15 @@ pub fn renew(
     (user, generation): (&str, u64),
     key: &str,
 ) -> Result<Issued, rcgen::Error> {
-    sign(
-        authority,
-        Purpose::User(generation),
-        (user, &[]),
-        KeyPair::from_pem(key)?,
-    )
+    let key = KeyPair::from_pem(key)?;
+    sign(authority, Purpose::User(generation), user, &[], key)
 }
 
 fn sign(
     authority: &Authority,
     purpose: Purpose,
-    (subject, names): (&str, &[String]),
+    subject: &str,
+    names: &[String],
     key: KeyPair,
 ) -> Result<Issued, rcgen::Error> {
     let issuer_key = KeyPair::from_pem(&authority.key)?;
@@ -188,10 +185,11 @@ fn params(
     params.distinguished_name = Default::default();
     params.distinguished_name.push(DnType::CommonName, subject);
     let (first, now) = (OffsetDateTime::UNIX_EPOCH, OffsetDateTime::now_utc());
-    (params.not_before, params.not_after) = match is_timeless {
+    (params.not_before, params.not_after) = if is_timeless {
         // The date that means "no expiry" (RFC 5280, section 4.1.2.5).
-        true => (first, rcgen::date_time_ymd(9999, 12, 31)),
-        false => (first.max(now - CLOCK_ERROR), now + LIFE),
+        (first, rcgen::date_time_ymd(9999, 12, 31))
+    } else {
+        (first.max(now - CLOCK_ERROR), now + LIFE)
     };
     Ok(params)
 }
@@ -213,8 +211,7 @@ pub fn with_fingerprint(pem: &str, wanted: &str) -> Option<String> {
 /// The sha256 of the first certificate in a PEM file, in hexadecimal. `None` if there is none.
 pub fn fingerprint(pem: &str) -> Option<String> {
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
-    let digest = Sha256::digest(&certificate);
-    Some(digest.iter().map(|byte| format!("{byte:02x}")).collect())
+    Some(hex::encode(Sha256::digest(&certificate)))
 }
 
 /// The fields of a certificate that rkv uses.
@@ -322,25 +319,21 @@ mod tests {
     #[test]
     fn new_keys_are_on_p256_and_keys_on_p384_keep_working() {
         let curve = |pem: &str| KeyPair::from_pem(pem).unwrap().algorithm();
-        let mut authority = found("rkv test").unwrap();
-        assert_eq!(curve(&authority.key), &PKCS_ECDSA_P256_SHA256);
+        let new = found("rkv test").unwrap();
+        assert_eq!(curve(&new.key), &PKCS_ECDSA_P256_SHA256);
 
         let old = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
-        let mut own = params("rkv test", &[], true).unwrap();
-        own.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        let own = own.self_signed(&old).unwrap();
-        (authority.certificate, authority.key) = (own.pem(), old.serialize_pem());
+        let authority = with_key("rkv test", &old).unwrap();
         let issued = issue(&authority, Purpose::Node, "1", &[]).unwrap();
         assert_eq!(curve(&issued.key()), &PKCS_ECDSA_P256_SHA256);
         let renewed = renew(&authority, ("ann", 1), &old.serialize_pem()).unwrap();
         assert_eq!(curve(&renewed.key()), old.algorithm());
 
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(own.into()).unwrap();
-        let verifier = WebPkiClientVerifier::builder_with_provider(
-            roots.into(),
-            provider(&TlsProtocols::default()),
-        );
+        let root = CertificateDer::from_pem_slice(authority.certificate.as_bytes());
+        roots.add(root.unwrap()).unwrap();
+        let provider = provider(&TlsProtocols::default());
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
         let verifier = verifier.build().unwrap();
         for (chain, _) in [issued, renewed].map(Issued::into_der) {
             let verified = verifier.verify_client_cert(&chain[0], &[], UnixTime::now());
@@ -363,22 +356,13 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_vouches_for_one_certificate_of_a_file() {
-        let [own, added] = [(); 2].map(|()| found("a").unwrap().certificate);
-        let wanted = fingerprint(&own).unwrap();
-        assert_eq!(with_fingerprint(&format!("{added}{own}"), &wanted), None);
-        assert_eq!(
-            with_fingerprint(&format!("{own}{added}"), &wanted),
-            Some(own)
-        );
-    }
-
-    #[test]
-    fn a_fingerprint_is_that_of_the_first_certificate() {
+    fn a_fingerprint_vouches_only_for_the_first_certificate_of_a_file() {
         let [first, second] = [(); 2].map(|()| found("a").unwrap().certificate);
-        let both = fingerprint(&format!("{first}{second}"));
-        assert_eq!(both, fingerprint(&first));
-        assert_ne!(both, fingerprint(&second));
+        let both = format!("{first}{second}");
+        let [of_first, of_second] = [&first, &second].map(|pem| fingerprint(pem).unwrap());
+        assert_eq!(fingerprint(&both).unwrap(), of_first);
+        assert_eq!(with_fingerprint(&both, &of_first), Some(first));
+        assert_eq!(with_fingerprint(&both, &of_second), None);
         assert_eq!(fingerprint("no PEM"), None);
     }
 }

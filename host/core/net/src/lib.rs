@@ -9,4 +9,6 @@ pub mod node_tls;
 mod rules;
 pub mod stream;
 pub mod tasks;
+#[cfg(test)]
+mod testing;
 pub mod tls;

@@ -12,11 +12,9 @@ use parking_lot::RwLock;
 use rkv_auth::Authorities;
 use rkv_types::config::TlsProtocols;
 use rkv_types::{ClusterId, NodeId};
-use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{Acceptor, NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::{Acceptor, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -25,7 +23,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use crate::authority::{Contents, Purpose, issue};
 use crate::rules::{Guard, Party, Rules};
 use crate::stream::NetStream;
-use crate::tls::{JoinTls, provider, starts_handshake};
+use crate::tls::{JoinTls, mutual_configs, provider, starts_handshake};
 
 /// This node's current TLS configuration for peer connections, if the cluster has an authority.
 #[derive(Debug, Default)]
@@ -82,28 +80,6 @@ fn parts_of(name: &str) -> Option<(NodeId, ClusterId)> {
     Some((node.parse().ok()?, cluster.parse().ok()?))
 }
 
-/// The configurations for both ends of connections on which both sides present a certificate.
-pub(crate) fn mutual_configs(
-    (chain, key): (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>),
-    roots: Arc<RootCertStore>,
-    verifier: Arc<dyn ClientCertVerifier>,
-    protocols: &TlsProtocols,
-) -> Result<(ServerConfig, ClientConfig), rustls::Error> {
-    let mut server = ServerConfig::builder_with_provider(provider(protocols))
-        .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(chain.clone(), key.clone_key())?;
-    let mut client = ClientConfig::builder_with_provider(provider(protocols))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, key)?;
-    // Disable resumption: a resumed session would skip the certificate check.
-    server.session_storage = Arc::new(NoServerSessionStorage {});
-    server.send_tls13_tickets = 0;
-    client.resumption = Resumption::disabled();
-    Ok((server, client))
-}
-
 impl NodeTls {
     /// A node that has no certificate of its cluster yet. With `join`, it authenticates joining nodes.
     pub fn new(join: Option<Arc<JoinTls>>, protocols: TlsProtocols) -> Self {
@@ -136,13 +112,8 @@ impl NodeTls {
         authorities: &Authorities,
         (node, cluster): (NodeId, ClusterId),
     ) -> io::Result<()> {
-        let name = name_of(node, cluster);
-        let issued = issue(
-            &authorities.nodes,
-            Purpose::Node,
-            &name,
-            std::slice::from_ref(&name),
-        );
+        let names = [name_of(node, cluster)];
+        let issued = issue(&authorities.nodes, Purpose::Node, &names[0], &names);
         let (chain, key) = issued.map_err(io::Error::other)?.into_der();
         let mut roots = RootCertStore::empty();
         for root in CertificateDer::pem_slice_iter(authorities.node_roots().as_bytes()) {
@@ -151,12 +122,9 @@ impl NodeTls {
         }
         let issuer = Contents::of(&chain[0]).unwrap_or_default().issuer;
         let roots = Arc::new(roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(
-            Arc::clone(&roots),
-            provider(&self.protocols),
-        )
-        .build();
-        let verifier = verifier.map_err(io::Error::other)?;
+        let provider = provider(&self.protocols);
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider);
+        let verifier = verifier.build().map_err(io::Error::other)?;
         let configs = mutual_configs((chain, key), roots, Arc::clone(&verifier), &self.protocols);
         let (server, client) = configs.map_err(io::Error::other)?;
         *self.present.write() = Some(Arc::new(Present {
@@ -255,9 +223,10 @@ impl NodeTls {
     ) -> io::Result<(NetStream, Proof)> {
         let present = self.present();
         if !starts_handshake(&stream).await? {
-            let proof = match present.is_some_and(|present| present.is_required) {
-                true => Proof::Missing,
-                false => Proof::Unneeded,
+            let proof = if present.is_some_and(|present| present.is_required) {
+                Proof::Missing
+            } else {
+                Proof::Unneeded
             };
             return Ok((NetStream::plain(stream), proof));
         }

@@ -16,10 +16,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rkv_auth::{Authorities, Stage};
-use rkv_types::config::{ClientTls, TlsClients, TlsFiles, TlsProtocols, TlsVersion};
-use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::{ProtocolVersion, ServerConfig};
+use rkv_types::config::{ClientTls, TlsClients, TlsFiles};
+use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
@@ -33,6 +31,7 @@ use files::Texts;
 pub use files::{read_secret, without_marks};
 pub use join::JoinTls;
 use settings::{config, verifier};
+pub(crate) use settings::{mutual_configs, provider};
 use users::Users;
 pub use users::{Shown, Trouble};
 
@@ -49,25 +48,6 @@ const HANDSHAKE: u8 = 22;
 pub(crate) async fn starts_handshake(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? > 0 && first[0] == HANDSHAKE)
-}
-
-/// The crypto provider for all connections. rustls offers only the versions for which its provider has a suite.
-pub(crate) fn provider(protocols: &TlsProtocols) -> Arc<CryptoProvider> {
-    #[allow(
-        deprecated,
-        reason = "aws-lc-rs adds post-quantum algorithms, and a minute to the build"
-    )]
-    let mut provider = ring::default_provider();
-    // The default list begins with P-384, for which ring has no optimised code.
-    provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
-    let listed = protocols.suites_of_1_2();
-    provider
-        .cipher_suites
-        .retain(|suite| match suite.version().version {
-            ProtocolVersion::TLSv1_3 => protocols.max == TlsVersion::V1_3,
-            _ => listed.contains(&suite.suite().as_str().unwrap_or_default()),
-        });
-    Arc::new(provider)
 }
 
 /// The certificate that a node presents to its clients.
@@ -149,7 +129,7 @@ impl Certificate {
     /// When the current chain expires, and the client CAs that the node was given.
     pub fn expiries(&self) -> Vec<Expiry> {
         let present = self.present.borrow().clone();
-        present.map(|it| it.expiries.clone()).unwrap_or_default()
+        present.map_or_else(Vec::new, |present| present.expiries.clone())
     }
 
     /// The users whose most recently seen certificate will soon be rejected.
@@ -248,7 +228,8 @@ impl Certificate {
     /// Reloads the configuration, and returns whether it changed. An error is reported only once for the same inputs.
     fn refresh(&self) -> Result<bool, TlsError> {
         let mut seen = self.seen.lock();
-        let texts = Texts::read(&self.settings);
+        let client_ca = self.settings.client_ca.as_deref();
+        let texts = Texts::read(self.settings.files.as_ref(), client_ca);
         let authorities = self.authorities.lock().clone();
         let mut hasher = DefaultHasher::new();
         (texts.as_ref().ok(), &authorities).hash(&mut hasher);
@@ -258,7 +239,7 @@ impl Certificate {
         }
         let texts = texts?;
         let subject = self.names.first().map_or("rkv", String::as_str);
-        let (chain, key) = match (texts.pair(&self.settings)?, &authorities) {
+        let (chain, key) = match (texts.pair()?, &authorities) {
             (Some(pair), _) => pair,
             (None, Some(authorities)) => {
                 issue(&authorities.clients, Purpose::Server, subject, &self.names)?.into_der()
@@ -273,14 +254,11 @@ impl Certificate {
             .as_ref()
             .map(Authorities::client_roots)
             .unwrap_or_default();
-        let trusted = texts.trusted(&self.settings, &own_roots)?;
+        let trusted = texts.trusted(&own_roots)?;
         let configure = |needs_certificate| {
             let verifier = verifier(&trusted, needs_certificate)?;
-            let config = config(
-                (chain.clone(), key.clone_key()),
-                verifier.clone(),
-                &self.settings.protocols,
-            )?;
+            let pair = (chain.clone(), key.clone_key());
+            let config = config(pair, verifier.clone(), &self.settings.protocols)?;
             Ok((Arc::new(config), verifier))
         };
         let unusable = |source| self.unusable(source);
@@ -295,7 +273,7 @@ impl Certificate {
             lenient,
             contents: chain.first().and_then(Contents::of).unwrap_or_default(),
             expiries: expiries.into_iter().flatten().collect(),
-            own_issuers: Contents::all_of(&own_roots).map(|it| it.subject).collect(),
+            own_issuers: Contents::all_of(&own_roots).map(|ca| ca.subject).collect(),
             authorities,
         })));
         self.rules.send_modify(|rules| rules.verifier = verifier);
@@ -331,21 +309,11 @@ mod tests {
     use rcgen::{CertifiedKey, KeyPair, generate_simple_self_signed};
 
     use super::*;
+    use crate::testing::open;
 
     fn write(files: &TlsFiles, made: &CertifiedKey<KeyPair>) {
         fs::write(&files.certificate, made.cert.pem()).unwrap();
         fs::write(&files.key, made.signing_key.serialize_pem()).unwrap();
-    }
-
-    fn open(files: &TlsFiles) -> Result<Certificate, TlsError> {
-        let settings = ClientTls {
-            files: Some(files.clone()),
-            client_ca: None,
-            clients: TlsClients::Required,
-            is_self_signed: false,
-            protocols: TlsProtocols::default(),
-        };
-        Certificate::open(settings, Vec::new())
     }
 
     #[test]
@@ -358,7 +326,7 @@ mod tests {
         let [first, second] =
             [(); 2].map(|()| generate_simple_self_signed(["a".to_owned()]).unwrap());
         write(&files, &first);
-        let certificate = open(&files).unwrap();
+        let certificate = open(&files, None).unwrap();
         let present = || certificate.present.borrow().clone().unwrap();
         let before = present();
         certificate.refresh_or_log();
@@ -367,7 +335,7 @@ mod tests {
         fs::write(&files.certificate, second.cert.pem()).unwrap();
         certificate.refresh_or_log();
         assert!(Arc::ptr_eq(&before, &present()));
-        let error = open(&files).unwrap_err().to_string();
+        let error = open(&files, None).unwrap_err().to_string();
         assert!(
             error.contains("node.crt") && error.contains("node.key"),
             "{error}"
@@ -382,14 +350,14 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_file_is_named() {
+    fn the_error_names_the_invalid_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let files = TlsFiles {
             certificate: path.clone(),
             key: path.clone(),
         };
-        let refused = || open(&files).unwrap_err().to_string();
+        let refused = || open(&files, None).unwrap_err().to_string();
         assert!(refused().starts_with("cannot read"));
         fs::write(&path, "no PEM").unwrap();
         let error = refused();
@@ -397,14 +365,8 @@ mod tests {
             error.contains("no certificate") && error.contains("file"),
             "{error}"
         );
-        fs::write(
-            &path,
-            generate_simple_self_signed(["a".to_owned()])
-                .unwrap()
-                .cert
-                .pem(),
-        )
-        .unwrap();
+        let made = generate_simple_self_signed(["a".to_owned()]).unwrap();
+        fs::write(&path, made.cert.pem()).unwrap();
         assert!(refused().contains("no private key"));
         let key =
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";

@@ -151,7 +151,7 @@ impl Description {
 
     /// Whether the module supports a protocol.
     pub fn speaks(&self, protocol: &str) -> bool {
-        self.protocols.iter().any(|it| it == protocol)
+        self.protocols.iter().any(|spoken| spoken == protocol)
     }
 }
 

@@ -93,6 +93,19 @@ impl Superblock {
     }
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Extent {
+    /// The first slot.
+    pub(super) slot: u64,
+    pub(super) header: ExtentHeader,
+}
+
+impl Extent {
+    pub(super) fn slots(&self) -> std::ops::Range<u64> {
+        self.slot..self.slot + u64::from(self.header.slots)
+    }
+}
+
 /// The first bytes of an extent. Repeats the hard state, so that earlier extents can be reused.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(super) struct ExtentHeader {

@@ -23,6 +23,8 @@ mod reader;
 mod recovery;
 mod state;
 mod storage;
+#[cfg(test)]
+mod tests;
 mod wal;
 
 pub use error::Error;

@@ -6,26 +6,23 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use super::Error;
 use super::frame::{Record, SealedFrame};
 use super::index::{FrameEntries, Index};
-use super::wal::LogFile;
+use super::storage::LogFile;
 
 /// Reads entries. Clones read the same log.
 #[derive(Debug, Clone)]
 pub struct WalReader {
-    file: Arc<LogFile>,
-    index: Arc<RwLock<Index>>,
+    pub(super) file: Arc<LogFile>,
+    pub(super) index: Arc<RwLock<Index>>,
 }
 
 /// The log at one moment. Commits wait until it is dropped.
+#[derive(Debug)]
 pub struct ReadGuard<'w> {
     file: &'w LogFile,
     index: RwLockReadGuard<'w, Index>,
 }
 
 impl WalReader {
-    pub(super) fn new(file: Arc<LogFile>, index: Arc<RwLock<Index>>) -> Self {
-        Self { file, index }
-    }
-
     /// Locks the log for reading.
     pub fn lock(&self) -> ReadGuard<'_> {
         ReadGuard {
@@ -91,11 +88,5 @@ impl ReadGuard<'_> {
             return Err(Error::damaged(what(), reason));
         }
         Ok(entries)
-    }
-}
-
-impl std::fmt::Debug for ReadGuard<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ReadGuard").finish_non_exhaustive()
     }
 }

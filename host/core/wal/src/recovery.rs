@@ -1,18 +1,48 @@
 //! Reads a log file after a start, however the last run ended.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
-
 use super::frame::{Record, SealedFrame};
-use super::index::Index;
-use super::layout::{ExtentHeader, FRAMES_OFFSET, receipt_in};
-use super::wal::{Extent, LogFile, Wal};
-use super::{Error, HardState};
+use super::layout::{Extent, ExtentHeader, FRAMES_OFFSET, SLOTS_OFFSET, Superblock, receipt_in};
+use super::storage::LogFile;
+use super::{Error, HardState, Storage, Wal};
+
+impl Wal {
+    /// Opens a log and checks all of it. Everything that can be read afterwards is durable.
+    ///
+    /// `path` is used in errors only. A file must not be open twice.
+    pub fn open(storage: Box<dyn Storage>, path: PathBuf) -> Result<Self, Error> {
+        let wal = Self::salvage(storage, path)?;
+        wal.expect_whole()?;
+        Ok(wal)
+    }
+
+    /// Like [`Self::open`], but accepts a log that has [lost its last commit](Self::expect_whole). The next commit takes the
+    /// place of the lost one, and the log is then valid again.
+    pub fn salvage(storage: Box<dyn Storage>, path: PathBuf) -> Result<Self, Error> {
+        let length = storage.size().map_err(Error::io("measure", &path))?;
+        let mut block = vec![0; SLOTS_OFFSET.min(length) as usize];
+        let read = storage.read(0, &mut block);
+        read.map_err(Error::io("read", &path))?;
+        let superblock = Superblock::decode(&block, &path.display())?;
+        let file = LogFile {
+            storage,
+            superblock,
+            path,
+        };
+        // The file grows by whole slots. If it is shorter, entries are missing.
+        let slots = length - SLOTS_OFFSET;
+        if !slots.is_multiple_of(superblock.slot_bytes) {
+            return Err(file.damaged(format!("it is cut off after {length} bytes")));
+        }
+        recover(file, slots / superblock.slot_bytes)
+    }
+}
 
 /// Reads the extents in use of a file with `slots` slots.
-pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
+fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
     let (found, last_receipt) = read_headers(&file, slots)?;
     let with_header: BTreeSet<u64> = found.values().map(|extent| extent.slot).collect();
     let receipt_slot = receipt_slot(&found);
@@ -20,7 +50,7 @@ pub(super) fn recover(file: LogFile, slots: u64) -> Result<Wal, Error> {
     let first = extents.front().map(|extent| extent.header);
     let mut wal = Wal {
         file: Arc::new(file),
-        index: Arc::new(RwLock::new(Index::default())),
+        index: Arc::default(),
         free: (0..slots).collect(),
         extents: VecDeque::new(),
         slots,
@@ -166,10 +196,10 @@ fn check_order(wal: &Wal, sealed: SealedFrame<'_>) -> Result<(), Error> {
 
 /// Fails if `rest` holds a later frame than the missing one. A frame is written only after the previous frame was synced.
 fn check_end(wal: &Wal, rest: &[u8]) -> Result<(), Error> {
-    match SealedFrame::proves_sync(&wal.file.superblock.id, rest, wal.next_frame) {
-        true => Err(lost_frame(wal)),
-        false => Ok(()),
+    if SealedFrame::proves_sync(&wal.file.superblock.id, rest, wal.next_frame) {
+        return Err(lost_frame(wal));
     }
+    Ok(())
 }
 
 fn lost_frame(wal: &Wal) -> Error {

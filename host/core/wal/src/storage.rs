@@ -1,7 +1,11 @@
-use std::fmt::Debug;
+use std::fmt::{Debug, Display};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use super::Error;
+use super::layout::Superblock;
 
 /// The file that holds the log. Tests implement it to lose unsynced writes.
 pub trait Storage: Debug + Send + Sync {
@@ -36,5 +40,35 @@ impl Storage for File {
 
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
+    }
+}
+
+/// The file, and its superblock.
+#[derive(Debug)]
+pub(super) struct LogFile {
+    pub(super) storage: Box<dyn Storage>,
+    pub(super) superblock: Superblock,
+    /// For errors.
+    pub(super) path: PathBuf,
+}
+
+impl LogFile {
+    pub(super) fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
+        let read = self.storage.read(offset, buffer);
+        read.map_err(Error::io("read", &self.path))
+    }
+
+    pub(super) fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+        let written = self.storage.write(offset, data);
+        written.map_err(Error::io("write", &self.path))
+    }
+
+    pub(super) fn sync(&self) -> Result<(), Error> {
+        let synced = self.storage.sync();
+        synced.map_err(Error::io("sync", &self.path))
+    }
+
+    pub(super) fn damaged(&self, reason: impl Display) -> Error {
+        Error::damaged(self.path.display(), reason)
     }
 }

@@ -1,6 +1,4 @@
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,47 +6,16 @@ use parking_lot::RwLock;
 
 use super::frame::{Frame, Record, SealedFrame};
 use super::index::Index;
-use super::layout::{
-    ExtentHeader, FRAMES_OFFSET, RECEIPT_OFFSET, SLOTS_OFFSET, Superblock, receipt,
-};
-use super::recovery;
-use super::{Error, HardState, Storage, WalReader};
+use super::layout::{Extent, ExtentHeader, FRAMES_OFFSET, RECEIPT_OFFSET, receipt};
+use super::storage::LogFile;
+use super::{Error, HardState, WalReader};
 
 /// Size of the writes that fill a new extent with zeros, in bytes. Linux caches a file in pieces as large as the
 /// writes that created them, and each later commit passes over all blocks of its piece.
 const ZEROS_BYTES: usize = 64 << 10;
 
-/// The file, and its superblock.
-#[derive(Debug)]
-pub(super) struct LogFile {
-    storage: Box<dyn Storage>,
-    pub(super) superblock: Superblock,
-    /// For errors.
-    path: PathBuf,
-}
-
-impl LogFile {
-    pub(super) fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
-        let read = self.storage.read(offset, buffer);
-        read.map_err(Error::io("read", &self.path))
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
-        let written = self.storage.write(offset, data);
-        written.map_err(Error::io("write", &self.path))
-    }
-
-    pub(super) fn sync(&self) -> Result<(), Error> {
-        let synced = self.storage.sync();
-        synced.map_err(Error::io("sync", &self.path))
-    }
-
-    pub(super) fn damaged(&self, reason: impl fmt::Display) -> Error {
-        Error::damaged(self.path.display(), reason)
-    }
-}
-
 /// An open log. It has one writer, and any number of [`WalReader`]s.
+#[derive(Debug)]
 pub struct Wal {
     pub(super) file: Arc<LogFile>,
     pub(super) index: Arc<RwLock<Index>>,
@@ -68,59 +35,14 @@ pub struct Wal {
     pub(super) state: HardState,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Extent {
-    /// The first slot.
-    pub(super) slot: u64,
-    pub(super) header: ExtentHeader,
-}
-
-impl Extent {
-    pub(super) fn slots(&self) -> std::ops::Range<u64> {
-        self.slot..self.slot + u64::from(self.header.slots)
-    }
-}
-
 impl Wal {
-    /// Opens a log and checks all of it. Everything that can be read afterwards is durable.
-    ///
-    /// `path` is used in errors only. A file must not be open twice.
-    pub fn open(storage: Box<dyn Storage>, path: PathBuf) -> Result<Self, Error> {
-        let wal = Self::salvage(storage, path)?;
-        wal.expect_whole()?;
-        Ok(wal)
-    }
-
-    /// Like [`Self::open`], but accepts a log that has [lost its last commit](Self::expect_whole). The next commit takes the
-    /// place of the lost one, and the log is then valid again.
-    pub fn salvage(storage: Box<dyn Storage>, path: PathBuf) -> Result<Self, Error> {
-        let length = storage.size().map_err(Error::io("measure", &path))?;
-        let mut block = vec![0; SLOTS_OFFSET.min(length) as usize];
-        let read = storage.read(0, &mut block);
-        read.map_err(Error::io("read", &path))?;
-        let superblock = Superblock::decode(&block, &path.display())?;
-        let file = LogFile {
-            storage,
-            superblock,
-            path,
-        };
-        // The file grows by whole slots. If it is shorter, entries are missing.
-        let slots = length - SLOTS_OFFSET;
-        if !slots.is_multiple_of(superblock.slot_bytes) {
-            return Err(file.damaged(format!("it is cut off after {length} bytes")));
-        }
-        recovery::recover(file, slots / superblock.slot_bytes)
-    }
-
     /// Fails if the last commit does not read back, although that commit was synced.
     pub fn expect_whole(&self) -> Result<(), Error> {
-        match self.has_lost_commit {
-            true => Err(Error::LostCommit {
-                path: self.file.path.clone(),
-                frame: self.next_frame,
-            }),
-            false => Ok(()),
+        if self.has_lost_commit {
+            let (path, frame) = (self.file.path.clone(), self.next_frame);
+            return Err(Error::LostCommit { path, frame });
         }
+        Ok(())
     }
 
     /// The newest vote, committed id and purged id on disk.
@@ -135,7 +57,10 @@ impl Wal {
 
     /// A reader for the same log.
     pub fn reader(&self) -> WalReader {
-        WalReader::new(Arc::clone(&self.file), Arc::clone(&self.index))
+        WalReader {
+            file: Arc::clone(&self.file),
+            index: Arc::clone(&self.index),
+        }
     }
 
     /// Whether an incomplete frame follows the last one: a commit was interrupted.
@@ -264,15 +189,5 @@ impl Wal {
 
     fn end_of(&self, extent: &Extent) -> u64 {
         self.file.superblock.offset_of(extent.slots().end)
-    }
-}
-
-impl fmt::Debug for Wal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wal")
-            .field("extents", &self.extents)
-            .field("end", &self.end)
-            .field("next_frame", &self.next_frame)
-            .finish_non_exhaustive()
     }
 }

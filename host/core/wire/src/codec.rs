@@ -71,23 +71,8 @@ impl From<Infallible> for WireError {
     }
 }
 
-macro_rules! messages {
-    ($($message:ty),+) => {$(
-        impl Wire for $message {
-            fn write(&self, buffer: &mut Vec<u8>) {
-                put(self, buffer);
-            }
-
-            fn read(bytes: Bytes) -> Result<Self, WireError> {
-                take(bytes)
-            }
-        }
-    )+};
-}
-
-messages! { Authorities, NewUser }
-
-/// Implements [`Wire`] for types that convert to and from a protobuf message.
+/// Implements [`Wire`] for types that convert to and from a protobuf message (`Value as Message;`), or for messages
+/// themselves (`One, Other`).
 #[macro_export]
 macro_rules! impl_wire {
     ($($value:ty as $message:ty;)+) => {$(
@@ -102,7 +87,20 @@ macro_rules! impl_wire {
             }
         }
     )+};
+    ($($message:ty),+) => {$(
+        impl $crate::Wire for $message {
+            fn write(&self, buffer: &mut Vec<u8>) {
+                $crate::put(self, buffer);
+            }
+
+            fn read(bytes: $crate::Bytes) -> Result<Self, $crate::WireError> {
+                $crate::take(bytes)
+            }
+        }
+    )+};
 }
+
+impl_wire! { Authorities, NewUser }
 
 /// Appends a message.
 pub fn put(message: &impl Message, buffer: &mut Vec<u8>) {

@@ -3,10 +3,10 @@ use futures::{FutureExt, StreamExt};
 use rkv_auth::{Authority, AuthorityPair};
 use rkv_types::config::TlsVersion;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 
 use super::*;
 use crate::authority::found;
+use crate::testing::sockets;
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
@@ -33,16 +33,10 @@ async fn meet(
     from: &NodeTls,
     to: &NodeTls,
 ) -> (io::Result<NetStream>, io::Result<(NetStream, Proof)>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let stream = TcpStream::connect(listener.local_addr().unwrap());
-    let (stream, accepted) = tokio::join!(stream, listener.accept());
-    tokio::join!(
-        from.connect(stream.unwrap(), 2, CLUSTER),
-        to.accept(accepted.unwrap().0, |node, cluster| assert_eq!(
-            (node, cluster),
-            (2, CLUSTER)
-        ))
-    )
+    let (dialled, accepted) = sockets().await;
+    let asked_for = |node, cluster| assert_eq!((node, cluster), (2, CLUSTER));
+    let dialled = from.connect(dialled, 2, CLUSTER);
+    tokio::join!(dialled, to.accept(accepted, asked_for))
 }
 
 #[tokio::test]
@@ -106,16 +100,10 @@ async fn a_connection_lasts_for_as_long_as_its_authority_is_trusted() {
 async fn a_connection_without_tls_proves_nothing() {
     let authority = found("nodes").unwrap();
     for (is_required, expected) in [(true, Proof::Missing), (false, Proof::Unneeded)] {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut stream = TcpStream::connect(listener.local_addr().unwrap())
-            .await
-            .unwrap();
-        stream.write_all(&[0]).await.unwrap();
-        let accepted = listener.accept().await.unwrap().0;
-        let (_, proof) = node(&authority, 2, is_required)
-            .accept(accepted, |_, _| {})
-            .await
-            .unwrap();
+        let (mut dialled, accepted) = sockets().await;
+        dialled.write_all(&[0]).await.unwrap();
+        let two = node(&authority, 2, is_required);
+        let (_, proof) = two.accept(accepted, |_, _| {}).await.unwrap();
         assert_eq!(proof, expected);
         assert_eq!(proof.allows(1, CLUSTER), !is_required);
     }
@@ -123,20 +111,16 @@ async fn a_connection_without_tls_proves_nothing() {
 
 /// Both ends of a connection without TLS between `tls` and node 2. Only the first end is guarded.
 async fn plain(tls: &NodeTls) -> (NetStream, TcpStream) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let stream = TcpStream::connect(listener.local_addr().unwrap());
-    let (stream, accepted) = tokio::join!(stream, listener.accept());
-    let mut stream = NetStream::plain(stream.unwrap());
+    let (dialled, accepted) = sockets().await;
+    let mut stream = NetStream::plain(dialled);
     tls.guard(&mut stream, 2);
-    (stream, accepted.unwrap().0)
+    (stream, accepted)
 }
 
 #[tokio::test]
 async fn a_connection_without_tls_ends_when_certificates_become_required() {
-    let (one, mut authorities) = (
-        NodeTls::default(),
-        authorities(&found("nodes").unwrap(), None),
-    );
+    let one = NodeTls::default();
+    let mut authorities = authorities(&found("nodes").unwrap(), None);
     let ((mut idle, mut other_end), (mut waiting, _silent)) =
         (plain(&one).await, plain(&one).await);
     assert!(!one.is_outdated(&idle));

@@ -64,7 +64,7 @@ impl Expiry {
     }
 
     fn earliest(usage: Usage, all: impl Iterator<Item = Contents>) -> Option<Self> {
-        let (position, earliest) = all.enumerate().min_by_key(|(_, it)| it.ends)?;
+        let (position, earliest) = all.enumerate().min_by_key(|(_, one)| one.ends)?;
         Some(Self {
             usage,
             ends: earliest.ends,
@@ -97,13 +97,12 @@ impl Expiry {
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, DnType, KeyPair};
-    use rkv_types::config::{
-        AllowedNames, ClientTls, JoinProof, TlsClients, TlsFiles, TlsProtocols,
-    };
+    use rkv_types::config::{AllowedNames, JoinProof, TlsFiles, TlsProtocols};
     use time::OffsetDateTime;
 
     use super::*;
-    use crate::tls::{Certificate, JoinTls};
+    use crate::testing::open;
+    use crate::tls::JoinTls;
 
     /// A certificate that expires on this day since 1970.
     fn pem(name: &str, day: i64, key: &KeyPair) -> String {
@@ -130,7 +129,7 @@ mod tests {
     }
 
     fn warnings(expiries: &[Expiry]) -> Vec<String> {
-        expiries.iter().filter_map(|it| it.warning(0)).collect()
+        expiries.iter().filter_map(|one| one.warning(0)).collect()
     }
 
     #[test]
@@ -151,14 +150,8 @@ mod tests {
     #[test]
     fn the_whole_chain_and_every_client_ca_are_watched() {
         let folder = tempfile::tempdir().unwrap();
-        let settings = ClientTls {
-            files: Some(write(folder.path(), [300, 3, 400, 5])),
-            client_ca: Some(folder.path().join("ca.crt")),
-            clients: TlsClients::Required,
-            is_self_signed: false,
-            protocols: TlsProtocols::default(),
-        };
-        let certificate = Certificate::open(settings, Vec::new()).unwrap();
+        let files = write(folder.path(), [300, 3, 400, 5]);
+        let certificate = open(&files, Some(folder.path().join("ca.crt"))).unwrap();
         assert_eq!(certificate.ends(), Some(300 * DAY));
         assert_eq!(
             warnings(&certificate.expiries()),

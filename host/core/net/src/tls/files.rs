@@ -2,10 +2,10 @@
 
 use std::fs::{self, File};
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rkv_types::config::{ClientTls, TlsFiles};
+use rkv_types::config::TlsFiles;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
@@ -35,21 +35,47 @@ pub fn read_secret(path: &Path, least: usize) -> Result<String, TlsError> {
     let text = String::from_utf8(bytes).unwrap_or_default();
     let line = text.trim_start_matches('\u{feff}');
     let line = line.trim_end_matches(['\r', '\n']);
-    match (least..=MAX_BYTES).contains(&line.len()) && !line.contains(char::is_control) {
-        true => Ok(line.to_owned()),
-        false => Err(TlsError::Secret { path, least }),
+    if !(least..=MAX_BYTES).contains(&line.len()) || line.contains(char::is_control) {
+        return Err(TlsError::Secret { path, least });
+    }
+    Ok(line.to_owned())
+}
+
+/// A file in PEM format. Does not implement `Debug`, because it may be a private key.
+#[derive(Hash)]
+struct PemFile {
+    path: PathBuf,
+    text: String,
+}
+
+impl PemFile {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "runs at the start, and in blocking tasks"
+    )]
+    fn read(path: &Path) -> Result<Self, TlsError> {
+        let path = path.to_owned();
+        match fs::read(&path).map(|bytes| without_marks(&bytes)) {
+            Ok(text) => Ok(Self { path, text }),
+            Err(source) => Err(TlsError::Read { path, source }),
+        }
+    }
+
+    fn lacks(&self, what: &'static str, source: pem::Error) -> TlsError {
+        let path = self.path.clone();
+        TlsError::Pem { path, what, source }
     }
 }
 
-/// The contents of the files. Does not implement `Debug`, because it includes the private key.
+/// The contents of the files.
 #[derive(Hash)]
 pub(super) struct Texts {
-    /// The certificate and its key.
-    certificate: Option<(String, String)>,
-    client_ca: Option<String>,
+    certificate: Option<PemFile>,
+    key: Option<PemFile>,
+    client_ca: Option<PemFile>,
 }
 
-pub(super) type Pair = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+pub(crate) type Pair = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// The roots and revocation lists for verifying client certificates.
 pub(super) struct Trusted {
@@ -59,69 +85,52 @@ pub(super) struct Trusted {
 }
 
 impl Texts {
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "runs at the start, and in blocking tasks"
-    )]
-    pub(super) fn read(settings: &ClientTls) -> Result<Self, TlsError> {
-        let read = |path: &Path| match fs::read(path) {
-            Ok(bytes) => Ok(without_marks(&bytes)),
-            Err(source) => Err(TlsError::Read {
-                path: path.to_owned(),
-                source,
-            }),
-        };
-        let files = settings.files.as_ref();
-        let pair =
-            |files: &TlsFiles| Ok::<_, TlsError>((read(&files.certificate)?, read(&files.key)?));
+    pub(super) fn read(files: Option<&TlsFiles>, ca: Option<&Path>) -> Result<Self, TlsError> {
+        let read = |path: Option<&Path>| path.map(PemFile::read).transpose();
         Ok(Self {
-            certificate: files.map(pair).transpose()?,
-            client_ca: settings.client_ca.as_deref().map(read).transpose()?,
+            certificate: read(files.map(|files| &*files.certificate))?,
+            key: read(files.map(|files| &*files.key))?,
+            client_ca: read(ca)?,
         })
     }
 
     /// Parses the node's certificate chain and key, if files are configured.
-    pub(super) fn pair(&self, settings: &ClientTls) -> Result<Option<Pair>, TlsError> {
-        let (Some((certificate, key)), Some(files)) = (&self.certificate, &settings.files) else {
+    pub(super) fn pair(&self) -> Result<Option<Pair>, TlsError> {
+        let (Some(certificate), Some(key)) = (&self.certificate, &self.key) else {
             return Ok(None);
         };
-        let not_pem = |path: &Path, what| {
-            let path = path.to_owned();
-            move |source| TlsError::Pem { path, what, source }
-        };
-        let chain =
-            all::<CertificateDer<'_>>(certificate).and_then(|chain| match chain.is_empty() {
-                true => Err(pem::Error::NoItemsFound),
-                false => Ok(chain),
-            });
-        let chain = chain.map_err(not_pem(&files.certificate, "certificate"))?;
-        if key.contains("BEGIN ENCRYPTED PRIVATE KEY") || key.contains("Proc-Type: 4,ENCRYPTED") {
-            return Err(TlsError::Encrypted(files.key.clone()));
+        let no_chain = |source| certificate.lacks("certificate", source);
+        let chain = all::<CertificateDer<'_>>(&certificate.text).map_err(no_chain)?;
+        if chain.is_empty() {
+            return Err(no_chain(pem::Error::NoItemsFound));
         }
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
-        Ok(Some((
-            chain,
-            key.map_err(not_pem(&files.key, "private key"))?,
-        )))
+        let marks = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
+        if marks.iter().any(|mark| key.text.contains(mark)) {
+            return Err(TlsError::Encrypted(key.path.clone()));
+        }
+        let parsed = PrivateKeyDer::from_pem_slice(key.text.as_bytes());
+        let parsed = parsed.map_err(|source| key.lacks("private key", source))?;
+        Ok(Some((chain, parsed)))
     }
 
     /// When the first of the CAs in the client CA file expires.
     pub(super) fn ca_expiry(&self, usage: Usage) -> Option<Expiry> {
-        Expiry::of_pem(usage, self.client_ca.as_deref()?)
+        Expiry::of_pem(usage, &self.client_ca.as_ref()?.text)
     }
 
     /// Combines the authorities in the client CA file with the cluster's `own`, which are in PEM format.
-    pub(super) fn trusted(&self, settings: &ClientTls, own: &str) -> Result<Trusted, TlsError> {
+    pub(super) fn trusted(&self, own: &str) -> Result<Trusted, TlsError> {
+        let file = self.client_ca.as_ref();
         let unusable = |reason: String| TlsError::Authorities {
-            path: settings.client_ca.clone().unwrap_or_default(),
+            path: file.map(|file| file.path.clone()).unwrap_or_default(),
             reason,
         };
         let not_pem = |error: pem::Error| unusable(error.to_string());
-        let given = self.client_ca.as_deref().unwrap_or_default();
+        let given = file.map_or("", |file| &file.text);
         let mut roots = RootCertStore::empty();
         let (added, _) =
             roots.add_parsable_certificates(all::<CertificateDer<'_>>(given).map_err(not_pem)?);
-        if added == 0 && self.client_ca.is_some() {
+        if added == 0 && file.is_some() {
             return Err(unusable("it has none that is valid".to_owned()));
         }
         roots.add_parsable_certificates(all::<CertificateDer<'_>>(own).map_err(not_pem)?);
@@ -150,7 +159,6 @@ fn all<T: PemObject>(text: &str) -> Result<Vec<T>, pem::Error> {
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, date_time_ymd};
-    use rkv_types::config::{TlsClients, TlsProtocols};
 
     use super::*;
     use crate::authority::found;
@@ -172,13 +180,6 @@ mod tests {
             list.signed_by(&issuer).unwrap()
         });
         let file = tempfile::NamedTempFile::new().unwrap();
-        let settings = ClientTls {
-            files: None,
-            client_ca: Some(file.path().to_owned()),
-            clients: TlsClients::Required,
-            is_self_signed: false,
-            protocols: TlsProtocols::default(),
-        };
         for lists in [[&old, &new], [&new, &old]] {
             let lists = lists.map(|list| list.pem().unwrap()).concat();
             let text = format!(
@@ -186,10 +187,8 @@ mod tests {
                 first.certificate, second.certificate
             );
             fs::write(file.path(), text.replace('\n', "\r\n")).unwrap();
-            let trusted = Texts::read(&settings)
-                .unwrap()
-                .trusted(&settings, "")
-                .unwrap();
+            let texts = Texts::read(None, Some(file.path())).unwrap();
+            let trusted = texts.trusted("").unwrap();
             assert_eq!(trusted.roots.len(), 2);
             assert_eq!(&trusted.revoked[0], new.der());
         }

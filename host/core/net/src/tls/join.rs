@@ -9,21 +9,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rkv_types::config::{AllowedNames, ClientTls, JoinProof, TlsClients, TlsProtocols};
+use rkv_types::config::{AllowedNames, JoinProof, TlsProtocols};
 use rustls::client::verify_server_name;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::files::{Pair, Texts, Trusted, read_secret};
-use super::settings::verifier;
+use super::settings::{mutual_configs, verifier};
 use super::{Expiry, INTERVAL, TlsError, Usage};
 use crate::authority::{Purpose, derive, issue};
-use crate::node_tls::mutual_configs;
 use crate::stream::NetStream;
 
 /// The host name in the certificates that are derived from a secret.
@@ -107,7 +105,8 @@ impl JoinTls {
             tokio::time::sleep(INTERVAL).await;
             let own = Arc::clone(&self);
             let reloaded = tokio::task::spawn_blocking(move || own.reload()).await;
-            let error = reloaded.ok().and_then(Result::err).map(|it| it.to_string());
+            let error = reloaded.ok().and_then(Result::err);
+            let error = error.as_ref().map(TlsError::to_string);
             if let Some(error) = error.as_ref().filter(|_| error != logged) {
                 tracing::warn!(%error, "joins still use the earlier files");
             }
@@ -124,10 +123,6 @@ impl JoinTls {
 
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded.lock().server)
-    }
-
-    fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.loaded.lock().client)
     }
 
     /// Performs the client side of the handshake with the node at `addr`.
@@ -148,19 +143,15 @@ impl JoinTls {
             ),
         };
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let connector = TlsConnector::from(self.client());
-        match connector
-            .connect(name.map_err(io::Error::other)?, stream)
-            .await
-        {
-            Ok(stream) => {
-                let stream = NetStream::secured(stream.into());
-                self.expect_allowed(&stream).map(|()| stream)
-            }
-            Err(error) => Err(io::Error::other(format!(
+        let connector = TlsConnector::from(Arc::clone(&self.loaded.lock().client));
+        let connected = connector.connect(name.map_err(io::Error::other)?, stream);
+        let stream = connected.await.map_err(|error| {
+            io::Error::other(format!(
                 "{error}; every node must run rkvd, and needs {advice}"
-            ))),
-        }
+            ))
+        })?;
+        let stream = NetStream::secured(stream.into());
+        self.expect_allowed(&stream).map(|()| stream)
     }
 }
 
@@ -190,20 +181,13 @@ fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Loaded, TlsError>
         // Too short to be the secret of any cluster.
         JoinProof::SelfSigned => derived(NAME)?,
         JoinProof::Certificate { files, ca, .. } => {
-            let settings = ClientTls {
-                files: Some(files.clone()),
-                client_ca: Some(ca.clone()),
-                clients: TlsClients::Certified,
-                is_self_signed: false,
-                protocols: protocols.clone(),
-            };
-            let texts = Texts::read(&settings)?;
-            let pair = texts.pair(&settings)?;
+            let texts = Texts::read(Some(files), Some(ca))?;
+            let pair = texts.pair()?;
             if let Some((chain, _)) = &pair {
                 expiries.extend(Expiry::of_chain(Usage::Join, chain));
             }
             expiries.extend(texts.ca_expiry(Usage::JoinCa));
-            (pair, texts.trusted(&settings, "")?)
+            (pair, texts.trusted("")?)
         }
     };
     let verifier = verifier(&trusted, true).map_err(|error| unusable(error.to_string()))?;
@@ -232,21 +216,19 @@ fn load(proof: &JoinProof, protocols: &TlsProtocols) -> Result<Loaded, TlsError>
 mod tests {
     use rkv_types::ClusterId;
     use rkv_types::config::TlsFiles;
-    use tokio::net::TcpListener;
 
     use super::*;
     use crate::authority::found;
     use crate::node_tls::{NodeTls, Proof};
+    use crate::testing::sockets;
 
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
     fn with_secret(text: impl AsRef<[u8]>) -> Result<JoinTls, TlsError> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
-        JoinTls::open(
-            JoinProof::Secret(file.path().to_owned()),
-            TlsProtocols::default(),
-        )
+        let proof = JoinProof::Secret(file.path().to_owned());
+        JoinTls::open(proof, TlsProtocols::default())
     }
 
     /// Connects `from` to a node with the configuration `to`. Returns both ends.
@@ -255,13 +237,9 @@ mod tests {
         to: Option<JoinTls>,
     ) -> (io::Result<NetStream>, io::Result<(NetStream, Proof)>) {
         let to = NodeTls::new(to.map(Arc::new), TlsProtocols::default());
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap());
-        let (stream, accepted) = tokio::join!(stream, listener.accept());
-        tokio::join!(
-            from.connect(stream.unwrap(), "127.0.0.1:1"),
-            to.accept(accepted.unwrap().0, |_, _| {})
-        )
+        let (dialled, accepted) = sockets().await;
+        let dialled = from.connect(dialled, "127.0.0.1:1");
+        tokio::join!(dialled, to.accept(accepted, |_, _| {}))
     }
 
     /// The proof that the accepting node sees, if both sides complete the handshake.

@@ -186,17 +186,4 @@ impl Local {
             },
         }
     }
-
-    /// Node 1 of a cluster, with its database in `dir`.
-    #[cfg(test)]
-    pub(crate) fn for_test(dir: &std::path::Path) -> Self {
-        let database = Database::open(dir.join("node.redb")).unwrap();
-        let identity = Identity {
-            node_id: 1,
-            instance: InstanceId([1; 16]),
-            cluster: Some(ClusterId([2; 16])),
-            origin: Origin::Bootstrap,
-        };
-        Self::new(database, &identity, "a:1".into(), "a:2".into())
-    }
 }

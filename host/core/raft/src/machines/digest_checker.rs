@@ -41,9 +41,9 @@ enum Verdict {
     Undecided,
 }
 
-/// What the checker remembers between two checks.
+/// The state of the checker between two checks.
 #[derive(Debug, Default)]
-struct Progress {
+struct Findings {
     commands: u64,
     state: Option<LogIndex>,
     /// Checkpoints that this leader still has to propose.
@@ -76,7 +76,7 @@ impl DigestChecker {
         let mut doubts = self.handle.divergences();
         let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut progress = Progress::default();
+        let mut findings = Findings::default();
         while self.handle.is_alive() {
             let doubt = tokio::select! {
                 _ = tick.tick() => None,
@@ -86,19 +86,19 @@ impl DigestChecker {
                 },
             };
             if let Some(quarantine) = self.handle.quarantine() {
-                self.end_quarantine(quarantine, &mut progress).await;
+                self.end_quarantine(quarantine, &mut findings).await;
             } else if let Some(doubt) = doubt {
-                self.investigate(doubt, &mut progress).await;
+                self.investigate(doubt, &mut findings).await;
             } else if self.node.view().is_leader() {
-                self.check_as_leader(&mut progress).await;
+                self.check_as_leader(&mut findings).await;
             }
         }
     }
 
     /// Tries to end a quarantine, by comparing digests again or by a repair.
-    async fn end_quarantine(&self, quarantine: Quarantine, progress: &mut Progress) {
+    async fn end_quarantine(&self, quarantine: Quarantine, findings: &mut Findings) {
         let handle = &self.handle;
-        let differs = !handle.view().is_halted() && progress.differs_in == Some(Subject::Outcomes);
+        let differs = !handle.view().is_halted() && findings.differs_in == Some(Subject::Outcomes);
         if differs && let Some(mark) = handle.view().newest_checkpoint() {
             let verdict = self.compare(Subject::Outcomes, mark.index).await;
             if verdict == Verdict::Confirmed {
@@ -107,11 +107,11 @@ impl DigestChecker {
                 return;
             }
         }
-        let Some(blamed) = progress.differences.blamed().filter(|_| differs) else {
+        let Some(blamed) = findings.differences.blamed().filter(|_| differs) else {
             return self.repairs.recover(&quarantine, &[]).await;
         };
         if handle.active().map(|active| active.since) != Some(blamed) {
-            progress.differences = DivergenceCount::default();
+            findings.differences = DivergenceCount::default();
             let quarantine = Quarantine {
                 reason: "its results differed under the previous module; it is taking the state of another \
                          node"
@@ -132,51 +132,51 @@ impl DigestChecker {
         }
     }
 
-    async fn check_as_leader(&self, progress: &mut Progress) {
+    async fn check_as_leader(&self, findings: &mut Findings) {
         let handle = &self.handle;
         let commands = handle.view().commands;
         let state = handle.view().newest_snapshot().map(|mark| mark.index);
-        if commands != progress.commands {
-            progress.checkpoints_due = CHECKPOINTS_AFTER_A_COMMAND;
-        } else if state != progress.state {
-            progress.checkpoints_due = progress.checkpoints_due.max(1);
+        if commands != findings.commands {
+            findings.checkpoints_due = CHECKPOINTS_AFTER_A_COMMAND;
+        } else if state != findings.state {
+            findings.checkpoints_due = findings.checkpoints_due.max(1);
         }
-        (progress.commands, progress.state) = (commands, state);
-        if progress.checkpoints_due == 0 {
+        (findings.commands, findings.state) = (commands, state);
+        if findings.checkpoints_due == 0 {
             return;
         }
         // Followers check themselves against the leader, so the leader must check itself against them.
         if let Some(mark) = handle.view().newest_checkpoint() {
             let (subject, index) = (Subject::Outcomes, mark.index);
-            self.investigate(Divergence { subject, index }, progress)
+            self.investigate(Divergence { subject, index }, findings)
                 .await;
         }
         if let Some(index) = state {
             let subject = Subject::State;
-            self.investigate(Divergence { subject, index }, progress)
+            self.investigate(Divergence { subject, index }, findings)
                 .await;
         }
         if handle.quarantine().is_some() {
             return;
         }
         match self.checkpoints.propose(false).await {
-            Ok(()) => progress.checkpoints_due -= 1,
+            Ok(()) => findings.checkpoints_due -= 1,
             Err(error) => tracing::debug!(%error, "no checkpoint"),
         }
     }
 
     /// Compares a digest with the other voters, and quarantines and repairs this node if it is wrong.
-    async fn investigate(&self, doubt: Divergence, progress: &mut Progress) {
+    async fn investigate(&self, doubt: Divergence, findings: &mut Findings) {
         let Divergence { subject, index } = doubt;
         let since = self.handle.active().map(|active| active.since);
-        if subject == Subject::State && progress.not_canonical == since {
+        if subject == Subject::State && findings.not_canonical == since {
             return;
         }
         let verdict = self.compare(subject, index).await;
-        let logged = &mut progress.logged[usize::from(subject == Subject::State)];
+        let logged = &mut findings.logged[usize::from(subject == Subject::State)];
         let is_news = logged.replace(verdict.clone()).as_ref() != Some(&verdict);
         match verdict {
-            Verdict::Unopposed if self.contradicts_log(doubt) => self.stand_back(index, progress),
+            Verdict::Unopposed if self.contradicts_log(doubt) => self.stand_back(index, findings),
             Verdict::Confirmed | Verdict::Unopposed => {}
             Verdict::Undecided | Verdict::Leads if !is_news => {}
             Verdict::Undecided => tracing::error!(
@@ -190,7 +190,7 @@ impl DigestChecker {
                 "{DIFFERENT_RESULTS}. No majority agrees, so the others take the state of this leader"
             ),
             Verdict::Differs(_)
-                if subject == Subject::State && progress.repaired_state_of == since =>
+                if subject == Subject::State && findings.repaired_state_of == since =>
             {
                 // Even a repaired state gives a different snapshot, so the module is at fault and
                 // not this node.
@@ -199,21 +199,21 @@ impl DigestChecker {
                     "the active module writes different snapshots of the same state: check it with `rkvd \
                      fsm check`"
                 );
-                progress.not_canonical = since;
+                findings.not_canonical = since;
             }
             Verdict::Differs(donors) => {
-                progress.differs_in = Some(subject);
+                findings.differs_in = Some(subject);
                 let delay = match subject {
-                    Subject::Outcomes => progress.differences.add(since, index, Instant::now()),
+                    Subject::Outcomes => findings.differences.add(since, index, Instant::now()),
                     Subject::State => {
-                        progress.repaired_state_of = since;
+                        findings.repaired_state_of = since;
                         Some(Duration::ZERO)
                     }
                 };
                 let Some(delay) = delay else {
-                    return self.give_up(&donors, progress);
+                    return self.give_up(&donors, findings);
                 };
-                if subject == Subject::Outcomes && progress.differences.are_repeated() {
+                if subject == Subject::Outcomes && findings.differences.are_repeated() {
                     // Replaying the log after an older snapshot would cause the same difference.
                     self.repairs.require_covered(index);
                 }
@@ -241,8 +241,8 @@ impl DigestChecker {
     }
 
     /// Quarantines this node although no other node differs: those that had the leader's results may have lost them in a restart.
-    fn stand_back(&self, index: LogIndex, progress: &mut Progress) {
-        progress.differs_in = Some(Subject::Outcomes);
+    fn stand_back(&self, index: LogIndex, findings: &mut Findings) {
+        findings.differs_in = Some(Subject::Outcomes);
         let reason = format!(
             "its outcomes up to log index {index} differ from those of the node that led then, and no majority confirms them: \
              start the other nodes. If they have stopped this machine, activate a corrected module with from=snapshot"
@@ -264,8 +264,8 @@ impl DigestChecker {
     }
 
     /// Keeps this node out of service, because it would diverge again after another repair.
-    fn give_up(&self, donors: &[NodeId], progress: &Progress) {
-        let first = progress.differences.first();
+    fn give_up(&self, donors: &[NodeId], findings: &Findings) {
+        let first = findings.differences.first();
         let reason = format!(
             "{DIFFERENT_RESULTS}. This node differs from nodes {donors:?} again after it took their state \
              several times, for the first time at or before log index {first}. It is out of service until \
@@ -330,10 +330,10 @@ fn judge(
         answers += 1;
     }
     if let Some(majority) = holders.values().find(|ids| 2 * ids.len() > voters) {
-        return match majority.contains(&own) {
-            true => Verdict::Confirmed,
-            false => Verdict::Differs(majority.clone()),
-        };
+        if majority.contains(&own) {
+            return Verdict::Confirmed;
+        }
+        return Verdict::Differs(majority.clone());
     }
     if holders.len() == 1 {
         return Verdict::Unopposed;

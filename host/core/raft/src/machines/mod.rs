@@ -13,6 +13,8 @@ mod trap_throttle;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use crate::members::LeadershipTransfer;
 use crate::node::{Checkpoints, RaftNode, ReadError};
 use crate::peers::ForwardPool;
@@ -32,7 +34,6 @@ pub struct RaftMachine {
     pub commands: Commands,
     /// Answers queries.
     pub reads: Reads,
-
     /// Proposes checkpoints.
     pub checkpoints: Checkpoints,
     /// Finds wrong state.
@@ -55,12 +56,7 @@ pub(crate) struct Shared {
 impl RaftMachine {
     /// Creates the components for the state machine `handle`.
     pub(crate) fn new(shared: &Shared, handle: MachineHandle) -> Self {
-        let Shared {
-            node,
-            leadership,
-            snapshot_deadline,
-            ..
-        } = shared;
+        let node = &shared.node;
         let commands = Commands::new(node.clone(), handle.clone(), shared.forward_pool.clone());
         node.tasks.spawn("ticks", commands.clone().send_ticks());
         let checkpoints = Checkpoints {
@@ -71,17 +67,15 @@ impl RaftMachine {
             node: node.clone(),
             handle: handle.clone(),
             checkpoints: checkpoints.clone(),
-            leadership: leadership.clone(),
-            snapshot_deadline: *snapshot_deadline,
-            progress: Arc::default(),
+            leadership: shared.leadership.clone(),
+            snapshot_deadline: shared.snapshot_deadline,
+            finished: watch::Sender::default(),
+            must_cover: Arc::default(),
         };
-        let reads = Reads::start(node, handle.clone());
         Self {
             commands,
             node: node.clone(),
-
-            reads,
-
+            reads: Reads::start(node, handle.clone()),
             digest_checker: DigestChecker {
                 node: node.clone(),
                 handle: handle.clone(),

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::ticks::ahead_ms;
 use crate::base::{Pace, serve_in_rounds};
-use crate::node::{RaftNode, ReadError, ReadIndex};
+use crate::node::{RaftNode, ReadError};
 use rkv_machine::{MachineHandle, QueryError};
 
 /// The most queries of each kind that may wait on this node. More are refused: they would be
@@ -39,14 +39,13 @@ type Client = oneshot::Sender<Result<Bytes, ReadError>>;
 /// Answers queries of one state machine.
 #[derive(Debug, Clone)]
 pub struct Reads {
-    pub(crate) read_index: ReadIndex,
     linearizable: mpsc::Sender<Query>,
     stale: mpsc::Sender<Query>,
 }
 
 /// Answers the queries that wait.
 struct Reader {
-    read_index: ReadIndex,
+    node: Arc<RaftNode>,
     handle: MachineHandle,
     consistency: Consistency,
     /// Locked for a call into the module, so that commands do not queue behind a call of each round.
@@ -72,7 +71,7 @@ impl Reads {
             ("stale reads", waiting_stale, Consistency::Stale),
         ] {
             let reader = Arc::new(Reader {
-                read_index: ReadIndex::new(Arc::clone(node)),
+                node: Arc::clone(node),
                 handle: handle.clone(),
                 consistency,
                 turn: Mutex::default(),
@@ -87,7 +86,6 @@ impl Reads {
             node.tasks.spawn(name, serve);
         }
         Self {
-            read_index: ReadIndex::new(Arc::clone(node)),
             linearizable,
             stale,
         }
@@ -123,7 +121,7 @@ impl Reader {
         let caught_up = match self.consistency {
             Consistency::Linearizable => {
                 let applied = |index| self.handle.wait_applied(index);
-                self.read_index.reach(applied).await
+                self.node.reach_read_index(applied).await
             }
             Consistency::Stale => Ok(()),
         };

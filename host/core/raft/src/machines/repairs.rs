@@ -31,15 +31,10 @@ pub(crate) struct Repairs {
     pub(super) leadership: LeadershipTransfer,
     /// How long the receiver of a snapshot may make no progress.
     pub(super) snapshot_deadline: Duration,
-    pub(super) progress: Arc<Progress>,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Progress {
     /// Counts finished repairs, successful or not.
-    finished: watch::Sender<u64>,
+    pub(super) finished: watch::Sender<u64>,
     /// The entry that a snapshot must cover to be of use.
-    must_cover: Mutex<Option<LogIndex>>,
+    pub(super) must_cover: Arc<Mutex<Option<LogIndex>>>,
 }
 
 /// Why a node does not send its snapshot.
@@ -58,7 +53,7 @@ pub(crate) enum DonateError {
 impl Repairs {
     /// From now on, only asks for snapshots that cover this entry.
     pub(super) fn require_covered(&self, index: LogIndex) {
-        let mut must_cover = self.progress.must_cover.lock();
+        let mut must_cover = self.must_cover.lock();
         *must_cover = (*must_cover).max(Some(index));
     }
 
@@ -93,7 +88,7 @@ impl Repairs {
             self.skip_crashing_entry(crash).await;
         }
         for donor in donors {
-            let mut finished = self.progress.finished.subscribe();
+            let mut finished = self.finished.subscribe();
             match self.ask_for_snapshot(donor).await {
                 Ok(()) => {
                     // If nothing arrives in time, the next check asks again.
@@ -133,7 +128,7 @@ impl Repairs {
         let purged = view.metrics.purged.map(|id| id.index);
         let request = ControlRequest::Donate {
             to: self.node.local.id,
-            least: purged.max(*self.progress.must_cover.lock()),
+            least: purged.max(*self.must_cover.lock()),
         };
         let control = self.node.network.control(donor, peer);
         match control.call(request, DONATE_DEADLINE).await {
@@ -200,9 +195,7 @@ impl Repairs {
 
     /// Ends the wait for the snapshot that this node has asked for.
     pub(crate) fn end_attempt(&self) {
-        self.progress
-            .finished
-            .send_modify(|finished| *finished += 1);
+        self.finished.send_modify(|finished| *finished += 1);
     }
 
     async fn try_install(&self, file: SnapshotFile) -> Result<(), MachineError> {

@@ -12,7 +12,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::RaftNode;
-use super::read_index::ReadIndex;
 
 /// The pause after a read index was refused.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -43,12 +42,11 @@ impl Absences {
 
 /// Notes when the node has caught up after each absence.
 pub(crate) async fn follow_absences(node: Arc<RaftNode>) {
-    let read_index = ReadIndex::new(Arc::clone(&node));
     let mut ended = node.absences.ended.subscribe();
     loop {
         let count = *ended.borrow_and_update();
         if node.absences.is_catching_up() {
-            let Ok(index) = read_index.get().await else {
+            let Ok(index) = node.read_index().await else {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 continue;
             };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use super::RaftNode;
-use super::read_index::{ReadError, ReadIndex};
+use super::read_index::ReadError;
 use crate::base::serve_in_rounds;
 
 /// Requests that may wait on this node. More are refused: they would be answered too late.
@@ -42,10 +42,8 @@ async fn serve(node: Arc<RaftNode>, mut batch: Vec<Client>) {
     if batch.is_empty() {
         return;
     }
-    let read_index = ReadIndex::new(Arc::clone(&node));
-    let caught_up = read_index
-        .reach(|index| node.machines.wait_dispatched(index))
-        .await;
+    let dispatched = |index| node.machines.wait_dispatched(index);
+    let caught_up = node.reach_read_index(dispatched).await;
     for client in batch {
         // The client may have gone.
         let _ = client.send(caught_up.clone());

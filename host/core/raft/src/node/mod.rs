@@ -47,19 +47,16 @@ use rkv_wire::{LogId, TypeConfig};
 use absence::Absences;
 pub(crate) use absence::follow_absences;
 pub(crate) use catch_up::CatchUp;
-pub use checkpoints::Checkpoints;
-pub use checkpoints::SnapshotTurn;
+pub use checkpoints::{Checkpoints, SnapshotTurn};
 pub(crate) use disk::Disk;
 pub use disk::EARLIER_DISK_SHARE;
 use disk_space::Disks;
 pub(crate) use disk_space::Shortage;
 pub(crate) use flush_room::{InFlight, Queueing};
 use foreign_cluster::ForeignCalls;
-use progress::Progress;
 pub use progress::{PeerSample, Sample};
 use proposer::Proposer;
 pub use read_index::ReadError;
-pub(crate) use read_index::ReadIndex;
 use set_back::Directory;
 pub use start::start;
 pub use statuses::OwnStatus;
@@ -131,7 +128,8 @@ pub struct RaftNode {
     directory: watch::Sender<Directory>,
     pub(crate) absences: Absences,
     pub(crate) disks: Disks,
-    progress: Progress,
+    /// The latest measurements.
+    progress: watch::Sender<Arc<Sample>>,
     pub(crate) receiving: Mutex<Option<Receiving>>,
     own_status: OnceLock<Weak<dyn OwnStatus>>,
     has_caught_up: AtomicBool,
@@ -169,7 +167,7 @@ impl RaftNode {
             directory: watch::Sender::default(),
             absences: Absences::default(),
             disks: Disks::default(),
-            progress: Progress::default(),
+            progress: watch::Sender::default(),
             receiving: Mutex::default(),
             own_status: OnceLock::new(),
             has_caught_up: AtomicBool::default(),
@@ -236,10 +234,11 @@ impl RaftNode {
                 .await;
         };
         let applied = tokio::time::timeout(self.request_timeout, applied).await;
-        applied.map_err(|_| match self.leading_term().1 {
-            true => ProposeError::Loading,
-            false => ProposeError::NoQuorum,
-        })
+        match applied {
+            Ok(()) => Ok(()),
+            Err(_) if self.leading_term().1 => Err(ProposeError::Loading),
+            Err(_) => Err(ProposeError::NoQuorum),
+        }
     }
 
     /// Waits until the cluster state on this leader contains everything that earlier leaders
@@ -291,7 +290,7 @@ impl RaftNode {
 
     pub(crate) async fn wait_joined(&self) {
         // Cannot fail, because `self` owns the sender.
-        let _ = self.has_joined.subscribe().wait_for(|it| *it).await;
+        let _ = self.has_joined.subscribe().wait_for(|joined| *joined).await;
     }
 
     /// Whether this node leads and the machine `handle` has applied all commands of earlier
@@ -348,12 +347,7 @@ impl RaftNode {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let error = metrics.running_state.as_ref().err();
-        let failure = || {
-            self.machines
-                .expect_running()
-                .err()
-                .map(|error| error.to_string())
-        };
+        let failure = || Some(self.machines.expect_running().err()?.to_string());
         error.map(ToString::to_string).or_else(failure)
     }
 

@@ -42,8 +42,7 @@ use super::RaftNode;
 use super::set_back::Directory;
 use crate::peers::{CallError, ControlLane, ControlRequest, ControlResponse};
 use rkv_machine::QueryError;
-use rkv_types::failpoint;
-use rkv_types::{LogIndex, NodeId};
+use rkv_types::{LogIndex, NodeId, failpoint};
 use rkv_wire::{TypeConfig, Vote};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::oneshot::error::RecvError;
@@ -131,82 +130,70 @@ enum LeaderError {
     Read(#[from] ReadError),
 }
 
-/// Gets read indexes: from this node if it leads, otherwise from the leader.
-#[derive(Debug, Clone)]
-pub(crate) struct ReadIndex {
-    node: Arc<RaftNode>,
-}
-
-impl ReadIndex {
-    pub(crate) fn new(node: Arc<RaftNode>) -> Self {
-        Self { node }
-    }
-
-    /// How long getting a read index may take, and then applying the log up to it.
-    pub(super) fn deadline(&self) -> Duration {
-        self.node.request_timeout
-    }
-
-    /// Gets a read index.
-    pub(crate) async fn get(&self) -> Result<LogIndex, ReadError> {
-        if let Some(removal) = self.node.removal() {
+impl RaftNode {
+    /// Gets a read index: from this node if it leads, otherwise from the leader.
+    pub(crate) async fn read_index(&self) -> Result<LogIndex, ReadError> {
+        if let Some(removal) = self.removal() {
             return Err(ReadError::Removed(removal));
         }
         let index = async {
-            while let Some(leader) = self.node.lane_to_leader() {
+            while let Some(leader) = self.lane_to_leader() {
                 tokio::select! {
-                    index = self.ask_leader(&leader) => return index,
-                    () = self.node.wait_replaced(leader.target().id) => {}
+                    index = self.ask_for_read_index(&leader) => return index,
+                    () = self.wait_replaced(leader.target().id) => {}
                 }
             }
-            match self.of_leader(None).await {
+            match self.own_read_index(None).await {
                 Err(LeaderError::NotLeader(forward)) => {
                     let known = forward.leader_id.zip(forward.leader_node.as_ref());
                     let (id, node) = known.ok_or(ReadError::NoLeader)?;
-                    let leader = self.node.network.control(id, node);
-                    self.ask_leader(&leader).await
+                    let leader = self.network.control(id, node);
+                    self.ask_for_read_index(&leader).await
                 }
                 Err(LeaderError::Read(error)) => Err(error),
                 Ok(index) => Ok(index),
             }
         };
-        let index = tokio::time::timeout(self.deadline(), index).await;
-        index.unwrap_or_else(|_| Err(ReadError::Deadline(self.deadline())))
+        let index = tokio::time::timeout(self.request_timeout, index).await;
+        index.unwrap_or(Err(ReadError::Deadline(self.request_timeout)))
     }
 
-    /// Gets a read index, and waits until `applied` has reached it.
-    pub(crate) async fn reach<F: Future<Output = ()>>(
+    /// Gets a read index, and waits until `applied` has reached it. Each step may take the request timeout.
+    pub(crate) async fn reach_read_index<F: Future<Output = ()>>(
         &self,
         applied: impl FnOnce(LogIndex) -> F,
     ) -> Result<(), ReadError> {
-        let applied = applied(self.get().await?);
-        let applied = tokio::time::timeout(self.deadline(), applied).await;
-        applied.map_err(|_| ReadError::Deadline(self.deadline()))
+        let applied = applied(self.read_index().await?);
+        let applied = tokio::time::timeout(self.request_timeout, applied).await;
+        applied.map_err(|_| ReadError::Deadline(self.request_timeout))
     }
 
     /// Gets a read index for the node `from`, if this node leads. `vote` is the vote that came with the request.
-    pub(crate) async fn get_as_leader(
+    pub(crate) async fn read_index_for(
         &self,
         from: NodeId,
         vote: Option<Vote>,
     ) -> Result<LogIndex, ReadError> {
         let asking = vote.map(|vote| (from, vote));
-        self.of_leader(asking).await.map_err(|error| match error {
+        let index = self.own_read_index(asking).await;
+        index.map_err(|error| match error {
             LeaderError::NotLeader(_) => ReadError::NoLeader,
             LeaderError::Read(error) => error,
         })
     }
 
-    async fn of_leader(&self, asking: Option<(NodeId, Vote)>) -> Result<LogIndex, LeaderError> {
+    async fn own_read_index(
+        &self,
+        asking: Option<(NodeId, Vote)>,
+    ) -> Result<LogIndex, LeaderError> {
         if failpoint::is_armed("read-not-confirmed") {
-            let view = self.node.view();
+            let view = self.view();
             if let (true, Some(applied)) = (view.is_leader(), view.metrics.last_applied) {
                 return Ok(applied.index);
             }
         }
-        let own = self.node.log.vote();
-        let own =
-            own.filter(|vote| vote.committed && vote.leader_id.voted_for == self.node.local.id);
+        let own = self.log.vote();
+        let own = own.filter(|vote| vote.committed && vote.leader_id.voted_for == self.local.id);
         if let Some(vote) = own {
             // A cached index is enough here, because `is_confirmed` confirms the leadership.
             let recent = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
@@ -225,7 +212,7 @@ impl ReadIndex {
         &self,
         option: impl Into<LinearizerOption>,
     ) -> Result<LogIndex, LeaderError> {
-        match self.node.raft.get_read_linearizer(option).await {
+        match self.raft.get_read_linearizer(option).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(LeaderError::NotLeader(Box::new(forward)))
@@ -259,27 +246,24 @@ impl ReadIndex {
     /// The most recently answering voters that form a majority together with this node and `supporter`. `None` if
     /// this node does not vote, or during a joint configuration.
     fn voters_to_ask(&self, supporter: Option<NodeId>) -> Option<Vec<Arc<ControlLane>>> {
-        let view = self.node.view();
+        let view = self.view();
         let membership = view.membership();
         let [voters] = membership.get_joint_config().as_slice() else {
             return None;
         };
-        let lane = |id: NodeId| Some(self.node.network.control(id, membership.get_node(&id)?));
+        let lane = |id: NodeId| Some(self.network.control(id, membership.get_node(&id)?));
         let remembers_votes =
             |id: &NodeId| lane(*id).is_some_and(|lane| lane.witness.set_back().is_none());
         let supporter = supporter.filter(remembers_votes);
-        let missing =
-            missing_for_majority(voters, self.node.local.id, supporter, |id| view.acked(id))?;
+        let missing = missing_for_majority(voters, self.local.id, supporter, |id| view.acked(id))?;
         missing.into_iter().map(lane).collect()
     }
 
-    async fn ask_leader(&self, leader: &ControlLane) -> Result<LogIndex, ReadError> {
-        let remembers_votes = *self.node.directory.borrow() == Directory::Current;
-        let vote = self.node.log.vote().filter(|_| remembers_votes);
-        match leader
-            .call(ControlRequest::ReadIndex(vote), self.deadline())
-            .await
-        {
+    async fn ask_for_read_index(&self, leader: &ControlLane) -> Result<LogIndex, ReadError> {
+        let remembers_votes = *self.directory.borrow() == Directory::Current;
+        let vote = self.log.vote().filter(|_| remembers_votes);
+        let request = ControlRequest::ReadIndex(vote);
+        match leader.call(request, self.request_timeout).await {
             Ok(ControlResponse::ReadIndex(index)) => Ok(index),
             Ok(_) => Err(ReadError::NoQuorum(
                 "the leader sent an answer of the wrong kind".to_owned(),
@@ -290,9 +274,7 @@ impl ReadIndex {
             ))),
         }
     }
-}
 
-impl RaftNode {
     /// The lane to the leader, if this node is running and follows another node. Cheaper than asking openraft's task.
     pub(super) fn lane_to_leader(&self) -> Option<Arc<ControlLane>> {
         let metrics = self.raft.metrics();

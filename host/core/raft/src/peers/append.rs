@@ -16,11 +16,10 @@ use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError, Stre
 use tokio::time::{Instant, timeout};
 
 use super::dial::keys;
-use super::frame::{Connection, decode_message, invalid_data, send};
+use super::frame::{Connection, invalid_data, receive, send};
 use super::message::{Append, AppendResponse, Envelope};
 use super::witness::Witness;
 use crate::base::SetBack;
-use rkv_net::stream::NetStream;
 use rkv_types::{NodeId, failpoint};
 use rkv_wire::{LogId, TypeConfig};
 
@@ -34,18 +33,22 @@ const PROGRESS_DEADLINE: Duration = Duration::from_secs(5);
 /// With the failpoint `quorum-not-awaited`, a follower that is silent for this long counts as having stored a request.
 const UNSAFE_DEADLINE: Duration = Duration::from_millis(200);
 
-type Answer = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
+/// The result of a call that openraft has asked for.
+pub(super) type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+
+/// The answers to a stream of appends.
+pub(super) type Answers<'s> = BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>;
 
 /// An open connection of the append lane.
 #[derive(Debug)]
 pub(super) struct AppendConnection {
-    connection: Connection<NetStream>,
+    connection: Connection,
     next_id: u64,
     next_session: u64,
 }
 
 impl AppendConnection {
-    pub(super) fn new(connection: Connection<NetStream>) -> Self {
+    pub(super) fn new(connection: Connection) -> Self {
         Self {
             connection,
             next_id: 0,
@@ -62,7 +65,7 @@ pub(super) fn stream<'s, S>(
     input: S,
     local: NodeId,
     target: Arc<Witness>,
-) -> BoxStream<'s, Answer>
+) -> Answers<'s>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
@@ -120,11 +123,12 @@ where
     async fn step(
         &mut self,
         lane: &mut AppendConnection,
-    ) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
+    ) -> RpcResult<Option<StreamAppendResult<TypeConfig>>> {
         let is_unsafe = failpoint::is_armed("quorum-not-awaited");
-        let patience = match is_unsafe {
-            true => UNSAFE_DEADLINE,
-            false => PROGRESS_DEADLINE,
+        let patience = if is_unsafe {
+            UNSAFE_DEADLINE
+        } else {
+            PROGRESS_DEADLINE
         };
         let mut deadline = Instant::now() + patience;
         loop {
@@ -134,8 +138,9 @@ where
             let may_send = self.inflight.len() < MAX_INFLIGHT;
             tokio::select! {
                 biased;
-                frame = lane.connection.next(), if !self.inflight.is_empty() => {
-                    if let Some(result) = self.receive(frame)? {
+                answer = receive(&mut lane.connection), if !self.inflight.is_empty() => {
+                    let answer = answer.map_err(|error| network(&error))?;
+                    if let Some(result) = self.settle(answer)? {
                         return Ok(Some(result));
                     }
                     deadline = Instant::now() + patience;
@@ -189,15 +194,11 @@ where
         send(&mut lane.connection, &Envelope { id, message }).await
     }
 
-    fn receive(
+    /// Matches an answer with its request. `None` if it belongs to an earlier session.
+    fn settle(
         &mut self,
-        frame: Option<io::Result<bytes::BytesMut>>,
-    ) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
-        let frame = frame
-            .unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
-            .map_err(|error| network(&error))?;
-        let answer: Envelope<AppendResponse> =
-            decode_message(frame).map_err(|error| network(&error))?;
+        answer: Envelope<AppendResponse>,
+    ) -> RpcResult<Option<StreamAppendResult<TypeConfig>>> {
         if answer.id < self.first_id {
             return Ok(None);
         }
@@ -237,11 +238,9 @@ fn network(error: &io::Error) -> RPCError<TypeConfig> {
 #[cfg(test)]
 mod tests {
     use openraft::entry::RaftEntry;
-    use tokio::net::{TcpListener, TcpStream};
-    use tokio::sync::mpsc;
 
-    use super::super::frame;
     use super::*;
+    use crate::peers::testing::connections;
     use rkv_wire::{Entry, Vote};
 
     fn id(index: u64) -> LogId {
@@ -259,16 +258,12 @@ mod tests {
         }
     }
 
-    async fn connected() -> (AppendConnection, Connection<TcpStream>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let (left, right) = tokio::join!(TcpStream::connect(address), listener.accept());
-        let follower = frame::connection(right.unwrap().0);
-        let leader = AppendConnection::new(frame::connection(NetStream::plain(left.unwrap())));
-        (leader, follower)
+    async fn connected() -> (AppendConnection, Connection) {
+        let (leader, follower) = connections().await;
+        (AppendConnection::new(leader), follower)
     }
 
-    async fn answer(follower: &mut Connection<TcpStream>, id: u64, matching: u64) {
+    async fn answer(follower: &mut Connection, id: u64, matching: u64) {
         let message = AppendResponse(Ok(Ok(Some(self::id(matching)))));
         send(follower, &Envelope { id, message }).await.unwrap();
     }
@@ -276,13 +271,8 @@ mod tests {
     #[tokio::test]
     async fn each_request_gets_its_answer_in_order() {
         let (leader, mut follower) = connected().await;
-        let (requests, mut input) = mpsc::unbounded_channel();
-        let input = Box::pin(futures::stream::poll_fn(move |cx| input.poll_recv(cx)));
         // Entries, the commit index alone, more entries.
-        for (prev, last) in [(8, 10), (10, 10), (10, 11)] {
-            requests.send(request(prev, last)).unwrap();
-        }
-        drop(requests);
+        let input = futures::stream::iter([request(8, 10), request(10, 10), request(10, 11)]);
         let serve = async {
             for _ in 0..3 {
                 follower.next().await.unwrap().unwrap();
@@ -338,9 +328,8 @@ mod tests {
                 }
                 answer(&mut follower, 0, 10).await;
                 let message = AppendResponse(Ok(Err(StreamAppendError::Conflict(id(prev)))));
-                send(&mut follower, &Envelope { id: 1, message })
-                    .await
-                    .unwrap();
+                let conflict = Envelope { id: 1, message };
+                send(&mut follower, &conflict).await.unwrap();
             };
             let (mut slot, witness) = (None, Arc::new(Witness::new(2)));
             let answers = stream(&mut slot, leader, input, 1, Arc::clone(&witness));

@@ -7,6 +7,8 @@ use rkv_net::names::NAMES;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::frame::overdue;
+
 /// How long a dial waits for a lookup before it uses the last known addresses. Less than the time between two heartbeats.
 const LOOKUP_PATIENCE: Duration = Duration::from_millis(50);
 
@@ -37,12 +39,7 @@ pub enum ConnectError {
 pub async fn connect(addr: &str, deadline: Duration) -> Result<TcpStream, ConnectError> {
     let until = Instant::now() + deadline;
     let found = timeout_at(until, NAMES.resolve(addr, LOOKUP_PATIENCE)).await;
-    let late = |_| {
-        Err(io::Error::new(
-            io::ErrorKind::TimedOut,
-            format!("no answer within {deadline:?}"),
-        ))
-    };
+    let late = |_| Err(overdue("no answer", deadline));
     let mut addresses = found.unwrap_or_else(late).map_err(|source| {
         let addr = addr.to_owned();
         ConnectError::Resolve { addr, source }

@@ -8,21 +8,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::dial::{DialError, Target, dial};
-use super::frame::{Connection, decode_message, invalid_data, send};
+use super::frame::{Connection, invalid_data, receive, send};
 use super::handshake::Lane;
 use super::message::{ControlRequest, ControlResponse, Envelope, HeartbeatResponse};
 use super::probe::Probes;
 use super::round_trips::RoundTrips;
 use super::witness::Witness;
 use crate::base::{Local, NodeStatus, SetBack};
-use rkv_net::stream::NetStream;
 
 /// Idle connections that are kept open. Each of the overlapping rounds of reads needs one.
 const MAX_IDLE: usize = 16;
@@ -64,7 +62,7 @@ pub(crate) struct ControlLane {
 
 #[derive(Debug)]
 struct ControlConnection {
-    connection: Connection<NetStream>,
+    connection: Connection,
     next_id: u64,
     /// The id of the oldest request without an answer.
     next_answer: u64,
@@ -74,9 +72,7 @@ impl ControlConnection {
     /// Reads the answer to the last request, and discards late answers to earlier requests. Cancel safe.
     async fn last_answer(&mut self) -> io::Result<ControlResponse> {
         loop {
-            let frame = self.connection.next().await;
-            let answer: Envelope<ControlResponse> =
-                decode_message(frame.ok_or(io::ErrorKind::UnexpectedEof)??)?;
+            let answer: Envelope<ControlResponse> = receive(&mut self.connection).await?;
             let (id, expected) = (answer.id, self.next_answer);
             if id != expected {
                 return Err(invalid_data(format!("answer {id} to request {expected}")));
@@ -205,10 +201,11 @@ impl ControlLane {
         let _call = Arc::clone(&self.calls);
         let until = Instant::now() + deadline;
         let addr = || target.addr.clone();
-        let set_back = || CallError::Failed {
+        let failed = |reason| CallError::Failed {
             addr: addr(),
-            reason: "its data directory was set back".to_owned(),
+            reason,
         };
+        let set_back = || failed("its data directory was set back".to_owned());
         // The peer may not know yet that it was set back, and would still answer.
         if request.relies_on_votes() && self.witness.set_back().is_some() {
             return Err(set_back());
@@ -223,10 +220,7 @@ impl ControlLane {
                 addr: addr(),
                 deadline,
             }),
-            Ok(Ok(ControlResponse::Failed(reason))) => Err(CallError::Failed {
-                addr: addr(),
-                reason,
-            }),
+            Ok(Ok(ControlResponse::Failed(reason))) => Err(failed(reason)),
             // openraft would count this answer towards the quorum of the leader.
             Ok(Ok(ControlResponse::Heartbeat(HeartbeatResponse::Conflict))) => {
                 self.witness.note_set_back(Some(SetBack::Node));
@@ -327,14 +321,8 @@ impl ControlLane {
         let id = control.next_id;
         control.next_id += 1;
         let sent = Instant::now();
-        send(
-            &mut control.connection,
-            &Envelope {
-                id,
-                message: request.clone(),
-            },
-        )
-        .await?;
+        let message = request.clone();
+        send(&mut control.connection, &Envelope { id, message }).await?;
         let mut awaited = Awaited {
             lane: self,
             target,

@@ -85,15 +85,14 @@ impl DialError {
     }
 }
 
+/// A connection after its handshake, and the greeting of the peer.
+type Dialled = Result<(Connection, Welcome), DialError>;
+
 /// Connects to `target` on `lane` and does the handshake.
 ///
 /// If that fails, and `--initial-cluster` has another address for the node, tries that address. When most nodes return
 /// with new addresses, they need a leader before the membership can be updated.
-pub(crate) async fn dial(
-    local: &Arc<Local>,
-    target: &Target,
-    lane: Lane,
-) -> Result<(Connection<NetStream>, Welcome), DialError> {
+pub(crate) async fn dial(local: &Arc<Local>, target: &Target, lane: Lane) -> Dialled {
     let dialled = dial_once(local, target, lane).await;
     match (dialled, local.listed_addr(&target.name)) {
         (Err(error), Some(addr)) if *addr != target.addr => {
@@ -124,11 +123,7 @@ pub(crate) enum Protection {
 }
 
 /// Uses the best protection that both nodes have, until the cluster requires its certificates.
-async fn dial_once(
-    local: &Arc<Local>,
-    target: &Target,
-    lane: Lane,
-) -> Result<(Connection<NetStream>, Welcome), DialError> {
+async fn dial_once(local: &Arc<Local>, target: &Target, lane: Lane) -> Dialled {
     if local.tls.is_ready() {
         match dial_with(local, target, lane, Protection::Cluster).await {
             Err(error @ DialError::Tls { .. })
@@ -153,7 +148,7 @@ pub(crate) async fn dial_with(
     target: &Target,
     lane: Lane,
     protection: Protection,
-) -> Result<(Connection<NetStream>, Welcome), DialError> {
+) -> Dialled {
     let cluster = local.cluster().ok_or(DialError::NoCluster)?;
     let mut stream = open(local, target, cluster, protection).await?;
     local.tls.guard(&mut stream, target.id);

@@ -17,12 +17,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::SinkExt;
 use parking_lot::Mutex;
-use tokio::io::AsyncWrite;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::dial::Target;
-use super::frame::{Connection, Framing};
+use super::frame::Connection;
 use super::message::Envelope;
 use crate::base::{ClientCommand, Local, ProposeError};
 use link::{Endpoint, Failure, Link, Sharing, Ticket};
@@ -59,12 +58,12 @@ pub(crate) struct ForwardedOutcome(pub(crate) Outcome);
 
 /// Adds a command or an outcome to the write buffer, whose size the caller has to limit. If the message is too long, nothing is
 /// added and the connection remains usable.
-pub(crate) fn write_with_id<S: AsyncWrite + Unpin>(
-    connection: &mut Connection<S>,
+pub(crate) fn write_with_id(
+    connection: &mut Connection,
     id: u64,
     message: impl Wire,
 ) -> io::Result<()> {
-    connection.start_send_unpin(Envelope { id, message }.to_frame())
+    connection.start_send_unpin(Bytes::from(Envelope { id, message }.to_wire()))
 }
 
 /// Why a command was not sent to the leader.
@@ -194,7 +193,7 @@ impl Forwarder {
 
     fn route(&self, leader: &Target) -> Arc<Route> {
         let mut current = self.pool.route.lock();
-        let route = current.take().filter(|it| it.endpoint.leader == *leader);
+        let route = current.take().filter(|old| old.endpoint.leader == *leader);
         let route = route.unwrap_or_else(|| {
             Arc::new(Route {
                 endpoint: Arc::new(Endpoint::new(Arc::clone(&self.local), leader.clone())),

@@ -4,14 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures::{Sink, SinkExt, StreamExt};
+use futures::{SinkExt, StreamExt};
 use tokio_util::codec::{Decoder, Encoder, Framed};
 
-use super::message::Envelope;
 use rkv_metrics::PeerCounters;
-use rkv_wire::{Wire, WireError};
+use rkv_net::stream::NetStream;
+use rkv_wire::Wire;
 
 /// The largest handshake frame, in bytes. An unauthenticated peer cannot make this node buffer more.
 pub(crate) const MAX_HANDSHAKE_BYTES: usize = 4 << 10;
@@ -26,13 +27,10 @@ const READ_AHEAD_BYTES: usize = 256 << 10;
 pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
 
 /// A connection that sends and receives frames.
-pub(crate) type Connection<S> = Framed<S, FrameCodec>;
+pub(crate) type Connection = Framed<NetStream, FrameCodec>;
 
 /// Frames on `stream`. Until the handshake is done they are at most [`MAX_HANDSHAKE_BYTES`] long.
-pub(crate) fn connection<S>(stream: S) -> Connection<S>
-where
-    S: tokio::io::AsyncRead + tokio::io::AsyncWrite,
-{
+pub(crate) fn connection(stream: NetStream) -> Connection {
     let mut connection = Framed::new(stream, FrameCodec::new(MAX_HANDSHAKE_BYTES));
     connection.set_backpressure_boundary(WRITE_BATCH_BYTES);
     connection
@@ -134,69 +132,28 @@ impl Encoder<Bytes> for FrameCodec {
     }
 }
 
-/// A message that can be the content of a frame.
-pub(crate) trait Framing: Sized {
-    /// The content of the frame.
-    fn to_frame(&self) -> Bytes;
-
-    /// Reads the content of a frame.
-    fn from_frame(frame: Bytes) -> Result<Self, WireError>;
-}
-
-impl<M: Wire> Framing for M {
-    fn to_frame(&self) -> Bytes {
-        self.to_wire().into()
-    }
-
-    fn from_frame(frame: Bytes) -> Result<Self, WireError> {
-        Self::read(frame)
-    }
-}
-
-impl<M: Wire> Framing for Envelope<M> {
-    fn to_frame(&self) -> Bytes {
-        let mut frame = self.id.to_be_bytes().to_vec();
-        self.message.write(&mut frame);
-        frame.into()
-    }
-
-    fn from_frame(mut frame: Bytes) -> Result<Self, WireError> {
-        let id = frame.try_get_u64();
-        Ok(Self {
-            id: id.map_err(|_| WireError::Missing("the id of a message"))?,
-            message: M::read(frame)?,
-        })
-    }
-}
-
 /// Sends one message as one frame.
-pub(crate) async fn send<K, M>(sink: &mut K, message: &M) -> io::Result<()>
-where
-    K: Sink<Bytes, Error = io::Error> + Unpin,
-    M: Framing,
-{
-    feed(sink, message).await?;
-    sink.flush().await
+pub(crate) async fn send(connection: &mut Connection, message: &impl Wire) -> io::Result<()> {
+    connection.send(Bytes::from(message.to_wire())).await
 }
 
-/// Writes one message as one frame to the buffer of the sink. It is sent with the next flush, or earlier.
-pub(crate) async fn feed<K, M>(sink: &mut K, message: &M) -> io::Result<()>
-where
-    K: Sink<Bytes, Error = io::Error> + Unpin,
-    M: Framing,
-{
-    sink.feed(message.to_frame()).await
+/// Reads the next frame. The end of the stream is an error. Cancellation loses nothing.
+pub(crate) async fn next_frame(connection: &mut Connection) -> io::Result<Bytes> {
+    let frame = connection.next().await;
+    Ok(frame.ok_or(io::ErrorKind::UnexpectedEof)??.freeze())
+}
+
+/// Like [`next_frame`], and decodes the message.
+pub(crate) async fn receive<M: Wire>(connection: &mut Connection) -> io::Result<M> {
+    decode_message(next_frame(connection).await?)
 }
 
 /// Writes the buffered frames, and meanwhile reads if `may_read`. Returns the next frame, or `None` when the write buffer has
 /// become empty. The end of the stream is an error. Cancellation loses nothing.
-pub(crate) async fn flush_or_read<S>(
-    connection: &mut Connection<S>,
+pub(crate) async fn flush_or_read(
+    connection: &mut Connection,
     may_read: bool,
-) -> io::Result<Option<BytesMut>>
-where
-    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
-{
+) -> io::Result<Option<BytesMut>> {
     std::future::poll_fn(|context| {
         let was_writing = !connection.write_buffer().is_empty();
         if let Poll::Ready(Err(error)) = SinkExt::<Bytes>::poll_flush_unpin(connection, context) {
@@ -222,9 +179,8 @@ where
 }
 
 /// Reads the message of one frame.
-pub(crate) fn decode_message<M: Framing>(frame: impl Into<Bytes>) -> io::Result<M> {
-    M::from_frame(frame.into())
-        .map_err(|error| invalid_data(format!("undecodable message: {error}")))
+pub(crate) fn decode_message<M: Wire>(frame: impl Into<Bytes>) -> io::Result<M> {
+    M::read(frame.into()).map_err(|error| invalid_data(format!("undecodable message: {error}")))
 }
 
 /// An error for bytes that no correct peer sends.
@@ -232,44 +188,47 @@ pub(crate) fn invalid_data(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
+/// The error for something that has not happened in time.
+pub(crate) fn overdue(what: &str, deadline: Duration) -> io::Error {
+    let text = format!("{what} within {deadline:?}");
+    io::Error::new(io::ErrorKind::TimedOut, text)
+}
+
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
+    use crate::peers::message::Envelope;
+    use crate::peers::testing::connections;
     use rkv_wire::LogId;
 
     #[tokio::test]
     async fn a_message_is_read_back_from_its_frame() {
-        let (left, right) = tokio::io::duplex(1 << 10);
+        let (mut left, mut right) = connections().await;
         let id = LogId::new_term_index(3, 9);
         let message = Envelope { id: 7, message: id };
-        send(&mut connection(left), &message).await.unwrap();
-        let frame = connection(right).next().await.unwrap().unwrap();
-        let arrived: Envelope<LogId> = decode_message(frame).unwrap();
+        send(&mut left, &message).await.unwrap();
+        let arrived: Envelope<LogId> = receive(&mut right).await.unwrap();
         assert_eq!((arrived.id, arrived.message), (7, id));
         assert!(decode_message::<Envelope<LogId>>(vec![0; 7]).is_err());
     }
 
     #[tokio::test]
     async fn an_oversized_length_is_refused_before_the_body_arrives() {
-        let (mut left, right) = tokio::io::duplex(1 << 10);
-        left.write_all(&u32::MAX.to_be_bytes()).await.unwrap();
-        let mut connection = connection(right);
-        assert!(connection.next().await.unwrap().is_err());
-        assert!(connection.read_buffer().capacity() < 4 * MAX_HANDSHAKE_BYTES);
+        let (mut left, mut right) = connections().await;
+        left.get_mut().write_u32(u32::MAX).await.unwrap();
+        assert!(right.next().await.unwrap().is_err());
+        assert!(right.read_buffer().capacity() < 4 * MAX_HANDSHAKE_BYTES);
     }
 
-    #[tokio::test]
-    async fn a_length_field_alone_reserves_little_memory() {
-        let (mut left, right) = tokio::io::duplex(1 << 10);
+    #[test]
+    fn a_length_field_alone_reserves_little_memory() {
         let claimed: u32 = 64 << 20;
-        left.write_all(&claimed.to_be_bytes()).await.unwrap();
-        let mut connection = connection(right);
-        connection.codec_mut().set_max_bytes(claimed as usize);
-        assert!(connection.next().now_or_never().is_none(), "it waits");
-        assert!(connection.read_buffer().capacity() <= 2 * READ_AHEAD_BYTES);
+        let mut buffer = BytesMut::from(&claimed.to_be_bytes()[..]);
+        let frame = FrameCodec::new(claimed as usize).decode(&mut buffer);
+        assert!(frame.unwrap().is_none(), "it waits");
+        assert!(buffer.capacity() <= 2 * READ_AHEAD_BYTES);
     }
 
     /// Decodes 64 frames of 4 KiB, of which at most `piece` bytes arrive at a time. Returns the number of reads and the
@@ -308,9 +267,8 @@ mod tests {
         let mut codec = FrameCodec::new(1 << 10);
         let mut stream = BytesMut::new();
         for message in [&b""[..], b"one", &[7; 1 << 10]] {
-            codec
-                .encode(Bytes::copy_from_slice(message), &mut stream)
-                .unwrap();
+            let message = Bytes::copy_from_slice(message);
+            codec.encode(message, &mut stream).unwrap();
         }
         for piece in [1, 3, 7, 2_000] {
             let (mut arrived, mut frames) = (BytesMut::new(), Vec::new());

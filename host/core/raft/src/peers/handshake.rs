@@ -7,13 +7,13 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{SinkExt, StreamExt};
-use tokio::io::{AsyncRead, AsyncWrite};
+use futures::SinkExt;
 
-use super::frame::{Connection, MAX_HANDSHAKE_BYTES, decode_message, invalid_data};
+use super::frame::{
+    Connection, MAX_HANDSHAKE_BYTES, decode_message, invalid_data, next_frame, overdue,
+};
 use rkv_types::{ClusterId, InstanceId, NodeId, NodeInfo};
-use rkv_wire::Wire;
-use rkv_wire::versions;
+use rkv_wire::{Wire, versions};
 
 /// The prefix of a greeting, followed by [`Hello`] or the answer to it. In every version, the
 /// protocol versions are fields 1 and 2 of both messages.
@@ -27,18 +27,18 @@ pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 const HELLO_DEADLINE: Duration = Duration::from_secs(2);
 
 /// What a connection is for. Each lane has connections of its own, so that a snapshot or a large
-/// append never delays a vote or a heartbeat.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// append never delays a vote or a heartbeat. The numbers are sent in the [`Hello`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum Lane {
-    Control,
-    Append,
-    Snapshot,
+    Control = 1,
+    Append = 2,
+    Snapshot = 3,
     /// Asks a node for its identity, and invites it into the cluster if it waits for one.
-    Invite,
+    Invite = 4,
     /// Commands that a follower sends to the leader.
-    Forward,
+    Forward = 5,
     /// Whole requests that another node passes on to the leader, as HTTP instead of frames.
-    Http,
+    Http = 6,
 }
 
 impl Lane {
@@ -172,18 +172,15 @@ pub(super) fn greeting(message: &impl Wire) -> Bytes {
 }
 
 /// Sends the hello and waits for the answer.
-pub(crate) async fn greet<S>(
-    connection: &mut Connection<S>,
+pub(crate) async fn greet(
+    connection: &mut Connection,
     hello: Hello,
     addr: &str,
-) -> Result<Welcome, HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+) -> Result<Welcome, HandshakeError> {
     let lane = hello.lane;
     let exchange = async {
         connection.send(greeting(&hello)).await?;
-        read_greeting::<S, Answer>(connection).await
+        decode_greeting::<Answer>(next_frame(connection).await?)
     };
     let io = |source| HandshakeError::Io {
         addr: addr.to_owned(),
@@ -212,38 +209,17 @@ where
 pub(crate) struct Answer(pub(crate) Result<Welcome, Refusal>);
 
 /// Reads the first frame of an accepted connection.
-pub(crate) async fn first_frame<S>(connection: &mut Connection<S>) -> io::Result<Bytes>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let frame = tokio::time::timeout(HELLO_DEADLINE, connection.next()).await;
-    let frame = frame.map_err(|_| overdue("no handshake", HELLO_DEADLINE))?;
-    Ok(frame.ok_or(io::ErrorKind::UnexpectedEof)??.freeze())
-}
-
-#[cfg(test)]
-pub(crate) async fn receive<S, F>(
-    connection: &mut Connection<S>,
-    decide: F,
-) -> io::Result<Result<Hello, Refusal>>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-    F: AsyncFnOnce(&Hello) -> Result<Welcome, Refusal>,
-{
-    let frame = first_frame(connection).await?;
-    answer_hello(connection, frame, decide).await
+pub(crate) async fn first_frame(connection: &mut Connection) -> io::Result<Bytes> {
+    let frame = tokio::time::timeout(HELLO_DEADLINE, next_frame(connection)).await;
+    frame.map_err(|_| overdue("no handshake", HELLO_DEADLINE))?
 }
 
 /// Answers the hello in `frame` with the decision of `decide`.
-pub(crate) async fn answer_hello<S, F>(
-    connection: &mut Connection<S>,
+pub(crate) async fn answer_hello(
+    connection: &mut Connection,
     frame: Bytes,
-    decide: F,
-) -> io::Result<Result<Hello, Refusal>>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-    F: AsyncFnOnce(&Hello) -> Result<Welcome, Refusal>,
-{
+    decide: impl AsyncFnOnce(&Hello) -> Result<Welcome, Refusal>,
+) -> io::Result<Result<Hello, Refusal>> {
     let exchange = async {
         let hello: Hello = decode_greeting(frame)?;
         let own = Support::own();
@@ -274,22 +250,6 @@ where
     Ok(outcome)
 }
 
-fn overdue(what: &str, deadline: Duration) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::TimedOut,
-        format!("{what} within {deadline:?}"),
-    )
-}
-
-async fn read_greeting<S, M>(connection: &mut Connection<S>) -> io::Result<M>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-    M: Wire,
-{
-    let frame = connection.next().await;
-    decode_greeting(frame.ok_or(io::ErrorKind::UnexpectedEof)??.freeze())
-}
-
 pub(super) fn decode_greeting<M: Wire>(mut frame: Bytes) -> io::Result<M> {
     if !frame.starts_with(MAGIC) {
         return Err(invalid_data("not an rkv raft connection".to_owned()));
@@ -299,14 +259,14 @@ pub(super) fn decode_greeting<M: Wire>(mut frame: Bytes) -> io::Result<M> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::DuplexStream;
+    use tokio::io::AsyncWriteExt;
 
-    use super::super::frame::connection;
     use super::*;
+    use crate::peers::testing::{accept_hello, connections, welcome};
 
-    fn hello() -> Hello {
+    fn hello(support: Support) -> Hello {
         Hello {
-            support: Support::own(),
+            support,
             cluster: ClusterId([1; 16]),
             from: 1,
             from_instance: InstanceId([2; 16]),
@@ -316,44 +276,32 @@ mod tests {
         }
     }
 
-    fn pair() -> (Connection<DuplexStream>, Connection<DuplexStream>) {
-        let (left, right) = tokio::io::duplex(1 << 16);
-        (connection(left), connection(right))
+    /// The outcome for the dialling side, which has this `support`, and for the accepting side.
+    async fn meet(
+        support: Support,
+        decision: Result<Welcome, Refusal>,
+    ) -> (Result<Welcome, HandshakeError>, Result<Hello, Refusal>) {
+        let (mut dialler, mut acceptor) = connections().await;
+        let greeted = greet(&mut dialler, hello(support), "peer");
+        let (greeted, received) = tokio::join!(greeted, accept_hello(&mut acceptor, decision));
+        (greeted, received.unwrap())
     }
 
     #[tokio::test]
     async fn both_sides_learn_the_identity_of_the_other() {
-        let (mut dialler, mut acceptor) = pair();
-        let welcome = Welcome {
-            support: Support::own(),
-            id: 2,
-            node: NodeInfo {
-                raft_addr: "a:1".to_owned(),
-                http_addr: "a:2".to_owned(),
-                ..NodeInfo::default()
-            },
-        };
-        let answer = welcome.clone();
-        let (greeted, received) = tokio::join!(
-            greet(&mut dialler, hello(), "peer"),
-            receive(&mut acceptor, async |_: &Hello| Ok(answer)),
-        );
+        let mut welcome = welcome();
+        (welcome.node.raft_addr, welcome.node.http_addr) = ("a:1".to_owned(), "a:2".to_owned());
+        let (greeted, received) = meet(Support::own(), Ok(welcome.clone())).await;
         assert_eq!(greeted.unwrap(), welcome);
-        assert_eq!(received.unwrap().unwrap(), hello());
+        assert_eq!(received, Ok(hello(Support::own())));
     }
 
     #[tokio::test]
     async fn a_refusal_reaches_the_dialler_with_its_reason() {
-        let (mut dialler, mut acceptor) = pair();
-        let (greeted, received) = tokio::join!(
-            greet(&mut dialler, hello(), "peer"),
-            receive(&mut acceptor, async |_: &Hello| Err(Refusal::OtherNode(7))),
-        );
-        assert_eq!(
-            greeted.unwrap_err().to_string(),
-            "turned away by peer: it is node 7"
-        );
-        assert_eq!(received.unwrap(), Err(Refusal::OtherNode(7)));
+        let (greeted, received) = meet(Support::own(), Err(Refusal::OtherNode(7))).await;
+        let error = greeted.unwrap_err().to_string();
+        assert_eq!(error, "turned away by peer: it is node 7");
+        assert_eq!(received, Err(Refusal::OtherNode(7)));
     }
 
     #[test]
@@ -375,18 +323,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_build_that_is_too_new_is_refused_with_the_supported_versions() {
-        let (mut dialler, mut acceptor) = pair();
-        let mut hello = hello();
-        (hello.support.oldest_protocol, hello.support.newest_protocol) = (98, 99);
-        let (greeted, received) = tokio::join!(
-            greet(&mut dialler, hello, "peer"),
-            receive(&mut acceptor, async |_: &Hello| unreachable!())
-        );
+        let mut new = Support::own();
+        (new.oldest_protocol, new.newest_protocol) = (98, 99);
+        let (greeted, received) = meet(new, Ok(welcome())).await;
         let refusal = Refusal::Protocol {
             accepting: (versions::OLDEST_PROTOCOL, versions::newest_protocol()),
             dialling: (98, 99),
         };
-        assert_eq!(received.unwrap(), Err(refusal.clone()));
+        assert_eq!(received, Err(refusal.clone()));
         let error = greeted.unwrap_err().to_string();
         assert!(error.contains(&refusal.to_string()), "{error}");
     }
@@ -399,20 +343,9 @@ mod tests {
             ..Support::own()
         };
         for (dialling, accepting) in [(old, Support::own()), (Support::own(), old)] {
-            let (mut dialler, mut acceptor) = pair();
-            let hello = Hello {
-                support: dialling,
-                ..hello()
-            };
-            let welcome = Welcome {
-                support: accepting,
-                id: 2,
-                node: NodeInfo::default(),
-            };
-            let (greeted, _) = tokio::join!(
-                greet(&mut dialler, hello, "peer"),
-                receive(&mut acceptor, async |_: &Hello| Ok(welcome))
-            );
+            let mut welcome = welcome();
+            welcome.support = accepting;
+            let (greeted, _) = meet(dialling, Ok(welcome)).await;
             let Err(HandshakeError::Refused { refusal, .. }) = greeted else {
                 panic!("{greeted:?}")
             };
@@ -421,22 +354,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn half_a_hello_times_out() {
-        use tokio::io::AsyncWriteExt;
-
-        let (mut dialler, acceptor) = tokio::io::duplex(1 << 10);
-        dialler.write_all(&[0, 0, 0, 60, b'r', b'k']).await.unwrap();
-        let mut acceptor = connection(acceptor);
-        let received = receive(&mut acceptor, async |_: &Hello| unreachable!()).await;
-        assert_eq!(received.unwrap_err().kind(), io::ErrorKind::TimedOut);
-    }
-
-    #[tokio::test]
-    async fn another_protocol_is_an_error_not_a_refusal() {
-        let (mut dialler, mut acceptor) = pair();
-        let request = Bytes::from_static(b"GET / HTTP/1.1");
-        dialler.send(request).await.unwrap();
-        let received = receive(&mut acceptor, async |_: &Hello| unreachable!()).await;
-        assert_eq!(received.unwrap_err().kind(), io::ErrorKind::InvalidData);
+    async fn half_a_hello_or_another_protocol_is_an_error_not_a_refusal() {
+        for (sent, kind) in [
+            ("\0\0\0\x3crk", io::ErrorKind::TimedOut),
+            ("\0\0\0\x0eGET / HTTP/1.1", io::ErrorKind::InvalidData),
+        ] {
+            let (mut dialler, mut acceptor) = connections().await;
+            dialler.get_mut().write_all(sent.as_bytes()).await.unwrap();
+            let received = accept_hello(&mut acceptor, Ok(welcome())).await;
+            assert_eq!(received.unwrap_err().kind(), kind);
+        }
     }
 }

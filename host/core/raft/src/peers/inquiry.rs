@@ -90,15 +90,15 @@ pub(crate) fn decode(frame: &[u8]) -> Option<io::Result<Inquiry>> {
 
 /// Fails if this node authenticates joins, and the caller is not authenticated.
 pub(crate) fn expect_proof(tls: &NodeTls, proof: &Proof) -> Result<(), ChangeError> {
-    match tls.join().is_none() || *proof == Proof::Joiner {
-        true => Ok(()),
-        false => Err(Declined::Conflict
-            .because("it has a --cluster-secret-file or a --join-cert: give this node the same")),
+    if tls.join().is_some() && *proof != Proof::Joiner {
+        let reason = "it has a --cluster-secret-file or a --join-cert: give this node the same";
+        return Err(Declined::Conflict.because(reason));
     }
+    Ok(())
 }
 
 pub(crate) async fn respond(
-    connection: &mut Connection<NetStream>,
+    connection: &mut Connection,
     response: Result<Response, ChangeError>,
 ) -> io::Result<()> {
     let json = serde_json::to_vec(&response.unwrap_or_else(Response::Declined))?;
@@ -144,8 +144,8 @@ pub(crate) async fn inquire(
         Ok(Err(error)) => (Declined::Unknown, error.to_string()),
         Err(_) => (Declined::Unknown, format!("no answer within {deadline:?}")),
     };
-    Err(match reason.contains(addr) && kind == Declined::Unknown {
-        true => kind.because(reason),
-        false => kind.because(format!("{addr}: {reason}")),
-    })
+    if reason.contains(addr) && kind == Declined::Unknown {
+        return Err(kind.because(reason));
+    }
+    Err(kind.because(format!("{addr}: {reason}")))
 }

@@ -2,7 +2,7 @@
 //!
 //! [`encoding`](super::encoding) has their protobuf forms.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -14,7 +14,7 @@ use crate::base::{ChangeError, MemberChange, NodeStatus, SetBack};
 use rkv_machine::Subject;
 use rkv_storage::SnapshotId;
 use rkv_types::{LogIndex, MachineName, NodeId, StateDigest};
-use rkv_wire::{LogId, TypeConfig, Vote};
+use rkv_wire::{LogId, TypeConfig, Vote, Wire, WireError};
 
 /// A request with the id that its answer carries: eight bytes, big-endian, before the message.
 ///
@@ -24,6 +24,21 @@ use rkv_wire::{LogId, TypeConfig, Vote};
 pub(crate) struct Envelope<M> {
     pub(crate) id: u64,
     pub(crate) message: M,
+}
+
+impl<M: Wire> Wire for Envelope<M> {
+    fn write(&self, buffer: &mut Vec<u8>) {
+        buffer.extend_from_slice(&self.id.to_be_bytes());
+        self.message.write(buffer);
+    }
+
+    fn read(mut bytes: Bytes) -> Result<Self, WireError> {
+        let id = bytes.try_get_u64();
+        Ok(Self {
+            id: id.map_err(|_| WireError::Missing("the id of a message"))?,
+            message: M::read(bytes)?,
+        })
+    }
 }
 
 /// Short requests: elections, heartbeats, reads. The peer answers the requests of a connection one after the other.
@@ -70,7 +85,6 @@ pub(crate) enum ControlRequest {
     },
     /// Asks the leader for a change. Not repeatable: see [`ControlLane::call_once`](super::ControlLane::call_once).
     Change(MemberChange),
-
     /// Asks for the peer's [`Vitals`]. The answer has the same padding.
     Probe {
         padding: Bytes,
@@ -132,7 +146,6 @@ pub(crate) enum ControlResponse {
     Seen(Durable),
     /// The member that a change concerned.
     Changed(Result<NodeId, ChangeError>),
-
     Vitals {
         vitals: Vitals,
         padding: Bytes,
@@ -179,10 +192,11 @@ pub(crate) enum Purpose {
 }
 
 /// Sent after the receiver's [`SnapshotReply::Resume`].
-#[derive(Debug)]
-pub(crate) enum SnapshotPart {
-    Bytes(Bytes),
-    End,
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct SnapshotPart {
+    /// Empty at the end.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) bytes: Bytes,
 }
 
 #[derive(Debug)]
@@ -199,7 +213,6 @@ pub(crate) enum SnapshotReply {
 mod tests {
     use openraft::entry::RaftEntry;
 
-    use super::super::frame::{Framing, decode_message};
     use super::*;
     use rkv_types::Mark;
     use rkv_wire::{Checkpoint, Entry, Proposal};
@@ -232,8 +245,8 @@ mod tests {
             session: u64::MAX,
             request,
         };
-        let bytes = Envelope { id: 1, message }.to_frame();
-        let decoded: Envelope<Append> = decode_message(bytes).unwrap();
+        let bytes = Envelope { id: 1, message }.to_wire();
+        let decoded = Envelope::<Append>::read(bytes.into()).unwrap();
         assert_eq!(decoded.message.request.entries.len() as u64, MOST_ENTRIES);
     }
 }

@@ -20,6 +20,8 @@ mod peer;
 mod probe;
 mod round_trips;
 mod snapshot_copies;
+#[cfg(test)]
+pub(crate) mod testing;
 pub(crate) mod transfer;
 mod witness;
 

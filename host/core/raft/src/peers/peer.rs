@@ -1,14 +1,12 @@
 //! openraft's view of the network: a factory, and a client per peer.
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream};
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, stream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
@@ -20,9 +18,10 @@ use openraft::raft::{
 use openraft::type_config::alias::SnapshotOf;
 use parking_lot::Mutex;
 
-use super::append::{self, AppendConnection};
+use super::append::{self, Answers, AppendConnection, RpcResult};
 use super::control::{CallError, ControlLane};
 use super::dial::{DialError, Target, dial, keys};
+use super::frame::Connection;
 use super::handshake::Lane;
 use super::history::History;
 use super::message::{ControlRequest, ControlResponse, HeartbeatResponse, Purpose, SnapshotOffer};
@@ -105,17 +104,12 @@ impl Network {
     }
 
     fn client(&self, id: NodeId, node: &NodeInfo, streams_on: Lane) -> Peer {
-        let control = self.control(id, node);
         Peer {
-            local: Arc::clone(&self.local),
-            control,
+            network: self.clone(),
+            control: self.control(id, node),
             streams_on,
-            machines: self.machines.clone(),
-            metrics: self.metrics.clone(),
             round_trip: self.metrics.round_trip(id),
             append: None,
-            copies: self.copies.clone(),
-            history: self.history.clone(),
         }
     }
 }
@@ -135,20 +129,22 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// A client of one peer.
 #[derive(Debug)]
 pub struct Peer {
-    local: Arc<Local>,
+    network: Network,
     control: Arc<ControlLane>,
     /// The append lane for replication, the control lane for heartbeats.
     streams_on: Lane,
-    machines: Machines,
-    metrics: NetworkMetrics,
-    copies: SnapshotCopies,
-    history: History,
     /// Measures the round trip time of heartbeats.
     round_trip: RoundTrip,
     append: Option<AppendConnection>,
 }
 
 impl Peer {
+    async fn open(&self, lane: Lane) -> RpcResult<Connection> {
+        let dialled = dial(&self.network.local, &self.control.target(), lane).await;
+        let (connection, _) = dialled.map_err(|error| unreachable_peer(&error))?;
+        Ok(connection)
+    }
+
     /// Sends a snapshot that covers at least as much as this node's `own`. `deadline` is how long the peer may make no
     /// progress.
     async fn send_snapshot(
@@ -157,7 +153,8 @@ impl Peer {
         vote: Vote,
         purpose: Purpose,
         deadline: Duration,
-    ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> RpcResult<SnapshotResponse<TypeConfig>> {
+        let network = &self.network;
         let failed = |error: io::Error| NetworkError::new(&error);
         // No copy is written, and no log is kept, for a peer that is down or that has no room for a copy.
         let status = self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot);
@@ -165,13 +162,12 @@ impl Peer {
             && let (Some(disk), Some(replaced)) = (peer.disk(), peer.replaceable_bytes)
             && SnapshotCopies::is_needed_for(own).await.map_err(failed)?
         {
-            let fits = self.copies.expect_room_on(peer.id, disk, replaced);
+            let fits = network.copies.expect_room_on(peer.id, disk, replaced);
             fits.map_err(failed)?;
         }
-        let mut sending = self.copies.complete(own).await.map_err(failed)?;
-        let dialled = dial(&self.local, &self.control.target(), Lane::Snapshot).await;
-        let (mut connection, _) = dialled.map_err(|error| unreachable_peer(&error))?;
-        let cluster = self.machines.cluster();
+        let mut sending = network.copies.complete(own).await.map_err(failed)?;
+        let mut connection = self.open(Lane::Snapshot).await?;
+        let cluster = network.machines.cluster();
         keys::check_snapshot(connection.get_ref(), cluster.auth.authorities.as_ref())
             .map_err(failed)?;
         let id = sending.file().id();
@@ -179,11 +175,11 @@ impl Peer {
             vote,
             id,
             purpose,
-            term_changes: self.history.ids().await,
+            term_changes: network.history.ids().await,
         };
         let sent = transfer::send(&mut connection, offer, sending.file(), deadline).await;
         sending.has_arrived = sent.is_ok();
-        self.metrics.snapshots_sent.inc_by(sent.is_ok().into());
+        network.metrics.snapshots_sent.inc_by(sent.is_ok().into());
         Ok(sent.map_err(failed)?)
     }
 
@@ -191,7 +187,7 @@ impl Peer {
         &self,
         request: ControlRequest,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
         let answer = self.call(request, option.hard_ttl(), RPCTypes::Vote);
         match answer.await? {
             ControlResponse::Vote(answer) => Ok(answer),
@@ -204,7 +200,7 @@ impl Peer {
         request: ControlRequest,
         deadline: Duration,
         action: RPCTypes,
-    ) -> Result<ControlResponse, RPCError<TypeConfig>> {
+    ) -> RpcResult<ControlResponse> {
         self.control
             .call(request, deadline)
             .await
@@ -213,7 +209,7 @@ impl Peer {
                 CallError::Dial(error) => unreachable_peer(&error),
                 CallError::Deadline { .. } => Timeout {
                     action,
-                    id: self.local.id,
+                    id: self.network.local.id,
                     target: self.control.target().id,
                     timeout: deadline,
                 }
@@ -240,26 +236,22 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let matching = rpc.last_log_id();
         let request = ControlRequest::Heartbeat(rpc);
         let started = Instant::now();
         // openraft allows one heartbeat interval, which a distant peer would always miss, but it accepts a later answer.
         let deadline = self.control.round_trips.deadline(2, option.hard_ttl());
-        match self
-            .call(request, deadline, RPCTypes::AppendEntries)
-            .await?
-        {
-            ControlResponse::Heartbeat(answer) => {
-                self.round_trip.note(started);
-                match answer {
-                    HeartbeatResponse::Success => Ok(Ok(matching)),
-                    HeartbeatResponse::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
-                    // The control lane returns a conflict as an error.
-                    HeartbeatResponse::Conflict => Err(wrong_answer()),
-                }
-            }
-            _ => Err(wrong_answer()),
+        let answer = self.call(request, deadline, RPCTypes::AppendEntries).await;
+        let ControlResponse::Heartbeat(answer) = answer? else {
+            return Err(wrong_answer());
+        };
+        self.round_trip.note(started);
+        match answer {
+            HeartbeatResponse::Success => Ok(Ok(matching)),
+            HeartbeatResponse::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
+            // The control lane returns a conflict as an error.
+            HeartbeatResponse::Conflict => Err(wrong_answer()),
         }
     }
 
@@ -267,13 +259,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<
-            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
-    >
+    ) -> BoxFuture<'s, RpcResult<Answers<'s>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -288,20 +274,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let input = stream::iter([first]).chain(input);
             let connection = match self.append.take() {
                 Some(connection) => connection,
-                None => {
-                    let dialled = dial(&self.local, &self.control.target(), Lane::Append).await;
-                    let (connection, _) = dialled.map_err(|error| unreachable_peer(&error))?;
-                    AppendConnection::new(connection)
-                }
+                None => AppendConnection::new(self.open(Lane::Append).await?),
             };
-            let target = Arc::clone(&self.control.witness);
-            Ok(append::stream(
-                &mut self.append,
-                connection,
-                input,
-                self.local.id,
-                target,
-            ))
+            let (local, target) = (self.network.local.id, Arc::clone(&self.control.witness));
+            let slot = &mut self.append;
+            Ok(append::stream(slot, connection, input, local, target))
         })
     }
 
@@ -309,7 +286,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
         let request = ControlRequest::Vote {
             is_transfer: rpc.leadership_transfer_from.is_some(),
             request: rpc,
@@ -321,7 +298,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
         self.ask_for_vote(ControlRequest::PreVote(rpc), option)
             .await
     }
@@ -346,7 +323,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let request = ControlRequest::TransferLeader(req);
         match self
             .call(request, option.hard_ttl(), RPCTypes::TransferLeader)

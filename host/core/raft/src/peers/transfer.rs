@@ -3,12 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
+use bytes::Bytes;
 use openraft::raft::SnapshotResponse;
-use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::frame::{self, Connection, decode_message, invalid_data};
+use super::frame::{self, Connection, invalid_data};
 use super::message::{SnapshotOffer, SnapshotPart, SnapshotReply};
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::failpoint;
@@ -19,25 +17,21 @@ const PART_BYTES: usize = 1 << 20;
 
 /// Sends the `file` that `offer` describes, and returns once the peer has installed it. `deadline` is how long the
 /// peer may make no progress: accept a part, or report that it is still installing.
-pub(super) async fn send<S>(
-    connection: &mut Connection<S>,
+pub(super) async fn send(
+    connection: &mut Connection,
     offer: SnapshotOffer,
     file: &SnapshotFile,
     deadline: Duration,
-) -> io::Result<SnapshotResponse<TypeConfig>>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+) -> io::Result<SnapshotResponse<TypeConfig>> {
     let id = offer.id;
     within(deadline, frame::send(connection, &offer)).await?;
-    let offset = match reply(connection, deadline).await? {
+    let offset = match within(deadline, frame::receive(connection)).await? {
         SnapshotReply::Resume(offset) if offset <= id.size => offset,
         SnapshotReply::Installed(response) => return Ok(response),
         SnapshotReply::Failed(reason) => return Err(io::Error::other(reason)),
         other => {
-            return Err(invalid_data(format!(
-                "unexpected answer to an offer: {other:?}"
-            )));
+            let reason = format!("unexpected answer to an offer: {other:?}");
+            return Err(invalid_data(reason));
         }
     };
     tracing::info!(snapshot = %id, offset, size = id.size, "sending a snapshot");
@@ -45,24 +39,19 @@ where
     let mut sent = offset;
     while sent < id.size {
         failpoint::crash_at("snapshot-send");
-        let part = read_part(file.clone(), sent).await?;
-        sent += part.len() as u64;
-        within(
-            deadline,
-            frame::send(connection, &SnapshotPart::Bytes(part)),
-        )
-        .await?;
+        let bytes = read_part(file.clone(), sent).await?;
+        sent += bytes.len() as u64;
+        within(deadline, frame::send(connection, &SnapshotPart { bytes })).await?;
     }
-    within(deadline, frame::send(connection, &SnapshotPart::End)).await?;
+    within(deadline, frame::send(connection, &SnapshotPart::default())).await?;
     loop {
-        match reply(connection, deadline).await? {
+        match within(deadline, frame::receive(connection)).await? {
             SnapshotReply::Installing => {}
             SnapshotReply::Installed(response) => return Ok(response),
             SnapshotReply::Failed(reason) => return Err(io::Error::other(reason)),
             SnapshotReply::Resume(_) => {
-                return Err(invalid_data(
-                    "an offset after the end of a snapshot".to_owned(),
-                ));
+                let reason = "an offset after the end of a snapshot";
+                return Err(invalid_data(reason.to_owned()));
             }
         }
     }
@@ -85,34 +74,10 @@ async fn read_part(file: SnapshotFile, offset: u64) -> io::Result<Bytes> {
     }
 }
 
-async fn reply<S>(connection: &mut Connection<S>, deadline: Duration) -> io::Result<SnapshotReply>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    decode_message(next_frame(connection, deadline).await?)
-}
-
-pub(crate) async fn next_frame<S>(
-    connection: &mut Connection<S>,
+pub(crate) async fn within<T>(
     deadline: Duration,
-) -> io::Result<BytesMut>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let next = async {
-        let frame = connection.next().await;
-        frame.ok_or(io::ErrorKind::UnexpectedEof)?
-    };
-    within(deadline, next).await
-}
-
-async fn within<T>(deadline: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(deadline, step)
-        .await
-        .unwrap_or_else(|_| {
-            Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "no progress in time",
-            ))
-        })
+    step: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "no progress in time");
+    tokio::time::timeout(deadline, step).await.map_err(late)?
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::peers::forward;
 use rkv_types::NodeId;
@@ -18,49 +19,25 @@ const MAX_OF_UNKNOWN: usize = 64;
 /// Counts the connections that have completed their handshake.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// The number of connections of each member. Those of non-members are counted under `None`.
-    open: Mutex<HashMap<Option<NodeId>, usize>>,
+    /// The free slots of each member. Non-members share those under `None`.
+    slots: Mutex<HashMap<Option<NodeId>, Arc<Semaphore>>>,
 }
 
 /// A counted connection. Dropping it makes room for another one.
-#[derive(Debug)]
-pub(super) struct PeerSlot {
-    peers: Arc<Peers>,
-    member: Option<NodeId>,
-}
+pub(super) type PeerSlot = OwnedSemaphorePermit;
 
 impl Peers {
     /// Counts a connection of a member, or of an unknown node.
     ///
     /// # Errors
     /// The limit, if it is reached.
-    pub(super) fn admit(self: &Arc<Self>, member: Option<NodeId>) -> Result<PeerSlot, usize> {
-        let limit = match member {
-            Some(_) => MAX_OF_MEMBER,
-            None => MAX_OF_UNKNOWN,
-        };
-        let mut open = self.open.lock();
-        let count = open.entry(member).or_insert(0);
-        if *count >= limit {
-            return Err(limit);
-        }
-        *count += 1;
-        Ok(PeerSlot {
-            peers: Arc::clone(self),
-            member,
-        })
-    }
-}
-
-impl Drop for PeerSlot {
-    fn drop(&mut self) {
-        let mut open = self.peers.open.lock();
-        if let Some(count) = open.get_mut(&self.member) {
-            *count -= 1;
-            if *count == 0 {
-                open.remove(&self.member);
-            }
-        }
+    pub(super) fn admit(&self, member: Option<NodeId>) -> Result<PeerSlot, usize> {
+        let limit = member.map_or(MAX_OF_UNKNOWN, |_| MAX_OF_MEMBER);
+        let mut slots = self.slots.lock();
+        let free = slots
+            .entry(member)
+            .or_insert_with(|| Semaphore::new(limit).into());
+        Arc::clone(free).try_acquire_owned().map_err(|_| limit)
     }
 }
 
@@ -70,17 +47,15 @@ mod tests {
 
     #[test]
     fn each_node_has_a_limit_of_its_own() {
-        let peers = Arc::new(Peers::default());
-        let of_one: Vec<_> = (0..MAX_OF_MEMBER)
-            .map(|_| peers.admit(Some(1)).unwrap())
-            .collect();
-        assert_eq!(peers.admit(Some(1)).unwrap_err(), MAX_OF_MEMBER);
-        let of_unknown: Vec<_> = (0..MAX_OF_UNKNOWN)
-            .map(|_| peers.admit(None).unwrap())
-            .collect();
-        assert_eq!(peers.admit(None).unwrap_err(), MAX_OF_UNKNOWN);
-        assert!(peers.admit(Some(2)).is_ok());
-        drop((of_one, of_unknown));
-        assert!(peers.open.lock().is_empty());
+        let peers = Peers::default();
+        // The second round needs the slots that the first has given back.
+        for _ in 0..2 {
+            let mut open = Vec::new();
+            for (member, limit) in [(Some(1), MAX_OF_MEMBER), (None, MAX_OF_UNKNOWN)] {
+                open.extend((0..limit).map(|_| peers.admit(member).unwrap()));
+                assert_eq!(peers.admit(member).unwrap_err(), limit);
+            }
+            assert!(peers.admit(Some(2)).is_ok());
+        }
     }
 }

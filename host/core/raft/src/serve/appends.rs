@@ -10,26 +10,25 @@ use futures::{Sink, SinkExt, Stream, StreamExt};
 use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::node::RaftNode;
-use crate::peers::frame::{self, Connection, decode_message};
+use crate::peers::frame::{Connection, decode_message};
 use crate::peers::message::{Append, AppendResponse, Envelope};
-use rkv_wire::TypeConfig;
+use rkv_wire::{TypeConfig, Wire};
 
 /// The most answers that are sent together. Each has about a dozen bytes.
 const MAX_BATCH: usize = 64;
 
 /// The reading half of an append connection, which the streams of successive sessions share.
-struct Requests<S> {
-    frames: SplitStream<Connection<S>>,
+struct Requests {
+    frames: SplitStream<Connection>,
     /// The first request of the next session, read by the session before it.
     ahead: Option<Envelope<Append>>,
     /// The error that ended the last session. Nothing after it can be read.
     broken: Option<io::Error>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
+impl Requests {
     async fn peek(&mut self) -> io::Result<Option<&Envelope<Append>>> {
         if let Some(error) = self.broken.take() {
             return Err(error);
@@ -57,13 +56,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
 }
 
 /// Passes requests to openraft as they arrive, one session after the other, and answers in their order.
-pub(super) async fn serve_appends<S>(
-    connection: Connection<S>,
-    node: &Arc<RaftNode>,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+pub(super) async fn serve_appends(connection: Connection, node: &Arc<RaftNode>) -> io::Result<()> {
     let (mut answers, frames) = connection.split();
     let requests = Arc::new(tokio::sync::Mutex::new(Requests {
         frames,
@@ -87,14 +80,11 @@ where
 /// Sends the answers with the ids of their requests, in order. Answers that are ready together,
 /// such as those that waited for the same log commit, are sent together, so that they wake the
 /// leader only once.
-async fn answer<K>(
+async fn answer(
     results: impl Stream<Item = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>>,
     ids: &Mutex<VecDeque<u64>>,
-    answers: &mut K,
-) -> io::Result<()>
-where
-    K: Sink<Bytes, Error = io::Error> + Unpin,
-{
+    answers: &mut (impl Sink<Bytes, Error = io::Error> + Unpin),
+) -> io::Result<()> {
     let mut results = std::pin::pin!(results.ready_chunks(MAX_BATCH));
     while let Some(ready) = results.next().await {
         for result in ready {
@@ -104,21 +94,19 @@ where
             };
             let result = result.map(|appended| appended.map_err(Into::into));
             let message = AppendResponse(result.map_err(|fatal| fatal.to_string()));
-            frame::feed(answers, &Envelope { id, message }).await?;
+            let frame = Bytes::from(Envelope { id, message }.to_wire());
+            answers.feed(frame).await?;
         }
         answers.flush().await?;
     }
     Ok(())
 }
 
-fn session_stream<S>(
+fn session_stream(
     session: u64,
-    requests: Arc<tokio::sync::Mutex<Requests<S>>>,
+    requests: Arc<tokio::sync::Mutex<Requests>>,
     ids: Arc<Mutex<VecDeque<u64>>>,
-) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
     futures::stream::unfold((requests, ids), move |(requests, ids)| async move {
         let append = requests.lock().await.next(session).await?;
         ids.lock().push_back(append.id);
@@ -138,12 +126,12 @@ mod tests {
 
     /// Records the frames, and their number at each flush.
     #[derive(Default)]
-    struct Wire {
+    struct Recorder {
         fed: Vec<Bytes>,
         flushed: Vec<usize>,
     }
 
-    impl Sink<Bytes> for Wire {
+    impl Sink<Bytes> for Recorder {
         type Error = io::Error;
 
         fn poll_ready(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -175,7 +163,7 @@ mod tests {
         let ids = Mutex::new(VecDeque::from([7, 8, 9]));
         let (sender, mut results) = mpsc::channel(8);
         let results = futures::stream::poll_fn(move |context| results.poll_recv(context));
-        let mut wire = Wire::default();
+        let mut wire = Recorder::default();
         for index in [1, 2] {
             sender.try_send(Ok(Ok(matching(index)))).unwrap();
         }
@@ -196,7 +184,7 @@ mod tests {
     #[tokio::test]
     async fn an_answer_without_a_request_is_an_error() {
         let results = futures::stream::iter([Ok(Ok(matching(1)))]);
-        let (ids, mut wire) = (Mutex::default(), Wire::default());
+        let (ids, mut wire) = (Mutex::default(), Recorder::default());
         assert!(answer(results, &ids, &mut wire).await.is_err());
     }
 }

@@ -4,7 +4,6 @@ use std::io;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use rkv_types::MachineName;
 
@@ -24,13 +23,10 @@ const MAX_RUNNING: usize = 2 * MAX_SHARING;
 const MAX_RUNNING_BYTES: usize = MAX_RUNNING * MAX_SHARING_BYTES;
 
 /// Proposes the commands of a connection and answers with their outcomes.
-pub(super) async fn serve_forwards<S>(
-    connection: Connection<S>,
+pub(super) async fn serve_forwards(
+    connection: Connection,
     consensus: &Consensus,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+) -> io::Result<()> {
     run_commands(connection, |command| propose(command, consensus)).await
 }
 
@@ -53,14 +49,10 @@ async fn propose(command: ClientCommand, consensus: &Consensus) -> Outcome {
 }
 
 /// Runs the commands concurrently, until the connection fails or the follower closes it.
-async fn run_commands<S, F>(
-    mut connection: Connection<S>,
+async fn run_commands<F: Future<Output = Outcome>>(
+    mut connection: Connection,
     start: impl Fn(ClientCommand) -> F,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-    F: Future<Output = Outcome>,
-{
+) -> io::Result<()> {
     let mut running = FuturesUnordered::new();
     let mut running_bytes = 0;
     loop {
@@ -94,11 +86,7 @@ where
 }
 
 /// Adds an outcome to the write buffer. A response that is too long for a frame fails only its own command.
-fn answer<S: AsyncWrite + Unpin>(
-    connection: &mut Connection<S>,
-    id: u64,
-    outcome: Outcome,
-) -> io::Result<()> {
+fn answer(connection: &mut Connection, id: u64, outcome: Outcome) -> io::Result<()> {
     let written = write_with_id(connection, id, ForwardedOutcome(outcome));
     written.or_else(|error| {
         let unknown = ProposeError::Unknown(error.to_string());
@@ -112,7 +100,8 @@ mod tests {
     use futures::SinkExt;
 
     use super::*;
-    use crate::peers::frame::{self, MAX_HANDSHAKE_BYTES};
+    use crate::peers::frame::MAX_HANDSHAKE_BYTES;
+    use crate::peers::testing::connections;
 
     async fn execute(command: ClientCommand) -> Outcome {
         match &command.bytes[..] {
@@ -124,8 +113,7 @@ mod tests {
 
     /// Sends the commands together, with their positions as ids, and returns the first `count` answers.
     async fn exchange(texts: &[&'static str], count: usize) -> Vec<(u64, Outcome)> {
-        let (follower, leader) = tokio::io::duplex(1 << 20);
-        let mut follower = frame::connection(follower);
+        let (mut follower, leader) = connections().await;
         for (id, text) in (0..).zip(texts) {
             let command = ClientCommand {
                 bytes: Bytes::from_static(text.as_bytes()),
@@ -133,13 +121,15 @@ mod tests {
             };
             write_with_id(&mut follower, id, command).unwrap();
         }
-        SinkExt::<Bytes>::flush(&mut follower).await.unwrap();
-        let answers = follower.take(count).map(|frame| {
-            let answer: Envelope<ForwardedOutcome> = decode_message(frame.unwrap()).unwrap();
-            (answer.id, answer.message.0)
-        });
-        let served = run_commands(frame::connection(leader), execute);
-        tokio::join!(answers.collect::<Vec<_>>(), served).0
+        let answers = async move {
+            SinkExt::<Bytes>::flush(&mut follower).await.unwrap();
+            let answers = follower.take(count).map(|frame| {
+                let answer: Envelope<ForwardedOutcome> = decode_message(frame.unwrap()).unwrap();
+                (answer.id, answer.message.0)
+            });
+            answers.collect::<Vec<_>>().await
+        };
+        tokio::join!(answers, run_commands(leader, execute)).0
     }
 
     #[tokio::test]

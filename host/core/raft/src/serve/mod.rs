@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::consensus::Consensus;
 use crate::peers::dial::tune;
-use crate::peers::frame;
+use crate::peers::frame::{self, Connection, overdue};
 use crate::peers::handshake::{Hello, Lane, Refusal, Support, Welcome, answer_hello, first_frame};
 use crate::peers::inquiry;
 use admission::{PeerSlot, Peers};
@@ -58,7 +58,7 @@ pub async fn serve(
     let server = Arc::new(PeerServer {
         consensus,
         http,
-        peers: Arc::default(),
+        peers: Peers::default(),
         log: LogThrottle::new(),
     });
     loop {
@@ -104,7 +104,7 @@ fn is_disconnect(error: &io::Error) -> bool {
 struct PeerServer {
     consensus: Arc<Consensus>,
     http: mpsc::Sender<NetStream>,
-    peers: Arc<Peers>,
+    peers: Peers,
     log: LogThrottle,
 }
 
@@ -117,50 +117,8 @@ impl PeerServer {
     ) -> io::Result<()> {
         tune(&stream)?;
         let mut slot = None;
-        let greeted = async {
-            let node = &self.consensus.node;
-            let accepted = node
-                .local
-                .tls
-                .accept(stream, |id, cluster| node.note_call(id, cluster, false));
-            let accepted = timeout(TLS_DEADLINE, accepted).await;
-            let (stream, proof) = accepted.map_err(|_| {
-                let text = format!("no handshake within {TLS_DEADLINE:?}");
-                io::Error::new(io::ErrorKind::TimedOut, text)
-            })??;
-            let mut connection = frame::connection(stream);
-            let first = first_frame(&mut connection).await?;
-            // An inquiry keeps the slot of its handshake, which limits how many are served at once.
-            if let Some(asked) = inquiry::decode(&first) {
-                let response = inquiries::answer(asked?, &proof, &self.consensus).await;
-                return inquiry::respond(&mut connection, response)
-                    .await
-                    .map(|()| None);
-            }
-            let received = answer_hello(&mut connection, first, async |hello: &Hello| {
-                if hello.lane != Lane::Invite {
-                    node.note_call(hello.to, hello.cluster, true);
-                }
-                let tls = &node.local.tls;
-                let is_alone = node.view().membership().nodes().count() == 1;
-                let proof = match &proof {
-                    // A cluster requires certificates a moment after its founder has started, which may have restored data.
-                    Proof::Unneeded if tls.join().is_some() && is_alone => Proof::Missing,
-                    // While a cluster changes over to TLS, its members use their proof for joins.
-                    Proof::Joiner if tls.is_required() => Proof::Missing,
-                    Proof::Joiner => Proof::Unneeded,
-                    proof => proof.clone(),
-                };
-                expect_proof(&proof, hello)?;
-                let welcome = admit(hello, &self.consensus).await?;
-                slot = Some(self.slot_for(hello)?);
-                Ok(welcome)
-            });
-            let received = received.await?;
-            Ok::<_, io::Error>(Some((connection, received)))
-        };
         let greeted = tokio::select! {
-            greeted = greeted => greeted?,
+            greeted = self.greet(stream, &mut slot) => greeted?,
             () = handshake.evicted() => {
                 let text = "it made room for newer connections before its handshake was done";
                 return Err(io::Error::other(text));
@@ -200,6 +158,47 @@ impl PeerServer {
             }
             Lane::Invite => Ok(()),
         }
+    }
+
+    /// Does the handshake, and takes a `slot` if the caller is admitted. `None` after an inquiry, which ends the connection.
+    async fn greet(
+        &self,
+        stream: TcpStream,
+        slot: &mut Option<PeerSlot>,
+    ) -> io::Result<Option<(Connection, Result<Hello, Refusal>)>> {
+        let node = &self.consensus.node;
+        let tls = &node.local.tls;
+        let accepted = tls.accept(stream, |id, cluster| node.note_call(id, cluster, false));
+        let accepted = timeout(TLS_DEADLINE, accepted).await;
+        let (stream, proof) = accepted.map_err(|_| overdue("no handshake", TLS_DEADLINE))??;
+        let mut connection = frame::connection(stream);
+        let first = first_frame(&mut connection).await?;
+        // An inquiry keeps the slot of its handshake, which limits how many are served at once.
+        if let Some(asked) = inquiry::decode(&first) {
+            let response = inquiries::answer(asked?, &proof, &self.consensus).await;
+            inquiry::respond(&mut connection, response).await?;
+            return Ok(None);
+        }
+        let received = answer_hello(&mut connection, first, async |hello: &Hello| {
+            if hello.lane != Lane::Invite {
+                node.note_call(hello.to, hello.cluster, true);
+            }
+            let is_alone = node.view().membership().nodes().count() == 1;
+            let proof = match &proof {
+                // A cluster requires certificates a moment after its founder has started, which may have restored data.
+                Proof::Unneeded if tls.join().is_some() && is_alone => Proof::Missing,
+                // While a cluster changes over to TLS, its members use their proof for joins.
+                Proof::Joiner if tls.is_required() => Proof::Missing,
+                Proof::Joiner => Proof::Unneeded,
+                proof => proof.clone(),
+            };
+            expect_proof(&proof, hello)?;
+            let welcome = admit(hello, &self.consensus).await?;
+            *slot = Some(self.slot_for(hello)?);
+            Ok(welcome)
+        });
+        let received = received.await?;
+        Ok(Some((connection, received)))
     }
 
     fn slot_for(&self, hello: &Hello) -> Result<PeerSlot, Refusal> {

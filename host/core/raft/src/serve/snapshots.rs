@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use openraft::raft::SnapshotResponse;
 use openraft::storage::Snapshot;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::base::Receiving;
 use crate::consensus::Consensus;
-use crate::peers::frame::{self, Connection, decode_message};
+use crate::node::RaftNode;
+use crate::peers::frame::{self, Connection};
 use crate::peers::message::{Purpose, SnapshotOffer, SnapshotPart, SnapshotReply};
-use crate::peers::transfer::next_frame;
-use rkv_storage::{IncomingSnapshot, SnapshotId, SnapshotStore};
+use crate::peers::transfer::within;
+use rkv_storage::IncomingSnapshot;
 use rkv_types::failpoint;
 use rkv_wire::{SnapshotMeta, TypeConfig};
 
@@ -28,54 +28,31 @@ const NO_ROOM_PAUSE: Duration = Duration::from_secs(5);
 
 /// Receives one snapshot and installs it. If the connection breaks, the bytes that arrived stay on disk, and the
 /// next offer of the same file is resumed.
-pub(super) async fn receive<S>(
-    connection: &mut Connection<S>,
-    consensus: &Consensus,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let offer: SnapshotOffer = decode_message(next_frame(connection, SENDER_DEADLINE).await?)?;
+pub(super) async fn receive(connection: &mut Connection, consensus: &Consensus) -> io::Result<()> {
+    let node = &consensus.node;
+    let offer: SnapshotOffer = within(SENDER_DEADLINE, frame::receive(connection)).await?;
     let id = offer.id;
     if offer.purpose == Purpose::Repair && consensus.damaged().is_empty() {
-        let reason = "the state of this node is correct again".to_owned();
-        return frame::send(connection, &SnapshotReply::Failed(reason)).await;
+        return refuse(connection, "the state of this node is correct again").await;
     }
     let history = offer.term_changes.iter().copied().chain(id.last_log_id);
-    if !consensus.node.admits_history(offer.vote, history) {
-        let reason = "this node has committed entries that the sender lacks".to_owned();
-        return frame::send(connection, &SnapshotReply::Failed(reason)).await;
+    if !node.admits_history(offer.vote, history) {
+        let reason = "this node has committed entries that the sender lacks";
+        return refuse(connection, reason).await;
     }
     let covered = id.last_log_id.map(|id| id.index);
-    if offer.purpose == Purpose::CatchUp && covered <= consensus.node.machines.dispatched() {
-        // The snapshot is not needed, so skip the transfer. openraft checks the vote, and does not
-        // read a snapshot that it has no use for.
-        let meta = SnapshotMeta {
-            last_log_id: id.last_log_id,
-            ..SnapshotMeta::default()
-        };
-        let snapshot = Snapshot {
-            meta,
-            snapshot: None,
-        };
-        let answer = consensus
-            .node
-            .raft
-            .install_full_snapshot(offer.vote, snapshot)
-            .await;
-        return frame::send(
-            connection,
-            &SnapshotReply::Installed(answer.map_err(io::Error::other)?),
-        )
-        .await;
+    if offer.purpose == Purpose::CatchUp && covered <= node.machines.dispatched() {
+        let response = skip_transfer(node, &offer).await?;
+        return frame::send(connection, &SnapshotReply::Installed(response)).await;
     }
-    let incoming = open(&consensus.node.snapshots, id).await?;
-    let offset = incoming.offset();
-    let (node, copies) = (consensus.node.local.id, &consensus.node.network.copies);
-    let mut reservation = match copies.make_room(node, id.size, offset) {
+    let store = node.snapshots.clone();
+    let incoming = tokio::task::spawn_blocking(move || store.incoming(id)).await?;
+    let incoming = incoming.map_err(io::Error::other)?;
+    let (offset, copies) = (incoming.offset(), &node.network.copies);
+    let mut reservation = match copies.make_room(node.local.id, id.size, offset) {
         Ok(reservation) => reservation,
         Err(error) => {
-            let sent = frame::send(connection, &SnapshotReply::Failed(error.to_string())).await;
+            let sent = refuse(connection, &error.to_string()).await;
             if offer.purpose == Purpose::Repair {
                 tokio::time::sleep(NO_ROOM_PAUSE).await;
                 for machine in consensus.damaged() {
@@ -90,65 +67,68 @@ where
     let show = |bytes: u64| {
         reservation.written(bytes - offset);
         let total_bytes = id.size;
-        *consensus.node.receiving.lock() = Some(Receiving { bytes, total_bytes });
+        *node.receiving.lock() = Some(Receiving { bytes, total_bytes });
     };
     let incoming = receive_parts(connection, incoming, show).await;
-    *consensus.node.receiving.lock() = None;
-    let incoming = incoming?;
+    *node.receiving.lock() = None;
 
-    let install = install(consensus, &offer, incoming);
-    tokio::pin!(install);
+    let mut install = std::pin::pin!(install(consensus, &offer, incoming?));
     let mut still_installing = tokio::time::interval(INSTALLING_INTERVAL);
-    loop {
+    let installed = loop {
         tokio::select! {
-            outcome = &mut install => {
-                let message = match outcome {
-                    Ok(response) => {
-                        consensus.node.network.metrics().snapshots_received.inc();
-                        SnapshotReply::Installed(response)
-                    }
-                    Err(error) => {
-                        tracing::warn!(snapshot = %id, %error, "cannot install a snapshot");
-                        SnapshotReply::Failed(error.to_string())
-                    }
-                };
-                return frame::send(connection, &message).await;
-            }
+            installed = &mut install => break installed,
             _ = still_installing.tick() => frame::send(connection, &SnapshotReply::Installing).await?,
+        }
+    };
+    match installed {
+        Ok(response) => {
+            node.network.metrics().snapshots_received.inc();
+            frame::send(connection, &SnapshotReply::Installed(response)).await
+        }
+        Err(error) => {
+            tracing::warn!(snapshot = %id, %error, "cannot install a snapshot");
+            refuse(connection, &error.to_string()).await
         }
     }
 }
 
-async fn open(store: &SnapshotStore, id: SnapshotId) -> io::Result<IncomingSnapshot> {
-    let store = store.clone();
-    tokio::task::spawn_blocking(move || store.incoming(id))
-        .await?
-        .map_err(io::Error::other)
+async fn refuse(connection: &mut Connection, reason: &str) -> io::Result<()> {
+    frame::send(connection, &SnapshotReply::Failed(reason.to_owned())).await
 }
 
-async fn receive_parts<S>(
-    connection: &mut Connection<S>,
+/// Answers the offer of a snapshot that is not needed. openraft checks the vote, and does not read a snapshot that it has
+/// no use for.
+async fn skip_transfer(
+    node: &RaftNode,
+    offer: &SnapshotOffer,
+) -> io::Result<SnapshotResponse<TypeConfig>> {
+    let meta = SnapshotMeta {
+        last_log_id: offer.id.last_log_id,
+        ..SnapshotMeta::default()
+    };
+    let snapshot = Snapshot {
+        meta,
+        snapshot: None,
+    };
+    let answer = node.raft.install_full_snapshot(offer.vote, snapshot).await;
+    answer.map_err(io::Error::other)
+}
+
+async fn receive_parts(
+    connection: &mut Connection,
     mut incoming: IncomingSnapshot,
     mut show_progress: impl FnMut(u64),
-) -> io::Result<IncomingSnapshot>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+) -> io::Result<IncomingSnapshot> {
     loop {
         show_progress(incoming.offset());
-        let frame = next_frame(connection, SENDER_DEADLINE).await?;
+        let SnapshotPart { bytes } = within(SENDER_DEADLINE, frame::receive(connection)).await?;
         failpoint::crash_at("snapshot-receive");
-        let bytes = match decode_message(frame)? {
-            SnapshotPart::Bytes(bytes) => bytes,
-            SnapshotPart::End => return Ok(incoming),
-        };
-        incoming = tokio::task::spawn_blocking(move || {
-            incoming
-                .write_at_end(&bytes)
-                .map(|()| incoming)
-                .map_err(io::Error::other)
-        })
-        .await??;
+        if bytes.is_empty() {
+            return Ok(incoming);
+        }
+        let write = move || incoming.write_at_end(&bytes).map(|()| incoming);
+        let written = tokio::task::spawn_blocking(write).await?;
+        incoming = written.map_err(io::Error::other)?;
     }
 }
 
@@ -160,7 +140,7 @@ async fn install(
     failpoint::crash_at("snapshot-received");
     let verified = tokio::task::spawn_blocking(move || incoming.finish()).await?;
     let file = verified.map_err(io::Error::other)?;
-    let store = &consensus.node.snapshots;
+    let node = &consensus.node;
     if offer.purpose == Purpose::Repair {
         let (damaged, repair) = (consensus.damaged(), file.clone());
         // Use a separate task: a rebuild blocks its task, and this task must keep sending progress
@@ -173,9 +153,9 @@ async fn install(
             }
             outcome
         };
-        let repaired = consensus.node.tasks.run("repair", repaired).await;
+        let repaired = node.tasks.run("repair", repaired).await;
         let repaired = repaired.ok_or_else(|| io::Error::other("the node is shutting down"))?;
-        store.discard(&file).map_err(io::Error::other)?;
+        node.snapshots.discard(&file).map_err(io::Error::other)?;
         return repaired
             .map(|()| SnapshotResponse::new(offer.vote))
             .map_err(io::Error::other);
@@ -184,17 +164,13 @@ async fn install(
         meta: file.meta().clone(),
         snapshot: Some(file.clone()),
     };
-    let installed = consensus
-        .node
-        .raft
-        .install_full_snapshot(offer.vote, snapshot)
-        .await
-        .map_err(io::Error::other);
+    let installed = node.raft.install_full_snapshot(offer.vote, snapshot).await;
+    let installed = installed.map_err(io::Error::other);
     let is_installed = |answer: &SnapshotResponse<TypeConfig>| answer.vote == offer.vote;
     if installed.as_ref().is_ok_and(is_installed) {
-        consensus.node.network.history.receive(&offer.term_changes);
+        node.network.history.receive(&offer.term_changes);
     }
     // openraft keeps a copy if it needs the snapshot.
-    store.discard(&file).map_err(io::Error::other)?;
+    node.snapshots.discard(&file).map_err(io::Error::other)?;
     installed
 }

@@ -3,25 +3,21 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// A network such as `10.0.0.0/8`, or one address.
 #[derive(Debug, Clone, Copy)]
-pub struct Network {
-    bits: u128,
-    /// The number of low bits in which its addresses may differ.
-    free: u32,
-}
-
-fn bits_of(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(it) => it.to_ipv6_mapped().to_bits(),
-        IpAddr::V6(it) => it.to_bits(),
-    }
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Whether the address is in this network. An IPv4 address equals its form in IPv6.
     pub fn contains(&self, address: IpAddr) -> bool {
-        (self.bits ^ bits_of(address)).leading_zeros() + self.free >= u128::BITS
+        let address = match (self.0, address) {
+            (IpNet::V4(_), _) => address.to_canonical(),
+            (IpNet::V6(_), IpAddr::V4(v4)) => v4.to_ipv6_mapped().into(),
+            (IpNet::V6(_), IpAddr::V6(_)) => address,
+        };
+        self.0.contains(&address)
     }
 }
 
@@ -30,15 +26,9 @@ impl FromStr for Network {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const FORM: &str = "write an IP address, or a network such as 10.0.0.0/8";
-        let parts = text.split_once('/');
-        let address = parts.map_or(text, |it| it.0);
-        let address: IpAddr = address.parse().map_err(|_| FORM)?;
-        let width: u32 = if address.is_ipv4() { 32 } else { 128 };
-        let prefix = parts.map_or(Some(width), |it| it.1.parse().ok());
-        Ok(Self {
-            bits: bits_of(address),
-            free: prefix.and_then(|it| width.checked_sub(it)).ok_or(FORM)?,
-        })
+        let one_address = text.parse::<IpAddr>().map(IpNet::from);
+        let network = one_address.or_else(|_| text.parse());
+        network.map(Self).map_err(|_| FORM)
     }
 }
 
@@ -56,6 +46,7 @@ mod tests {
             ("10.0.0.2", "10.0.0.3", false),
             ("0.0.0.0/0", "fd00::1", false),
             ("fd00::/8", "fd12::1", true),
+            ("::ffff:10.0.0.0/104", "10.0.0.1", true),
         ] {
             let parsed: Network = network.parse().unwrap();
             let found = parsed.contains(address.parse().unwrap());

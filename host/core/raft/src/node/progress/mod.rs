@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rkv_types::NodeId;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -31,12 +30,6 @@ const ENTRY_TIME: Duration = Duration::from_secs(4);
 
 /// A peer that stores no entry for this long gets a full probe.
 const SUSPICIOUS: Duration = Duration::from_millis(200);
-
-/// The latest measurements of a node.
-#[derive(Debug, Default)]
-pub(crate) struct Progress {
-    latest: watch::Sender<Arc<Sample>>,
-}
 
 /// The measurements at one moment. Zero stands for no wait.
 #[derive(Debug, Default)]
@@ -208,14 +201,14 @@ impl RaftNode {
         let mut sampler = Sampler::default();
         loop {
             let sample = Arc::new(sampler.sample(&self));
-            self.progress.latest.send_replace(sample);
+            self.progress.send_replace(sample);
             sleep(SAMPLE_INTERVAL).await;
         }
     }
 
     /// The latest measurements.
     pub fn progress(&self) -> Arc<Sample> {
-        Arc::clone(&self.progress.latest.borrow())
+        Arc::clone(&self.progress.borrow())
     }
 
     /// The delay above which a node can be outclassed.
@@ -231,13 +224,8 @@ impl RaftNode {
     /// How long this node has been waiting for its disk. Maps count only after a long wait, because a bulk load makes each
     /// node wait for its flushes in turn.
     fn disk_wait(&self) -> Duration {
-        let of_main = self
-            .machines
-            .main()
-            .view()
-            .file
-            .as_ref()
-            .and_then(|file| file.stalled_for());
+        let main = self.machines.main().view();
+        let of_main = main.file.as_ref().and_then(|file| file.stalled_for());
         self.log.running().max(of_main).unwrap_or_default()
     }
 
@@ -247,24 +235,24 @@ impl RaftNode {
         let peer = sample.peers.get(&from);
         Vitals {
             disk: sample.disk,
-            unanswered: peer.map_or(Duration::ZERO, |it| it.reach.blocked),
+            unanswered: peer.map_or(Duration::ZERO, |peer| peer.reach.blocked),
             delay: sample.delay,
         }
     }
 
     /// Whether another voter would lead much better than this node.
     pub fn is_outclassed(&self) -> bool {
-        self.progress.latest.borrow().outclassed.is_some()
+        self.progress.borrow().outclassed.is_some()
     }
 
     /// Waits until this node has been outclassed for so long that a pause of the whole host, or a late probe, cannot be the
     /// reason. Returns the best successor.
     pub(crate) async fn wait_outclassed(&self) -> NodeId {
-        let mut samples = self.progress.latest.subscribe();
+        let mut samples = self.progress.subscribe();
         loop {
             let outclassed = samples.borrow_and_update().outclassed;
-            if let Some((successor, _)) =
-                outclassed.filter(|it| it.1.elapsed() >= self.stall_limit())
+            if let Some((successor, since)) = outclassed
+                && since.elapsed() >= self.stall_limit()
             {
                 return successor;
             }

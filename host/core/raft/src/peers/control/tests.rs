@@ -1,52 +1,38 @@
 use std::net::Ipv4Addr;
 
 use openraft::raft::AppendEntriesRequest;
-use rkv_types::NodeInfo;
 use rkv_wire::Vote;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
-use super::super::frame::connection;
-use super::super::handshake::{Support, Welcome, receive};
 use super::*;
+use crate::peers::frame::next_frame;
+use crate::peers::testing::{accept_hello, local, plain, target, welcome};
 
 const SHORT: Duration = Duration::from_millis(20);
 const LONG: Duration = Duration::from_secs(60);
 
-async fn lane_and_listener(dir: &std::path::Path) -> (ControlLane, TcpListener) {
+async fn lane_and_listener() -> (ControlLane, TcpListener) {
     // An address of its own, so that no other test gets the port after the listener is closed.
     let ip = Ipv4Addr::new(127, fastrand::u8(1..), fastrand::u8(..), 1);
     let listener = TcpListener::bind((ip, 0)).await.unwrap();
-    let target = Target {
-        id: 2,
-        addr: listener.local_addr().unwrap().to_string(),
-        ..Target::default()
-    };
-    let local = Arc::new(Local::for_test(dir));
-    (ControlLane::new(local, target), listener)
+    (ControlLane::new(local(), target(&listener)), listener)
 }
 
 /// Accepts one connection, and welcomes it after `delay`. A second dial is refused.
-async fn accept_once(listener: TcpListener, delay: impl Future) -> Connection<TcpStream> {
+async fn accept_once(listener: TcpListener, delay: impl Future) -> Connection {
     let (stream, _) = listener.accept().await.unwrap();
     drop(listener);
     delay.await;
-    let mut connection = connection(stream);
-    let welcomed = receive(&mut connection, async |_| {
-        Ok(Welcome {
-            support: Support::own(),
-            id: 2,
-            node: NodeInfo::default(),
-        })
-    });
+    let mut connection = plain(stream);
+    let welcomed = accept_hello(&mut connection, Ok(welcome()));
     welcomed.await.unwrap().unwrap();
     connection
 }
 
 /// Answers the next request with its id.
-async fn answer(connection: &mut Connection<TcpStream>) {
-    let frame = connection.next().await.unwrap().unwrap();
-    let Envelope::<ControlRequest> { id, .. } = decode_message(frame).unwrap();
+async fn answer(connection: &mut Connection) {
+    let Envelope::<ControlRequest> { id, .. } = receive(connection).await.unwrap();
     let message = ControlResponse::ReadIndex(id);
     send(connection, &Envelope { id, message }).await.unwrap();
 }
@@ -54,7 +40,7 @@ async fn answer(connection: &mut Connection<TcpStream>) {
 async fn expect_answer(lane: &ControlLane, request: ControlRequest, id: u64) {
     let answer = lane.call(request, LONG).await;
     assert!(
-        matches!(answer, Ok(ControlResponse::ReadIndex(it)) if it == id),
+        matches!(answer, Ok(ControlResponse::ReadIndex(index)) if index == id),
         "{answer:?}"
     );
 }
@@ -87,8 +73,8 @@ async fn expect_dial(lane: &ControlLane, request: ControlRequest) {
 }
 
 /// A lane with one idle connection, whose request 0 is answered, and the peer's end of that connection.
-async fn connected(dir: &std::path::Path) -> (ControlLane, Connection<TcpStream>) {
-    let (lane, listener) = lane_and_listener(dir).await;
+async fn connected() -> (ControlLane, Connection) {
+    let (lane, listener) = lane_and_listener().await;
     let peer = async {
         let mut connection = accept_once(listener, async {}).await;
         answer(&mut connection).await;
@@ -100,8 +86,7 @@ async fn connected(dir: &std::path::Path) -> (ControlLane, Connection<TcpStream>
 
 #[tokio::test]
 async fn a_request_continues_the_dial_of_one_that_timed_out() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lane, listener) = lane_and_listener(dir.path()).await;
+    let (lane, listener) = lane_and_listener().await;
     let is_late = Notify::new();
     let slow_peer = async { answer(&mut accept_once(listener, is_late.notified()).await).await };
     let requests = async {
@@ -115,8 +100,7 @@ async fn a_request_continues_the_dial_of_one_that_timed_out() {
 #[tokio::test]
 async fn late_requests_keep_their_connection_and_get_only_their_own_answers() {
     for (request, late) in [(heartbeat(), 2), (vote_check(), 8)] {
-        let dir = tempfile::tempdir().unwrap();
-        let (lane, mut peer) = connected(dir.path()).await;
+        let (lane, mut peer) = connected().await;
         for _ in 1..late {
             expect_timeout(&lane, request.clone()).await;
         }
@@ -140,8 +124,7 @@ async fn late_requests_keep_their_connection_and_get_only_their_own_answers() {
 
 #[tokio::test]
 async fn other_requests_do_not_take_the_connection_of_heartbeats() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lane, mut peer) = connected(dir.path()).await;
+    let (lane, mut peer) = connected().await;
     for id in 1..3 {
         tokio::join!(expect_answer(&lane, heartbeat(), id), answer(&mut peer));
         expect_dial(&lane, vote_check()).await;
@@ -150,8 +133,7 @@ async fn other_requests_do_not_take_the_connection_of_heartbeats() {
 
 #[tokio::test]
 async fn only_reports_measure_the_round_trip() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lane, mut peer) = connected(dir.path()).await;
+    let (lane, mut peer) = connected().await;
     assert_eq!(lane.round_trips.distance(), Duration::ZERO);
     let report = ControlRequest::Report {
         durable: crate::peers::Durable::default(),
@@ -168,8 +150,7 @@ async fn a_connection_is_closed_after_too_many_late_answers() {
         (vote_check(), 9),
         (ControlRequest::Status, 1),
     ] {
-        let dir = tempfile::tempdir().unwrap();
-        let (lane, _peer) = connected(dir.path()).await;
+        let (lane, _peer) = connected().await;
         for _ in 0..times {
             expect_timeout(&lane, request.clone()).await;
         }
@@ -179,8 +160,7 @@ async fn a_connection_is_closed_after_too_many_late_answers() {
 
 #[tokio::test]
 async fn a_connection_is_closed_after_an_answer_with_another_id() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lane, mut peer) = connected(dir.path()).await;
+    let (lane, mut peer) = connected().await;
     let message = ControlResponse::IsLatest(true);
     send(&mut peer, &Envelope { id: 0, message }).await.unwrap();
     for _ in 0..2 {
@@ -190,10 +170,9 @@ async fn a_connection_is_closed_after_an_answer_with_another_id() {
 
 #[tokio::test]
 async fn a_late_connection_to_an_old_address_is_closed() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lane, mut peer) = connected(dir.path()).await;
+    let (lane, mut peer) = connected().await;
     let moves = async {
-        peer.next().await.unwrap().unwrap();
+        next_frame(&mut peer).await.unwrap();
         lane.retarget(Target {
             addr: "elsewhere.invalid:1".to_owned(),
             ..lane.target()
@@ -208,10 +187,8 @@ async fn a_late_connection_to_an_old_address_is_closed() {
 
 #[tokio::test]
 async fn heartbeats_do_not_try_one_silent_connection_after_the_other() {
-    let dir = tempfile::tempdir().unwrap();
-    let other_dir = tempfile::tempdir().unwrap();
-    let (lane, _peer) = connected(dir.path()).await;
-    let (other, _other_peer) = connected(other_dir.path()).await;
+    let (lane, _peer) = connected().await;
+    let (other, _other_peer) = connected().await;
     lane.idle.lock().append(&mut other.idle.lock());
     for _ in 0..3 {
         expect_timeout(&lane, heartbeat()).await;

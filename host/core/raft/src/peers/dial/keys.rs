@@ -36,12 +36,12 @@ impl Keys {
             Self::First => !stream.is_downgraded(),
             Self::Rotated => stream.has_tls(),
         };
-        match is_allowed {
-            true => Ok(()),
-            false => Err(io::Error::other(
+        if !is_allowed {
+            return Err(io::Error::other(
                 "the keys of the CAs are not sent without TLS: all nodes need the same settings for TLS between nodes",
-            )),
+            ));
         }
+        Ok(())
     }
 }
 
@@ -67,38 +67,34 @@ pub(crate) fn check_snapshot(
 mod tests {
     use std::sync::Arc;
 
-    use openraft::EntryPayload;
     use openraft::entry::RaftEntry;
     use rkv_auth::{AuthorityPair, Founding, Rotation};
     use rkv_net::node_tls::NodeTls;
     use rkv_net::tls::JoinTls;
     use rkv_types::config::{JoinProof, TlsProtocols};
     use rkv_wire::LogId;
-    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::peers::testing::sockets;
 
     fn entry(kind: Kind) -> Entry {
-        let mut entry = Entry::new_blank(LogId::new_term_index(1, 1));
-        entry.payload = EntryPayload::Normal(Proposal::Auth(kind.into()).into());
-        entry
+        let proposal = Proposal::Auth(kind.into());
+        Entry::new_normal(LogId::new_term_index(1, 1), proposal.into())
     }
 
     /// The dialling end of a connection, from a node with or without a proof for joins.
     async fn dialled(has_proof: bool, has_tls: bool) -> NetStream {
         let join = JoinTls::open(JoinProof::SelfSigned, TlsProtocols::default()).unwrap();
         let tls = NodeTls::new(has_proof.then_some(Arc::new(join)), TlsProtocols::default());
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap());
-        let (stream, accepted) = tokio::join!(stream, listener.accept());
+        let (stream, accepted) = sockets().await;
         let mut stream = if has_tls {
             let (secured, _accepted) = tokio::join!(
-                tls.join().unwrap().connect(stream.unwrap(), "peer:1"),
-                tls.accept(accepted.unwrap().0, |_, _| {})
+                tls.join().unwrap().connect(stream, "peer:1"),
+                tls.accept(accepted, |_, _| {})
             );
             secured.unwrap()
         } else {
-            NetStream::plain(stream.unwrap())
+            NetStream::plain(stream)
         };
         tls.guard(&mut stream, 2);
         stream

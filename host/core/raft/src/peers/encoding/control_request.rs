@@ -11,9 +11,8 @@ use crate::peers::message::{Append, ControlRequest};
 use crate::peers::witness::Durable;
 use rkv_machine::Subject;
 use rkv_types::{MAIN_MACHINE, MachineName};
-use rkv_wire::TypeConfig;
 use rkv_wire::schema::{self, Nothing};
-use rkv_wire::{WireError, impl_wire};
+use rkv_wire::{TypeConfig, WireError, impl_wire};
 
 impl_wire! {
     ControlRequest as ControlRequestMessage;
@@ -63,11 +62,9 @@ struct ProbeMessage {
     padding: Bytes,
 }
 
+/// Refuses `main`.
 fn machine_of(name: &str) -> Result<MachineName, WireError> {
-    match name {
-        MAIN_MACHINE => Ok(MachineName::main()),
-        name => (name.parse()).map_err(|_| WireError::Malformed("the name of a state machine")),
-    }
+    (name.parse()).map_err(|_| WireError::Malformed("the name of a state machine"))
 }
 
 /// A report. Also used for the answer to a report, without `set_back`.
@@ -203,7 +200,6 @@ impl From<&ControlRequest> for ControlRequestMessage {
             ControlRequest::Change(change) => {
                 Question::Change(serde_json::to_vec(change).unwrap_or_default())
             }
-
             ControlRequest::Probe { padding } => Question::Probe(ProbeMessage {
                 padding: padding.clone(),
             }),
@@ -240,21 +236,14 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             )),
             Question::ReadIndex(asked) => Self::ReadIndex(asked.vote.map(Into::into)),
             Question::Status(Nothing {}) => Self::Status,
-            Question::Digest(DigestMessage {
-                subject,
-                index,
-                machine,
-            }) => Self::Digest {
-                subject: match subject {
+            Question::Digest(asked) => Self::Digest {
+                subject: match asked.subject {
                     1 => Subject::Outcomes,
                     2 => Subject::State,
                     _ => return Err(WireError::UnknownKind("the subject of a digest")),
                 },
-                index,
-                machine: match machine.map(|name| name.parse()).transpose() {
-                    Ok(machine) => machine,
-                    Err(_) => return Err(WireError::Malformed("the name of a state machine")),
-                },
+                index: asked.index,
+                machine: asked.machine.as_deref().map(machine_of).transpose()?,
             },
             Question::Donate(DonateMessage { to, least }) => Self::Donate { to, least },
             Question::Report(report) => Self::Report {
@@ -269,11 +258,13 @@ impl TryFrom<ControlRequestMessage> for ControlRequest {
             Question::Change(json) => {
                 serde_json::from_slice(&json).map_or(Self::Unknown, Self::Change)
             }
-
             Question::Probe(ProbeMessage { padding }) => Self::Probe { padding },
             Question::IsLatest(vote) => Self::IsLatest(vote.into()),
             Question::Messages(MessagesMessage { machine, after }) => Self::Messages {
-                machine: machine_of(&machine)?,
+                machine: match machine.as_str() {
+                    MAIN_MACHINE => MachineName::main(),
+                    name => machine_of(name)?,
+                },
                 after,
             },
         })
@@ -294,37 +285,22 @@ impl TryFrom<VoteMessage> for VoteRequest<TypeConfig> {
     type Error = WireError;
 
     fn try_from(message: VoteMessage) -> Result<Self, WireError> {
-        Ok(Self::new(
-            vote_of(message.vote)?,
-            id_of(message.last_log_id),
-        ))
+        let vote = vote_of(message.vote)?;
+        Ok(Self::new(vote, id_of(message.last_log_id)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rkv_wire::Vote;
+    use rkv_wire::{Vote, Wire};
 
     use super::*;
 
-    /// The request for a read index in builds that send no vote.
-    #[derive(Clone, PartialEq, Message)]
-    struct WithoutVote {
-        #[prost(message, optional, tag = "5")]
-        read_index: Option<Nothing>,
-    }
-
-    fn decoded(bytes: &[u8]) -> ControlRequest {
-        let message = <ControlRequestMessage as Message>::decode(bytes).unwrap();
-        ControlRequest::try_from(message).unwrap()
-    }
-
     #[test]
-    fn older_builds_exchange_requests_for_a_read_index_without_the_vote() {
-        let vote = Some(Vote::new_committed(3, 2));
-        let new = ControlRequestMessage::from(&ControlRequest::ReadIndex(vote)).encode_to_vec();
-        assert!(matches!(decoded(&new), ControlRequest::ReadIndex(it) if it == vote));
-        let old = WithoutVote::decode(&new[..]).unwrap().encode_to_vec();
-        assert!(matches!(decoded(&old), ControlRequest::ReadIndex(None)));
+    fn a_request_for_a_read_index_may_have_a_vote() {
+        for vote in [Some(Vote::new_committed(3, 2)), None] {
+            let read = ControlRequest::read(ControlRequest::ReadIndex(vote).to_wire().into());
+            assert!(matches!(read, Ok(ControlRequest::ReadIndex(sent)) if sent == vote));
+        }
     }
 }

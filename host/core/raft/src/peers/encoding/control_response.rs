@@ -7,7 +7,7 @@ use openraft::raft::{TransferLeaderError, VoteResponse};
 use prost::{Message, Oneof};
 
 use super::control_request::ReportMessage;
-use super::{id_of, message_of, vote_of};
+use super::{id_of, known, message_of, vote_of};
 use crate::peers::Vitals;
 use crate::peers::message::{ControlResponse, HeartbeatResponse};
 use rkv_types::StateDigest;
@@ -140,9 +140,16 @@ impl From<&ControlResponse> for ControlResponseMessage {
                 granted: response.vote_granted,
                 last_log_id: message_of(response.last_log_id.as_ref()),
             }),
-            ControlResponse::Heartbeat(response) => Answer::Heartbeat(response.into()),
+            ControlResponse::Heartbeat(response) => {
+                let answer = Some(match response {
+                    HeartbeatResponse::Success => HeartbeatAnswer::Success(Nothing {}),
+                    HeartbeatResponse::Conflict => HeartbeatAnswer::Conflict(Nothing {}),
+                    HeartbeatResponse::HigherVote(vote) => HeartbeatAnswer::HigherVote(vote.into()),
+                });
+                Answer::Heartbeat(HeartbeatAnswerMessage { answer })
+            }
             ControlResponse::TransferLeader(response) => {
-                let answer = match response {
+                let answer = Some(match response {
                     Ok(()) => TransferAnswer::Accepted(Nothing {}),
                     Err(TransferLeaderError::VoteChanged { expected, actual }) => {
                         TransferAnswer::VoteChanged(VotesMessage {
@@ -156,8 +163,7 @@ impl From<&ControlResponse> for ControlResponseMessage {
                             actual: message_of(actual.as_ref()),
                         })
                     }
-                };
-                let answer = Some(answer);
+                });
                 Answer::TransferLeader(TransferAnswerMessage { answer })
             }
             ControlResponse::ReadIndex(index) => Answer::ReadIndex(*index),
@@ -181,7 +187,6 @@ impl From<&ControlResponse> for ControlResponseMessage {
                 padding: padding.clone(),
             }),
             ControlResponse::Donating => Answer::Donating(Nothing {}),
-
             ControlResponse::IsLatest(is_latest) => Answer::IsLatest(*is_latest),
             ControlResponse::Messages(json) => Answer::Messages(json.clone()),
             ControlResponse::Seen(seen) => Answer::Seen(ReportMessage::new(*seen, None)),
@@ -196,17 +201,19 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
     type Error = WireError;
 
     fn try_from(message: ControlResponseMessage) -> Result<Self, WireError> {
-        let answer = message.answer;
-        Ok(match answer.ok_or(WireError::UnknownKind("an answer"))? {
+        Ok(match known(message.answer)? {
             Answer::Vote(answer) => Self::Vote(VoteResponse {
                 vote: vote_of(answer.vote)?,
                 vote_granted: answer.granted,
                 last_log_id: id_of(answer.last_log_id),
             }),
-            Answer::Heartbeat(answer) => Self::Heartbeat(answer.try_into()?),
-            Answer::TransferLeader(TransferAnswerMessage { answer }) => {
-                let answer = answer.ok_or(WireError::UnknownKind("an answer"))?;
-                Self::TransferLeader(match answer {
+            Answer::Heartbeat(heartbeat) => Self::Heartbeat(match known(heartbeat.answer)? {
+                HeartbeatAnswer::Success(Nothing {}) => HeartbeatResponse::Success,
+                HeartbeatAnswer::Conflict(Nothing {}) => HeartbeatResponse::Conflict,
+                HeartbeatAnswer::HigherVote(vote) => HeartbeatResponse::HigherVote(vote.into()),
+            }),
+            Answer::TransferLeader(transfer) => {
+                Self::TransferLeader(match known(transfer.answer)? {
                     TransferAnswer::Accepted(Nothing {}) => Ok(()),
                     TransferAnswer::VoteChanged(votes) => Err(TransferLeaderError::VoteChanged {
                         expected: vote_of(votes.expected)?,
@@ -239,36 +246,9 @@ impl TryFrom<ControlResponseMessage> for ControlResponse {
                 padding: message.padding,
             },
             Answer::Donating(Nothing {}) => Self::Donating,
-
             Answer::IsLatest(is_latest) => Self::IsLatest(is_latest),
             Answer::Messages(json) => Self::Messages(json),
             Answer::Seen(seen) => Self::Seen(seen.durable()),
-        })
-    }
-}
-
-impl From<&HeartbeatResponse> for HeartbeatAnswerMessage {
-    fn from(response: &HeartbeatResponse) -> Self {
-        let answer = match response {
-            HeartbeatResponse::Success => HeartbeatAnswer::Success(Nothing {}),
-            HeartbeatResponse::Conflict => HeartbeatAnswer::Conflict(Nothing {}),
-            HeartbeatResponse::HigherVote(vote) => HeartbeatAnswer::HigherVote(vote.into()),
-        };
-        Self {
-            answer: Some(answer),
-        }
-    }
-}
-
-impl TryFrom<HeartbeatAnswerMessage> for HeartbeatResponse {
-    type Error = WireError;
-
-    fn try_from(message: HeartbeatAnswerMessage) -> Result<Self, WireError> {
-        let answer = message.answer;
-        Ok(match answer.ok_or(WireError::UnknownKind("an answer"))? {
-            HeartbeatAnswer::Success(Nothing {}) => Self::Success,
-            HeartbeatAnswer::Conflict(Nothing {}) => Self::Conflict,
-            HeartbeatAnswer::HigherVote(vote) => Self::HigherVote(vote.into()),
         })
     }
 }

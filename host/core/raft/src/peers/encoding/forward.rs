@@ -5,23 +5,14 @@ use prost::{Message, Oneof};
 
 use crate::base::{ClientCommand, ProposeError};
 use crate::peers::forward::ForwardedOutcome;
-use rkv_types::{Failure, NodeInfo, TrapKind};
+use rkv_types::{Failure, NodeInfo};
 use rkv_wire::schema::{FailureMessage, Nothing, Trap};
-use rkv_wire::{Wire, WireError, impl_wire, put, take};
+use rkv_wire::{Wire, WireError, impl_wire};
 
 impl_wire! {
     ForwardedOutcome as OutcomeMessage;
 }
-
-impl Wire for ClientCommand {
-    fn write(&self, buffer: &mut Vec<u8>) {
-        put(self, buffer);
-    }
-
-    fn read(bytes: Bytes) -> Result<Self, WireError> {
-        take(bytes)
-    }
-}
+impl_wire! { ClientCommand }
 
 #[derive(Clone, PartialEq, Message)]
 struct OutcomeMessage {
@@ -114,9 +105,7 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
                 code: failure.code,
                 message: failure.message.clone(),
             }),
-            Err(ProposeError::Trapped(kind)) => Outcome::Trapped(Trap {
-                code: kind.code().into(),
-            }),
+            Err(ProposeError::Trapped(kind)) => Outcome::Trapped(kind.into()),
             Err(ProposeError::Unknown(reason)) => Outcome::Unknown(reason.clone()),
             Err(ProposeError::NotLeader { id, node }) => Outcome::NotLeader(LeaderMessage {
                 id: *id,
@@ -167,10 +156,7 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
             Outcome::Refused(FailureMessage { code, message }) => {
                 ProposeError::Refused(Failure { code, message })
             }
-            Outcome::Trapped(Trap { code }) => {
-                let kind = u8::try_from(code).ok().and_then(TrapKind::from_code);
-                ProposeError::Trapped(kind.ok_or(WireError::UnknownKind("a trap"))?)
-            }
+            Outcome::Trapped(trap) => ProposeError::Trapped(trap.try_into()?),
             Outcome::Unknown(reason) => ProposeError::Unknown(reason),
             Outcome::NotLeader(LeaderMessage { id, node }) => ProposeError::NotLeader {
                 id,
@@ -206,7 +192,7 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rkv_auth::Kind;
+    use rkv_types::TrapKind;
 
     #[test]
     fn every_outcome_is_read_back() {
@@ -251,29 +237,6 @@ mod tests {
             let outcome = ForwardedOutcome(outcome);
             let read = ForwardedOutcome::read(outcome.to_wire().into());
             assert_eq!(read, Ok(outcome));
-        }
-    }
-
-    #[test]
-    fn a_command_is_read_back() {
-        for is_id_from_client in [false, true] {
-            let command = ClientCommand {
-                bytes: Bytes::from_static(b"set"),
-                timeout_ms: 1_500,
-                request_id: Some("a-1".to_owned()),
-                is_id_from_client,
-                protocol: Some("rkv:kv@2".to_owned()),
-                idempotency_key: Some("k".to_owned()),
-                is_small: true,
-                caller: Some("alice".to_owned()),
-                auth_revision: 7,
-                change: Some(Box::new(Kind::AddRole("r".to_owned()).into())),
-                machine: Some("jobs".to_owned()),
-                token: Some("9f".to_owned()),
-                is_renewal: true,
-            };
-            let read = ClientCommand::read(command.to_wire().into());
-            assert_eq!(read, Ok(command));
         }
     }
 }

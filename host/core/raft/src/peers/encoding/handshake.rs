@@ -31,9 +31,9 @@ struct HelloMessage {
     to: u64,
     #[prost(bytes = "bytes", optional, tag = "8")]
     to_instance: Option<Bytes>,
-    /// 1: control, 2: append, 3: snapshot, 4: invite, 5: forward, 6: HTTP.
-    #[prost(uint32, tag = "9")]
-    lane: u32,
+    /// A [`Lane`].
+    #[prost(int32, tag = "9")]
+    lane: i32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -101,14 +101,7 @@ impl From<&Hello> for HelloMessage {
             from_instance: Bytes::copy_from_slice(&hello.from_instance.0),
             to: hello.to,
             to_instance: to_instance.map(|instance| Bytes::copy_from_slice(&instance.0)),
-            lane: match hello.lane {
-                Lane::Control => 1,
-                Lane::Append => 2,
-                Lane::Snapshot => 3,
-                Lane::Invite => 4,
-                Lane::Forward => 5,
-                Lane::Http => 6,
-            },
+            lane: hello.lane.into(),
         }
     }
 }
@@ -129,15 +122,7 @@ impl TryFrom<HelloMessage> for Hello {
             from_instance: instance(&message.from_instance)?,
             to: message.to,
             to_instance: message.to_instance.as_deref().map(instance).transpose()?,
-            lane: match message.lane {
-                1 => Lane::Control,
-                2 => Lane::Append,
-                3 => Lane::Snapshot,
-                4 => Lane::Invite,
-                5 => Lane::Forward,
-                6 => Lane::Http,
-                _ => return Err(WireError::UnknownKind("a lane")),
-            },
+            lane: Lane::try_from(message.lane).map_err(|_| WireError::UnknownKind("a lane"))?,
         })
     }
 }

@@ -4,22 +4,21 @@ use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, StreamAppendError};
 use prost::{Message, Oneof};
 
-use super::{OptionalLogId, id_of, message_of, vote_of};
+use super::{id_of, known, message_of, vote_of};
 use crate::peers::message::{
     Append, AppendResponse, Purpose, SnapshotOffer, SnapshotPart, SnapshotReply,
 };
 use rkv_storage::SnapshotId;
 use rkv_wire::schema::{self, Nothing};
-use rkv_wire::{Entry, TypeConfig};
-use rkv_wire::{WireError, array, impl_wire};
+use rkv_wire::{Entry, TypeConfig, WireError, array, impl_wire};
 
 impl_wire! {
     Append as AppendMessage;
     AppendResponse as AppendResponseMessage;
     SnapshotOffer as OfferMessage;
-    SnapshotPart as PartMessage;
     SnapshotReply as ReplyMessage;
 }
+impl_wire! { SnapshotPart }
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct AppendMessage {
@@ -53,6 +52,12 @@ enum Appended {
     Failed(String),
 }
 
+#[derive(Clone, Copy, PartialEq, Message)]
+struct OptionalLogId {
+    #[prost(message, optional, tag = "1")]
+    log_id: Option<schema::LogId>,
+}
+
 #[derive(Clone, PartialEq, Message)]
 struct OfferMessage {
     #[prost(message, optional, tag = "1")]
@@ -67,13 +72,6 @@ struct OfferMessage {
     is_repair: bool,
     #[prost(message, repeated, tag = "6")]
     term_changes: Vec<schema::LogId>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct PartMessage {
-    /// Empty at the end.
-    #[prost(bytes = "bytes", tag = "1")]
-    bytes: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -149,15 +147,12 @@ impl TryFrom<AppendResponseMessage> for AppendResponse {
     type Error = WireError;
 
     fn try_from(message: AppendResponseMessage) -> Result<Self, WireError> {
-        let answer = message.answer;
-        Ok(Self(
-            match answer.ok_or(WireError::UnknownKind("an answer"))? {
-                Appended::Matching(matching) => Ok(Ok(id_of(matching.log_id))),
-                Appended::Conflict(id) => Ok(Err(StreamAppendError::Conflict(id.into()))),
-                Appended::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.into()))),
-                Appended::Failed(reason) => Err(reason),
-            },
-        ))
+        Ok(Self(match known(message.answer)? {
+            Appended::Matching(matching) => Ok(Ok(id_of(matching.log_id))),
+            Appended::Conflict(id) => Ok(Err(StreamAppendError::Conflict(id.into()))),
+            Appended::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.into()))),
+            Appended::Failed(reason) => Err(reason),
+        }))
     }
 }
 
@@ -195,26 +190,6 @@ impl TryFrom<OfferMessage> for SnapshotOffer {
     }
 }
 
-impl From<&SnapshotPart> for PartMessage {
-    fn from(part: &SnapshotPart) -> Self {
-        let bytes = match part {
-            SnapshotPart::Bytes(bytes) => bytes.clone(),
-            SnapshotPart::End => Bytes::new(),
-        };
-        Self { bytes }
-    }
-}
-
-impl From<PartMessage> for SnapshotPart {
-    fn from(message: PartMessage) -> Self {
-        if message.bytes.is_empty() {
-            Self::End
-        } else {
-            Self::Bytes(message.bytes)
-        }
-    }
-}
-
 impl From<&SnapshotReply> for ReplyMessage {
     fn from(reply: &SnapshotReply) -> Self {
         let answer = match reply {
@@ -235,8 +210,7 @@ impl TryFrom<ReplyMessage> for SnapshotReply {
     type Error = WireError;
 
     fn try_from(message: ReplyMessage) -> Result<Self, WireError> {
-        let answer = message.answer;
-        Ok(match answer.ok_or(WireError::UnknownKind("an answer"))? {
+        Ok(match known(message.answer)? {
             SnapshotAnswer::Resume(offset) => Self::Resume(offset),
             SnapshotAnswer::Installing(Nothing {}) => Self::Installing,
             SnapshotAnswer::Installed(vote) => Self::Installed(SnapshotResponse::new(vote.into())),

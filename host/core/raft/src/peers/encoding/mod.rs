@@ -7,15 +7,11 @@ mod forward;
 mod handshake;
 mod lanes;
 
-use prost::Message;
+use rkv_wire::{LogId, Vote, WireError, schema};
 
-use rkv_wire::{LogId, Vote};
-use rkv_wire::{WireError, schema};
-
-#[derive(Clone, Copy, PartialEq, Message)]
-struct OptionalLogId {
-    #[prost(message, optional, tag = "1")]
-    log_id: Option<schema::LogId>,
+/// A `oneof` is empty if its kind is from a newer build.
+fn known<T>(answer: Option<T>) -> Result<T, WireError> {
+    answer.ok_or(WireError::UnknownKind("an answer"))
 }
 
 fn vote_of(vote: Option<schema::Vote>) -> Result<Vote, WireError> {

@@ -18,7 +18,7 @@ use crate::peers::dial::{Target, dial};
 use crate::peers::frame::{Connection, decode_message, flush_or_read};
 use crate::peers::handshake::Lane;
 use crate::peers::message::Envelope;
-use rkv_net::stream::{NetStream, socket};
+use rkv_net::stream::socket;
 use rkv_net::tasks::Tasks;
 
 /// The most shared connections to one leader. All but one are retired and wait for their last outcomes.
@@ -139,10 +139,11 @@ impl Link {
             Ok(Err(_)) => (NotSent::Retired, "this node is shutting down"),
             Err(_) => (NotSent::Timeout, NO_ANSWER),
         };
-        Err(match ticket.claim() {
-            true => Failure::NotSent(if_unsent),
-            false => Failure::Unanswered(if_sent.to_owned()),
-        })
+        if ticket.claim() {
+            Err(Failure::NotSent(if_unsent))
+        } else {
+            Err(Failure::Unanswered(if_sent.to_owned()))
+        }
     }
 }
 
@@ -196,7 +197,7 @@ struct Pending {
 /// An established connection.
 struct Session {
     local: Arc<Local>,
-    connection: Connection<NetStream>,
+    connection: Connection,
     queue: mpsc::Receiver<Request>,
     /// True until the first batch of commands.
     is_new: bool,
@@ -310,14 +311,15 @@ impl Session {
         let is_due = |_: &u64, pending: &mut Pending| pending.ticket.until <= now;
         let expired: Vec<_> = self.pending.extract_if(.., is_due).collect();
         let received = self.received;
-        if expired.iter().any(|(_, it)| it.received_before == received) {
+        let heard_nothing = |(_, pending): &(u64, Pending)| pending.received_before == received;
+        if expired.iter().any(heard_nothing) {
             self.retire().await;
         }
         for (_, pending) in expired {
             let failure = Failure::Unanswered(NO_ANSWER.to_owned());
             let _ = pending.reply.send(Err(failure));
         }
-        if let Some(next) = self.pending.values().map(|it| it.ticket.until).min() {
+        if let Some(next) = self.pending.values().map(|sent| sent.ticket.until).min() {
             self.expiry.as_mut().reset(next);
         }
     }

@@ -2,13 +2,13 @@ use std::future::{pending, ready};
 use std::time::Duration;
 
 use futures::future::join_all;
-use futures::{FutureExt, SinkExt, StreamExt};
-use tokio::net::{TcpListener, TcpStream};
+use futures::{FutureExt, StreamExt};
+use tokio::net::TcpListener;
 
 use super::*;
-use crate::peers::frame::{self, decode_message};
-use crate::peers::handshake::{Lane, Support, Welcome, receive};
-use rkv_types::NodeInfo;
+use crate::peers::frame::{decode_message, send};
+use crate::peers::handshake::Lane;
+use crate::peers::testing::{accept_hello, local, plain, target, welcome};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -17,27 +17,18 @@ struct Pair {
     forwarder: Forwarder,
     listener: TcpListener,
     target: Target,
-    _dir: tempfile::TempDir,
 }
 
 /// The leader's end of a connection.
-struct Accepted(Connection<TcpStream>);
+struct Accepted(Connection);
 
 impl Pair {
     async fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let local = Arc::new(Local::for_test(dir.path()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let target = Target {
-            id: 2,
-            addr: listener.local_addr().unwrap().to_string(),
-            ..Target::default()
-        };
         Self {
-            forwarder: Forwarder::new(local, Tasks::default(), Arc::default()),
+            forwarder: Forwarder::new(local(), Tasks::default(), Arc::default()),
+            target: target(&listener),
             listener,
-            target,
-            _dir: dir,
         }
     }
 
@@ -70,13 +61,8 @@ impl Pair {
     /// Accepts a connection, and reads its first command.
     async fn accept(&self) -> (Accepted, Envelope<ClientCommand>) {
         let (stream, _) = self.listener.accept().await.unwrap();
-        let mut connection = frame::connection(stream);
-        let welcome = Welcome {
-            support: Support::own(),
-            id: 2,
-            node: NodeInfo::default(),
-        };
-        let hello = receive(&mut connection, async |_| Ok(welcome)).await;
+        let mut connection = plain(stream);
+        let hello = accept_hello(&mut connection, Ok(welcome())).await;
         assert_eq!(hello.unwrap().unwrap().lane, Lane::Forward);
         let mut accepted = Accepted(connection);
         let command = accepted.read().await.unwrap();
@@ -101,9 +87,8 @@ impl Accepted {
     }
 
     async fn answer(&mut self, id: u64, outcome: Outcome) {
-        let outcome = ForwardedOutcome(outcome);
-        write_with_id(&mut self.0, id, outcome).unwrap();
-        SinkExt::<Bytes>::flush(&mut self.0).await.unwrap();
+        let message = ForwardedOutcome(outcome);
+        send(&mut self.0, &Envelope { id, message }).await.unwrap();
     }
 
     async fn echo(&mut self, command: Envelope<ClientCommand>) {

@@ -1,9 +1,9 @@
 //! Logs in real files, through the public interface.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-use rkv_wal::{Error, Frame, HardState, LogId, Vote, Wal, new_file};
+use super::{Error, Frame, HardState, LogId, Vote, Wal, new_file};
 
 const SUPERBLOCK: u64 = 4096;
 const EXTENT_HEADER: u64 = 512;
@@ -22,14 +22,30 @@ fn entries(wal: &Wal) -> Vec<(u64, Vec<u8>)> {
     entries.collect::<Result<_, _>>().unwrap()
 }
 
-fn bytes(hex: &str) -> Vec<u8> {
-    let digits: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let pairs = digits
-        .chunks(2)
-        .map(|pair| std::str::from_utf8(pair).unwrap());
-    pairs
-        .map(|pair| u8::from_str_radix(pair, 16).unwrap())
-        .collect()
+fn bytes(digits: &str) -> Vec<u8> {
+    hex::decode(digits.replace(char::is_whitespace, "")).unwrap()
+}
+
+/// Commits a frame with one entry.
+fn append(wal: &mut Wal, index: u64, entry: &[u8]) {
+    let mut frame = Frame::default();
+    frame.append(index, |buffer| buffer.extend(entry)).unwrap();
+    wal.commit(&mut frame).unwrap();
+}
+
+/// A log with one entry of 1,000 bytes in each commit. It is reopened before each commit.
+fn log_of(commits: u64) -> File {
+    let file = tempfile::tempfile().unwrap();
+    file.write_all_at(&new_file([7; 16], 16 << 10), 0).unwrap();
+    for index in 0..commits {
+        append(&mut open(&file).unwrap(), index, &[b'a'; 1_000]);
+    }
+    file
+}
+
+/// The file offset of a byte in an entry of [`log_of`]. An entry's frame has 29 further bytes, and is aligned to 8.
+fn within(frame: u64) -> u64 {
+    SUPERBLOCK + EXTENT_HEADER + frame * 1_032 + 500
 }
 
 /// The first bytes of a log that a node wrote before this crate existed: the membership, a vote,
@@ -76,27 +92,13 @@ fn an_older_log_can_be_read() {
 
 #[test]
 fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("log.wal");
-    std::fs::write(&path, new_file([7; 16], 16 << 10)).unwrap();
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(path)
-        .unwrap();
+    let file = log_of(0);
     let mut wal = open(&file).unwrap();
     for index in 0..3 {
-        let mut frame = Frame::default();
-        frame
-            .append(index, |buffer| buffer.extend([b'a'; 8]))
-            .unwrap();
-        wal.commit(&mut frame).unwrap();
+        append(&mut wal, index, &[b'a'; 1_000]);
     }
     let written = entries(&wal);
     drop(wal);
-    // Each frame has a header of 16 bytes, an entry's kind, index and length, and 8 bytes.
-    let frame_bytes = 16 + 1 + 8 + 4 + 8 + 3;
-    let within = |frame: u64| SUPERBLOCK + EXTENT_HEADER + frame * frame_bytes + 30;
 
     file.write_all_at(b"b", within(2)).unwrap();
     let error = open(&file).unwrap_err().to_string();
@@ -116,8 +118,7 @@ fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
 
 #[test]
 fn a_purge_beyond_the_last_entry_is_kept() {
-    let file = tempfile::tempfile().unwrap();
-    file.write_all_at(&new_file([7; 16], 16 << 10), 0).unwrap();
+    let file = log_of(0);
     let purged = LogId { term: 3, index: 40 };
     let mut frame = Frame::default();
     frame.append(0, |_| {}).unwrap();
@@ -136,27 +137,11 @@ fn a_purge_beyond_the_last_entry_is_kept() {
 /// The header of an extent and its first frame share one sync, so either may reach the disk alone.
 #[test]
 fn a_first_frame_without_its_extent_header_is_dropped_unless_it_has_a_receipt() {
-    let file = tempfile::tempfile().unwrap();
-    file.write_all_at(&new_file([7; 16], 16 << 10), 0).unwrap();
-    let mut frame = Frame::default();
-    frame.append(0, |_| {}).unwrap();
-    open(&file).unwrap().commit(&mut frame).unwrap();
+    let file = log_of(1);
     file.write_all_at(&[0; 500], SUPERBLOCK).unwrap();
     assert!(open(&file).is_err());
     file.write_all_at(&[0; 12], SUPERBLOCK + RECEIPT).unwrap();
     assert_eq!(entries(&open(&file).unwrap()), []);
-}
-
-/// A log with one entry of 1,000 bytes in each commit. It is reopened before each commit.
-fn log_of(commits: u64) -> File {
-    let file = tempfile::tempfile().unwrap();
-    file.write_all_at(&new_file([7; 16], 16 << 10), 0).unwrap();
-    for index in 0..commits {
-        let mut frame = Frame::default();
-        frame.append(index, |it| it.extend([b'a'; 1_000])).unwrap();
-        open(&file).unwrap().commit(&mut frame).unwrap();
-    }
-    file
 }
 
 #[test]
@@ -196,8 +181,6 @@ fn an_empty_frame_does_not_end_the_log() {
 
 #[test]
 fn only_a_log_that_has_lost_its_last_commit_can_be_salvaged() {
-    // An entry's frame has 29 further bytes, and is aligned to 8.
-    let within = |frame: u64| SUPERBLOCK + EXTENT_HEADER + frame * 1_032 + 500;
     let salvage = |file: &File| Wal::salvage(Box::new(file.try_clone().unwrap()), "log.wal".into());
     let file = log_of(3);
     file.write_all_at(b"b", within(1)).unwrap();
@@ -211,8 +194,6 @@ fn only_a_log_that_has_lost_its_last_commit_can_be_salvaged() {
         open(&file),
         Err(Error::LostCommit { frame: 2, .. })
     ));
-    let mut frame = Frame::default();
-    frame.append(2, |it| it.push(b'c')).unwrap();
-    wal.commit(&mut frame).unwrap();
+    append(&mut wal, 2, b"c");
     assert_eq!(entries(&open(&file).unwrap())[2], (2, b"c".to_vec()));
 }
