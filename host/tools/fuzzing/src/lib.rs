@@ -13,6 +13,14 @@ mod snapshot;
 mod tests;
 
 pub use messages::messages;
+/// A snapshot of etcd, as `rkvd restore` reads it.
+pub use rkv_etcd_file::fuzz::file as etcd_file;
+/// A connection between nodes. The first byte selects the kind of connection and the direction.
+pub use rkv_raft::fuzz::frames as raft_frames;
+/// The token of an end user, the keys of its issuer, and the address that a proxy gives for a visitor.
+pub use rkv_server::fuzz::end_users;
+/// The target of an HTTP request: path and query.
+pub use rkv_server::fuzz::target as http_target;
 pub use snapshot::snapshot;
 
 /// The maximum size of an uploaded module in a test, in bytes.
@@ -20,26 +28,6 @@ const MAX_MODULE_BYTES: usize = 64 << 10;
 
 /// The maximum length of an error for a module, in bytes.
 const MAX_ERROR_BYTES: usize = 4 << 10;
-
-/// A connection between nodes. The first byte selects the kind of connection and the direction.
-pub fn raft_frames(data: &[u8]) {
-    rkv_raft::fuzz::frames(data);
-}
-
-/// A snapshot of etcd, as `rkvd restore` reads it.
-pub fn etcd_file(data: &[u8]) {
-    rkv_etcd_file::fuzz::file(data);
-}
-
-/// The target of an HTTP request: path and query.
-pub fn http_target(data: &[u8]) {
-    rkv_server::fuzz::target(data);
-}
-
-/// The token of an end user, the keys of its issuer, and the address that a proxy gives for a visitor.
-pub fn end_users(data: &[u8]) {
-    rkv_server::fuzz::end_users(data);
-}
 
 /// An uploaded module. It is accepted, or refused with a short error on one line.
 pub fn component(data: &[u8]) {

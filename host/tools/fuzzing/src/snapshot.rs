@@ -1,9 +1,8 @@
 use std::fs;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use sha2::{Digest, Sha256};
 
 use rkv_storage::SnapshotFile;
+use sha2::{Digest, Sha256};
+use tempfile::NamedTempFile;
 
 /// A snapshot file. If the first byte is `R`, the rest is the file itself. If it is `S`, the rest
 /// is the header and the chunks, each preceded by a length of two bytes. The file is then built
@@ -17,21 +16,22 @@ pub fn snapshot(data: &[u8]) {
 }
 
 fn read(bytes: &[u8]) {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    let name = format!("rkv-fuzz-{}-{number}", std::process::id());
-    let path = std::env::temp_dir().join(name);
-    fs::write(&path, bytes).expect("a temporary file");
-    if let Ok(file) = SnapshotFile::open(&path) {
+    let stored = store(bytes);
+    if let Ok(file) = SnapshotFile::open(stored.path()) {
         assert!(file.size() == bytes.len() as u64);
         rkv_machine::fuzz::read(&file);
     }
-    fs::remove_file(&path).expect("the temporary file");
+}
+
+fn store(bytes: &[u8]) -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a temporary file");
+    fs::write(&file, bytes).expect("room for the file");
+    file
 }
 
 /// Builds a file with valid lengths and checksums.
 fn sealed(contents: &[u8]) -> Vec<u8> {
-    let mut pieces = Pieces(contents);
+    let mut pieces = pieces(contents);
     let header = pieces.next().unwrap_or_default();
     let mut file = b"RKVSNAP\0".to_vec();
     file.extend(3_u32.to_le_bytes());
@@ -65,18 +65,14 @@ fn length(bytes: &[u8]) -> [u8; 4] {
 }
 
 /// Splits the input into pieces. The last one may be shorter than its length says.
-struct Pieces<'a>(&'a [u8]);
-
-impl<'a> Iterator for Pieces<'a> {
-    type Item = &'a [u8];
-
-    fn next(&mut self) -> Option<&'a [u8]> {
-        let (length, rest) = self.0.split_first_chunk::<2>()?;
+fn pieces(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = input.split_first_chunk::<2>()?;
         let length = usize::from(u16::from_le_bytes(*length));
         let (piece, rest) = rest.split_at(length.min(rest.len()));
-        self.0 = rest;
+        input = rest;
         Some(piece)
-    }
+    })
 }
 
 /// A valid file, a truncated one, and the content of a file.
@@ -99,10 +95,6 @@ pub(super) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
 /// Otherwise the fuzzer would never get past the first bytes of a file.
 #[test]
 fn a_sealed_file_opens() {
-    let path = std::env::temp_dir().join(format!("rkv-fuzz-{}-sealed", std::process::id()));
     let (_, input) = seeds().swap_remove(0);
-    fs::write(&path, &input[1..]).unwrap();
-    let opened = SnapshotFile::open(&path);
-    fs::remove_file(&path).unwrap();
-    opened.unwrap();
+    SnapshotFile::open(store(&input[1..]).path()).unwrap();
 }

@@ -29,11 +29,8 @@ fn exercise(target: &str, run: fn(&[u8]), seeds: &Seeds, runs: u64) {
         for _ in 0..rng.u8(1..5) {
             mutate(&mut input, &corpus[rng.usize(..corpus.len())].1, &mut rng);
         }
-        attempt(
-            &format!("{target}, seed {seed}, round {round}"),
-            run,
-            &input,
-        );
+        let what = format!("{target}, seed {seed}, round {round}");
+        attempt(&what, run, &input);
     }
 }
 
@@ -115,12 +112,8 @@ fn raft_frames() {
 
 #[test]
 fn snapshot() {
-    exercise(
-        "snapshot",
-        super::snapshot,
-        &super::snapshot::seeds(),
-        5_000,
-    );
+    let seeds = super::snapshot::seeds();
+    exercise("snapshot", super::snapshot, &seeds, 5_000);
 }
 
 #[test]
@@ -131,12 +124,8 @@ fn etcd_file() {
 
 #[test]
 fn messages() {
-    exercise(
-        "messages",
-        super::messages,
-        &super::messages::seeds(),
-        20_000,
-    );
+    let seeds = super::messages::seeds();
+    exercise("messages", super::messages, &seeds, 20_000);
 }
 
 #[test]
