@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use rkv_api::cluster::{Invitation, Upgrade};
 use serde::{Deserialize, Serialize};
 
 use crate::answer::{Answer, Limit};
@@ -97,13 +98,9 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn invite_node(&self) -> Result<String, Error> {
-        #[derive(Deserialize)]
-        struct Invited {
-            join: String,
-        }
         let call = Call::new(Method::POST, "/invitations");
-        let invited: Invited = self.call(call, Repeat::Safe).await?.json()?;
-        Ok(invited.join)
+        let invitation: Invitation = self.call(call, Repeat::Safe).await?.json()?;
+        Ok(invitation.join)
     }
 
     /// The CA certificate that clients need to verify nodes, in PEM format. It can be fetched without TLS, so verify
@@ -157,12 +154,8 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] with the status 409 if a member is older or does not answer.
     pub async fn finish_upgrade(&self) -> Result<u32, Error> {
-        #[derive(Deserialize)]
-        struct Finished {
-            log_version: u32,
-        }
         let call = Call::new(Method::POST, "/upgrade");
-        let finished: Finished = self.call(call, Repeat::Safe).await?.json()?;
+        let finished: Upgrade = self.call(call, Repeat::Safe).await?.json()?;
         Ok(finished.log_version)
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{HeaderValue, StatusCode};
-use serde::Deserialize;
+use rkv_api::access::{Login, NewToken};
 
 use crate::Client;
 use crate::answer::{Answer, Limit};
@@ -28,7 +28,7 @@ const WITHOUT_LOGIN: Duration = Duration::from_secs(10);
 pub(crate) struct Identity {
     shown: Mutex<Option<Shown>>,
     /// A user with a password.
-    login: Option<(String, String)>,
+    login: Option<Login>,
 }
 
 /// The header `Authorization`.
@@ -51,9 +51,10 @@ impl Shown {
     /// user.
     fn token(token: &str) -> Self {
         let token = token.trim();
-        match token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            true => Self::new(format!("Bearer {token}"), None),
-            false => Self::new(format!("Bearer {}", encoded(token)), None),
+        if token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            Self::new(format!("Bearer {token}"), None)
+        } else {
+            Self::new(format!("Bearer {}", encoded(token)), None)
         }
     }
 
@@ -77,7 +78,7 @@ impl Identity {
     pub(crate) fn with_password(user: String, password: String) -> Self {
         Self {
             shown: Mutex::default(),
-            login: Some((user, password)),
+            login: Some(Login { user, password }),
         }
     }
 
@@ -96,13 +97,14 @@ impl Identity {
         if problem.code != "invalid_credentials" || call.target == LOGIN {
             return;
         }
-        let Some((user, password)) = &self.login else {
+        let Some(Login { user, password }) = &self.login else {
             problem.detail = "the token is wrong, has expired, or was revoked".to_owned();
             return;
         };
-        let hint = match password.ends_with(['\n', '\r']) {
-            true => ". It ends with a line break, which counts as a part of it",
-            false => "",
+        let hint = if password.ends_with(['\n', '\r']) {
+            ". It ends with a line break, which counts as a part of it"
+        } else {
+            ""
         };
         problem.detail = format!(
             "the login as {user:?} failed: there is no such user, or the password is wrong{hint}"
@@ -118,10 +120,6 @@ impl Client {
         call: &Call,
         limit: Limit,
     ) -> Result<Answer, Silence> {
-        #[derive(Deserialize)]
-        struct Login {
-            token: String,
-        }
         let transport = &self.shared.transport;
         let send_with = async |shown: Option<Shown>| {
             let mut call = call.clone();
@@ -130,7 +128,7 @@ impl Client {
             transport.send(node, &call, limit).await
         };
         let shown = self.identity.current();
-        let Some((user, password)) = &self.identity.login else {
+        let Some(login @ Login { user, password }) = &self.identity.login else {
             return send_with(shown).await;
         };
         // Without credentials, the node would use the certificate's user.
@@ -144,16 +142,16 @@ impl Client {
 
         // Basic authentication cannot carry a name that contains a colon.
         let fits_header = !user.contains(':');
-        let brief = match fits_header {
-            true => limit.at_most(LOGIN_TIMEOUT.min(limit.next() / 2)),
-            false => limit,
+        let brief = if fits_header {
+            limit.at_most(LOGIN_TIMEOUT.min(limit.next() / 2))
+        } else {
+            limit
         };
-        let login = serde_json::json!({ "user": user, "password": password });
-        let login = Call::post(LOGIN, login.to_string());
+        let login = Call::post(LOGIN, serde_json::json!(login).to_string());
         let login = transport.send(node, &login, brief).await;
-        let token = login.as_ref().ok().map(Answer::json::<Login>);
+        let token = login.as_ref().ok().map(Answer::json::<NewToken>);
         let shown = match (token, login) {
-            (Some(Ok(Login { token })), _) => Shown::token(&token),
+            (Some(Ok(NewToken { token, .. })), _) => Shown::token(&token),
             (_, Ok(answer)) if answer.status == StatusCode::UNAUTHORIZED => return Ok(answer),
             // Fall back to the password, which each node can verify without a majority.
             _ if fits_header => Shown::password(user, password),
@@ -173,7 +171,7 @@ impl Client {
 // Omits the secrets.
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let user = self.login.as_ref().map(|(user, _)| user);
+        let user = self.login.as_ref().map(|login| &login.user);
         f.debug_struct("Identity")
             .field("user", &user)
             .finish_non_exhaustive()

@@ -53,6 +53,18 @@ pub struct LogPage {
     pub bytes: Bytes,
 }
 
+impl LogPage {
+    fn of(answer: Answer) -> Result<Self, Error> {
+        let text = |name: &str| answer.headers.get(name)?.to_str().ok();
+        Ok(Self {
+            end: Position::of(&answer)?,
+            has_more: text("rkv-more") == Some("true"),
+            before: text("rkv-before").and_then(|before| u64::from_str_radix(before, 16).ok()),
+            bytes: answer.body,
+        })
+    }
+}
+
 impl Client {
     /// Tells a node, for its metrics, how many faults the caller has found in its archive. Needs the role root.
     ///
@@ -69,11 +81,9 @@ impl Client {
     /// # Errors
     /// See [`Error`]. The code is `log_purged` if no known node has the next entry any more.
     pub async fn log_after(&self, after: Option<u64>, archived_ms: u64) -> Result<LogPage, Error> {
-        let after = after.map(|it| format!("&after={it}")).unwrap_or_default();
-        let (nodes, target) = (
-            &self.shared.nodes,
-            format!("/log?archived={archived_ms}{after}"),
-        );
+        let after = after.map_or_else(String::new, |index| format!("&after={index}"));
+        let target = format!("/log?archived={archived_ms}{after}");
+        let nodes = &self.shared.nodes;
         let mut asked = 0;
         loop {
             let node = nodes.current().ok_or(Error::NoNodes)?;
@@ -83,22 +93,7 @@ impl Client {
                 Err(error) if error.code() == Some("log_purged") && asked < nodes.len() => {
                     nodes.skip(&node)
                 }
-                answer => {
-                    let answer = answer?;
-                    let before = answer
-                        .headers
-                        .get("rkv-before")
-                        .and_then(|value| value.to_str().ok());
-                    return Ok(LogPage {
-                        before: before.and_then(|before| u64::from_str_radix(before, 16).ok()),
-                        end: Position::of(&answer)?,
-                        has_more: answer
-                            .headers
-                            .get("rkv-more")
-                            .is_some_and(|value| value == "true"),
-                        bytes: answer.body,
-                    });
-                }
+                answer => return LogPage::of(answer?),
             }
         }
     }

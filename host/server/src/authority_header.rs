@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use axum::http::uri::Authority;
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
 /// The client's HTTP/2 connection preface.
@@ -43,12 +43,12 @@ const CODES: [(u32, u32, &[u8]); 5] = [
     (13, 0x1ff8, b"\0$@[]~"),
 ];
 
-/// A client connection that hides invalid `:authority` headers from the server.
+/// Reads a client connection, and hides invalid `:authority` headers from the server.
 ///
 /// An `:authority` that is not a host is renamed to `set-cookie`, which the server ignores. Both names have the same
 /// length, so client and server still evict the same entries from their HPACK dynamic tables.
 #[derive(Debug)]
-pub(crate) struct Connection<S> {
+pub(crate) struct Reader<S> {
     stream: S,
     buffer: BytesMut,
     state: State,
@@ -68,7 +68,7 @@ enum State {
     Passing,
 }
 
-impl<S> Connection<S> {
+impl<S> Reader<S> {
     pub(crate) fn new(stream: S) -> Self {
         Self {
             stream,
@@ -113,15 +113,16 @@ impl<S> Connection<S> {
                 break;
             };
             let is_odd = rename_odd_authority(payload, head[4]) || is_odd;
-            self.state = match is_odd {
-                true => State::Frames { next, is_odd },
-                false => State::Passing,
+            self.state = if is_odd {
+                State::Frames { next, is_odd }
+            } else {
+                State::Passing
             };
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Reader<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -146,36 +147,6 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
             *next -= length;
         }
         Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        parts: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 
@@ -218,9 +189,10 @@ fn find_odd_authority(headers: &[u8]) -> Option<usize> {
         let (value, is_huffman) = read_text(&mut rest)?;
         if first == AUTHORITY {
             let is_host = |value: &[u8]| Authority::try_from(value).is_ok();
-            let is_valid = match is_huffman {
-                true => decode(value).is_some_and(|value| is_host(&value)),
-                false => is_host(value),
+            let is_valid = if is_huffman {
+                decode(value).is_some_and(|value| is_host(&value))
+            } else {
+                is_host(value)
             };
             return (!is_valid).then_some(position);
         }
@@ -297,7 +269,7 @@ mod tests {
     /// Returns what the server reads when the client sends `sent` in chunks of `piece` bytes.
     async fn pass(sent: &[u8], piece: usize) -> Vec<u8> {
         let (mut client, server) = duplex(piece);
-        let mut server = Connection::new(server);
+        let mut server = Reader::new(server);
         let mut received = Vec::new();
         let send = async {
             client.write_all(sent).await.unwrap();

@@ -89,9 +89,12 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
     async fn keep_sending(&self) -> io::Result<Infallible> {
         loop {
             // Needs no waker, because it is polled after each poll of the writer.
-            poll_fn(|_| match self.0.lock().needs_flush {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
+            poll_fn(|_| {
+                if self.0.lock().needs_flush {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
             })
             .await;
             other_tasks_have_run().await;
@@ -118,9 +121,10 @@ async fn other_tasks_have_run() {
     );
     poll_fn(|context| {
         turn.1.register(context.waker());
-        match turn.0.swap(false, Ordering::Acquire) {
-            true => yielded.as_mut().poll(&mut Context::from_waker(&waker)),
-            false => Poll::Pending,
+        if turn.0.swap(false, Ordering::Acquire) {
+            yielded.as_mut().poll(&mut Context::from_waker(&waker))
+        } else {
+            Poll::Pending
         }
     })
     .await;
@@ -185,9 +189,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut this = self.0.lock();
-        match this.is_gathering {
-            true => Poll::Ready(Ok(())),
-            false => this.poll_flush(context),
+        if this.is_gathering {
+            Poll::Ready(Ok(()))
+        } else {
+            this.poll_flush(context)
         }
     }
 
@@ -230,7 +235,7 @@ mod tests {
         let (server, mut client) = duplex(1_000);
         let mut stream = Gathered::new(server);
         stream.begin();
-        let sent: Vec<u8> = (0..1_000_000_u32).map(|it| (it % 251) as u8).collect();
+        let sent: Vec<u8> = (0..1_000_000_u32).map(|at| (at % 251) as u8).collect();
         let served = stream.clone().serve(async {
             for frame in sent.chunks(300_000) {
                 stream.write_all(frame).await.unwrap();

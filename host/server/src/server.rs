@@ -86,13 +86,7 @@ impl Server {
         );
         Self {
             access,
-            router: http::router(
-                consensus,
-                parts,
-                settings,
-                metrics.clone(),
-                etcd.routes(),
-            ),
+            router: http::router(consensus, parts, settings, metrics.clone(), etcd.routes()),
             certificate,
             metrics,
             max_connections,
@@ -238,7 +232,9 @@ impl Server {
                 ),
                 _ => (stream, None, None),
             };
-            let stream = Gathered::new(authority_header::Connection::new(stream));
+            let stream = Gathered::new(stream);
+            let reader = authority_header::Reader::new(stream.clone());
+            let io = TokioIo::new(tokio::io::join(reader, stream.clone()));
             let gathered = stream.clone();
             let service = service_fn(move |mut request: Request<Incoming>| {
                 established.establish();
@@ -265,8 +261,7 @@ impl Server {
                 // A router is always ready.
                 router.clone().call(request)
             });
-            let connection =
-                builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service);
+            let connection = builder.serve_connection_with_upgrades(io, service);
             stream.serve(watcher.watch(connection.into_owned())).await?
         };
         // Boxed, because tokio would copy this large future several times.
@@ -289,9 +284,12 @@ impl Server {
 async fn unused(slot: &Slot, timeout: Duration) -> &'static str {
     let mut evicted = pin!(tokio::time::timeout(timeout, slot.evicted()));
     // The task of a connection runs several times for each request, and need not poll the two any more.
-    let evicted = poll_fn(|context| match slot.is_pending() {
-        true => evicted.as_mut().poll(context),
-        false => Poll::Pending,
+    let evicted = poll_fn(|context| {
+        if slot.is_pending() {
+            evicted.as_mut().poll(context)
+        } else {
+            Poll::Pending
+        }
     });
     match evicted.await {
         Ok(()) => "closed a pending HTTP connection to make room for another",

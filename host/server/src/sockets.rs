@@ -12,6 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use rkv_api::cluster::Health;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -48,10 +49,17 @@ pub(crate) enum Entrance {
 impl Sockets {
     /// Accepts a connection on any socket. Cancel safe.
     pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, Entrance)> {
-        let clients = self.clients.iter().map(|it| (it, Entrance::Clients));
+        let clients = self
+            .clients
+            .iter()
+            .map(|socket| (socket, Entrance::Clients));
         let all = clients
-            .chain(self.plain.iter().map(|it| (it, Entrance::Plain)))
-            .chain(self.metrics.iter().map(|it| (it, Entrance::Metrics)));
+            .chain(self.plain.iter().map(|socket| (socket, Entrance::Plain)))
+            .chain(
+                self.metrics
+                    .iter()
+                    .map(|socket| (socket, Entrance::Metrics)),
+            );
         let count = self.clients.len() + self.plain.len() + self.metrics.len();
         poll_fn(|context| {
             // Begin anywhere, so that a busy socket cannot starve the others.
@@ -78,7 +86,8 @@ impl Sockets {
                 "/livez" | "/livez/serializable_read" => (StatusCode::OK, "ok\n".to_owned()),
                 "/health" => (
                     StatusCode::SERVICE_UNAVAILABLE,
-                    serde_json::json!({"health": "false", "reason": *reason.borrow()}).to_string(),
+                    serde_json::json!(Health::new(false, Some(reason.borrow().clone())))
+                        .to_string(),
                 ),
                 _ => (
                     StatusCode::SERVICE_UNAVAILABLE,

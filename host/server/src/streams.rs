@@ -86,8 +86,8 @@ impl Streams {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 let unfit = admin.health().err().map(|error| error.to_string());
-                let has_leader = admin.has_leader();
-                let is_left_behind = admin.switches.status.is_left_behind(BRIEF);
+                let has_leader = admin.status.has_leader();
+                let is_left_behind = admin.status.is_left_behind(BRIEF);
                 sender.send_if_modified(|last| {
                     let next = Health {
                         unfit,
@@ -99,16 +99,17 @@ impl Streams {
                     has_changed
                 });
                 let (mut unfit, auth, now_ms) = (own.machines(), own.auth(), clock::now_ms());
-                unfit.retain(|it| admin.health_of(&it.handle).is_err());
-                let named = auth
-                    .tokens
-                    .iter()
-                    .filter(|(_, it)| !it.name.is_empty() && it.is_valid(now_ms));
+                unfit.retain(|machine| admin.health_of(&machine.handle).is_err());
+                let tokens = auth.tokens.iter();
+                let named =
+                    tokens.filter(|(_, token)| !token.name.is_empty() && token.is_valid(now_ms));
+                let digests = named.map(|(digest, _)| digest.clone());
+                let keys = auth.issuers.values().map(|issuer| issuer.keys.clone());
                 let next = Others {
-                    unfit: unfit.iter().map(|it| it.handle.since()).collect(),
+                    unfit: unfit.iter().map(|machine| machine.handle.since()).collect(),
                     is_long_leaderless: sender.borrow().lacks_leader(LONG),
-                    rights: (auth.revision(), named.map(|it| it.0.clone()).collect()),
-                    keys: auth.issuers.values().map(|it| it.keys.clone()).collect(),
+                    rights: (auth.revision(), digests.collect()),
+                    keys: keys.collect(),
                 };
                 if *of_others.borrow() != next {
                     of_others.send_replace(next);

@@ -99,12 +99,8 @@ pub(crate) async fn rotate(
     let cluster = client.cluster_id().await?;
     let cluster = cluster.context("the node has not joined a cluster: name a member")?;
     let newest = name_at(cluster, OffsetDateTime::now_utc());
-    let outcome = write(
-        client,
-        output,
-        Destination::open(&folder.join(&newest), false)?,
-    )
-    .await?;
+    let path = folder.join(&newest);
+    let outcome = write(client, output, Destination::open(&path, false)?).await?;
     let deleted = delete_oldest(folder, &newest, keep);
     deleted.context("the backup is written, but older ones were not deleted")?;
     Ok(outcome)

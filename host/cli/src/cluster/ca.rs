@@ -4,22 +4,14 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use anyhow::ensure;
+use rkv_api::access::CaRotation;
 use rkv_client::Client;
-use serde::{Deserialize, Serialize};
 use x509_parser::certificate::X509Certificate;
 
 use crate::Outcome;
 use crate::args::Ca;
 use crate::common::certificate::{of_each, of_file};
 use crate::common::output::{Output, ask_on_terminal, shown};
-
-#[derive(Serialize, Deserialize)]
-struct Rotation {
-    stage: String,
-    fingerprint: String,
-    certificates: String,
-    behind: Vec<u64>,
-}
 
 pub(crate) async fn run(
     client: &Client,
@@ -58,14 +50,14 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-fn is_of_old_ca(certificate: &Path, rotation: &Rotation) -> bool {
+fn is_of_old_ca(certificate: &Path, rotation: &CaRotation) -> bool {
     // A CA is its own issuer.
-    let issuer = |it: &X509Certificate<'_>| it.issuer().as_raw().to_vec();
+    let issuer = |parsed: &X509Certificate<'_>| parsed.issuer().as_raw().to_vec();
     let old = of_each(&rotation.certificates, issuer).into_iter().nth(1);
     rotation.stage == "switched" && old.is_some() && of_file(certificate, issuer) == old
 }
 
-fn describe(rotation: &Rotation) -> String {
+fn describe(rotation: &CaRotation) -> String {
     let next = match &rotation.stage[..] {
         "prepared" => "give all clients what `rkv ca export` prints, then run `rkv ca switch`",
         "switched" => {
@@ -73,8 +65,9 @@ fn describe(rotation: &Rotation) -> String {
         }
         _ => "nothing. `rkv ca prepare` begins a rotation",
     };
-    let [stage, fingerprint] =
-        [&rotation.stage, &rotation.fingerprint].map(|text| shown(text.as_bytes()));
+    let stage = shown(rotation.stage.as_bytes());
+    let fingerprint = rotation.fingerprint.as_deref().unwrap_or_default();
+    let fingerprint = shown(fingerprint.as_bytes());
     let behind = match &rotation.behind[..] {
         [] => String::new(),
         nodes => format!("behind  nodes {nodes:?} are not at this stage yet, or do not answer\n"),

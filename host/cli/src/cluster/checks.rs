@@ -14,19 +14,13 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Outco
     let compiled = overview.unwrap_or_default().nodes;
     for (id, health) in nodes? {
         let modules = compiled.iter().find(|module| module.id == id);
-        output.print(
-            &json!({ "id": id, "health": health, "modules": modules }),
-            |_| {
-                let lines = match &health {
-                    Some(health) => describe(health, modules),
-                    None => vec!["does not answer".to_owned()],
-                };
-                let lines = lines
-                    .iter()
-                    .map(|line| format!("{id}\t{}", shown(line.as_bytes())));
-                lines.collect::<Vec<_>>().join("\n")
-            },
-        )?;
+        let lines = match &health {
+            Some(health) => describe(health, modules),
+            None => vec!["does not answer".to_owned()],
+        };
+        let line = |text: &String| format!("{id}\t{}", shown(text.as_bytes()));
+        let json = json!({ "id": id, "health": health, "modules": modules });
+        output.print(&json, |_| Vec::from_iter(lines.iter().map(line)).join("\n"))?;
     }
     Ok(Outcome::Done)
 }
@@ -40,29 +34,18 @@ fn describe(health: &NodeHealth, modules: Option<&Compiled>) -> Vec<String> {
         lines.push("all checks pass".to_owned());
     }
     let of_server = health.server.iter().flat_map(|server| &server.warnings);
-    lines.extend(
-        health
-            .warnings
-            .iter()
-            .chain(of_server)
-            .map(|warning| format!("warning: {warning}")),
-    );
+    for warning in health.warnings.iter().chain(of_server) {
+        lines.push(format!("warning: {warning}"));
+    }
     if let Some(modules) = modules {
-        lines.extend(modules.compiling.iter().map(|it| format!("compiles {it}")));
-        lines.extend(
-            modules
-                .failed
-                .iter()
-                .map(|(it, why)| format!("cannot compile {it}: {why}")),
-        );
+        lines.extend(modules.compiling.iter().map(|id| format!("compiles {id}")));
+        for (id, why) in &modules.failed {
+            lines.push(format!("cannot compile {id}: {why}"));
+        }
     }
     if let (Some(resources), Some(server)) = (&health.resources, &health.server) {
-        let [memory, free, disk] = [
-            resources.resident_bytes,
-            resources.disk_free_bytes,
-            resources.disk_bytes,
-        ]
-        .map(|bytes| bytes >> 20);
+        let memory = resources.resident_bytes >> 20;
+        let (free, disk) = (resources.disk_free_bytes >> 20, resources.disk_bytes >> 20);
         let (count, errors) = (server.requests.count, server.requests.errors);
         lines.push(format!(
             "memory {memory} MiB, disk {free} of {disk} MiB free, {count} requests, {errors} errors"

@@ -9,7 +9,8 @@ pub(crate) mod top;
 use std::io::{self, Write};
 use std::path::Path;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
+use rkv_api::cluster::Upgrade;
 use rkv_client::Client;
 use rkv_client::machines::MAIN;
 use serde::{Deserialize, Serialize};
@@ -42,9 +43,9 @@ pub(crate) async fn finish_upgrade(
 ) -> anyhow::Result<Outcome> {
     let question = "Finish the upgrade? No node can return to the older version afterwards.";
     ask_on_terminal(question, yes)?;
-    let version = client.finish_upgrade().await?;
-    output.print(&json!({ "log_version": version }), |_| {
-        format!("the upgrade is finished: log version {version}")
+    let log_version = client.finish_upgrade().await?;
+    output.print(&Upgrade { log_version }, |_| {
+        format!("the upgrade is finished: log version {log_version}")
     })?;
     Ok(Outcome::Done)
 }
@@ -158,14 +159,9 @@ pub(crate) async fn leader(
         client.transfer_leadership(id).await?;
     }
     let members = client.members().await?;
-    match members.into_iter().find(|member| member.leader) {
-        Some(leader) => {
-            output.print(&leader, |leader| {
-                format!("{}\t{}", leader.id, leader.http_addr)
-            })?;
-        }
-        None => bail!("there is no leader"),
-    }
+    let leader = members.into_iter().find(|member| member.leader);
+    let leader = leader.context("there is no leader")?;
+    output.print(&leader, |_| format!("{}\t{}", leader.id, leader.http_addr))?;
     Ok(Outcome::Done)
 }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures::future::join_all;
+use rkv_api::access::AuthStatus;
+use rkv_api::cluster::{Outage, OutageStep};
 use rkv_client::{Client, Error};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,7 +16,7 @@ use tokio::net::TcpStream;
 use crate::Outcome;
 use crate::cluster::{Member, list, table};
 use crate::common::output::Output;
-use crate::common::stats::{Cluster, Outage, Usage, warning_line};
+use crate::common::stats::{Cluster, Usage, warning_line};
 
 /// How long a further endpoint may take for each part of its view. It waits for its silent peers itself.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,28 +66,23 @@ impl View {
         let stats = others.iter().chain([&first]).flat_map(|other| &other.stats);
         let answering = stats.flat_map(Cluster::answering).map(|(id, _)| id);
         let answering: BTreeSet<u64> = answering.collect();
-        if let Ok(Cluster {
-            no_majority: Some(outage),
-            ..
-        }) = &mut first.stats
+        if let Ok(stats) = &mut first.stats
+            && let Some(outage) = &mut stats.no_majority
             && is_majority_running(&first.members, &answering).await
         {
-            outage.drop_recovery();
+            drop_recovery(outage);
         }
         Ok(first)
     }
 
     fn is_led(&self) -> bool {
-        self.members.iter().any(|member| member.node.leader)
-            && !self
-                .stats
-                .as_ref()
-                .is_ok_and(|stats| stats.no_majority.is_some())
+        let has_outage = (self.stats.iter()).any(|stats| stats.no_majority.is_some());
+        !has_outage && self.members.iter().any(|member| member.node.leader)
     }
 
     /// Tells clusters apart.
     fn addresses(&self) -> Vec<&str> {
-        self.members.iter().map(|it| &*it.node.addr).collect()
+        Vec::from_iter(self.members.iter().map(|member| &*member.node.addr))
     }
 }
 
@@ -97,16 +94,16 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Outco
         stats,
     } = View::best(client).await?;
     // The status must also work on a node that cannot answer this.
-    let auth: Value = client.get_json("/auth").await.unwrap_or_default();
+    let auth = client.get_json::<AuthStatus>("/auth").await;
     let is_remote = (members.iter().map(|member| &member.node.http_addr))
         .any(|addr| !addr.is_empty() && !is_loopback(addr));
-    let open = is_remote && auth["enabled"] == false;
+    let open = is_remote && auth.is_ok_and(|auth| !auth.enabled);
     let mut warnings = match &stats {
         Ok(stats) => stats.warnings(),
         Err(error) => [format!("the troubles of the nodes are unknown: {error}")].into(),
     };
     let stats = stats.unwrap_or_default();
-    let outage = stats.no_majority.as_ref().map(Outage::lines);
+    let outage = stats.no_majority.as_ref().map(outage_lines);
     let fsm = match fsm {
         Ok(fsm) => fsm,
         Err(error) if outage.is_none() && warnings.is_empty() => return Err(error.into()),
@@ -152,18 +149,35 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Outco
     Ok(Outcome::Done)
 }
 
+/// Replaces the advice to give up the silent nodes, because they are known to run.
+fn drop_recovery(outage: &mut Outage) {
+    for OutageStep { text, command } in &mut outage.steps {
+        if (command.take_if(|line| line.starts_with("rkvd recover"))).is_some() {
+            *text = "A majority of the nodes answers this program: repair the network between them. If nodes have lost their data, their logs name the way out".to_owned();
+        }
+    }
+}
+
+/// The finding, then each step with its command on a line of its own.
+fn outage_lines(outage: &Outage) -> Vec<String> {
+    // `shown` would double the backslashes of a quoted word.
+    let safe = |text: &str| text.replace(char::is_control, " ");
+    let summary = safe(&outage.summary);
+    let mut lines = vec![format!("no majority: {summary}. Writes are refused")];
+    for OutageStep { text, command } in &outage.steps {
+        let end = if command.is_some() { ':' } else { '.' };
+        lines.push(format!("  {}{end}", safe(text)));
+        lines.extend(command.iter().map(|line| format!("    {}", safe(line))));
+    }
+    lines
+}
+
 /// A warning for each node that answers heartbeats, and so looks well in the table, but does not send its status.
 fn without_status(members: &[Member], stats: &Cluster) -> impl Iterator<Item = String> {
-    let is_reachable = |id: u64| {
-        members
-            .iter()
-            .any(|member| member.node.id == id && member.node.reachable)
-    };
-    let nodes = stats
-        .nodes
-        .iter()
-        .filter(move |node| node.stats.is_none() && is_reachable(node.id));
-    nodes.map(|it| format!("node {} does not report its status: it has just stopped, or its disk or its network hangs", it.id))
+    let silent = stats.nodes.iter().filter(|node| node.stats.is_none());
+    let mut ids: Vec<u64> = silent.map(|node| node.id).collect();
+    ids.retain(|id| (members.iter()).any(|Member { node, .. }| node.id == *id && node.reachable));
+    ids.into_iter().map(|id| format!("node {id} does not report its status: it has just stopped, or its disk or its network hangs"))
 }
 
 /// Whether a majority of the voters answers this program, which may reach nodes that cannot reach each other. Any answer
@@ -184,12 +198,11 @@ async fn is_majority_running(members: &[Member], answering: &BTreeSet<u64>) -> b
             stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
             stream.read_u8().await
         };
-        matches!(
-            tokio::time::timeout(KNOCK_DEADLINE, answer).await,
-            Ok(Ok(_))
-        )
+        let answered = tokio::time::timeout(KNOCK_DEADLINE, answer).await;
+        matches!(answered, Ok(Ok(_)))
     });
-    let running = join_all(knocks).await.into_iter().filter(|it| *it).count();
+    let answers = join_all(knocks).await;
+    let running = answers.into_iter().filter(|answered| *answered).count();
     2 * (known.len() + running) > voters().count()
 }
 

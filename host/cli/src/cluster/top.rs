@@ -8,7 +8,7 @@ use rkv_client::Client;
 
 use crate::Outcome;
 use crate::common::output::Output;
-use crate::common::stats::{Cluster, Node, warning_line};
+use crate::common::stats::{Cluster, warning_line};
 
 /// Clears the terminal, and moves the cursor to the top.
 const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -35,19 +35,18 @@ pub(crate) async fn run(
             write!(io::stdout(), "{CLEAR}")?;
         }
         output.print(&cluster, |cluster| table(cluster, &before, elapsed))?;
-        let done = |node: &Node| {
-            let fsm = &node.stats.as_ref()?.fsm;
-            Some((node.id, (fsm.commands, fsm.queries)))
-        };
-        before = cluster.nodes.iter().filter_map(done).collect();
+        before.clear();
+        for (id, stats) in cluster.answering() {
+            before.insert(id, (stats.fsm.commands, stats.fsm.queries));
+        }
         shown += 1;
     }
     Ok(Outcome::Done)
 }
 
 fn table(cluster: &Cluster, before: &Before, elapsed: Duration) -> String {
-    let newest = cluster.nodes.iter().filter_map(|node| node.stats.as_ref());
-    let newest = newest.filter_map(|stats| stats.last_log_index).max();
+    let newest = cluster.answering().map(|(_, stats)| stats.last_log_index);
+    let newest = newest.max().flatten();
     let mut text = format!(
         "{:>5}  {:<10} {:>12} {:>8} {:>11} {:>10} {:>10}",
         "node", "state", "applied", "behind", "commands/s", "queries/s", "memory"

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
+use rkv_api::cluster::Outage;
 use rkv_client::machines::MAIN;
 use rkv_client::status::Server;
 use rkv_client::stored::MapSize;
@@ -16,55 +17,13 @@ const MAX_MEMORY_MIB: u64 = 4096;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Cluster {
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<NodeEntry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) no_majority: Option<Outage>,
 }
 
-/// Fewer than a majority of the voters answer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Outage {
-    summary: String,
-    steps: Vec<Step>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Step {
-    text: String,
-    command: Option<String>,
-}
-
-impl Outage {
-    /// Replaces the advice to give up the silent nodes, because they are known to run.
-    pub(crate) fn drop_recovery(&mut self) {
-        let recovers = |step: &&mut Step| {
-            step.command
-                .as_ref()
-                .is_some_and(|command| command.starts_with("rkvd recover"))
-        };
-        for step in self.steps.iter_mut().filter(recovers) {
-            step.command = None;
-            step.text = "A majority of the nodes answers this program: repair the network between them. If nodes have lost their data, their logs name the way out".to_owned();
-        }
-    }
-
-    /// The finding, then each step with its command on a line of its own.
-    pub(crate) fn lines(&self) -> Vec<String> {
-        // `shown` would double the backslashes of a quoted word.
-        let safe = |text: &str| text.replace(char::is_control, " ");
-        let summary = safe(&self.summary);
-        let mut lines = vec![format!("no majority: {summary}. Writes are refused")];
-        for Step { text, command } in &self.steps {
-            let end = if command.is_some() { ':' } else { '.' };
-            lines.push(format!("  {}{end}", safe(text)));
-            lines.extend(command.iter().map(|line| format!("    {}", safe(line))));
-        }
-        lines
-    }
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Node {
+pub(crate) struct NodeEntry {
     pub(crate) id: u64,
     /// `None` if the node does not answer.
     pub(crate) stats: Option<Stats>,
@@ -183,12 +142,8 @@ impl Stats {
         };
         let checks = self.checks.iter().filter(move |(name, _)| !is_shown(name));
         let reasons = checks.filter_map(|(_, reason)| reason.as_ref());
-        reasons.filter(move |reason| {
-            !self
-                .warnings
-                .iter()
-                .any(|warning| warning.ends_with(reason.as_str()))
-        })
+        let has_warning = |reason: &str| self.warnings.iter().any(|text| text.ends_with(reason));
+        reasons.filter(move |reason| !has_warning(reason))
     }
 
     fn machines(&self) -> impl Iterator<Item = (&str, &Fsm)> {
@@ -231,7 +186,7 @@ impl Cluster {
         times.sort_unstable();
         let middle = times
             .get(times.len().saturating_sub(1) / 2)
-            .map_or(0, |it| it.0);
+            .map_or(0, |(time, _)| *time);
         times.into_iter().filter_map(move |(time, id)| {
             let side = if time > middle { "ahead" } else { "behind" };
             let ms = time.abs_diff(middle);
@@ -246,7 +201,7 @@ impl Cluster {
         let mut all: BTreeSet<String> = self.wrong_clocks().collect();
         for (id, stats) in self.answering() {
             for (name, fsm) in stats.machines() {
-                let warnings = fsm.warnings.iter().map(|it| fsm.with_advice(name, it));
+                let warnings = fsm.warnings.iter().map(|text| fsm.with_advice(name, text));
                 all.extend(warnings.map(|warning| match name {
                     MAIN => warning,
                     name => format!("machine {name}: {warning}"),
@@ -264,11 +219,9 @@ impl Cluster {
                 let arrived = memory(bytes, total_bytes);
                 all.insert(format!("node {id} is receiving a snapshot: {arrived}"));
             }
-            all.extend(
-                stats
-                    .failures()
-                    .map(|failure| format!("node {id} is not ready: {failure}")),
-            );
+            for failure in stats.failures() {
+                all.insert(format!("node {id} is not ready: {failure}"));
+            }
             // `rkv status` has its own warning for an open cluster.
             let of_server = stats.server.iter().flat_map(|server| &server.warnings);
             let of_server = of_server.filter(|warning| !warning.starts_with("open: "));
@@ -287,12 +240,9 @@ impl Cluster {
     /// Whether every member could use a newer log version than the cluster does.
     pub(crate) fn awaits_finish(&self) -> bool {
         let stats = || self.answering().map(|(_, stats)| stats);
-        let used = stats()
-            .map(|node| node.log_version)
-            .max()
-            .unwrap_or_default();
+        let used = stats().map(|node| node.log_version).max();
         let newest = stats().map(|node| node.newest_log_version).min();
-        stats().count() == self.nodes.len() && newest.is_some_and(|newest| used < newest)
+        stats().count() == self.nodes.len() && used < newest
     }
 }
 

@@ -6,10 +6,10 @@ pub(crate) mod roles;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail, ensure};
+use rkv_api::access::{self, AuthStatus, Login, Me, NewToken, UserCertificate};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
-use rkv_client::status::Me;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize as _;
 
 use crate::args::{NewUser, Switch, Token, User};
 use crate::common::connection::Connection;
@@ -33,13 +33,6 @@ pub(crate) async fn send(
     Ok(())
 }
 
-#[derive(Serialize, Deserialize)]
-struct Status {
-    enabled: bool,
-    revision: u64,
-    permanent: bool,
-}
-
 pub(crate) async fn auth(
     client: &Client,
     output: Output,
@@ -49,21 +42,14 @@ pub(crate) async fn auth(
         let enabled = matches!(switch, Switch::On);
         send(client, "PUT", &format!("/auth?enabled={enabled}"), "").await?;
     }
-    let status: Status = client.get_json("/auth").await?;
-    output.print(&status, |status| {
-        match status.enabled {
-            true => "on: requests need a user, as in `rkv --user root`",
-            false => "off: everybody who reaches a node may do everything",
-        }
-        .to_owned()
-    })?;
+    let status: AuthStatus = client.get_json("/auth").await?;
+    let text = if status.enabled {
+        "on: requests need a user, as in `rkv --user root`"
+    } else {
+        "off: everybody who reaches a node may do everything"
+    };
+    output.print(&status, |_| text.to_owned())?;
     Ok(Outcome::Done)
-}
-
-#[derive(Serialize, Deserialize)]
-struct NewToken {
-    token: String,
-    expires_in: Option<u64>,
 }
 
 pub(crate) async fn log_in(
@@ -79,8 +65,9 @@ pub(crate) async fn log_in(
         Some((name, Some(password))) if name == user => password.to_owned(),
         _ => password::present(user)?,
     };
-    let login = serde_json::json!({ "user": user, "password": password });
-    let answer = client.api("POST", "/login", login.to_string()).await?;
+    let user = user.to_owned();
+    let login = serde_json::to_string(&Login { user, password })?;
+    let answer = client.api("POST", "/login", login).await?;
     let token: NewToken = serde_json::from_slice(&answer.body)?;
     output.print(&token, |token| token.token.clone())?;
     Ok(Outcome::Done)
@@ -89,55 +76,46 @@ pub(crate) async fn log_in(
 pub(crate) async fn whoami(client: &Client, output: Output) -> anyhow::Result<Outcome> {
     let json: serde_json::Value = client.get_json("/whoami").await?;
     let me = Me::deserialize(&json)?;
-    let mut lines = vec![match &me.user {
-        Some(user) => shown(user.as_bytes()),
-        None => "nobody: authentication is off".to_owned(),
-    }];
-    lines.extend(
-        me.roles
-            .iter()
-            .map(|role| format!("role\t{}", shown(role.as_bytes()))),
-    );
-    if me.root {
-        lines.push("may do everything".to_owned());
-    } else {
-        lines.extend(me.keys.iter().map(|key| {
-            format!(
-                "{}\t{}",
-                key.access,
-                roles::keys_of(&key.key, &key.range_end)
-            )
-        }));
-        lines.extend(me.rights.iter().map(|right| shown(right.as_bytes())));
-        lines.extend(
-            me.machines
-                .iter()
-                .chain(&me.commands)
-                .map(|machine| format!("call\t{}", shown(machine.as_bytes()))),
-        );
-        lines.extend(
-            me.outboxes
-                .iter()
-                .map(|machine| format!("outbox\t{}", shown(machine.as_bytes()))),
-        );
-        lines.extend(me.acts.iter().map(|(machine, prefix)| {
-            let (machine, prefix) = (shown(machine.as_bytes()), shown(prefix.as_bytes()));
-            format!("act\t{machine}\t{prefix}")
-        }));
-    }
-    output.print(&json, |_| lines.join("\n"))?;
+    output.print(&json, |_| describe(&me))?;
     Ok(Outcome::Done)
 }
 
-#[derive(Serialize, Deserialize)]
-struct UserView {
-    name: String,
-    roles: Vec<String>,
-    has_password: bool,
+/// The user, and a line for each of its roles and rights.
+fn describe(me: &Me) -> String {
+    let safe = |text: &String| shown(text.as_bytes());
+    let user = me.user.as_ref().map(safe);
+    let mut text = user.unwrap_or_else(|| "nobody: authentication is off".to_owned());
+    for role in &me.roles {
+        text += &format!("\nrole\t{}", safe(role));
+    }
+    if me.root {
+        return text + "\nmay do everything";
+    }
+    for range in &me.keys {
+        let keys = roles::keys_of(&range.key, &range.range_end);
+        text += &format!("\n{}\t{keys}", range.access);
+    }
+    for right in &me.rights {
+        text += &format!("\n{}", safe(right));
+    }
+    for callee in me.machines.iter().chain(&me.commands) {
+        text += &format!("\ncall\t{}", safe(callee));
+    }
+    for machine in &me.outboxes {
+        text += &format!("\noutbox\t{}", safe(machine));
+    }
+    for (machine, prefix) in &me.acts {
+        text += &format!("\nact\t{}\t{}", safe(machine), safe(prefix));
+    }
+    text
 }
 
 fn path(name: &str) -> String {
     format!("/users/{}", encoded(name))
+}
+
+fn certificate_of(name: &str) -> String {
+    format!("{}/certificate", path(name))
 }
 
 fn role_of(name: &str, role: &str) -> String {
@@ -147,28 +125,17 @@ fn role_of(name: &str, role: &str) -> String {
 pub(crate) async fn user(client: &Client, output: Output, user: User) -> anyhow::Result<Outcome> {
     match user {
         User::Ls => {
-            let users: Vec<UserView> = client.get_json("/users").await?;
+            let users: Vec<access::User> = client.get_json("/users").await?;
             for user in users {
-                output.print(&user, |user| {
-                    let roles = user.roles.join(",");
-                    format!(
-                        "{}\t{}",
-                        shown(user.name.as_bytes()),
-                        shown(roles.as_bytes())
-                    )
-                })?;
+                let name = shown(user.name.as_bytes());
+                let roles = shown(user.roles.join(",").as_bytes());
+                output.print(&user, |_| format!("{name}\t{roles}"))?;
             }
         }
         User::Add(user) => add(client, user).await?,
         User::Certify { name, yes } => certify(client, &name, yes).await?,
         User::Uncertify { name } => {
-            send(
-                client,
-                "DELETE",
-                &format!("{}/certificate", path(&name)),
-                "",
-            )
-            .await?;
+            send(client, "DELETE", &certificate_of(&name), "").await?;
         }
         User::Passwd { name } => {
             let password = password::new(&name)?;
@@ -208,11 +175,6 @@ async fn add(client: &Client, user: NewUser) -> anyhow::Result<()> {
 }
 
 async fn certify(client: &Client, name: &str, yes: bool) -> anyhow::Result<()> {
-    #[derive(Deserialize)]
-    struct Certified {
-        certificate: String,
-        key: String,
-    }
     let shown_name = shown(name.as_bytes());
     if name.contains('/') || name.starts_with('.') {
         bail!("{shown_name} is no name for a file");
@@ -224,20 +186,12 @@ async fn certify(client: &Client, name: &str, yes: bool) -> anyhow::Result<()> {
             yes,
         )?;
     }
-    let target = format!("{}/certificate", path(name));
-    let answer = client.api("POST", &target, Vec::new()).await?;
-    let certified: Certified = serde_json::from_slice(&answer.body)?;
+    let answer = client.api("POST", &certificate_of(name), "").await?;
+    let certified: UserCertificate = serde_json::from_slice(&answer.body)?;
     // Write both files before publishing either, because the certificate and the key only work as a pair.
     let certificate = SecretFile::with(&certificate, certified.certificate)?;
     SecretFile::with(&key, certified.key)?.publish()?;
     certificate.publish()
-}
-
-#[derive(Serialize, Deserialize)]
-struct TokenView {
-    user: String,
-    name: String,
-    expires_in: Option<u64>,
 }
 
 pub(crate) async fn token(
@@ -249,8 +203,10 @@ pub(crate) async fn token(
         |user: &str, name: &str| format!("/tokens?user={}&name={}", encoded(user), encoded(name));
     match token {
         Token::Ls => {
-            let tokens: Vec<TokenView> = client.get_json("/tokens").await?;
-            for token in tokens {
+            let tokens: Vec<access::Token> = client.get_json("/tokens").await?;
+            for mut token in tokens {
+                // The output has only the fields that nodes of all versions send.
+                token.id = None;
                 output.print(&token, |token| {
                     let (user, name) = (shown(token.user.as_bytes()), shown(token.name.as_bytes()));
                     let ends = token.expires_in.map_or("never ends".to_owned(), |seconds| {
@@ -266,12 +222,9 @@ pub(crate) async fn token(
             ttl,
             force,
         } => {
-            let tokens: Vec<TokenView> = client.get_json("/tokens").await?;
-            if !force
-                && tokens
-                    .iter()
-                    .any(|token| token.user == user && token.name == name)
-            {
+            let tokens: Vec<access::Token> = client.get_json("/tokens").await?;
+            let is_same = |token: &access::Token| token.user == user && token.name == name;
+            if !force && tokens.iter().any(is_same) {
                 bail!(
                     "the user has a token of that name: choose another name, or end that token with --force"
                 );

@@ -1,12 +1,10 @@
 //! `rkv role`.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context as _, bail};
+use rkv_api::access::{self, RoleKeys};
 use rkv_client::Client;
 use rkv_client::keys::encoded;
 use rkv_client::tables::Schema;
-use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
 use crate::args::{Grant, Role};
@@ -18,49 +16,22 @@ const ROOT: &str = "root";
 
 const BOTH: &str = "readwrite";
 
-#[derive(Serialize, Deserialize)]
-struct RoleView {
-    name: String,
-    keys: Vec<Range>,
-    rights: Vec<String>,
-    /// The machines that the role may call.
-    machines: Vec<String>,
-    /// The machines whose outboxes the role may use.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    outboxes: Vec<String>,
-    /// Single commands and queries, as `machine/name`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    commands: Vec<String>,
-    /// The machines in which the role may act for end users, each with its prefix.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    acts: BTreeMap<String, String>,
+/// Whether `range` is the one that `keys`, an argument of `rkv role grant`, stands for.
+fn is_range(range: &RoleKeys, keys: &str) -> bool {
+    let (key, end) = match keys.strip_suffix('*') {
+        None => (keys, Vec::new()),
+        Some(prefix) => match prefix.as_bytes().split_last() {
+            None => ("\0", vec![0]),
+            // Cannot overflow: UTF-8 never contains the byte 255.
+            Some((last, rest)) => (prefix, [rest, &[last + 1]].concat()),
+        },
+    };
+    range.key == key && range.range_end == String::from_utf8_lossy(&end)
 }
 
-#[derive(Serialize, Deserialize)]
-struct Range {
-    access: String,
-    key: String,
-    range_end: String,
-}
-
-impl Range {
-    /// Whether this is the range that `keys`, an argument of `rkv role grant`, stands for.
-    fn is(&self, keys: &str) -> bool {
-        let (key, end) = match keys.strip_suffix('*') {
-            None => (keys, Vec::new()),
-            Some(prefix) => match prefix.as_bytes().split_last() {
-                None => ("\0", vec![0]),
-                // Cannot overflow: UTF-8 never contains the byte 255.
-                Some((last, rest)) => (prefix, [rest, &[last + 1]].concat()),
-            },
-        };
-        self.key == key && self.range_end == String::from_utf8_lossy(&end)
-    }
-
-    fn text(&self) -> String {
-        let keys = keys_of(self.key.as_bytes(), self.range_end.as_bytes());
-        format!("{} {keys}", self.access)
-    }
+fn range_text(range: &RoleKeys) -> String {
+    let keys = keys_of(range.key.as_bytes(), range.range_end.as_bytes());
+    format!("{} {keys}", range.access)
 }
 
 /// Formats a range in the syntax of `rkv role grant`, if it is a single key or a prefix.
@@ -92,7 +63,7 @@ impl Grant {
             .filter(|role| role.name == self.role)
             .flat_map(|role| role.keys);
         Ok(ranges
-            .find(|range| range.is(keys))
+            .find(|range| is_range(range, keys))
             .map(|range| range.access))
     }
 
@@ -172,16 +143,16 @@ impl Grant {
             if self.keys.is_some() {
                 bail!("`{right}` is not for keys. `call --machine NAME` is for one state machine");
             }
-            let machine = self.machine.iter();
-            let machine = machine.map(|name| format!("?machine={}", encoded(name)));
-            let only = self.only.iter().map(|it| format!("&only={}", encoded(it)));
-            let prefix = self.prefix.iter();
-            let prefix = prefix.map(|prefix| format!("&prefix={}", encoded(prefix)));
-            let right = encoded(right);
-            return Ok(format!(
-                "/roles/{role}/rights/{right}{}",
-                machine.chain(only).chain(prefix).collect::<String>()
-            ));
+            let mut path = format!("/roles/{role}/rights/{}", encoded(right));
+            let parameters = [
+                ("?machine", &self.machine),
+                ("&only", &self.only),
+                ("&prefix", &self.prefix),
+            ];
+            for (name, value) in parameters {
+                path.extend(value.iter().map(|text| format!("{name}={}", encoded(text))));
+            }
+            return Ok(path);
         }
         let keys = self.keys.as_ref().context("which keys?")?;
         let range = match keys.strip_suffix('*') {
@@ -192,7 +163,7 @@ impl Grant {
     }
 }
 
-async fn list(client: &Client) -> anyhow::Result<Vec<RoleView>> {
+async fn list(client: &Client) -> anyhow::Result<Vec<access::Role>> {
     Ok(client.get_json("/roles").await?)
 }
 
@@ -209,32 +180,29 @@ pub(crate) async fn expect(client: &Client, names: &[String]) -> anyhow::Result<
     }
 }
 
+/// The role, and its rights in the syntax of `rkv role grant`.
+fn describe(role: &access::Role) -> String {
+    let mut may: Vec<String> = role.keys.iter().map(range_text).collect();
+    may.extend_from_slice(&role.rights);
+    for callee in role.machines.iter().chain(&role.commands) {
+        let callee = callee.replace('/', " --only ");
+        may.push(format!("call --machine {callee}"));
+    }
+    for machine in &role.outboxes {
+        may.push(format!("outbox --machine {machine}"));
+    }
+    for (machine, prefix) in &role.acts {
+        may.push(format!("act --machine {machine} --prefix {prefix}"));
+    }
+    format!("{}\t{}", shown(role.name.as_bytes()), may.join(", "))
+}
+
 pub(crate) async fn run(client: &Client, output: Output, role: Role) -> anyhow::Result<Outcome> {
     let path = |name: &str| format!("/roles/{}", encoded(name));
     match role {
         Role::Ls => {
             for role in list(client).await? {
-                output.print(&role, |role| {
-                    let keys = role.keys.iter().map(Range::text);
-                    let calls = role.machines.iter();
-                    let calls = calls.map(|name| format!("call --machine {name}"));
-                    let single = role
-                        .commands
-                        .iter()
-                        .map(|command| command.replace('/', " --only "));
-                    let calls =
-                        calls.chain(single.map(|machine| format!("call --machine {machine}")));
-                    let calls = calls.chain(
-                        role.outboxes
-                            .iter()
-                            .map(|name| format!("outbox --machine {name}")),
-                    );
-                    let acts = role.acts.iter();
-                    let acts = acts.map(|(name, it)| format!("act --machine {name} --prefix {it}"));
-                    let rights = role.rights.iter().cloned();
-                    let may: Vec<String> = keys.chain(rights).chain(calls).chain(acts).collect();
-                    format!("{}\t{}", shown(role.name.as_bytes()), may.join(", "))
-                })?;
+                output.print(&role, describe)?;
             }
         }
         Role::Add { name } => send(client, "POST", &path(&name), "").await?,
@@ -251,14 +219,14 @@ mod tests {
 
     #[test]
     fn a_range_is_shown_as_it_was_granted() {
-        let range = |key: &str, range_end: &str| Range {
+        let range = |key: &str, range_end: &str| RoleKeys {
             access: "read".to_owned(),
             key: key.to_owned(),
             range_end: range_end.to_owned(),
         };
-        assert_eq!(range("a", "").text(), "read a");
-        assert_eq!(range("a/", "a0").text(), "read a/*");
-        assert_eq!(range("\0", "\0").text(), "read *");
-        assert_eq!(range("a", "c").text(), "read a..c");
+        assert_eq!(range_text(&range("a", "")), "read a");
+        assert_eq!(range_text(&range("a/", "a0")), "read a/*");
+        assert_eq!(range_text(&range("\0", "\0")), "read *");
+        assert_eq!(range_text(&range("a", "c")), "read a..c");
     }
 }

@@ -197,7 +197,8 @@ impl Auth {
             Kind::RevokeCertificates(new) => self.user(&new.user)?.generation = new.generation,
             Kind::Prolong(used) => {
                 for digest in &used.digests {
-                    if let Some(login) = self.tokens.get_mut(digest).filter(|it| it.name.is_empty())
+                    if let Some(login) = self.tokens.get_mut(digest)
+                        && login.name.is_empty()
                     {
                         login.expires_ms = login.expires_ms.max(used.expires_ms);
                     }
@@ -237,10 +238,10 @@ impl Auth {
 
     /// Fails for the user or the role root while authentication is on.
     fn expect_changeable(&self, name: &str) -> Result<(), AuthError> {
-        match self.enabled && name == ROOT {
-            true => Err(AuthError::Invalid),
-            false => Ok(()),
+        if self.enabled && name == ROOT {
+            return Err(AuthError::Invalid);
         }
+        Ok(())
     }
 
     fn add_user(&mut self, new: NewUser) -> Result<(), AuthError> {
@@ -283,7 +284,7 @@ impl Auth {
         let permissions = &mut self.role(role)?.permissions;
         permissions
             .retain(|other| other.key != permission.key || other.range_end != permission.range_end);
-        let bounds = |it: &Permission| (it.key.clone(), it.range_end.clone());
+        let bounds = |range: &Permission| (range.key.clone(), range.range_end.clone());
         let place = permissions.partition_point(|other| bounds(other) < bounds(&permission));
         permissions.insert(place, permission);
         Ok(())

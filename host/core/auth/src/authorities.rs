@@ -77,23 +77,26 @@ impl Authorities {
 
     /// The trusted root certificates for client connections, in PEM format. The signing authority comes first.
     pub fn client_roots(&self) -> String {
-        let other = self.others.as_ref().map(|it| &it.clients.certificate[..]);
+        let other = self
+            .others
+            .as_ref()
+            .map(|pair| &pair.clients.certificate[..]);
         self.clients.certificate.clone() + other.unwrap_or_default()
     }
 
     /// The trusted root certificates for peer connections, in PEM format. The signing authority comes first.
     pub fn node_roots(&self) -> String {
-        let other = self.others.as_ref().map(|it| &it.nodes.certificate[..]);
+        let other = self.others.as_ref().map(|pair| &pair.nodes.certificate[..]);
         self.nodes.certificate.clone() + other.unwrap_or_default()
     }
 
     /// Applies a rotation step. Returns whether the signing authorities changed.
     pub(crate) fn rotate(&mut self, rotation: Rotation) -> Result<bool, AuthError> {
-        if rotation.after != self.steps {
-            return match rotation.after < self.steps {
-                true => Ok(false),
-                false => Err(AuthError::Invalid),
-            };
+        if rotation.after < self.steps {
+            return Ok(false);
+        }
+        if rotation.after > self.steps {
+            return Err(AuthError::Invalid);
         }
         let stage = self.stage();
         match (stage, &mut self.others) {

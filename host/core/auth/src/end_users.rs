@@ -142,7 +142,7 @@ pub fn is_origin(text: &str) -> bool {
         return false;
     };
     let consists_of = |text: &str, signs: &[u8]| {
-        let is_part = |it: u8| matches!(it, b'a'..=b'z' | b'0'..=b'9') || signs.contains(&it);
+        let is_part = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9') || signs.contains(&byte);
         (1..=260).contains(&text.len()) && text.bytes().all(is_part)
     };
     let has_default_port = match scheme {
@@ -163,7 +163,8 @@ fn covers(allowed: &str, origin: &str) -> bool {
 }
 
 fn has_prefix(user: &str, prefix: &str) -> bool {
-    user.split_once(':').is_some_and(|(it, _)| it == prefix)
+    user.split_once(':')
+        .is_some_and(|(start, _)| start == prefix)
 }
 
 impl Auth {
@@ -176,12 +177,14 @@ impl Auth {
 
     /// The allowed origins of a machine.
     pub fn origins_of(&self, machine: &str) -> &[String] {
-        self.origins.get(machine).map_or(&[], |it| &it.origins)
+        self.origins.get(machine).map_or(&[], |set| &set.origins)
     }
 
     /// The different prefixes with which a user may act for the end users of a machine, sorted.
     pub fn prefixes_of(&self, user: &str, machine: &str) -> Vec<&str> {
-        let granted = self.roles_of(user).filter_map(|it| it.acts.get(machine));
+        let granted = self
+            .roles_of(user)
+            .filter_map(|role| role.acts.get(machine));
         let mut prefixes: Vec<&str> = granted.map(String::as_str).collect();
         prefixes.sort_unstable();
         prefixes.dedup();
@@ -199,10 +202,10 @@ impl Auth {
     }
 
     fn expect_free(&self, prefix: &str) -> Result<(), AuthError> {
-        match self.users.keys().any(|user| has_prefix(user, prefix)) {
-            true => Err(AuthError::PrefixOfUser),
-            false => Ok(()),
+        if self.users.keys().any(|user| has_prefix(user, prefix)) {
+            return Err(AuthError::PrefixOfUser);
         }
+        Ok(())
     }
 
     pub(crate) fn add_issuer(&mut self, new: NamedIssuer) -> Result<(), AuthError> {
@@ -212,9 +215,12 @@ impl Auth {
         }
         self.expect_free(&name)?;
         // With another provider or another claim under the same name, people would inherit the rows of other end users.
-        let conflicts = |(known, it): (&String, &Issuer)| match *known == name {
-            true => it.url != issuer.url || it.subject_claim != issuer.subject_claim,
-            false => it.url == issuer.url && it.shares_audience(&issuer),
+        let conflicts = |(known, other): (&String, &Issuer)| {
+            if *known == name {
+                other.url != issuer.url || other.subject_claim != issuer.subject_claim
+            } else {
+                other.url == issuer.url && other.shares_audience(&issuer)
+            }
         };
         if self.issuers.iter().any(conflicts) {
             return Err(AuthError::IssuerExists);
@@ -250,7 +256,7 @@ impl Auth {
         self.expect_free(&new.prefix)?;
         let role = self.roles.get_mut(&new.role);
         let acts = &mut role.ok_or(AuthError::UnknownRole)?.acts;
-        if acts.get(&new.machine).is_some_and(|it| *it != new.prefix) {
+        if acts.get(&new.machine).is_some_and(|old| *old != new.prefix) {
             return Err(AuthError::OtherPrefix);
         }
         acts.insert(new.machine, new.prefix);

@@ -1,7 +1,7 @@
 /// Why a change of users or roles was refused.
 ///
 /// Codes and texts are part of the digest that nodes compare, so they must not change. The texts are those of etcd.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, prost::Enumeration)]
 #[allow(missing_docs, reason = "the texts say it")]
 pub enum AuthError {
     #[error("root user does not exist")]
@@ -61,33 +61,6 @@ pub enum AuthError {
 }
 
 impl AuthError {
-    const ALL: [Self; 24] = [
-        Self::NoRootUser,
-        Self::NoRootRole,
-        Self::EmptyUser,
-        Self::UserExists,
-        Self::UnknownUser,
-        Self::EmptyRole,
-        Self::RoleExists,
-        Self::UnknownRole,
-        Self::RoleNotGranted,
-        Self::PermissionNotGranted,
-        Self::NoPermission,
-        Self::Invalid,
-        Self::NotEnabled,
-        Self::UnknownToken,
-        Self::NoAuthorities,
-        Self::UnknownInvitation,
-        Self::EndUsersNeedAuth,
-        Self::UnknownIssuer,
-        Self::IssuerExists,
-        Self::TooManyIssuers,
-        Self::PrefixOfUser,
-        Self::NameOfEndUser,
-        Self::OtherPrefix,
-        Self::OtherRevision,
-    ];
-
     /// The numeric code of this error.
     pub fn code(self) -> u32 {
         self as u32
@@ -95,6 +68,6 @@ impl AuthError {
 
     /// The error with this numeric code.
     pub fn from_code(code: u32) -> Option<Self> {
-        Self::ALL.into_iter().find(|error| error.code() == code)
+        Self::try_from(i32::try_from(code).ok()?).ok()
     }
 }

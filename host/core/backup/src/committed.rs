@@ -86,7 +86,7 @@ impl Backups {
         let node = std::sync::Arc::clone(&self.node);
         let read = move || {
             let entries = read(&node, after, committed)?;
-            let index = entries.last().map_or(after, |it| it.log_id.index);
+            let index = entries.last().map_or(after, |entry| entry.log_id.index);
             let newest_ms = entries.iter().filter_map(time_of).max().unwrap_or_default();
             let has_more = index < committed;
             let time_ms = if has_more {
@@ -95,7 +95,9 @@ impl Backups {
                 newest_ms.max(asked_ms)
             };
             let before = node.log.read_blocking(after, after + 1).unwrap_or_default();
-            let is_kept = before.first().is_some_and(|it| it.log_id.index == after);
+            let is_kept = before
+                .first()
+                .is_some_and(|entry| entry.log_id.index == after);
             if holds {
                 let archived = before.first().filter(|_| is_kept).map(|entry| entry.log_id);
                 node.log
@@ -128,7 +130,10 @@ fn read(node: &RaftNode, after: LogIndex, committed: LogIndex) -> Result<Vec<Ent
     while last < committed && bytes < PAGE_BYTES {
         let more = node.log.read_blocking(last + 1, committed + 1);
         let more = more.map_err(|error| ReadError::Stopped(error.to_string()))?;
-        if more.first().is_none_or(|it| it.log_id.index != last + 1) {
+        if more
+            .first()
+            .is_none_or(|entry| entry.log_id.index != last + 1)
+        {
             return Err(PageError::Purged(last));
         }
         bytes += more.iter().map(rkv_storage::weight).sum::<u64>() as usize;

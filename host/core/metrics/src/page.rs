@@ -10,8 +10,10 @@ pub struct Page {
     families: Vec<MetricFamily>,
 }
 
-/// Names and values of the labels of one series.
-pub(super) type Labels<'a> = &'a [(&'static str, &'a str)];
+/// The name and the value of a label.
+type Label<V> = (&'static str, V);
+
+const NO_LABELS: [Label<&str>; 0] = [];
 
 impl Page {
     /// The content type of the encoded page.
@@ -36,7 +38,7 @@ impl Page {
         for (value, recorder) in recorders {
             for mut family in recorder.collect() {
                 for metric in family.mut_metric() {
-                    metric.set_label(pairs(&[(label, &value)]));
+                    metric.set_label(pairs([(label, &value)]));
                 }
                 match &mut whole {
                     Some(whole) => whole.mut_metric().extend(family.take_metric()),
@@ -66,7 +68,12 @@ impl Page {
 
     /// Adds a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
-        self.add(name, help, MetricType::GAUGE, vec![gauge_row(&[], value)]);
+        self.gauges(name, help, [(NO_LABELS, value)]);
+    }
+
+    /// Adds a gauge of 1, whose information is in its label.
+    pub fn info(&mut self, name: &'static str, help: &'static str, label: Label<&str>) {
+        self.gauges(name, help, [([label], 1.0)]);
     }
 
     /// Adds a log index, if there is one yet.
@@ -82,29 +89,34 @@ impl Page {
     }
 
     /// Adds a gauge with one series for each set of labels.
-    pub fn gauges<'a>(
+    pub fn gauges<V: ToString>(
         &mut self,
         name: &'static str,
         help: &'static str,
-        rows: impl IntoIterator<Item = (Labels<'a>, f64)>,
+        rows: impl IntoIterator<Item = (impl IntoIterator<Item = Label<V>>, f64)>,
     ) {
-        let rows = rows
-            .into_iter()
-            .map(|(labels, value)| gauge_row(labels, value));
-        self.add(name, help, MetricType::GAUGE, rows.collect());
+        let row = |(labels, value)| {
+            let mut gauge = Gauge::default();
+            gauge.set_value(value);
+            let mut metric = Metric::from_label(pairs(labels));
+            metric.set_gauge(gauge);
+            metric
+        };
+        let rows = rows.into_iter().map(row).collect();
+        self.add(name, help, MetricType::GAUGE, rows);
     }
 
     /// Adds a counter.
     pub fn counter(&mut self, name: &'static str, help: &'static str, value: f64) {
-        self.counters(name, help, [(&[] as Labels<'_>, value)]);
+        self.counters(name, help, [(NO_LABELS, value)]);
     }
 
     /// Adds a counter with one series for each set of labels.
-    pub fn counters<'a>(
+    pub fn counters<V: ToString>(
         &mut self,
         name: &'static str,
         help: &'static str,
-        rows: impl IntoIterator<Item = (Labels<'a>, f64)>,
+        rows: impl IntoIterator<Item = (impl IntoIterator<Item = Label<V>>, f64)>,
     ) {
         let row = |(labels, value)| {
             let mut counter = Counter::default();
@@ -138,22 +150,14 @@ impl Page {
     }
 }
 
-fn gauge_row(labels: Labels<'_>, value: f64) -> Metric {
-    let mut gauge = Gauge::default();
-    gauge.set_value(value);
-    let mut metric = Metric::from_label(pairs(labels));
-    metric.set_gauge(gauge);
-    metric
-}
-
-fn pairs(labels: Labels<'_>) -> Vec<LabelPair> {
-    let pair = |(name, value): &(&'static str, &str)| {
+fn pairs<V: ToString>(labels: impl IntoIterator<Item = Label<V>>) -> Vec<LabelPair> {
+    let pair = |(name, value): Label<V>| {
         let mut pair = LabelPair::default();
-        pair.set_name((*name).to_owned());
-        pair.set_value((*value).to_owned());
+        pair.set_name(name.to_owned());
+        pair.set_value(value.to_string());
         pair
     };
-    labels.iter().map(pair).collect()
+    labels.into_iter().map(pair).collect()
 }
 
 #[cfg(test)]
@@ -166,7 +170,7 @@ mod tests {
         let mut page = Page::default();
         page.flag("up", "Whether it is up.", true);
         page.index("applied", "None yet.", None);
-        let labels: Labels<'_> = &[("name", "a \"b\"\n")];
+        let labels = [("name", "a \"b\"\n")];
         page.counters("seen_total", "How many.", [(labels, 3.0)]);
         let text = page.encode().unwrap();
         assert_eq!(

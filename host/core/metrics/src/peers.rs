@@ -38,34 +38,26 @@ impl PeerTraffic {
 
     /// Adds the counters of `peers` to `page`.
     pub fn write(&self, peers: &[u64], page: &mut Page) {
-        let peers = peers
-            .iter()
-            .map(|peer| (format!("{peer:x}"), self.of(*peer)));
-        let peers: Vec<_> = peers.collect();
-        let mut write = |name, help, label, counter: fn(&PeerCounters) -> &AtomicU64| {
-            let labels: Vec<_> = peers.iter().map(|(id, _)| [(label, &**id)]).collect();
-            let values = peers
-                .iter()
-                .map(|(_, it)| counter(it).load(Ordering::Relaxed) as f64);
-            page.counters(name, help, labels.iter().map(|it| &it[..]).zip(values));
+        let rows = |label, counter: fn(&PeerCounters) -> &AtomicU64| {
+            peers.iter().map(move |peer| {
+                let count = counter(&self.of(*peer)).load(Ordering::Relaxed);
+                ([(label, format!("{peer:x}"))], count as f64)
+            })
         };
-        write(
+        page.counters(
             "etcd_network_peer_sent_bytes_total",
             "Bytes of the messages to a peer.",
-            "To",
-            |it| &it.sent,
+            rows("To", |counters| &counters.sent),
         );
-        write(
+        page.counters(
             "etcd_network_peer_received_bytes_total",
             "Bytes of the messages from a peer.",
-            "From",
-            |it| &it.received,
+            rows("From", |counters| &counters.received),
         );
-        write(
+        page.counters(
             "etcd_network_peer_sent_failures_total",
             "Heartbeats and vote requests that did not reach a peer.",
-            "To",
-            |it| &it.failures,
+            rows("To", |counters| &counters.failures),
         );
     }
 }

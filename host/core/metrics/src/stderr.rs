@@ -2,8 +2,10 @@
 //! does not stop the node.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
 
 use super::Page;
 
@@ -38,18 +40,15 @@ pub fn flush(deadline: Duration) {
 /// Whether standard error is blocked, or has recently lost a line.
 pub fn is_losing_lines() -> bool {
     STDERR.get().is_some_and(|queue| {
-        let state = queue.state();
-        state
-            .writing_since
-            .is_some_and(|since| since.elapsed() > BLOCKED_AFTER)
-            || state
-                .dropped_at
-                .is_some_and(|at| at.elapsed() < REPORTED_FOR)
+        let state = queue.state.lock();
+        let is_blocked = |since: Instant| since.elapsed() > BLOCKED_AFTER;
+        let is_recent = |at: Instant| at.elapsed() < REPORTED_FOR;
+        state.writing_since.is_some_and(is_blocked) || state.dropped_at.is_some_and(is_recent)
     })
 }
 
 pub(crate) fn write_metrics(page: &mut Page) {
-    let dropped = STDERR.get().map_or(0, |queue| queue.state().dropped);
+    let dropped = STDERR.get().map_or(0, |queue| queue.state.lock().dropped);
     let help = "Lines of the log that were dropped, because standard error was blocked or failed.";
     page.counter("rkv_stderr_lines_dropped_total", help, dropped as f64);
 }
@@ -107,15 +106,12 @@ impl Queue {
         Ok(queue)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, line: &[u8]) {
-        let mut state = self.state();
-        match state.waiting.len() < MAX_WAITING_BYTES {
-            true => state.waiting.extend_from_slice(line),
-            false => state.drop_lines(line),
+        let mut state = self.state.lock();
+        if state.waiting.len() < MAX_WAITING_BYTES {
+            state.waiting.extend_from_slice(line);
+        } else {
+            state.drop_lines(line);
         }
         self.more.notify_one();
     }
@@ -123,20 +119,17 @@ impl Queue {
     fn flush(&self, deadline: Duration) {
         let is_busy =
             |state: &mut State| !state.waiting.is_empty() || state.writing_since.is_some();
-        drop(
-            self.written
-                .wait_timeout_while(self.state(), deadline, is_busy),
-        );
+        let mut state = self.state.lock();
+        self.written.wait_while_for(&mut state, is_busy, deadline);
     }
 
     fn serve(&self, mut out: impl Write, on_loss: impl Fn(u64)) {
         let mut reported = 0;
         loop {
             let text = {
-                let state = self
-                    .more
-                    .wait_while(self.state(), |it| it.waiting.is_empty());
-                let mut state = state.unwrap_or_else(PoisonError::into_inner);
+                let mut state = self.state.lock();
+                self.more
+                    .wait_while(&mut state, |state| state.waiting.is_empty());
                 state.writing_since = Some(Instant::now());
                 std::mem::take(&mut state.waiting)
             };
@@ -144,17 +137,17 @@ impl Queue {
             let mut has_failed = false;
             for line in text.split_inclusive(|byte| *byte == b'\n') {
                 has_failed = out.write_all(line).is_err();
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 state.writing_since = Some(Instant::now());
                 if has_failed {
                     state.drop_lines(line);
                 }
             }
-            let dropped = self.state().dropped;
+            let dropped = self.state.lock().dropped;
             if dropped > reported && !has_failed {
                 on_loss(dropped - std::mem::replace(&mut reported, dropped));
             }
-            self.state().writing_since = None;
+            self.state.lock().writing_since = None;
             self.written.notify_all();
         }
     }
@@ -175,7 +168,7 @@ mod tests {
         for number in 0..count {
             queue.push(format!("{number:0999}\n").as_bytes());
         }
-        let dropped = queue.state().dropped;
+        let dropped = queue.state.lock().dropped;
         assert!(dropped > 0);
         let lines = BufReader::new(reader)
             .lines()

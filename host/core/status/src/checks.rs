@@ -87,17 +87,10 @@ impl Status {
         // Read this first: catching up may add a machine that is still loading. Without a leader,
         // another check fails.
         let is_behind = !self.node.has_caught_up() && self.node.view().leader().is_some();
-        if let Some(loading) = self
-            .node
-            .machines
-            .all()
-            .iter()
-            .find(|handle| handle.is_loading())
-        {
-            return Err(format!(
-                "the state machine {} is loading its state",
-                loading.name()
-            ));
+        let machines = self.node.machines.all();
+        if let Some(loading) = machines.iter().find(|handle| handle.is_loading()) {
+            let name = loading.name();
+            return Err(format!("the state machine {name} is loading its state"));
         }
         match self.main().active() {
             Some(_) if !is_behind => Ok(()),
@@ -109,8 +102,8 @@ impl Status {
     }
 
     fn expect_flushes(&self) -> Result<(), String> {
-        let machines = self.node.machines.all();
-        let stall = machines.iter().find_map(|it| it.view().flush_stall());
+        let mut machines = self.node.machines.all().into_iter();
+        let stall = machines.find_map(|handle| handle.view().flush_stall());
         stall.map_or(Ok(()), Err)
     }
 
@@ -126,12 +119,10 @@ impl Status {
 
     fn expect_contact(&self, view: &ClusterView) -> Result<(), String> {
         if view.is_leader() {
-            return match view.has_quorum() {
-                true => Ok(()),
-                false => {
-                    Err("no quorum answers this leader, so another node may lead now".to_owned())
-                }
-            };
+            if view.has_quorum() {
+                return Ok(());
+            }
+            return Err("no quorum answers this leader, so another node may lead now".to_owned());
         }
         let age = self.node.leader_contact_age();
         if age <= self.node.quorum_deadline {

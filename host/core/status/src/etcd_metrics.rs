@@ -2,8 +2,7 @@
 
 use rkv_machine::MachineHandle;
 use rkv_metrics::Page;
-use rkv_raft::NodeStatus;
-use rkv_raft::RaftNode;
+use rkv_raft::{NodeStatus, RaftNode};
 use rkv_types::NodeId;
 
 /// Metrics of rkv, and the names of etcd's metrics with the same meaning.
@@ -43,33 +42,26 @@ pub(crate) fn write(node: &RaftNode, main: &MachineHandle, status: &NodeStatus, 
     for (name, alias) in SAME {
         page.repeat(name, alias);
     }
-    page.gauges(
+    page.info(
         "etcd_server_id",
         "The id of this node, in hexadecimal.",
-        [(
-            &[("server_id", format!("{:x}", status.id).as_str())][..],
-            1.0,
-        )],
+        ("server_id", &format!("{:x}", status.id)),
     );
     page.flag(
         "etcd_server_is_learner",
         "Whether this node does not vote.",
         !status.voters.contains(&status.id),
     );
-    for (name, help, index) in [
-        (
-            "etcd_server_proposals_committed_total",
-            "The last committed entry.",
-            status.committed_index,
-        ),
-        (
-            "etcd_server_proposals_applied_total",
-            "The last applied entry.",
-            status.applied_index,
-        ),
-    ] {
-        page.counter(name, help, index.unwrap_or_default() as f64);
-    }
+    page.counter(
+        "etcd_server_proposals_committed_total",
+        "The last committed entry.",
+        status.committed_index.unwrap_or_default() as f64,
+    );
+    page.counter(
+        "etcd_server_proposals_applied_total",
+        "The last applied entry.",
+        status.applied_index.unwrap_or_default() as f64,
+    );
     let view = main.view();
     // etcd's quota applies to the size of its file, and `defrag` shrinks that file. Here the quota counts only the data.
     for name in [

@@ -14,5 +14,4 @@ mod stalls;
 
 pub use condition::Condition;
 pub use health::Check;
-pub use outage::Outage;
 pub use report::{ServerReport, Status};

@@ -1,24 +1,12 @@
 //! The metrics of a node, except those of its HTTP server.
 
-use std::time::Duration;
-
 use openraft::Instant as _;
 
 use rkv_machine::{MachineHandle, MachineStatus, MapStatus};
 use rkv_metrics::Page;
-use rkv_raft::RaftNode;
-use rkv_raft::{ClusterView, NodeStatus};
+use rkv_raft::{NodeStatus, RaftNode};
 use rkv_storage::LogStore;
 use rkv_types::{LogIndex, NodeId};
-
-/// A peer as its leader sees it.
-struct Follower {
-    id: NodeId,
-    /// The number of entries that the peer lacks, as far as the leader knows.
-    lag: u64,
-    /// Time since the peer last answered.
-    contact_age: Option<Duration>,
-}
 
 /// Writes the metrics of a node.
 pub(crate) fn write(node: &RaftNode, handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
@@ -67,35 +55,31 @@ fn write_raft(node: &RaftNode, status: &NodeStatus, page: &mut Page) {
         "Whether an error has stopped this node.",
         status.stopped.is_some(),
     );
-    for (name, help, index) in [
-        (
-            "rkv_raft_last_log_index",
-            "The last entry in the log.",
-            status.last_log_index,
-        ),
-        (
-            "rkv_raft_committed_index",
-            "The last entry known to be committed.",
-            status.committed_index,
-        ),
-        (
-            "rkv_raft_applied_index",
-            "The last entry applied.",
-            status.applied_index,
-        ),
-        (
-            "rkv_raft_snapshot_index",
-            "The last entry that the newest snapshot covers.",
-            status.snapshot_index,
-        ),
-        (
-            "rkv_raft_purged_index",
-            "The last entry purged from the log.",
-            status.purged_index,
-        ),
-    ] {
-        page.index(name, help, index);
-    }
+    page.index(
+        "rkv_raft_last_log_index",
+        "The last entry in the log.",
+        status.last_log_index,
+    );
+    page.index(
+        "rkv_raft_committed_index",
+        "The last entry known to be committed.",
+        status.committed_index,
+    );
+    page.index(
+        "rkv_raft_applied_index",
+        "The last entry applied.",
+        status.applied_index,
+    );
+    page.index(
+        "rkv_raft_snapshot_index",
+        "The last entry that the newest snapshot covers.",
+        status.snapshot_index,
+    );
+    page.index(
+        "rkv_raft_purged_index",
+        "The last entry purged from the log.",
+        status.purged_index,
+    );
     write_followers(node, page);
     page.gauge(
         "rkv_raft_proposals_pending",
@@ -105,40 +89,25 @@ fn write_raft(node: &RaftNode, status: &NodeStatus, page: &mut Page) {
     node.recorder.write(page);
 }
 
+/// Writes the metrics of the members that this node replicates to, if it leads.
 fn write_followers(node: &RaftNode, page: &mut Page) {
-    let followers = followers(&node.view());
-    let labels: Vec<_> = followers
-        .iter()
-        .map(|follower| follower.id.to_string())
-        .collect();
-    let labels: Vec<_> = labels.iter().map(|id| [("peer", id.as_str())]).collect();
-    let rows = || labels.iter().map(|label| &label[..]).zip(&followers);
+    let view = node.view();
+    let members = view.metrics.replication.iter().flat_map(|all| all.keys());
+    let ids = Vec::from_iter(members.copied().filter(|id| *id != view.metrics.id));
+    let last = view.metrics.last_log_index;
     page.gauges(
         "rkv_raft_peer_lag_entries",
         "Entries that a peer lacks, reported by the leader.",
-        rows().map(|(label, follower)| (label, follower.lag as f64)),
+        ids.iter()
+            .map(|id| ([("peer", id)], lag(last, view.matched(*id)) as f64)),
     );
+    let silence = |id: NodeId| Some(([("peer", id)], view.acked(id)?.elapsed().as_secs_f64()));
     page.gauges(
         "rkv_raft_peer_silence_seconds",
         "Time since a peer last answered, reported by the leader.",
-        rows().filter_map(|(label, follower)| Some((label, follower.contact_age?.as_secs_f64()))),
+        ids.iter().copied().filter_map(silence),
     );
-    let ids: Vec<NodeId> = followers.iter().map(|follower| follower.id).collect();
     node.network.metrics().write_round_trips(&ids, page);
-}
-
-/// The members that this node replicates to, if it leads.
-fn followers(view: &ClusterView) -> Vec<Follower> {
-    let Some(replication) = &view.metrics.replication else {
-        return Vec::new();
-    };
-    let others = replication.keys().filter(|id| **id != view.metrics.id);
-    let follower = |id: &NodeId| Follower {
-        id: *id,
-        lag: lag(view.metrics.last_log_index, view.matched(*id)),
-        contact_age: view.acked(*id).map(|sent| sent.elapsed()),
-    };
-    others.map(follower).collect()
 }
 
 fn write_log(log: &LogStore, page: &mut Page) {
@@ -172,12 +141,10 @@ fn write_disk(status: &NodeStatus, page: &mut Page) {
 /// their name.
 fn write_machines(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) {
     handle.metrics().write(page);
-    let names = status.machines.keys();
-    let labels: Vec<_> = names.map(|name| [("machine", name.as_str())]).collect();
-    let others = labels.iter().map(|labels| &labels[..]);
-    let machines: Vec<Labelled<'_>> = std::iter::once((&[][..], &status.fsm))
-        .chain(others.zip(status.machines.values()))
-        .collect();
+    let mut machines: Vec<Labelled<'_>> = vec![(None, &status.fsm)];
+    for (name, machine) in &status.machines {
+        machines.push((Some(("machine", name.as_str())), machine));
+    }
     let each = |figure: fn(&MachineStatus) -> f64| {
         let row = move |(labels, machine): &(_, &MachineStatus)| (*labels, figure(machine));
         machines.iter().map(row)
@@ -223,30 +190,20 @@ fn write_machines(handle: &MachineHandle, status: &NodeStatus, page: &mut Page) 
         each(|machine| machine.warnings.len() as f64),
     );
     write_maps(&machines, page);
-    let modules: Vec<_> = machines
-        .iter()
-        .filter_map(|(labels, machine)| Some((labels, machine, machine.module?.to_string())))
-        .collect();
-    let modules: Vec<Vec<(&'static str, &str)>> = modules
-        .iter()
-        .map(|(labels, machine, sha256)| {
-            let module = [
-                ("name", machine.name.as_deref().unwrap_or_default()),
-                ("version", machine.version.as_deref().unwrap_or_default()),
-                ("sha256", sha256.as_str()),
-            ];
-            [labels, &module[..]].concat()
-        })
-        .collect();
-    page.gauges(
-        "rkv_fsm_module_info",
-        "The active module.",
-        modules.iter().map(|labels| (&labels[..], 1.0)),
-    );
+    let modules = machines.iter().filter_map(|(label, machine)| {
+        let module = [
+            ("name", machine.name.clone().unwrap_or_default()),
+            ("version", machine.version.clone().unwrap_or_default()),
+            ("sha256", machine.module?.to_string()),
+        ];
+        let label = label.map(|(label, name)| (label, name.to_owned()));
+        Some((label.into_iter().chain(module), 1.0))
+    });
+    page.gauges("rkv_fsm_module_info", "The active module.", modules);
 }
 
-/// A state machine with its labels.
-type Labelled<'a> = (&'a [(&'static str, &'a str)], &'a MachineStatus);
+/// A state machine with its label. `main` has none.
+type Labelled<'a> = (Option<(&'static str, &'a str)>, &'a MachineStatus);
 
 /// Writes the metrics of the stored machines among `machines`.
 fn write_maps(machines: &[Labelled<'_>], page: &mut Page) {

@@ -4,40 +4,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde::Serialize;
+use rkv_api::cluster::{Outage, OutageStep};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::Check;
-use rkv_raft::{ClusterStatus, NodeStatus, Role};
-use rkv_raft::{ConnectError, connect};
+use crate::{Check, Status};
+use rkv_raft::{ClusterStatus, ConnectError, NodeStatus, Role, connect};
 use rkv_types::NodeId;
 
 /// How long a silent node may take for the connection to its address for clients, and then for an answer.
 const KNOCK_DEADLINE: Duration = Duration::from_millis(500);
 
-/// Fewer than a majority of the voters answer.
-#[derive(Debug, Serialize)]
-pub struct Outage {
-    summary: String,
-    /// In the order in which to try them.
-    steps: Vec<Step>,
-}
-
-#[derive(Debug, Serialize)]
-struct Step {
-    text: String,
-    /// For a shell.
-    command: Option<String>,
-}
-
-impl Outage {
-    /// Judges the answers that the node `own` got. `addrs` are the members' addresses for clients.
-    pub(crate) async fn find(
-        own: NodeId,
-        nodes: &[ClusterStatus],
-        addrs: &BTreeMap<NodeId, String>,
-        has_tls: bool,
-    ) -> Option<Self> {
+impl Status {
+    /// The loss of the majority, if the statuses of all members show one. `has_tls` is whether the client needs TLS.
+    pub async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
+        let (own, view) = (self.node.local.id, self.node.view());
+        let members = view.membership().nodes();
+        let addrs: Addresses = members
+            .map(|(id, node)| (*id, node.http_addr.clone()))
+            .collect();
         // With the same address on every host, this node would hear itself.
         let is_other = |addr: &&String| Some(*addr) != addrs.get(&own);
         let knocks = silent_voters(own, nodes)?.into_iter().map(async |id| {
@@ -46,77 +30,81 @@ impl Outage {
                 .then_some(id)
         });
         let running: Vec<NodeId> = join_all(knocks).await.into_iter().flatten().collect();
-        Self::of(own, nodes, (addrs, has_tls), &running)
+        judge(own, nodes, &addrs, has_tls, &running)
     }
+}
 
-    /// `running` are the silent voters that may be running all the same.
-    fn of(
-        own: NodeId,
-        nodes: &[ClusterStatus],
-        (addrs, has_tls): (&BTreeMap<NodeId, String>, bool),
-        running: &[NodeId],
-    ) -> Option<Self> {
-        let answering = || nodes.iter().filter_map(|node| node.stats.as_ref());
-        let voters = &answering().find(|it| it.id == own)?.voters;
-        let silent = silent_voters(own, nodes)?;
-        let (present, needed) = (voters.len() - silent.len(), voters.len() / 2 + 1);
-        let ids: Vec<String> = silent.iter().map(ToString::to_string).collect();
-        let addrs = silent.iter().filter_map(|id| addrs.get(id));
-        let scheme = if has_tls { "https://" } else { "" };
-        let addrs: Vec<String> = addrs
-            .filter(|it| !it.is_empty())
-            .map(|addr| format!("{scheme}{addr}"))
-            .collect();
-        let newest = answering().max_by_key(|it| it.last_log_index)?;
-        let dir = quoted(newest.data_dir.as_deref().unwrap_or("DIR"));
-        let start = Step {
-            text: format!(
-                "Start the silent nodes ({}), or repair the network. If they run, they may have a majority without \
-                 node {own}, so ask them",
-                ids.join(", ")
-            ),
-            command: (!addrs.is_empty())
-                .then(|| format!("rkv --endpoints {} status", quoted(&addrs.join(",")))),
-        };
-        let recover = Step {
-            text: format!(
-                "Only if they are lost for good: stop all nodes, and make node {0} a new cluster, which lacks the \
-                 writes that node {0} never received. Then start node {0}, and let the others join with empty data \
-                 directories and, if they have --id, with new ids. On the host of node {0}",
-                newest.id
-            ),
-            command: Some(format!("rkvd recover --data-dir {dir} --yes")),
-        };
-        let repair = Step {
-            text: format!(
-                "A majority of the processes seems to run, but node {own} gets no status from their Raft addresses: check the \
-                 warnings, the firewalls, DNS and the disks. If nodes have lost their data, their logs name the way out"
-            ),
-            command: None,
-        };
-        let is_lost = present + running.len() < needed;
-        Some(Self {
-            summary: format!(
-                "{present} of {} nodes answering, {needed} needed",
-                voters.len()
-            ),
-            steps: if is_lost {
-                vec![start, recover]
-            } else {
-                vec![repair, start]
-            },
-        })
-    }
+/// The members' addresses for clients.
+type Addresses = BTreeMap<NodeId, String>;
+
+/// Judges the answers that the node `own` got. `running` are the silent voters that may be running all the same.
+fn judge(
+    own: NodeId,
+    nodes: &[ClusterStatus],
+    addrs: &Addresses,
+    has_tls: bool,
+    running: &[NodeId],
+) -> Option<Outage> {
+    let answering = || nodes.iter().filter_map(|node| node.stats.as_ref());
+    let voters = &answering().find(|node| node.id == own)?.voters;
+    let silent = silent_voters(own, nodes)?;
+    let (present, needed) = (voters.len() - silent.len(), voters.len() / 2 + 1);
+    let ids: Vec<String> = silent.iter().map(ToString::to_string).collect();
+    let addrs = silent.iter().filter_map(|id| addrs.get(id));
+    let scheme = if has_tls { "https://" } else { "" };
+    let addrs: Vec<String> = addrs
+        .filter(|addr| !addr.is_empty())
+        .map(|addr| format!("{scheme}{addr}"))
+        .collect();
+    let newest = answering().max_by_key(|node| node.last_log_index)?;
+    let dir = quoted(newest.data_dir.as_deref().unwrap_or("DIR"));
+    let start = OutageStep {
+        text: format!(
+            "Start the silent nodes ({}), or repair the network. If they run, they may have a majority without \
+             node {own}, so ask them",
+            ids.join(", ")
+        ),
+        command: (!addrs.is_empty())
+            .then(|| format!("rkv --endpoints {} status", quoted(&addrs.join(",")))),
+    };
+    let recover = OutageStep {
+        text: format!(
+            "Only if they are lost for good: stop all nodes, and make node {0} a new cluster, which lacks the \
+             writes that node {0} never received. Then start node {0}, and let the others join with empty data \
+             directories and, if they have --id, with new ids. On the host of node {0}",
+            newest.id
+        ),
+        command: Some(format!("rkvd recover --data-dir {dir} --yes")),
+    };
+    let repair = OutageStep {
+        text: format!(
+            "A majority of the processes seems to run, but node {own} gets no status from their Raft addresses: check the \
+             warnings, the firewalls, DNS and the disks. If nodes have lost their data, their logs name the way out"
+        ),
+        command: None,
+    };
+    let is_lost = present + running.len() < needed;
+    Some(Outage {
+        summary: format!(
+            "{present} of {} nodes answering, {needed} needed",
+            voters.len()
+        ),
+        steps: if is_lost {
+            vec![start, recover]
+        } else {
+            vec![repair, start]
+        },
+    })
 }
 
 /// The voters that do not answer the node `own`, if the others are no majority.
 fn silent_voters(own: NodeId, nodes: &[ClusterStatus]) -> Option<Vec<NodeId>> {
     let answering = || nodes.iter().filter_map(|node| node.stats.as_ref());
-    let voters = &answering().find(|it| it.id == own)?.voters;
-    let is_silent = |id: &NodeId| answering().all(|it| it.id != *id);
+    let voters = &answering().find(|node| node.id == own)?.voters;
+    let is_silent = |id: &NodeId| answering().all(|node| node.id != *id);
     let silent: Vec<NodeId> = voters.iter().copied().filter(is_silent).collect();
     // Another leader may reach voters that this node does not.
-    let is_led = answering().any(|it| it.id != own && leads_a_majority(it));
+    let is_led = answering().any(|node| node.id != own && leads_a_majority(node));
     (!silent.is_empty() && 2 * silent.len() >= voters.len() && !is_led).then_some(silent)
 }
 
@@ -147,11 +135,11 @@ fn leads_a_majority(node: &NodeStatus) -> bool {
 
 /// One word for a shell.
 fn quoted(text: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "/.,:_-".contains(it);
-    match text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "/.,:_-".contains(sign);
+    if text.chars().all(is_plain) {
+        return text.to_owned();
     }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -182,7 +170,7 @@ mod tests {
         };
         let nodes: Vec<ClusterStatus> = (1..=6).map(node).collect();
         let addrs = (1..=6).map(|id| (id, format!("h{id}:1"))).collect();
-        Outage::of(1, &nodes, (&addrs, false), running)
+        judge(1, &nodes, &addrs, false, running)
     }
 
     #[test]

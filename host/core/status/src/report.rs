@@ -3,9 +3,10 @@
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
+use rkv_api::cluster::Member;
 use rkv_machine::{MachineHandle, MachineStatus};
 use rkv_metrics::{Page, Resources};
-use rkv_raft::{ClusterStatus, ClusterView, NodeStatus, ServerStatus, Serving};
+use rkv_raft::{ClusterView, NodeStatus, Serving};
 use rkv_raft::{KeptStatus, OwnStatus, RaftNode, why_learner};
 use rkv_types::{NodeId, NodeInfo, clock};
 use rkv_wire::LogId;
@@ -13,7 +14,7 @@ use rkv_wire::versions;
 
 use crate::contacts::Contacts;
 use crate::gate::Gate;
-use crate::{Outage, etcd_metrics, metrics};
+use crate::{etcd_metrics, metrics};
 
 /// Reports the status of this node and of the cluster.
 #[derive(Debug)]
@@ -89,7 +90,7 @@ impl Status {
             warnings,
             checks: self.condition().by_name(),
             receiving: self.node.receiving(),
-            store_flags: Some(self.node.store_flags).filter(|it| *it != Default::default()),
+            store_flags: Some(self.node.store_flags).filter(|flags| *flags != Default::default()),
             server: self.server.get().map(|server| server.report()),
             ..of_files.unwrap_or_else(|last| last)
         }
@@ -136,11 +137,11 @@ impl Status {
 
     fn kept_backups(&self) -> Vec<KeptStatus> {
         let all = self.node.kept.list().into_iter();
-        all.map(|it| KeptStatus {
-            file: it.name,
-            machine: it.machine,
-            bytes: it.bytes,
-            until_ms: it.until_ms,
+        all.map(|backup| KeptStatus {
+            file: backup.name,
+            machine: backup.machine,
+            bytes: backup.bytes,
+            until_ms: backup.until_ms,
         })
         .collect()
     }
@@ -163,11 +164,8 @@ impl Status {
     fn measure_warnings(&self) -> Vec<String> {
         let mut warnings = self.node.local.security.lock().warnings.clone();
         warnings.extend_from_slice(&self.node.local.lost_files.lock());
-        warnings.extend(
-            self.memory_warning()
-                .into_iter()
-                .chain(self.node.claim_warning()),
-        );
+        warnings.extend(self.memory_warning());
+        warnings.extend(self.node.claim_warning());
         warnings.extend(self.node.disk_warnings());
         warnings.extend(self.node.set_back_warnings());
         warnings.extend(rkv_metrics::stderr::is_losing_lines().then(|| {
@@ -180,12 +178,9 @@ impl Status {
         let view = self.node.view();
         let rival = self.node.rival_warning();
         let of_members = [why_learner(&self.node, &view), shared_address(&view), rival];
-        warnings.extend(
-            of_members
-                .iter()
-                .flatten()
-                .map(|reason| format!("members: {reason}")),
-        );
+        for reason in of_members.iter().flatten() {
+            warnings.push(format!("members: {reason}"));
+        }
         warnings
     }
 
@@ -207,16 +202,8 @@ impl Status {
         })
     }
 
-    /// The loss of the majority, if the result of [`RaftNode::member_statuses`] shows one. `has_tls` is whether the client needs TLS.
-    pub async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
-        let view = self.node.view();
-        let members = view.membership().nodes();
-        let addrs = members.map(|(id, node)| (*id, node.http_addr.clone()));
-        Outage::find(self.node.local.id, nodes, &addrs.collect(), has_tls).await
-    }
-
     /// Every member, and whether it answers this node.
-    pub async fn servers(&self) -> Vec<ServerStatus> {
+    pub async fn servers(&self) -> Vec<Member> {
         let view = self.node.view();
         let contacts = self.contacts.get(&self.node, &view).await;
         let voters = view.voters();
@@ -224,7 +211,7 @@ impl Status {
         let server = |(id, node): (&NodeId, &NodeInfo)| {
             let contact = contacts.get(id);
             let is_voter = voters.contains(id);
-            ServerStatus {
+            Member {
                 id: *id,
                 name: node.name.to_string(),
                 addr: node.raft_addr.clone(),

@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use rkv_metrics::Page;
 use rkv_net::names::NAMES;
-use rkv_types::NodeId;
 
 use crate::Status;
-use rkv_raft::Cause;
-use rkv_raft::ClusterView;
-use rkv_raft::Sample;
+use rkv_raft::{Cause, ClusterView, Sample};
 
 /// The label of a cause in the metrics, and its description with the way out.
 fn describe(cause: Cause) -> (&'static str, &'static str) {
@@ -58,38 +55,32 @@ impl Status {
             ));
         }
         // A slow cluster still serves requests until they time out.
-        match sample.commit > limit.max(self.node.request_timeout) {
-            true => Err(format!(
-                "no entry has been committed for {} s",
-                sample.commit.as_secs()
-            )),
-            false => Ok(()),
+        if sample.commit > limit.max(self.node.request_timeout) {
+            let seconds = sample.commit.as_secs();
+            return Err(format!("no entry has been committed for {seconds} s"));
         }
+        Ok(())
     }
 
     /// Fails if linearizable reads time out, because this node does not get or apply the committed entries.
     pub(crate) fn expect_applying(&self) -> Result<(), String> {
-        let apply = self.node.progress().apply;
-        match apply
-            > self
-                .node
-                .stall_reported_after()
-                .max(self.node.request_timeout)
-        {
-            true => Err(format!(
-                "no committed entry has been applied here for {} s",
-                apply.as_secs()
-            )),
-            false => Ok(()),
+        let (apply, limit) = (self.node.progress().apply, self.node.stall_reported_after());
+        if apply > limit.max(self.node.request_timeout) {
+            let seconds = apply.as_secs();
+            return Err(format!(
+                "no committed entry has been applied here for {seconds} s"
+            ));
         }
+        Ok(())
     }
 
     /// Whether this node has waited longer than `limit` for its disk or its cluster, while other voters can make progress.
     pub fn is_left_behind(&self, limit: Duration) -> bool {
         let view = self.node.view();
-        let silence = match view.is_leader() {
-            true => view.quorum_contact_age().unwrap_or_default(),
-            false => self.node.leader_contact_age(),
+        let silence = if view.is_leader() {
+            view.quorum_contact_age().unwrap_or_default()
+        } else {
+            self.node.leader_contact_age()
         };
         self.node.is_outclassed() && silence.max(self.node.progress().disk) > limit
     }
@@ -100,7 +91,7 @@ impl Status {
         let (sample, limit) = (self.node.progress(), self.node.stall_reported_after());
         let mut warnings = own_stalls(&sample, limit, &view);
         for (id, peer) in &sample.peers {
-            let addr = view.membership().get_node(id).map(|it| &it.raft_addr);
+            let addr = view.membership().get_node(id).map(|node| &node.raft_addr);
             let (wait, cause) = peer.stall(limit);
             // A node reports its own disk, unless its status hangs too.
             if wait > limit && (cause != Cause::Disk || view.is_leader()) {
@@ -121,27 +112,20 @@ impl Status {
 
     pub(crate) fn write_stalls(&self, page: &mut Page) {
         let (sample, limit) = (self.node.progress(), self.node.stall_reported_after());
-        let row = |id: &NodeId, (wait, cause): (Duration, Cause)| {
+        let rows = sample.peers.iter().map(|(id, peer)| {
+            let (wait, cause) = peer.stall(limit);
             let cause = if wait > limit {
                 describe(cause).0
             } else {
                 "none"
             };
-            (id.to_string(), cause, wait.as_secs_f64())
-        };
-        let rows: Vec<_> = sample
-            .peers
-            .iter()
-            .map(|(id, peer)| row(id, peer.stall(limit)))
-            .collect();
-        let labels: Vec<_> = rows
-            .iter()
-            .map(|(id, cause, _)| [("peer", id.as_str()), ("cause", *cause)])
-            .collect();
+            let labels = [("peer", id.to_string()), ("cause", cause.to_owned())];
+            (labels, wait.as_secs_f64())
+        });
         page.gauges(
             "rkv_raft_peer_stall_seconds",
             "How long a peer has answered no probe, has stored no entry, or has waited for its disk.",
-            labels.iter().zip(&rows).map(|(labels, row)| (&labels[..], row.2)),
+            rows,
         );
         let help = "How long the commit index has not moved, although the log has further entries.";
         page.gauge(

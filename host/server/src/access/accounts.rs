@@ -109,9 +109,8 @@ impl Access {
         }
         // A password change that preceded this token in the log did not revoke it, so withhold the secret.
         let credentials = |auth: &Auth| {
-            auth.users
-                .get(&user)
-                .map(|it| (it.password.clone(), it.generation))
+            let user = auth.users.get(&user)?;
+            Some((user.password.clone(), user.generation))
         };
         if credentials(&auth) != credentials(checked) {
             return Err(Refused::Unknown.into());
@@ -164,19 +163,16 @@ impl Access {
         client: ClientCommand,
     ) -> Result<(), AccessError> {
         let generation = new_generation();
-        self.change(
-            Kind::RevokeCertificates(Generation { user, generation }),
-            client,
-        )
-        .await
+        let revoke = Kind::RevokeCertificates(Generation { user, generation });
+        self.change(revoke, client).await
     }
 
     /// Hashes a new password. An empty password is rejected.
     pub(crate) async fn hash(&self, password: String) -> Result<String, AccessError> {
-        match password.is_empty() {
-            true => Err(AccessError::WrongPassword),
-            false => Ok(self.passwords.hash(password).await?),
+        if password.is_empty() {
+            return Err(AccessError::WrongPassword);
         }
+        Ok(self.passwords.hash(password).await?)
     }
 
     /// Changes users, roles or tokens, and waits until this node has applied the change. If `client` has a change, only

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use rkv_auth::Auth;
 
 use super::outsider::{Basis, is_subject, prefixes};
@@ -25,7 +24,7 @@ impl Access {
         }
         let granted = |auth: Arc<Auth>| match &prefixes(backend, &auth, machine)?[..] {
             [] => Err(Refused::Denied),
-            all => Ok(all.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>()),
+            all => Ok(all.iter().map(ToString::to_string).collect::<Vec<_>>()),
         };
         let granted = confirmed(&self.consensus, granted)
             .await
@@ -34,7 +33,7 @@ impl Access {
                 Problem::refused(refused, Some(needs))
             })?;
         let [prefix] = &granted[..] else {
-            return Err(denied(format!(
+            return Err(Problem::denied(format!(
                 "the roles of this user act in {machine} with different prefixes ({}): revoke all but one",
                 granted.join(", ")
             )));
@@ -42,7 +41,7 @@ impl Access {
         let name = format!("{prefix}:{subject}");
         // Root's prefix needs no grant, so a user can have it.
         if self.auth().users.contains_key(&name) {
-            return Err(denied(format!(
+            return Err(Problem::denied(format!(
                 "`{name}` is a user of this cluster: act with another prefix, or delete that user"
             )));
         }
@@ -55,9 +54,4 @@ impl Access {
         let end_user = Outsider::end_user(prefix, subject, "{}".to_owned(), basis);
         Ok(Caller::Outsider(Arc::new(end_user)))
     }
-}
-
-fn denied(detail: String) -> Problem {
-    let (status, title) = (StatusCode::FORBIDDEN, "Permission denied");
-    Problem::new(status, "permission_denied", title, detail).not_applied()
 }

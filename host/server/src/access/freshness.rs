@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rkv_auth::Auth;
+use rkv_auth::{Auth, Kind};
 use rkv_raft::{ClientCommand, Commands, Consensus, ProposeError};
 
 use super::Refused;
@@ -69,4 +69,15 @@ where
             proposed => return Ok(proposed?),
         }
     }
+}
+
+/// Proposes a change that this node makes by itself, for no caller.
+pub(super) async fn propose_own(consensus: &Consensus, kind: Kind) -> Result<Bytes, ProposeError> {
+    let command = ClientCommand {
+        change: Some(Box::new(kind.into())),
+        auth_revision: consensus.auth().checked_revision(),
+        is_small: true,
+        ..ClientCommand::default()
+    };
+    consensus.main.commands.propose(command).await
 }

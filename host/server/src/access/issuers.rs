@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rkv_auth::{IssuerKeys, Kind};
-use rkv_raft::{ClientCommand, Consensus};
+use rkv_raft::Consensus;
 use rkv_types::clock;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -79,7 +79,9 @@ impl Issuers {
         let digest = Sha256::new().chain_update(machine).chain_update([0_u8]);
         let digest: [u8; 32] = digest.chain_update(token).finalize().into();
         let known = self.verified.lock().get(digest);
-        if let Some(known) = known.filter(|it| it.expect_token(&self.consensus.auth()).is_ok()) {
+        if let Some(known) = known
+            && known.expect_token(&self.consensus.auth()).is_ok()
+        {
             return Ok(known);
         }
         // Boxed to keep the future of the common path small.
@@ -111,7 +113,7 @@ impl Issuers {
             let auth = self.consensus.auth();
             self.fetches
                 .lock()
-                .retain(|it, _| auth.issuers.contains_key(it));
+                .retain(|name, _| auth.issuers.contains_key(name));
             if auth.enabled && self.consensus.node.expect_leader().is_ok() {
                 let names: Vec<String> = auth.issuers.keys().cloned().collect();
                 for name in names {
@@ -142,7 +144,7 @@ impl Issuers {
 
 async fn replace_keys(consensus: &Consensus, name: &str) -> Result<(), String> {
     let auth = consensus.auth();
-    let Some(issuer) = auth.issuers.get(name).filter(|it| it.is_discovered) else {
+    let Some(issuer) = auth.issuers.get(name).filter(|known| known.is_discovered) else {
         return Ok(());
     };
     let keys = discover(issuer).await?;
@@ -157,13 +159,8 @@ async fn replace_keys(consensus: &Consensus, name: &str) -> Result<(), String> {
         since: issuer.since,
         keys,
     });
-    let proposed = consensus.main.commands.propose(ClientCommand {
-        change: Some(Box::new(change.into())),
-        auth_revision: consensus.auth().checked_revision(),
-        is_small: true,
-        ..ClientCommand::default()
-    });
-    proposed.await.map_err(|error| error.to_string())?;
+    let proposed = freshness::propose_own(consensus, change).await;
+    proposed.map_err(|error| error.to_string())?;
     freshness::current(consensus).await;
     Ok(())
 }

@@ -98,7 +98,10 @@ fn key_of(jwk: &Value) -> Option<PublicKey> {
         BASE64_URL_SAFE_NO_PAD.decode(text).ok()
     };
     let number = |name: &str, least: usize, most: usize| {
-        let digits: Vec<u8> = bytes(name)?.into_iter().skip_while(|it| *it == 0).collect();
+        let digits: Vec<u8> = bytes(name)?
+            .into_iter()
+            .skip_while(|byte| *byte == 0)
+            .collect();
         (least..=most).contains(&digits.len()).then_some(digits)
     };
     // Some providers leave out leading zeros, which half of the coordinates on P-521 have.
@@ -106,7 +109,7 @@ fn key_of(jwk: &Value) -> Option<PublicKey> {
         let padded = |digits: Vec<u8>| [vec![0; width - digits.len()], digits].concat();
         ["x", "y"]
             .iter()
-            .map(|it| number(it, 1, width).map(padded))
+            .map(|name| number(name, 1, width).map(padded))
             .collect::<Option<_>>()
     };
     let (usual, parts) = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
@@ -118,7 +121,7 @@ fn key_of(jwk: &Value) -> Option<PublicKey> {
         _ => return None,
     };
     let named = jwk.get("alg").map_or(Some(usual), Value::as_str)?;
-    let signs = jwk.get("use").is_none_or(|it| it == "sig");
+    let signs = jwk.get("use").is_none_or(|usage| usage == "sig");
     let id = jwk["kid"].as_str().unwrap_or_default();
     (signs && serves(usual, named) && id.len() <= 256).then(|| PublicKey {
         id: id.to_owned(),
@@ -145,7 +148,11 @@ mod tests {
         let weak = json!({ "kty": "RSA", "n": "AQAB", "e": "AQAB" });
         let secret = json!({ "kty": "oct", "k": "AQAB" });
         let others = [("use", "enc"), ("alg", "RSA-OAEP"), ("alg", "ES256")];
-        let keys = [&others.map(|it| rsa_key(it.0, it.1))[..], &[weak, secret]].concat();
+        let keys = [
+            &others.map(|(name, value)| rsa_key(name, value))[..],
+            &[weak, secret],
+        ]
+        .concat();
         assert_eq!(keys_of(&json!({ "keys": keys })), Ok(Vec::new()));
         assert!(keys_of(&json!({ "error": "try later" })).is_err());
     }
@@ -153,7 +160,7 @@ mod tests {
     #[test]
     fn a_key_that_names_another_algorithm_than_rs256_serves_only_that_one() {
         let key = key_of(&rsa_key("alg", "PS256")).unwrap();
-        let served = ["PS256", "PS384", "RS256", "HS256"].map(|it| serves(&key.algorithm, it));
+        let served = ["PS256", "PS384", "RS256", "HS256"].map(|alg| serves(&key.algorithm, alg));
         assert_eq!(served, [true, false, false, false]);
     }
 }

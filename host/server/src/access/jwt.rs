@@ -55,16 +55,23 @@ pub(super) fn verify(
     let (header, claims) = (&read.header, &read.claims);
     let alg = header["alg"]
         .as_str()
-        .filter(|it| Algorithm::named(it).is_some());
+        .filter(|alg| Algorithm::named(alg).is_some());
     let alg = alg.ok_or(Rejected::Invalid(
         "its `alg` is none of RS*, PS*, ES256, ES384, ES512, EdDSA and Ed25519: let the provider sign with a key pair",
     ))?;
     expect_sign_in(header, claims).map_err(Rejected::Invalid)?;
-    let issuers = auth.issuers.iter().filter(|it| is_from(it.1, claims));
+    let issuers = auth
+        .issuers
+        .iter()
+        .filter(|(_, issuer)| is_from(issuer, claims));
     // The more exact match wins, so that another issuer does not rename the end users of the first one.
-    let issuer = issuers.min_by_key(|(_, it)| {
-        let is_listed = it.machines.iter().any(|it| it == machine);
-        (!is_listed, claims["iss"] != *it.url, it.audience.is_empty())
+    let issuer = issuers.min_by_key(|(_, issuer)| {
+        let is_listed = issuer.machines.iter().any(|name| name == machine);
+        (
+            !is_listed,
+            claims["iss"] != *issuer.url,
+            issuer.audience.is_empty(),
+        )
     });
     let (name, issuer) = issuer.ok_or(Rejected::UnknownIssuer)?;
     let expires_ms = expiry(claims, now_ms).map_err(Rejected::Invalid)?;
@@ -74,18 +81,21 @@ pub(super) fn verify(
         let may_fit = kid.is_none() || key.id.is_empty() || is_named(key);
         may_fit && has_signed(key, alg, read.signed.as_bytes(), &read.signature)
     });
-    let key = key.ok_or_else(|| match issuer.keys.iter().any(is_named) {
-        true => Rejected::Invalid("its signature is wrong"),
-        false => Rejected::UnknownKey(name.clone()),
+    let key = key.ok_or_else(|| {
+        if issuer.keys.iter().any(is_named) {
+            Rejected::Invalid("its signature is wrong")
+        } else {
+            Rejected::UnknownKey(name.clone())
+        }
     })?;
     let subject = claim(claims, issuer.identifying_claim()).and_then(Value::as_str);
     let subject = subject
-        .filter(|it| is_subject(it))
+        .filter(|text| is_subject(text))
         .ok_or(Rejected::Invalid(
             "its `sub`, or the issuer's subject claim, is not text of 1 to 255 bytes",
         ))?;
     let chosen = issuer.claims.iter();
-    let chosen = chosen.filter_map(|it| Some((it.clone(), claim(claims, it)?.clone())));
+    let chosen = chosen.filter_map(|name| Some((name.clone(), claim(claims, name)?.clone())));
     let chosen = Value::Object(chosen.collect::<Map<_, _>>()).to_string();
     if chosen.len() > MAX_CLAIMS_BYTES {
         let reason = "the claims that its issuer passes on exceed 1 KiB";
@@ -159,7 +169,10 @@ fn expect_sign_in(header: &Value, claims: &Value) -> Result<(), &'static str> {
 
 /// The claim with this name. If there is none, dots in the name lead into objects.
 fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
-    let nested = || name.split('.').try_fold(claims, |it, part| it.get(part));
+    let nested = || {
+        name.split('.')
+            .try_fold(claims, |value, part| value.get(part))
+    };
     claims.get(name).or_else(nested)
 }
 
@@ -184,7 +197,7 @@ fn is_from(issuer: &Issuer, claims: &Value) -> bool {
 
 /// When a token expires. Fails unless it is valid at `now_ms`.
 fn expiry(claims: &Value, now_ms: u64) -> Result<u64, &'static str> {
-    let ms = |seconds: &Value| seconds.as_f64().map(|it| (it * 1_000.0) as u64);
+    let ms = |seconds: &Value| seconds.as_f64().map(|seconds| (seconds * 1_000.0) as u64);
     let expires_ms = ms(&claims["exp"]).ok_or("it has no `exp`")?;
     if now_ms >= expires_ms {
         return Err("it has expired");
@@ -300,8 +313,8 @@ mod tests {
                 ("google.com", false),
             ] {
                 claims["iss"] = json!(iss);
-                let found = [&with, &without].map(|it| is_from(it, &claims));
-                assert_eq!(found, expected.map(|it| it && is_known), "{claims}");
+                let found = [&with, &without].map(|issuer| is_from(issuer, &claims));
+                assert_eq!(found, expected.map(|fits| fits && is_known), "{claims}");
             }
         }
     }

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rkv_auth::{Auth, Kind, Prolongation};
-use rkv_raft::{ClientCommand, Consensus};
+use rkv_raft::Consensus;
 use tokio::sync::Notify;
+
+use super::freshness::propose_own;
 
 /// How long a token from a login is valid after its last use, in ms.
 pub(crate) const LOGIN_MS: u64 = 5 * 60 * 1_000;
@@ -68,19 +70,11 @@ impl Logins {
                 continue;
             }
             let expires_ms = expiry(self.used_ms.load(Ordering::Relaxed));
-            let proposed = consensus.main.commands.propose(ClientCommand {
-                change: Some(Box::new(
-                    Kind::Prolong(Prolongation {
-                        digests,
-                        expires_ms,
-                    })
-                    .into(),
-                )),
-                auth_revision: consensus.auth().checked_revision(),
-                is_small: true,
-                ..ClientCommand::default()
+            let change = Kind::Prolong(Prolongation {
+                digests,
+                expires_ms,
             });
-            if let Err(error) = proposed.await {
+            if let Err(error) = propose_own(&consensus, change).await {
                 tracing::debug!(%error, "logins are prolonged at their next use");
             }
             tokio::time::sleep(PAUSE).await;

@@ -148,9 +148,10 @@ impl Access {
             // No right opens a route to an end user.
             Err(Refused::Closed) => false,
         };
-        let allowed = match is_in_doubt {
-            true => freshness::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await,
-            false => allowed,
+        let allowed = if is_in_doubt {
+            freshness::afresh(&self.consensus, |auth| caller.expect(&auth, needs)).await
+        } else {
+            allowed
         };
         if needs == Needs::MemberList && matches!(allowed, Err(Refused::Nobody | Refused::Unknown))
         {
@@ -210,5 +211,5 @@ fn digest(token: &str) -> String {
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }

@@ -96,7 +96,7 @@ impl Outsider {
             Basis::Token { issuer, .. } => {
                 self.expect_token(auth)?;
                 let issuer = auth.issuers.get(issuer);
-                issuer.is_some_and(|it| it.machines.iter().any(|it| it == machine))
+                issuer.is_some_and(|issuer| issuer.machines.iter().any(|name| name == machine))
             }
             Basis::Backend {
                 backend,
@@ -122,12 +122,12 @@ impl Outsider {
             return Err(Refused::Token("it has expired"));
         }
         let issuer = auth.issuers.get(issuer).filter(|_| auth.enabled);
-        match issuer.is_some_and(|issuer| issuer.since == *since && issuer.keys.contains(key)) {
-            true => Ok(()),
-            false => Err(Refused::Token(
-                "its issuer or its key was removed or changed",
-            )),
+        if issuer.is_some_and(|issuer| issuer.since == *since && issuer.keys.contains(key)) {
+            return Ok(());
         }
+        Err(Refused::Token(
+            "its issuer or its key was removed or changed",
+        ))
     }
 }
 
@@ -148,7 +148,7 @@ impl Caller {
     /// The visitor at this address. All addresses of an IPv6 /64 are one visitor.
     pub(crate) fn visitor(address: IpAddr) -> Self {
         let network = match address.to_canonical() {
-            IpAddr::V6(it) => Ipv6Addr::from_bits(it.to_bits() >> 64 << 64).into(),
+            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
             whole => whole,
         };
         Self::Outsider(Arc::new(Outsider {

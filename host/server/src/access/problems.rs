@@ -5,7 +5,15 @@ use axum::http::StatusCode;
 use super::Refused;
 use crate::request::Problem;
 
+const CLOSED: &str =
+    "an end user can only call the functions with `allow`, in the machines of its issuer";
+
 impl Problem {
+    pub(super) fn denied(detail: impl Into<String>) -> Self {
+        let (status, title) = (StatusCode::FORBIDDEN, "Permission denied");
+        Self::new(status, "permission_denied", title, detail).not_applied()
+    }
+
     /// Converts a refusal. For a denial, appends the right that the caller `needs`.
     pub(crate) fn refused(refused: Refused, needs: Option<String>) -> Self {
         match needs.filter(|_| refused == Refused::Denied) {
@@ -17,15 +25,13 @@ impl Problem {
 
 impl From<Refused> for Problem {
     fn from(refused: Refused) -> Self {
-        let (status, code, title, detail) = match refused {
+        let (code, title, detail) = match refused {
             Refused::Nobody => (
-                StatusCode::UNAUTHORIZED,
                 "unauthenticated",
                 "Who are you?",
                 "this cluster wants to know who asks: send a token or a password",
             ),
             Refused::Unknown => (
-                StatusCode::UNAUTHORIZED,
                 "invalid_credentials",
                 "The credentials are not valid",
                 "the token has ended, or the password is wrong: log in again",
@@ -35,20 +41,9 @@ impl From<Refused> for Problem {
                 let (status, title) = (StatusCode::UNAUTHORIZED, "The credentials are not valid");
                 return Self::new(status, "invalid_credentials", title, detail).not_applied();
             }
-            Refused::Closed => (
-                StatusCode::FORBIDDEN,
-                "permission_denied",
-                "Permission denied",
-                "an end user can only call the functions with `allow`, in the machines of its issuer",
-            ),
-            Refused::Denied => (
-                StatusCode::FORBIDDEN,
-                "permission_denied",
-                "Permission denied",
-                "the roles of this user do not permit it",
-            ),
+            Refused::Closed => return Self::denied(CLOSED),
+            Refused::Denied => return Self::denied("the roles of this user do not permit it"),
             Refused::Revoked => (
-                StatusCode::UNAUTHORIZED,
                 "certificate_revoked",
                 "The certificate is not valid",
                 "the certificate was revoked, or is that of an earlier user of this name: `rkv user certify` makes a new one",
@@ -60,6 +55,6 @@ impl From<Refused> for Problem {
                 return Self::unavailable("no_quorum", title, detail.to_owned()).not_applied();
             }
         };
-        Self::new(status, code, title, detail).not_applied()
+        Self::new(StatusCode::UNAUTHORIZED, code, title, detail).not_applied()
     }
 }

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use rkv_switch::Request;
-use rkv_switch::Switches;
+use rkv_status::Status;
+use rkv_switch::{Request, Switches};
 use rkv_trial::DryRun;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use rkv_auth::Stage;
 use rkv_backup::{BackupError, BackupFile, Backups};
 use rkv_raft::{ChangeError, Consensus, Leadership, MemberChange, ProposeError, RaftMachine};
-use rkv_types::{LogIndex, ModuleId, NodeId};
+use rkv_types::{ModuleId, NodeId};
 
 pub(crate) use download::Download;
 pub(crate) use error::Error;
@@ -45,6 +45,7 @@ const OWN_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Service {
     consensus: Arc<Consensus>,
     pub(crate) switches: Switches,
+    pub(crate) status: Arc<Status>,
     pub(crate) backups: Backups,
     running_backups: Arc<Semaphore>,
     waiting_backups: Semaphore,
@@ -52,7 +53,8 @@ pub(crate) struct Service {
     cluster_requests: Semaphore,
     /// How long a client may pause while it reads a backup.
     body_timeout: Duration,
-    has_etcd_health: bool,
+    /// Whether health checks have the meaning and the format of etcd's.
+    pub(crate) has_etcd_health: bool,
     /// The newest restorable time that an archiver has reported to this node, in ms since 1970, or 0.
     pub(crate) archived_ms: AtomicU64,
     /// The number of faults that an archiver has reported last, and when.
@@ -64,6 +66,7 @@ impl Service {
         Self {
             consensus: Arc::clone(&switches.consensus),
             backups: Backups::of(&switches.consensus),
+            status: Arc::clone(&switches.status),
             switches,
             archived_ms: AtomicU64::new(0),
             archive_faults: parking_lot::Mutex::default(),
@@ -132,36 +135,14 @@ impl Service {
         Ok(self.switches.dry_run(machine, module, request).await?)
     }
 
-    /// Writes a backup that shows a kept state.
-    pub(crate) async fn backup_of_kept(&self, id: LogIndex) -> Result<Download, Error> {
-        let backups = self.backups.clone();
-        self.download(async move { backups.write_of_kept(id).await })
-            .await
-    }
-
-    /// Writes a backup to a file.
-    pub(crate) async fn backup(&self, is_stale: bool) -> Result<Download, Error> {
-        let backups = self.backups.clone();
-        self.download(async move { backups.write(is_stale).await })
-            .await
-    }
-
-    /// Offers a backup that is on the disk already.
-    pub(crate) async fn offer(&self, file: BackupFile) -> Result<Download, Error> {
-        self.download(async { Ok(file) }).await
-    }
-
-    /// Writes a snapshot for etcd to a file.
-    pub(crate) async fn backup_for_etcd(&self) -> Result<Download, Error> {
-        let backups = self.backups.clone();
-        self.download(async move { backups.write_for_etcd().await })
-            .await
-    }
-
-    async fn download(
+    /// Waits for a turn among the backups, and then gets the file from `write`.
+    pub(crate) async fn download<F>(
         &self,
-        write: impl Future<Output = Result<BackupFile, BackupError>> + Send + 'static,
-    ) -> Result<Download, Error> {
+        write: impl FnOnce(Backups) -> F,
+    ) -> Result<Download, Error>
+    where
+        F: Future<Output = Result<BackupFile, BackupError>> + Send + 'static,
+    {
         let too_many = || Error::Overloaded {
             what: "too many backups are waiting on this node: try again later, or ask another node",
             limit: MAX_WAITING_BACKUPS,
@@ -171,6 +152,7 @@ impl Service {
         let turn = Arc::clone(&self.running_backups).acquire_owned().await;
         let _permit = turn.map_err(|_| too_many())?;
         drop(place);
+        let write = write(self.backups.clone());
         let work = async move { write.await.map(|file| Download { file, _permit }) };
         self.finish("backup", work).await
     }

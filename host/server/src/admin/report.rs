@@ -28,7 +28,7 @@ pub(crate) struct Report {
 impl Report {
     /// Problems of the server that do not stop it from serving requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let open = self.consensus.upgrade().and_then(|it| open_warning(&it));
+        let open = self.consensus.upgrade().as_deref().and_then(open_warning);
         let audit = self.audit.as_deref().and_then(Audit::warning);
         let certificates = self.certificate_warnings();
         open.into_iter().chain(certificates).chain(audit).collect()
@@ -40,16 +40,16 @@ impl Report {
             return Vec::new();
         };
         let expiries = consensus.node.local.expiries.lock();
-        expiries.iter().filter_map(|it| it.warning(now())).collect()
+        let warnings = expiries.iter().filter_map(|expiry| expiry.warning(now()));
+        warnings.collect()
     }
 }
 
 impl ServerReport for Report {
     fn report(&self) -> Serving {
+        let counts = |route: &str| !OBSERVING.iter().any(|path| route.starts_with(path));
         Serving {
-            requests: self
-                .metrics
-                .traffic(|route| !OBSERVING.iter().any(|it| route.starts_with(it))),
+            requests: self.metrics.traffic(counts),
             warnings: self.warnings(),
         }
     }

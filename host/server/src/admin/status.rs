@@ -3,26 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde::Serialize;
-
 use rkv_metrics::Page;
 use rkv_types::{NodeId, NodeInfo};
 
-use rkv_raft::{
-    ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role, ServerStatus,
-};
-use rkv_status::{Check, Condition, Outage};
+use rkv_raft::{ClusterStatus, MachineHandle, NodeStatus, ProposeError, ReadError, Role};
 
 use super::{Error, MAX_CLUSTER_REQUESTS, Service};
-
-/// The status of one node.
-#[derive(Debug, Serialize)]
-pub(crate) struct Node {
-    #[serde(flatten)]
-    pub(crate) status: NodeStatus,
-    /// If the cluster removed this node: why, and what to do.
-    removed: Option<String>,
-}
 
 /// The ids and term in the header of every etcd response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,19 +27,11 @@ pub(crate) struct Member {
 }
 
 impl Service {
-    pub(crate) fn node(&self) -> Node {
-        Node {
-            status: self.switches.status.node(),
-            removed: self.consensus.node.removal(),
-        }
-    }
-
     pub(crate) fn identity(&self) -> Identity {
         let node = &self.consensus.node;
         let cluster = node.local.cluster().map_or([0; 16], |cluster| cluster.0);
-        let (first, _) = cluster.split_at(size_of::<u64>());
         Identity {
-            cluster: first.iter().fold(0, |id, byte| id << 8 | u64::from(*byte)),
+            cluster: (u128::from_be_bytes(cluster) >> 64) as u64,
             node: node.local.id,
             term: node.term(),
         }
@@ -98,16 +76,6 @@ impl Service {
         Ok(self.consensus.node.member_statuses().await)
     }
 
-    /// The loss of the majority, if the result of [`Self::cluster`] shows one.
-    pub(crate) async fn outage(&self, nodes: &[ClusterStatus], has_tls: bool) -> Option<Outage> {
-        self.switches.status.outage(nodes, has_tls).await
-    }
-
-    /// The members, as this node sees them.
-    pub(crate) async fn servers(&self) -> Vec<ServerStatus> {
-        self.switches.status.servers().await
-    }
-
     /// Fails on a node that was removed, because its view of the cluster is outdated.
     pub(crate) fn expect_member(&self) -> Result<(), Error> {
         let removal = self.consensus.node.removal();
@@ -137,7 +105,7 @@ impl Service {
 
     /// Problems of this node and its machines that do not stop it from serving requests.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = self.switches.status.warnings();
+        let mut warnings = self.status.warnings();
         for machine in self.consensus.machines() {
             let view = machine.handle.view();
             let Some(name) = machine.handle.name().beside_main() else {
@@ -146,21 +114,11 @@ impl Service {
             };
             let quarantine = view
                 .quarantine()
-                .map(|it| format!("quarantine: {}", it.reason));
+                .map(|quarantine| format!("quarantine: {}", quarantine.reason));
             let own = view.warnings().into_iter().chain(quarantine);
             warnings.extend(own.map(|warning| format!("machine {name}: {warning}")));
         }
         warnings
-    }
-
-    /// Whether there is a leader that can commit.
-    pub(crate) fn has_leader(&self) -> bool {
-        self.switches.status.has_leader()
-    }
-
-    /// Whether writes that grow the store are refused, because the store or a disk is full.
-    pub(crate) fn is_full(&self) -> bool {
-        self.switches.status.is_full()
     }
 
     /// The size of the store above which writes that grow it are refused, in bytes.
@@ -173,19 +131,9 @@ impl Service {
         BTreeSet::clone(&self.consensus.node.cluster().alarms)
     }
 
-    /// Fails with the reason if a condition does not hold.
-    pub(crate) fn check(&self, check: Check) -> Result<(), String> {
-        self.switches.status.check(check)
-    }
-
     /// Whether nodes connect to this node with TLS.
     pub(crate) fn has_peer_tls(&self) -> bool {
         self.consensus.auth().authorities.is_some() || self.consensus.node.has_join_proof()
-    }
-
-    /// The result of every check.
-    pub(crate) fn condition(&self) -> Condition {
-        self.switches.status.condition()
     }
 
     /// Fails unless a linearizable read of the store is possible within `limit`. The checks notice a lost majority
@@ -196,29 +144,26 @@ impl Service {
         read.map_err(|error| error.to_string())
     }
 
-    /// Whether health checks have the meaning and the format of etcd's.
-    pub(crate) fn has_etcd_health(&self) -> bool {
-        self.has_etcd_health
-    }
-
     /// Adds the metrics of consensus and all layers below it.
     pub(crate) fn measure(&self, status: &NodeStatus, page: &mut Page) {
-        self.switches.status.write_metrics(status, page);
+        self.status.write_metrics(status, page);
         let archived_ms = self.archived_ms.load(std::sync::atomic::Ordering::Relaxed);
-        page.gauges(
-            "rkv_archive_timestamp_seconds",
-            "The newest restorable time that an archiver has reported to this node, in seconds since 1970.",
-            (archived_ms > 0).then(|| (&[][..], archived_ms as f64 / 1e3)),
-        );
+        if archived_ms > 0 {
+            page.gauge(
+                "rkv_archive_timestamp_seconds",
+                "The newest restorable time that an archiver has reported to this node, in seconds since 1970.",
+                archived_ms as f64 / 1e3,
+            );
+        }
         // The archiver may have moved on to another node.
-        let faults = self
-            .archive_faults
-            .lock()
-            .filter(|(_, reported)| reported.elapsed() < Duration::from_hours(1));
-        page.gauges(
-            "rkv_archive_faults",
-            "The damaged objects and the gaps of the last day that an archiver has reported to this node.",
-            faults.map(|(faults, _)| (&[][..], faults as f64)),
-        );
+        if let Some((faults, reported)) = *self.archive_faults.lock()
+            && reported.elapsed() < Duration::from_hours(1)
+        {
+            page.gauge(
+                "rkv_archive_faults",
+                "The damaged objects and the gaps of the last day that an archiver has reported to this node.",
+                faults as f64,
+            );
+        }
     }
 }

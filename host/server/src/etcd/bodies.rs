@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::Extensions;
 use tonic::Status;
 
-use super::{Etcd, errors};
+use super::Etcd;
 use crate::access::{Caller, Refused};
 use crate::request::Problem;
 use crate::request::body::{Received, UNCOUNTED_BYTES};
@@ -31,7 +31,8 @@ impl Etcd {
     /// `status` reports why the body of a user was not read.
     pub(super) async fn read_body(
         &self,
-        (extensions, body): (&Extensions, Body),
+        extensions: &Extensions,
+        body: Body,
         limit: usize,
         status: impl FnOnce(Problem) -> Status,
     ) -> Result<Received, Status> {
@@ -39,7 +40,7 @@ impl Etcd {
         let read = self.shared.bodies.read(body, "the request", limit).await;
         // A client whose token has expired logs in again only after this refusal.
         read.map_err(|problem| match self.refusal_of_stranger(extensions) {
-            Some(refused) => errors::refused_access(refused),
+            Some(refused) => refused.into(),
             None => status(problem),
         })
     }

@@ -10,8 +10,8 @@ use rkv_raft::MemberChange;
 use rkv_types::config::peer_address;
 use tonic::{Request, Response, Status};
 
-use super::Etcd;
-use super::errors::{admin_status, change_status};
+use super::errors::change_status;
+use super::{Etcd, Reply};
 use crate::request::tls::Tls;
 
 /// The Raft address in a member's list of peer URLs. The URLs may differ in their scheme.
@@ -65,13 +65,10 @@ impl Etcd {
 
 #[tonic::async_trait]
 impl Cluster for Etcd {
-    async fn member_list(
-        &self,
-        request: Request<MemberListRequest>,
-    ) -> Result<Response<MemberListResponse>, Status> {
+    async fn member_list(&self, request: Request<MemberListRequest>) -> Reply<MemberListResponse> {
         self.client(&request)?;
         if request.get_ref().linearizable {
-            self.shared.admin.catch_up().await.map_err(admin_status)?;
+            self.shared.admin.catch_up().await?;
         }
         Ok(Response::new(MemberListResponse {
             header: self.header(0),
@@ -79,10 +76,7 @@ impl Cluster for Etcd {
         }))
     }
 
-    async fn member_add(
-        &self,
-        request: Request<MemberAddRequest>,
-    ) -> Result<Response<MemberAddResponse>, Status> {
+    async fn member_add(&self, request: Request<MemberAddRequest>) -> Reply<MemberAddResponse> {
         let add = request.get_ref();
         let reserve = MemberChange::Reserve {
             raft_addr: raft_addr(&add.peer_ur_ls)?,
@@ -96,7 +90,7 @@ impl Cluster for Etcd {
         };
         // Tools find the new member by the URL that they have sent, whatever its scheme.
         let mut members = self.members(&request);
-        members.retain(|it| it.id != member.id);
+        members.retain(|other| other.id != member.id);
         members.push(member.clone());
         Ok(Response::new(MemberAddResponse {
             header: self.header(0),
@@ -108,7 +102,7 @@ impl Cluster for Etcd {
     async fn member_remove(
         &self,
         request: Request<MemberRemoveRequest>,
-    ) -> Result<Response<MemberRemoveResponse>, Status> {
+    ) -> Reply<MemberRemoveResponse> {
         let id = self
             .change_member(MemberChange::Remove(request.get_ref().id))
             .await?;
@@ -124,7 +118,7 @@ impl Cluster for Etcd {
     async fn member_update(
         &self,
         request: Request<MemberUpdateRequest>,
-    ) -> Result<Response<MemberUpdateResponse>, Status> {
+    ) -> Reply<MemberUpdateResponse> {
         let update = request.get_ref();
         let (id, raft_addr) = (update.id, raft_addr(&update.peer_ur_ls)?);
         self.change_member(MemberChange::Move { id, raft_addr })
@@ -138,7 +132,7 @@ impl Cluster for Etcd {
     async fn member_promote(
         &self,
         request: Request<MemberPromoteRequest>,
-    ) -> Result<Response<MemberPromoteResponse>, Status> {
+    ) -> Reply<MemberPromoteResponse> {
         self.change_member(MemberChange::Promote(request.get_ref().id))
             .await?;
         Ok(Response::new(MemberPromoteResponse {

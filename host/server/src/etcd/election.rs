@@ -11,12 +11,21 @@ use rkv_kv_api::prefix_end;
 use rkv_raft::ClientCommand;
 use tonic::{Request, Response, Status};
 
-use super::line::{is_created_by, operation};
-use super::{Etcd, status, wants_leader};
+use super::line::{is_created_by, operation, prefix};
+use super::{Etcd, Reply, wants_leader};
 use crate::kv;
 
 fn no_leader_key() -> Status {
     Status::unknown("\"leader\" field must be provided")
+}
+
+fn new_value(leader: &LeaderKey, value: Vec<u8>) -> Operation {
+    Operation::Put(PutRequest {
+        key: leader.key.clone(),
+        value,
+        ignore_lease: true,
+        ..PutRequest::default()
+    })
 }
 
 impl Etcd {
@@ -32,17 +41,14 @@ impl Etcd {
             success: vec![operation(action)],
             failure: Vec::new(),
         };
-        let (revision, response) = self.kv.txn(txn, client).await.map_err(status)?;
+        let (revision, response) = self.kv.txn(txn, client).await?;
         Ok((response.succeeded, revision))
     }
 }
 
 #[tonic::async_trait]
 impl Election for Etcd {
-    async fn campaign(
-        &self,
-        request: Request<CampaignRequest>,
-    ) -> Result<Response<CampaignResponse>, Status> {
+    async fn campaign(&self, request: Request<CampaignRequest>) -> Reply<CampaignResponse> {
         let client = self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
         let CampaignRequest { name, lease, value } = request.into_inner();
@@ -60,12 +66,7 @@ impl Election for Etcd {
             revision
         } else {
             // The key exists from an earlier campaign, so update its value.
-            let put = Operation::Put(PutRequest {
-                key: leader.key.clone(),
-                value,
-                ignore_lease: true,
-                ..PutRequest::default()
-            });
+            let put = new_value(&leader, value);
             self.as_leader(&leader, put, client).await?.1
         };
         let _ = waiter.keep();
@@ -75,19 +76,11 @@ impl Election for Etcd {
         }))
     }
 
-    async fn proclaim(
-        &self,
-        request: Request<ProclaimRequest>,
-    ) -> Result<Response<ProclaimResponse>, Status> {
+    async fn proclaim(&self, request: Request<ProclaimRequest>) -> Reply<ProclaimResponse> {
         let client = self.client(&request)?;
         let ProclaimRequest { leader, value } = request.into_inner();
         let leader = leader.ok_or_else(no_leader_key)?;
-        let put = Operation::Put(PutRequest {
-            key: leader.key.clone(),
-            value,
-            ignore_lease: true,
-            ..PutRequest::default()
-        });
+        let put = new_value(&leader, value);
         match self.as_leader(&leader, put, client).await? {
             (true, revision) => Ok(Response::new(ProclaimResponse {
                 header: self.header(revision),
@@ -96,10 +89,7 @@ impl Election for Etcd {
         }
     }
 
-    async fn leader(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<LeaderResponse>, Status> {
+    async fn leader(&self, request: Request<LeaderRequest>) -> Reply<LeaderResponse> {
         self.client(&request)?;
         let (revision, kv) = self.head_of_line(&request.into_inner().name).await?;
         let kv = kv.ok_or_else(|| Status::unknown("election: no leader"))?;
@@ -111,20 +101,17 @@ impl Election for Etcd {
 
     type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
 
-    async fn observe(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<Self::ObserveStream>, Status> {
+    async fn observe(&self, request: Request<LeaderRequest>) -> Reply<Self::ObserveStream> {
         self.client(&request)?;
         self.expect_fit()?;
         let wants_leader = wants_leader(request.metadata());
         let name = request.into_inner().name;
-        let prefix = [&name[..], b"/"].concat();
+        let prefix = prefix(&name);
         let watch = self.kv.watch(prefix.clone(), prefix_end(&prefix), false);
         let observer = Observer {
             etcd: self.clone(),
             name,
-            watch: watch.await.map_err(status)?,
+            watch: watch.await?,
             seen: 0,
         };
         let leaders = stream::unfold(observer, async |mut observer| {
@@ -133,10 +120,7 @@ impl Election for Etcd {
         Ok(Response::new(self.bounded(leaders, wants_leader)))
     }
 
-    async fn resign(
-        &self,
-        request: Request<ResignRequest>,
-    ) -> Result<Response<ResignResponse>, Status> {
+    async fn resign(&self, request: Request<ResignRequest>) -> Reply<ResignResponse> {
         let client = self.client(&request)?;
         let leader = request.into_inner().leader.ok_or_else(no_leader_key)?;
         let delete = Operation::DeleteRange(DeleteRangeRequest {
@@ -174,7 +158,7 @@ impl Observer {
             self.watch.seek(revision + 1);
             let interval = self.etcd.shared.limits.watch_progress_interval;
             let changes = self.etcd.kv.next_changes(&mut self.watch, interval);
-            changes.await.map_err(status)?;
+            changes.await?;
         }
     }
 }

@@ -17,40 +17,42 @@ const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
 
-/// The status of a failed call of the store.
-pub(super) fn status(error: kv::Error) -> Status {
-    let text = error.to_string();
-    match error {
-        kv::Error::EmptyKey => refused(Refusal::KeyNotProvided),
-        kv::Error::TooLarge { .. } | kv::Error::TooManyKeys { .. } => {
-            Status::invalid_argument(REQUEST_TOO_LARGE)
+impl From<kv::Error> for Status {
+    fn from(error: kv::Error) -> Self {
+        let text = error.to_string();
+        match error {
+            kv::Error::EmptyKey => refused(Refusal::KeyNotProvided),
+            kv::Error::TooLarge { .. } | kv::Error::TooManyKeys { .. } => {
+                Self::invalid_argument(REQUEST_TOO_LARGE)
+            }
+            kv::Error::RefusedWrite(refusal) | kv::Error::RefusedRead(refusal) => refused(refusal),
+            kv::Error::TooManyListeners(_) | kv::Error::TooManyScans { .. } => {
+                Self::resource_exhausted(TOO_MANY_REQUESTS)
+            }
+            kv::Error::NotKv => Self::unimplemented(text),
+            kv::Error::Access(refused) => refused.into(),
+            kv::Error::Read(error) => read(error),
+            kv::Error::Write(error) => write(error),
+            kv::Error::NoSuchKey(_)
+            | kv::Error::PreconditionFailed { .. }
+            | kv::Error::Indivisible
+            | kv::Error::BrokenModule => Self::internal(text),
         }
-        kv::Error::RefusedWrite(refusal) | kv::Error::RefusedRead(refusal) => refused(refusal),
-        kv::Error::TooManyListeners(_) | kv::Error::TooManyScans { .. } => {
-            Status::resource_exhausted(TOO_MANY_REQUESTS)
-        }
-        kv::Error::NotKv => Status::unimplemented(text),
-        kv::Error::Access(refused) => refused_access(refused),
-        kv::Error::Read(error) => read(error),
-        kv::Error::Write(error) => write(error),
-        kv::Error::NoSuchKey(_)
-        | kv::Error::PreconditionFailed { .. }
-        | kv::Error::Indivisible
-        | kv::Error::BrokenModule => Status::internal(text),
     }
 }
 
-/// The status of a failed administrative call.
-pub(super) fn admin_status(error: admin::Error) -> Status {
-    let text = error.to_string();
-    match error {
-        admin::Error::Membership(MembershipError::Unknown(_) | MembershipError::Unfit(_)) => {
-            Status::failed_precondition("etcdserver: bad leader transferee")
+impl From<admin::Error> for Status {
+    fn from(error: admin::Error) -> Self {
+        let text = error.to_string();
+        match error {
+            admin::Error::Membership(MembershipError::Unknown(_) | MembershipError::Unfit(_)) => {
+                Self::failed_precondition("etcdserver: bad leader transferee")
+            }
+            admin::Error::Membership(MembershipError::Propose(error))
+            | admin::Error::Propose(error) => write(error),
+            admin::Error::Read(error) => read(error),
+            _ => Self::unavailable(text),
         }
-        admin::Error::Membership(MembershipError::Propose(error))
-        | admin::Error::Propose(error) => write(error),
-        admin::Error::Read(error) => read(error),
-        _ => Status::unavailable(text),
     }
 }
 
@@ -75,35 +77,37 @@ pub(super) fn change_status(error: ChangeError) -> Status {
     }
 }
 
-/// The status of a request whose caller may not send it.
-pub(super) fn refused_access(refused: Refused) -> Status {
-    audit::note(Notes::log);
-    let code = match refused {
-        Refused::Nobody => Code::InvalidArgument,
-        Refused::Unknown | Refused::Token(_) | Refused::Revoked => Code::Unauthenticated,
-        Refused::Denied | Refused::Closed => Code::PermissionDenied,
-        Refused::Behind => return Status::unavailable(NO_LEADER),
-    };
-    Status::new(code, format!("etcdserver: {refused}"))
+impl From<Refused> for Status {
+    fn from(refused: Refused) -> Self {
+        audit::note(Notes::log);
+        let code = match refused {
+            Refused::Nobody => Code::InvalidArgument,
+            Refused::Unknown | Refused::Token(_) | Refused::Revoked => Code::Unauthenticated,
+            Refused::Denied | Refused::Closed => Code::PermissionDenied,
+            Refused::Behind => return Self::unavailable(NO_LEADER),
+        };
+        Self::new(code, format!("etcdserver: {refused}"))
+    }
 }
 
-/// The status of a failed login or change of users.
-pub(super) fn access_status(error: AccessError) -> Status {
-    let text = format!("etcdserver: {error}");
-    match error {
-        AccessError::Refused(refused) => refused_access(refused),
-        AccessError::WrongPassword => Status::invalid_argument(text),
-        AccessError::WrongClock => Status::unavailable(text),
-        // Drop the cause: clients compare the message with etcd's.
-        AccessError::Invalid(_) => access_status(AuthError::Invalid.into()),
-        AccessError::Auth(
-            AuthError::EmptyUser
-            | AuthError::EmptyRole
-            | AuthError::NoPermission
-            | AuthError::Invalid,
-        ) => Status::invalid_argument(text),
-        AccessError::Auth(_) => Status::failed_precondition(text),
-        AccessError::Propose(error) => write(error),
+impl From<AccessError> for Status {
+    fn from(error: AccessError) -> Self {
+        let text = format!("etcdserver: {error}");
+        match error {
+            AccessError::Refused(refused) => refused.into(),
+            AccessError::WrongPassword => Self::invalid_argument(text),
+            AccessError::WrongClock => Self::unavailable(text),
+            // Drop the cause: clients compare the message with etcd's.
+            AccessError::Invalid(_) => AccessError::Auth(AuthError::Invalid).into(),
+            AccessError::Auth(
+                AuthError::EmptyUser
+                | AuthError::EmptyRole
+                | AuthError::NoPermission
+                | AuthError::Invalid,
+            ) => Self::invalid_argument(text),
+            AccessError::Auth(_) => Self::failed_precondition(text),
+            AccessError::Propose(error) => write(error),
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{self, Extensions, HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -48,7 +48,7 @@ pub(super) fn router(etcd: &Etcd, services: Router) -> Router {
     let mut router = Router::new().route("/version", get(version));
     for (path, service, method) in ROUTES {
         let service = SERVICES.get_service_by_name(service);
-        let method = service.and_then(|service| service.methods().find(|it| it.name() == method));
+        let method = service.and_then(|service| service.methods().find(|own| own.name() == method));
         let call = Call {
             etcd: etcd.clone(),
             services: services.clone(),
@@ -77,17 +77,14 @@ struct Version {
 
 async fn answer(State(call): State<Call>, request: Request) -> Response {
     let is_streaming = call.method.is_server_streaming();
-    match call.run(request).await {
-        Ok(response) => response,
-        Err(status) if is_streaming => {
-            let error = json(&StreamError::of(&status));
-            respond(http_status(status.code()), Body::from(error))
-        }
-        Err(status) => {
-            let error = json(&UnaryError::of(&status));
-            respond(http_status(status.code()), Body::from(error))
-        }
-    }
+    call.run(request).await.unwrap_or_else(|status| {
+        let error = if is_streaming {
+            json(&StreamError::of(&status))
+        } else {
+            json(&UnaryError::of(&status))
+        };
+        respond(http_status(status.code()), Body::from(error))
+    })
 }
 
 impl Call {
@@ -96,7 +93,7 @@ impl Call {
         let limit = self.etcd.shared.limits.max_json_bytes();
         let body = self
             .etcd
-            .read_body((&parts.extensions, body), limit, |problem| {
+            .read_body(&parts.extensions, body, limit, |problem| {
                 Status::invalid_argument(format!("the body was not read: {}", problem.detail()))
             });
         let body = body.await?;
@@ -117,23 +114,13 @@ impl Call {
 
     /// Calls the service. `body` contains the client's messages with gRPC framing.
     async fn start(&self, body: Body, extensions: Extensions) -> Result<Messages, Status> {
-        let path = format!(
-            "/{}/{}",
-            self.method.parent_service().full_name(),
-            self.method.name()
-        );
-        let mut request = Request::new(body);
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = path
-            .try_into()
-            .map_err(|_| Status::internal("no such path"))?;
+        let service = self.method.parent_service();
+        let path = format!("/{}/{}", service.full_name(), self.method.name());
+        let head = http::Request::post(path).header(header::CONTENT_TYPE, "application/grpc");
+        let no_path = |_| Status::internal("no such path");
+        let mut request = head.body(body).map_err(no_path)?;
         *request.extensions_mut() = extensions;
-        let content_type = HeaderValue::from_static("application/grpc");
-        request
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, content_type);
-        let response = self.services.clone().oneshot(request).await;
-        let response = response.unwrap_or_else(|never: Infallible| match never {});
+        let Ok(response) = self.services.clone().oneshot(request).await;
         let (head, body) = response.into_parts();
         expect_ok(&head.headers)?;
         Ok(Messages {
@@ -337,7 +324,7 @@ mod tests {
 
     fn frames(service: &str, method: &str, body: &str) -> Result<usize, String> {
         let service = SERVICES.get_service_by_name(service).unwrap();
-        let method = service.methods().find(|it| it.name() == method).unwrap();
+        let method = service.methods().find(|own| own.name() == method).unwrap();
         let mut frames =
             decode(&method, body.as_bytes()).map_err(|error| error.message().to_owned())?;
         let mut count = 0;

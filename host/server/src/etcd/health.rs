@@ -13,7 +13,7 @@ use tonic_health::pb::{self, HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
 use super::routes::Input;
-use super::{Etcd, ended};
+use super::{Etcd, Reply, ended};
 use crate::request::GrpcService;
 
 /// How often the health is checked for clients that watch it.
@@ -25,19 +25,20 @@ const PROBED_KEY: &[u8] = b"health";
 impl Etcd {
     /// As in etcd, does not depend on a leader.
     fn health(&self) -> ServingStatus {
-        match self.shared.admin.health().is_ok() && self.expect_voter().is_ok() {
-            true => ServingStatus::Serving,
-            false => ServingStatus::NotServing,
+        if self.shared.admin.health().is_ok() && self.expect_voter().is_ok() {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
         }
     }
 
     /// With `--etcd-health`, fails unless this node votes.
     fn expect_voter(&self) -> Result<(), Status> {
         let admin = &self.shared.admin;
-        if !admin.has_etcd_health() {
+        if !admin.has_etcd_health {
             return Ok(());
         }
-        let condition = admin.condition();
+        let condition = admin.status.condition();
         match condition.expect(&[Check::Voter]) {
             Ok(()) => Ok(()),
             Err(_) if condition.awaits_promotion() => Err(Status::failed_precondition(
@@ -50,16 +51,17 @@ impl Etcd {
 
     /// Fails the read of `etcdctl endpoint health` on a node that does not vote. Such a node serves all other reads.
     pub(super) fn answer_probe(&self, range: &RangeRequest) -> Result<(), Status> {
-        match range.key[..] == *PROBED_KEY && range.range_end.is_empty() && !range.serializable {
-            true => self.expect_voter(),
-            false => Ok(()),
+        let is_probe = range.key[..] == *PROBED_KEY && range.range_end.is_empty();
+        if is_probe && !range.serializable {
+            self.expect_voter()?;
         }
+        Ok(())
     }
 
     /// The error that `Status` reports with `--etcd-health` on a node that should vote and does not.
     pub(super) fn missing_vote(&self) -> Option<String> {
         let admin = &self.shared.admin;
-        let condition = admin.has_etcd_health().then(|| admin.condition())?;
+        let condition = admin.has_etcd_health.then(|| admin.status.condition())?;
         let reason = condition.expect_due_vote().err()?;
         Some(format!("rkv: {reason}"))
     }
@@ -67,10 +69,7 @@ impl Etcd {
 
 #[tonic::async_trait]
 impl Health for Etcd {
-    async fn check(
-        &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<HealthCheckResponse>, Status> {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
         // The empty name means the whole server. All services have the same health.
         let service = request.into_inner().service;
         let services = &rkv_etcd_api::SERVICES;
@@ -83,10 +82,7 @@ impl Health for Etcd {
 
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
-    async fn watch(
-        &self,
-        _: Request<HealthCheckRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, _: Request<HealthCheckRequest>) -> Reply<Self::WatchStream> {
         let changes = stream::unfold((self.clone(), None), async |(etcd, before)| {
             while before == Some(etcd.health()) {
                 tokio::time::sleep(CHECK_INTERVAL).await;

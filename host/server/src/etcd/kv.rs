@@ -12,24 +12,20 @@ use tonic::{Request, Response, Status};
 
 use super::paced::Paced;
 use super::spliced::Spliced;
-use super::{Etcd, status};
+use super::{Etcd, Reply};
 use crate::kv::Error;
 
 #[tonic::async_trait]
 impl Kv for Etcd {
-    async fn range(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<RangeResponse>, Status> {
+    async fn range(&self, request: Request<RangeRequest>) -> Reply<RangeResponse> {
         let client = self.client(&request)?;
         let request = request.into_inner();
         self.answer_probe(&request)?;
         let consistency = self.consistency(request.serializable, &client);
-        let listed = self.kv.range(request, consistency).await;
-        let mut listed = listed.map_err(status)?;
+        let mut listed = self.kv.range(request, consistency).await?;
         listed.response.header = self.header(listed.revision);
         if listed.reserved.is_none() {
-            return Ok(Response::new(listed.decode().map_err(status)?));
+            return Ok(Response::new(listed.decode()?));
         }
         let mut response = Response::new(listed.response);
         response.extensions_mut().insert(Spliced {
@@ -42,25 +38,23 @@ impl Kv for Etcd {
 
     type RangeStreamStream = BoxStream<'static, Result<RangeStreamResponse, Status>>;
 
-    async fn range_stream(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(&self, request: Request<RangeRequest>) -> Reply<Self::RangeStreamStream> {
         let client = self.client(&request)?;
         let request = request.into_inner();
         expect_streamable(&request)?;
         let consistency = self.consistency(request.serializable, &client);
-        let mut chunks = self.kv.chunks(request, consistency).map_err(status)?;
+        let mut chunks = self.kv.chunks(request, consistency)?;
         // Read within the request, so that a refusal reaches the audit log.
-        let first = chunks.next().await.map_err(status)?;
+        let first = chunks.next().await?;
         let rest = stream::unfold(chunks, |mut chunks| async move {
             let chunk = chunks.next().await.transpose()?;
             Some((chunk, chunks))
         });
         let etcd = self.clone();
         let message = move |chunk: Result<RangeResponse, Error>| {
-            let mut chunk = chunk.map_err(status)?;
-            chunk.header = chunk.header.take().and_then(|it| etcd.header(it.revision));
+            let mut chunk = chunk?;
+            let header = chunk.header.take();
+            chunk.header = header.and_then(|header| etcd.header(header.revision));
             Ok::<_, Status>(RangeStreamResponse {
                 range_response: Some(chunk),
             })
@@ -71,12 +65,12 @@ impl Kv for Etcd {
         Ok(response)
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+    async fn put(&self, request: Request<PutRequest>) -> Reply<PutResponse> {
         let client = self.client(&request)?;
         let put = command::Kind::Put(request.into_inner());
-        let reply = self.kv.command(put, client).await.map_err(status)?;
+        let reply = self.kv.command(put, client).await?;
         let Some(reply::Kind::Put(mut response)) = reply.kind else {
-            return Err(status(Error::BrokenModule));
+            return Err(Error::BrokenModule.into());
         };
         response.header = self.header(reply.revision);
         Ok(Response::new(response))
@@ -85,18 +79,18 @@ impl Kv for Etcd {
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
+    ) -> Reply<DeleteRangeResponse> {
         let client = self.client(&request)?;
         let delete = command::Kind::DeleteRange(request.into_inner());
-        let reply = self.kv.command(delete, client).await.map_err(status)?;
+        let reply = self.kv.command(delete, client).await?;
         let Some(reply::Kind::DeleteRange(mut response)) = reply.kind else {
-            return Err(status(Error::BrokenModule));
+            return Err(Error::BrokenModule.into());
         };
         response.header = self.header(reply.revision);
         Ok(Response::new(response))
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+    async fn txn(&self, request: Request<TxnRequest>) -> Reply<TxnResponse> {
         let client = self.client(&request)?;
         let txn = request.into_inner();
         let (revision, mut response) = match ranges(&txn) {
@@ -104,31 +98,25 @@ impl Kv for Etcd {
                 let is_serializable =
                     !ranges.is_empty() && ranges.iter().all(|range| range.serializable);
                 let consistency = self.consistency(is_serializable, &client);
-                let read = self.kv.ask(query::Kind::Txn(txn), consistency).await;
-                match read.map_err(status)? {
+                match self.kv.ask(query::Kind::Txn(txn), consistency).await? {
                     (revision, answer::Kind::Txn(response)) => (revision, response),
-                    _ => return Err(status(Error::BrokenModule)),
+                    _ => return Err(Error::BrokenModule.into()),
                 }
             }
-            None => self.kv.txn(txn, client).await.map_err(status)?,
+            None => self.kv.txn(txn, client).await?,
         };
         response.header = self.header(revision);
         Ok(Response::new(response))
     }
 
-    async fn compact(
-        &self,
-        request: Request<CompactionRequest>,
-    ) -> Result<Response<CompactionResponse>, Status> {
+    async fn compact(&self, request: Request<CompactionRequest>) -> Reply<CompactionResponse> {
         let client = self.client(&request)?;
         let revision = request.into_inner().revision;
         if revision <= 0 {
-            return Err(status(Error::RefusedWrite(Refusal::Compacted)));
+            return Err(Error::RefusedWrite(Refusal::Compacted).into());
         }
-        let compacted = self.kv.compact(revision, client).await;
-        Ok(Response::new(CompactionResponse {
-            header: self.header(compacted.map_err(status)?),
-        }))
+        let header = self.header(self.kv.compact(revision, client).await?);
+        Ok(Response::new(CompactionResponse { header }))
     }
 }
 

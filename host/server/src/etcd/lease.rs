@@ -13,7 +13,7 @@ use rkv_etcd_api::store::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Etcd, status, wants_leader};
+use super::{Etcd, Reply, wants_leader};
 
 /// The shortest TTL that etcd grants, in seconds. A shorter TTL is raised, and the response has the granted value.
 const MIN_TTL: i64 = 2;
@@ -23,15 +23,11 @@ const MAX_CONCURRENT_RENEWALS: usize = 1_024;
 
 #[tonic::async_trait]
 impl Lease for Etcd {
-    async fn lease_grant(
-        &self,
-        request: Request<LeaseGrantRequest>,
-    ) -> Result<Response<LeaseGrantResponse>, Status> {
+    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Reply<LeaseGrantResponse> {
         let client = self.client(&request)?;
         let LeaseGrantRequest { ttl, id } = request.into_inner();
         let ttl = ttl.max(MIN_TTL);
-        let granted = self.kv.grant(ttl, Some(id), client).await;
-        let (id, revision) = granted.map_err(status)?;
+        let (id, revision) = self.kv.grant(ttl, Some(id), client).await?;
         Ok(Response::new(LeaseGrantResponse {
             header: self.header(revision),
             id,
@@ -43,12 +39,10 @@ impl Lease for Etcd {
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
-    ) -> Result<Response<LeaseRevokeResponse>, Status> {
+    ) -> Reply<LeaseRevokeResponse> {
         let client = self.client(&request)?;
-        let revoked = self.kv.revoke(request.into_inner().id, client).await;
-        Ok(Response::new(LeaseRevokeResponse {
-            header: self.header(revoked.map_err(status)?),
-        }))
+        let header = self.header(self.kv.revoke(request.into_inner().id, client).await?);
+        Ok(Response::new(LeaseRevokeResponse { header }))
     }
 
     type LeaseKeepAliveStream = BoxStream<'static, Result<LeaseKeepAliveResponse, Status>>;
@@ -56,7 +50,7 @@ impl Lease for Etcd {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+    ) -> Reply<Self::LeaseKeepAliveStream> {
         self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
         let etcd = self.clone();
@@ -64,7 +58,7 @@ impl Lease for Etcd {
             let etcd = etcd.clone();
             async move {
                 let id = request?.id;
-                let renewed = etcd.kv.keep_alive(id).await.map_err(status)?;
+                let renewed = etcd.kv.keep_alive(id).await?;
                 Ok(LeaseKeepAliveResponse {
                     header: etcd.header(renewed.revision),
                     id,
@@ -80,10 +74,9 @@ impl Lease for Etcd {
     async fn lease_time_to_live(
         &self,
         request: Request<LeaseTimeToLiveRequest>,
-    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+    ) -> Reply<LeaseTimeToLiveResponse> {
         let consistency = self.consistency(false, &self.client(&request)?);
-        let lease = self.kv.lease(request.into_inner(), consistency).await;
-        let (revision, mut response) = lease.map_err(status)?;
+        let (revision, mut response) = self.kv.lease(request.into_inner(), consistency).await?;
         response.header = self.header(revision);
         Ok(Response::new(response))
     }
@@ -91,9 +84,9 @@ impl Lease for Etcd {
     async fn lease_leases(
         &self,
         request: Request<LeaseLeasesRequest>,
-    ) -> Result<Response<LeaseLeasesResponse>, Status> {
+    ) -> Reply<LeaseLeasesResponse> {
         let consistency = self.consistency(false, &self.client(&request)?);
-        let (revision, ids) = self.kv.leases(consistency).await.map_err(status)?;
+        let (revision, ids) = self.kv.leases(consistency).await?;
         Ok(Response::new(LeaseLeasesResponse {
             header: self.header(revision),
             leases: ids.into_iter().map(|id| LeaseStatus { id }).collect(),

@@ -9,7 +9,7 @@ use rkv_kv_api::{command, prefix_end};
 use rkv_raft::ClientCommand;
 use tonic::Status;
 
-use super::{Etcd, status};
+use super::Etcd;
 use crate::kv::Error;
 use crate::machines::Consistency;
 
@@ -55,7 +55,7 @@ impl Drop for Waiter {
 }
 
 /// The prefix of all keys in the queue for `name`.
-fn prefix(name: &[u8]) -> Vec<u8> {
+pub(super) fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
@@ -86,10 +86,7 @@ impl Etcd {
     ) -> Result<Waiter, Status> {
         let is_granted = lease == 0;
         let lease = match lease {
-            0 => {
-                let granted = self.kv.grant(DEFAULT_TTL, None, client.clone()).await;
-                granted.map_err(status)?.0
-            }
+            0 => self.kv.grant(DEFAULT_TTL, None, client.clone()).await?.0,
             lease => lease,
         };
         let key = [&prefix(name)[..], format!("{lease:x}").as_bytes()].concat();
@@ -113,7 +110,7 @@ impl Etcd {
             // If this fails, the lease expires anyway.
             let _ = self.kv.revoke(lease, client.clone()).await;
         }
-        let (present, mut response) = entered.map_err(status)?;
+        let (present, mut response) = entered?;
         let found = match response.responses.pop().and_then(|one| one.response) {
             Some(Outcome::Range(mut range)) => range.kvs.pop(),
             _ => None,
@@ -168,21 +165,19 @@ impl Etcd {
     }
 
     async fn read(&self, request: RangeRequest) -> Result<(i64, Vec<KeyValue>), Status> {
-        let range = self.kv.range(request, Consistency::Linearizable).await;
-        let range = range.map_err(status)?;
-        Ok((range.revision, range.decode().map_err(status)?.kvs))
+        let range = self.kv.range(request, Consistency::Linearizable).await?;
+        Ok((range.revision, range.decode()?.kvs))
     }
 
     async fn wait_deleted(&self, kv: KeyValue, revision: i64) -> Result<(), Status> {
-        let watch = self.kv.watch(kv.key, Vec::new(), false);
-        let mut watch = watch.await.map_err(status)?;
+        let mut watch = self.kv.watch(kv.key, Vec::new(), false).await?;
         watch.seek(revision + 1);
         loop {
             let interval = self.shared.limits.watch_progress_interval;
             let changes = match self.kv.next_changes(&mut watch, interval).await {
                 // The deletion may have been compacted away, so let the caller read the queue again.
                 Err(Error::RefusedRead(rkv_kv_api::Refusal::Compacted)) => return Ok(()),
-                changes => changes.map_err(status)?,
+                changes => changes?,
             };
             let mut events = changes.iter().flat_map(|revision| &revision.events);
             if events.any(|event| event.is_delete()) {

@@ -4,13 +4,13 @@ use rkv_etcd_api::lock::lock_server::Lock;
 use rkv_etcd_api::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use rkv_etcd_api::store::DeleteRangeRequest;
 use rkv_kv_api::command;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::{Etcd, status, wants_leader};
+use super::{Etcd, Reply, wants_leader};
 
 #[tonic::async_trait]
 impl Lock for Etcd {
-    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+    async fn lock(&self, request: Request<LockRequest>) -> Reply<LockResponse> {
         let client = self.client(&request)?;
         let wants_leader = wants_leader(request.metadata());
         let LockRequest { name, lease } = request.into_inner();
@@ -23,16 +23,13 @@ impl Lock for Etcd {
         }))
     }
 
-    async fn unlock(
-        &self,
-        request: Request<UnlockRequest>,
-    ) -> Result<Response<UnlockResponse>, Status> {
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Reply<UnlockResponse> {
         let client = self.client(&request)?;
         let delete = command::Kind::DeleteRange(DeleteRangeRequest {
             key: request.into_inner().key,
             ..DeleteRangeRequest::default()
         });
-        let reply = self.kv.command(delete, client).await.map_err(status)?;
+        let reply = self.kv.command(delete, client).await?;
         Ok(Response::new(UnlockResponse {
             header: self.header(reply.revision),
         }))

@@ -1,6 +1,7 @@
 //! Status, checksums, snapshots and the transfer of leadership.
 
 use futures::stream::{BoxStream, StreamExt};
+use rkv_backup::Backups;
 use rkv_etcd_api::server::alarm_request::AlarmAction;
 use rkv_etcd_api::server::maintenance_server::Maintenance;
 use rkv_etcd_api::server::{
@@ -13,8 +14,8 @@ use rkv_raft::{MemberChange, Role};
 use rkv_status::Check;
 use tonic::{Request, Response, Status};
 
-use super::errors::{NO_LEADER, admin_status, refused_access};
-use super::{ETCD_SERIES, ETCD_VERSION, Etcd, status};
+use super::errors::NO_LEADER;
+use super::{ETCD_SERIES, ETCD_VERSION, Etcd, Reply};
 use crate::access::Needs;
 use crate::admin;
 use crate::machines::Consistency;
@@ -22,9 +23,9 @@ use crate::machines::Consistency;
 impl Etcd {
     /// The alarms that clients have raised, and those whose cause this node has now.
     fn alarms(&self) -> Vec<AlarmMember> {
-        let status = &self.shared.admin;
-        let own = status.identity().node;
-        let mut full = status.raised_alarms();
+        let (admin, status) = (&self.shared.admin, &self.shared.admin.status);
+        let own = admin.identity().node;
+        let mut full = admin.raised_alarms();
         full.extend(status.is_full().then_some(own));
         let full = full.into_iter().map(|member| (member, AlarmType::Nospace));
         let corrupt = status.check(Check::Digest).is_err();
@@ -38,14 +39,14 @@ impl Etcd {
 
     /// Raises or disarms an alarm. Returns whether it is raised now, or was raised before.
     async fn set_alarm(&self, alarm: AlarmMember, is_raised: bool) -> Result<bool, Status> {
-        let admitted = self.shared.access.admit(self.kv.caller(), Needs::Root);
-        admitted.await.map_err(refused_access)?;
+        let access = &self.shared.access;
+        access.admit(self.kv.caller(), Needs::Root).await?;
         let (status, member) = (&self.shared.admin, alarm.member_id);
         match (AlarmType::try_from(alarm.alarm), is_raised) {
             (Ok(AlarmType::None), _) => return Ok(false),
             (Ok(AlarmType::Nospace), true) => {}
             (_, true) => return Err(Status::unimplemented("rkv: only NOSPACE can be raised")),
-            (_, false) => status.catch_up().await.map_err(admin_status)?,
+            (_, false) => status.catch_up().await?,
         }
         let is_stored =
             alarm.alarm() == AlarmType::Nospace && status.raised_alarms().contains(&member);
@@ -54,32 +55,26 @@ impl Etcd {
                 .await?;
             return Ok(true);
         }
-        let is_member = status.members().iter().any(|it| it.id == member);
-        match is_member && self.alarms().iter().any(|it| it.alarm == alarm.alarm) {
-            true => Err(Status::failed_precondition(
+        let is_member = status.members().iter().any(|known| known.id == member);
+        if is_member && self.alarms().iter().any(|own| own.alarm == alarm.alarm) {
+            return Err(Status::failed_precondition(
                 "rkv: this alarm ends by itself when its cause is gone. `rkv status` names the cause",
-            )),
-            false => Ok(false),
+            ));
         }
+        Ok(false)
     }
 }
 
 #[tonic::async_trait]
 impl Maintenance for Etcd {
-    async fn alarm(
-        &self,
-        request: Request<AlarmRequest>,
-    ) -> Result<Response<AlarmResponse>, Status> {
-        let AlarmRequest {
-            action,
-            member_id,
-            alarm,
-        } = request.into_inner();
+    async fn alarm(&self, request: Request<AlarmRequest>) -> Reply<AlarmResponse> {
+        let request = request.into_inner();
+        let (member_id, alarm) = (request.member_id, request.alarm);
         let asked = AlarmMember { member_id, alarm };
-        let alarms = match AlarmAction::try_from(action) {
+        let alarms = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => {
                 let mut alarms = self.alarms();
-                alarms.retain(|it| alarm == i32::from(AlarmType::None) || it.alarm == alarm);
+                alarms.retain(|own| alarm == i32::from(AlarmType::None) || own.alarm == alarm);
                 alarms
             }
             Ok(action) => {
@@ -94,9 +89,9 @@ impl Maintenance for Etcd {
         Ok(Response::new(AlarmResponse { header, alarms }))
     }
 
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let (revision, _) = self.kv.status(Consistency::Stale).await.map_err(status)?;
-        let node = self.shared.admin.node().status;
+    async fn status(&self, _: Request<StatusRequest>) -> Reply<StatusResponse> {
+        let (revision, _) = self.kv.status(Consistency::Stale).await?;
+        let node = self.shared.admin.status.node();
         let sizes = node
             .fsm
             .map
@@ -111,13 +106,9 @@ impl Maintenance for Etcd {
             node.fsm.quarantine,
             self.missing_vote(),
         ];
-        let alarms = self.alarms().into_iter();
-        let alarms = alarms.map(|it| {
-            format!(
-                "memberID:{} alarm:{} ",
-                it.member_id,
-                it.alarm().as_str_name()
-            )
+        let alarms = self.alarms().into_iter().map(|alarm| {
+            let kind = alarm.alarm().as_str_name();
+            format!("memberID:{} alarm:{kind} ", alarm.member_id)
         });
         Ok(Response::new(StatusResponse {
             header: self.header(revision),
@@ -137,26 +128,20 @@ impl Maintenance for Etcd {
     }
 
     /// There is nothing to do: deleted keys take no space.
-    async fn defragment(
-        &self,
-        _: Request<DefragmentRequest>,
-    ) -> Result<Response<DefragmentResponse>, Status> {
+    async fn defragment(&self, _: Request<DefragmentRequest>) -> Reply<DefragmentResponse> {
         Ok(Response::new(DefragmentResponse::default()))
     }
 
-    async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let (revision, hash) = self.kv.checksum(0).await.map_err(status)?;
+    async fn hash(&self, _: Request<HashRequest>) -> Reply<HashResponse> {
+        let (revision, hash) = self.kv.checksum(0).await?;
         let header = self.header(revision);
         Ok(Response::new(HashResponse { header, hash }))
     }
 
-    async fn hash_kv(
-        &self,
-        request: Request<HashKvRequest>,
-    ) -> Result<Response<HashKvResponse>, Status> {
+    async fn hash_kv(&self, request: Request<HashKvRequest>) -> Reply<HashKvResponse> {
         let wanted = request.into_inner().revision;
-        let (hash_revision, hash) = self.kv.checksum(wanted).await.map_err(status)?;
-        let (revision, store) = self.kv.status(Consistency::Stale).await.map_err(status)?;
+        let (hash_revision, hash) = self.kv.checksum(wanted).await?;
+        let (revision, store) = self.kv.status(Consistency::Stale).await?;
         Ok(Response::new(HashKvResponse {
             header: self.header(revision),
             hash,
@@ -167,17 +152,15 @@ impl Maintenance for Etcd {
 
     type SnapshotStream = BoxStream<'static, Result<SnapshotResponse, Status>>;
 
-    async fn snapshot(
-        &self,
-        _: Request<SnapshotRequest>,
-    ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let download = self.shared.admin.backup_for_etcd().await;
+    async fn snapshot(&self, _: Request<SnapshotRequest>) -> Reply<Self::SnapshotStream> {
+        let write = |backups: Backups| async move { backups.write_for_etcd().await };
+        let download = self.shared.admin.download(write).await;
         // Not `unavailable`, which etcd's client would repeat a hundred times.
         let failed = |error: admin::Error| Status::failed_precondition(format!("rkv: {error}"));
         let download = download.map_err(failed)?;
         // The backup caught up with the log, which may have revealed a revocation from before the request.
-        let allowed = (self.kv.caller()).expect(&self.shared.access.auth(), Needs::Root);
-        allowed.map_err(refused_access)?;
+        let auth = self.shared.access.auth();
+        self.kv.caller().expect(&auth, Needs::Root)?;
         let mut remaining_bytes = download.file.size();
         let responses = self.shared.admin.pieces(download).map(move |piece| {
             let piece = piece.map_err(|error| Status::internal(format!("rkv: {error}")))?;
@@ -192,24 +175,17 @@ impl Maintenance for Etcd {
         Ok(Response::new(responses.boxed()))
     }
 
-    async fn move_leader(
-        &self,
-        request: Request<MoveLeaderRequest>,
-    ) -> Result<Response<MoveLeaderResponse>, Status> {
+    async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Reply<MoveLeaderResponse> {
         if self.shared.admin.role() != Role::Leader {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
         let target = request.into_inner().target_id;
-        let moved = self.shared.admin.transfer_leadership(target).await;
-        moved.map_err(admin_status)?;
+        self.shared.admin.transfer_leadership(target).await?;
         // Without a header: the tests of the crate etcd-client, which are written for etcd, expect none.
         Ok(Response::new(MoveLeaderResponse::default()))
     }
 
-    async fn downgrade(
-        &self,
-        _: Request<DowngradeRequest>,
-    ) -> Result<Response<DowngradeResponse>, Status> {
+    async fn downgrade(&self, _: Request<DowngradeRequest>) -> Reply<DowngradeResponse> {
         let reason = "rkv: to go back to an older rkvd, replace the nodes one by one";
         Err(Status::unimplemented(reason))
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Response};
 use http_body_util::BodyExt;
+use prost_reflect::ServiceDescriptor;
 use rkv_etcd_api::SERVICES;
 use rkv_metrics::{GrpcCall, GrpcMethod, GrpcMetrics};
 use tonic::Status;
@@ -22,7 +23,8 @@ pub(super) struct Meters {
 impl Meters {
     pub(super) fn of(metrics: &Arc<GrpcMetrics>, service: &str) -> Self {
         let described = SERVICES.get_service_by_name(service);
-        let methods = described.iter().flat_map(|it| it.methods()).map(|method| {
+        let methods = described.iter().flat_map(ServiceDescriptor::methods);
+        let methods = methods.map(|method| {
             let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
                 (false, false) => "unary",
                 (false, true) => "server_stream",

@@ -36,7 +36,7 @@ use crate::parts::Parts;
 use crate::request::{BodyReader, Headers, client_command};
 use crate::streams::{BRIEF, End, Streams};
 use crate::{admin, kv as store};
-use errors::{NO_LEADER, SERVER_STOPPED, admin_status, status};
+use errors::{NO_LEADER, SERVER_STOPPED};
 use rkv_metrics::GrpcMetrics;
 use rkv_raft::ClientCommand;
 use rkv_types::config::RequestLimits;
@@ -54,15 +54,18 @@ const MAX_STREAMED_BYTES: usize = 64 << 10;
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
+/// The result of a gRPC method.
+type Reply<T> = Result<tonic::Response<T>, Status>;
+
 /// The services of etcd's API, as seen by one caller. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Etcd {
     kv: store::Service,
-    shared: Arc<Parts>,
+    shared: Arc<Shared>,
 }
 
 #[derive(Debug)]
-struct Parts {
+struct Shared {
     access: Arc<Access>,
     admin: Arc<admin::Service>,
     bodies: Arc<BodyReader>,
@@ -73,24 +76,16 @@ struct Parts {
 
 impl Etcd {
     pub(crate) fn new(parts: Parts, limits: RequestLimits, metrics: Arc<GrpcMetrics>) -> Self {
-        let Parts {
-            kv,
-            access,
-            admin,
-            bodies,
-            streams,
-            ..
-        } = services;
-        let shared = Parts {
-            access,
-            admin,
-            bodies,
+        let shared = Shared {
+            access: parts.access,
+            admin: parts.admin,
+            bodies: parts.bodies,
+            streams: parts.streams,
             limits,
             metrics,
-            streams,
         };
         Self {
-            kv,
+            kv: parts.kv,
             shared: Arc::new(shared),
         }
     }
@@ -114,7 +109,7 @@ impl Etcd {
     /// Builds the command options from a request's metadata. Fails if the client requires a leader and there is none.
     fn client<T>(&self, request: &tonic::Request<T>) -> Result<ClientCommand, Status> {
         let metadata = request.metadata();
-        if wants_leader(metadata) && !self.shared.admin.has_leader() {
+        if wants_leader(metadata) && !self.shared.admin.status.has_leader() {
             return Err(Status::unavailable(NO_LEADER));
         }
         let timeout = timeout(metadata).map_or(0, |timeout| timeout.as_millis().max(1));
@@ -135,7 +130,7 @@ impl Etcd {
 
     /// Fails if this node is removed, stopped or quarantined.
     fn expect_fit(&self) -> Result<(), Status> {
-        self.shared.admin.health().map_err(admin_status)
+        Ok(self.shared.admin.health()?)
     }
 
     /// Awaits `waited`, but fails if this node stops or becomes unhealthy. With `wants_leader`, also fails without a

@@ -22,7 +22,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tower::{ServiceExt, service_fn};
 
 use super::measure::{self, Meters};
-use super::{Etcd, MAX_STREAMED_BYTES, errors, gateway, rights, spliced};
+use super::{Etcd, MAX_STREAMED_BYTES, gateway, rights, spliced};
 use crate::audit::{self, Notes};
 use crate::request::{GrpcService, Problem};
 
@@ -106,8 +106,8 @@ impl<S: Grpc, F: Fn(Etcd) -> S> Entrance<F> {
             Input::Streamed => self.meters.counted(body),
             Input::Buffered => {
                 let status = |problem: Problem| Status::resource_exhausted(problem.detail());
-                let (body, limit) = ((request.extensions(), body), shared.limits.max_grpc_bytes());
-                received = match self.etcd.read_body(body, limit, status).await {
+                let (extensions, limit) = (request.extensions(), shared.limits.max_grpc_bytes());
+                received = match self.etcd.read_body(extensions, body, limit, status).await {
                     Ok(received) => received,
                     Err(status) => return status.into_http(),
                 };
@@ -130,7 +130,7 @@ impl<S: Grpc, F: Fn(Etcd) -> S> Entrance<F> {
                 let Ok(response) = (self.make)(etcd).oneshot(request).await;
                 self.etcd.pace(spliced::splice(response))
             }
-            Err(refused) => errors::refused_access(refused).into_http(),
+            Err(refused) => Status::from(refused).into_http(),
         };
         measure::until_end(call, response).map(Body::new)
     }

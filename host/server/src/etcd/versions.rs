@@ -6,20 +6,15 @@ use super::{ETCD_SERIES, ETCD_VERSION};
 
 /// Adds the versions that `/version` reports. etcd's metric has no patch level for the cluster.
 pub(crate) fn write_versions(page: &mut Page) {
-    page.gauges(
+    page.info(
         "etcd_server_version",
         "The version of etcd that this node reports to clients.",
-        [(&[("server_version", ETCD_VERSION)][..], 1.0)],
+        ("server_version", ETCD_VERSION),
     );
-    page.gauges(
+    let series = ETCD_SERIES.strip_suffix(".0").unwrap_or(ETCD_SERIES);
+    page.info(
         "etcd_cluster_version",
         "The version of etcd that the cluster reports to clients.",
-        [(
-            &[(
-                "cluster_version",
-                ETCD_SERIES.strip_suffix(".0").unwrap_or(ETCD_SERIES),
-            )][..],
-            1.0,
-        )],
+        ("cluster_version", series),
     );
 }

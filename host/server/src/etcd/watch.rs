@@ -11,7 +11,7 @@ use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::watch_feed::WatchFeed;
-use super::{Etcd, status, wants_leader};
+use super::{Etcd, Reply, wants_leader};
 use crate::access::Refused;
 use crate::kv::{Error, Progress};
 
@@ -25,10 +25,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 impl Watch for Etcd {
     type WatchStream = BoxStream<'static, Result<WatchResponse, Status>>;
 
-    async fn watch(
-        &self,
-        request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Reply<Self::WatchStream> {
         self.client(&request)?;
         self.expect_fit()?;
         let wants_leader = wants_leader(request.metadata());
@@ -50,24 +47,16 @@ impl Watch for Etcd {
 
 type Feed = BoxStream<'static, Result<Vec<WatchResponse>, Status>>;
 
-/// The revision of the store on this node.
-async fn revision(etcd: &Etcd) -> Result<i64, Status> {
-    etcd.kv.revision().await.map_err(status)
-}
-
 /// The reason for cancelling a watch. A denial is formatted like a Go gRPC status, because etcd's clients compare the
 /// text.
 fn cancel_reason(error: Error) -> String {
     let is_refusal = matches!(error, Error::Access(_));
-    let status = status(error);
-    match is_refusal {
-        true => format!(
-            "rpc error: code = {:?} desc = {}",
-            status.code(),
-            status.message()
-        ),
-        false => status.message().to_owned(),
+    let status = Status::from(error);
+    let (code, message) = (status.code(), status.message());
+    if is_refusal {
+        return format!("rpc error: code = {code:?} desc = {message}");
     }
+    message.to_owned()
 }
 
 /// A stream with its watches.
@@ -136,7 +125,7 @@ impl Session {
             Some(RequestUnion::CancelRequest(request)) => {
                 if let Some((feed, _)) = self.watches.remove(&request.watch_id) {
                     feed.abort();
-                    let header = self.etcd.header(revision(&self.etcd).await?);
+                    let header = self.etcd.header(self.etcd.kv.revision().await?);
                     self.ready.push_back(WatchResponse {
                         header,
                         watch_id: request.watch_id,
@@ -152,7 +141,7 @@ impl Session {
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), Status> {
-        let revision = revision(&self.etcd).await?;
+        let revision = self.etcd.kv.revision().await?;
         let mut response = WatchResponse {
             header: self.etcd.header(revision),
             created: true,
@@ -194,7 +183,7 @@ impl Session {
         };
         let watch = match self.etcd.kv.watch(key, end.to_vec(), request.prev_kv).await {
             Ok(watch) => watch,
-            Err(error @ Error::Access(Refused::Behind)) => return Err(status(error)),
+            Err(error @ Error::Access(Refused::Behind)) => return Err(error.into()),
             Err(error) => return Ok(Err(cancel_reason(error))),
         };
         let id = match request.watch_id {

@@ -7,7 +7,7 @@ use rkv_etcd_api::server::{WatchCreateRequest, WatchResponse};
 use rkv_kv_api::Refusal;
 use tonic::Status;
 
-use super::{Etcd, status};
+use super::Etcd;
 use crate::kv::{Error, Revisions, Watch};
 use crate::machines::Consistency;
 
@@ -66,7 +66,7 @@ impl WatchFeed {
                 }
                 Err(error) => {
                     self.is_over = true;
-                    return Some(Err(status(error)));
+                    return Some(Err(error.into()));
                 }
             };
             if !responses.is_empty() {
@@ -103,9 +103,12 @@ impl WatchFeed {
     fn responses(&self, revisions: &Revisions) -> Vec<WatchResponse> {
         let last = revisions.iter().last().map_or(0, |last| last.revision);
         let changes = revisions.iter().flat_map(|revision| &revision.events);
-        let changes = changes.filter(|change| match change.is_delete() {
-            true => self.wants_deletes,
-            false => self.wants_puts,
+        let changes = changes.filter(|change| {
+            if change.is_delete() {
+                self.wants_deletes
+            } else {
+                self.wants_puts
+            }
         });
         let events = changes.map(|change| change.encoded(self.wants_previous).clone());
         let mut responses: Vec<WatchResponse> = Vec::new();
@@ -133,8 +136,7 @@ impl WatchFeed {
 
     /// Cancels the watch as compacted, which makes clients read the keys again.
     async fn compacted(&self, refusal: Refusal) -> Result<Vec<WatchResponse>, Status> {
-        let store = self.etcd.kv.status(Consistency::Stale).await;
-        let (revision, store) = store.map_err(status)?;
+        let (revision, store) = self.etcd.kv.status(Consistency::Stale).await?;
         let (compact_revision, reason) = match refusal {
             Refusal::Compacted => (store.compacted_revision, ""),
             _ => (revision + 1, refusal.text()),

@@ -81,6 +81,6 @@ impl Account {
 
     pub(super) fn is_paid(&self, now: Instant) -> bool {
         let meters = [&self.requests, &self.messages, &self.refusals];
-        meters.iter().all(|it| *it.0.lock() <= now) && self.fuel.lock().is_repaid()
+        meters.iter().all(|meter| *meter.0.lock() <= now) && self.fuel.lock().is_repaid()
     }
 }

@@ -27,7 +27,11 @@ impl Debts {
 
     pub(super) fn add(&mut self, function: &str, cost: Duration) {
         self.settle();
-        match self.by_function.iter_mut().find(|it| *it.0 == *function) {
+        match self
+            .by_function
+            .iter_mut()
+            .find(|(name, _)| **name == *function)
+        {
             Some((_, debt)) => *debt = (*debt + cost).min(MAX_DEBT),
             None => self.by_function.push((function.into(), cost.min(MAX_DEBT))),
         }
@@ -36,9 +40,15 @@ impl Debts {
     /// The time until the debt of a function is within the burst again.
     pub(super) fn wait(&mut self, function: &str) -> Duration {
         self.settle();
-        let own = self.by_function.iter().find(|it| *it.0 == *function);
-        let excess = own.map_or(Duration::ZERO, |it| it.1.saturating_sub(BURST));
-        self.by_function.iter().map(|it| it.1.min(excess)).sum()
+        let own = self
+            .by_function
+            .iter()
+            .find(|(name, _)| **name == *function);
+        let excess = own.map_or(Duration::ZERO, |(_, debt)| debt.saturating_sub(BURST));
+        self.by_function
+            .iter()
+            .map(|(_, debt)| excess.min(*debt))
+            .sum()
     }
 
     pub(super) fn is_repaid(&mut self) -> bool {
@@ -50,12 +60,12 @@ impl Debts {
         let now = Instant::now();
         let mut left = now - std::mem::replace(&mut self.settled_at, now);
         // The smallest debt comes first, and leaves the rest of its part to the others.
-        self.by_function.sort_unstable_by_key(|it| it.1);
+        self.by_function.sort_unstable_by_key(|(_, debt)| *debt);
         let sharing = (1..=self.by_function.len() as u32).rev();
         for ((_, debt), sharing) in self.by_function.iter_mut().zip(sharing) {
             let paid = (left / sharing).min(*debt);
             (*debt, left) = (*debt - paid, left - paid);
         }
-        self.by_function.retain(|it| !it.1.is_zero());
+        self.by_function.retain(|(_, debt)| !debt.is_zero());
     }
 }

@@ -113,14 +113,20 @@ pub(crate) struct Limits {
 
 impl Limits {
     pub(super) fn new(limits: &RequestLimits) -> Self {
-        let sizes = (limits.max_body_bytes, limits.max_answer_bytes);
-        Self::with(limits.max_caller_rate, limits.request_timeout, sizes)
+        let (rate, patience) = (limits.max_caller_rate, limits.request_timeout);
+        Self::with(
+            rate,
+            patience,
+            limits.max_body_bytes,
+            limits.max_answer_bytes,
+        )
     }
 
     fn with(
         rate: usize,
         patience: Duration,
-        (max_body_bytes, max_answer_bytes): (usize, usize),
+        max_body_bytes: usize,
+        max_answer_bytes: usize,
     ) -> Self {
         let rate = rate.clamp(1, MAX_RATE);
         Self {
@@ -163,15 +169,15 @@ impl Limits {
         // A live query takes two messages: one to begin it, and one to end it.
         let cost = self.time_of(1 + bytes / BYTES_PER_MESSAGE) / 2;
         let account = self.account(caller).ok().flatten();
-        let debt = account.map(|it| it.messages.add(cost, MAX_DEBT));
+        let debt = account.map(|account| account.messages.add(cost, MAX_DEBT));
         debt.unwrap_or_default().saturating_sub(BURST)
     }
 
     /// Counts a refusal, and waits if this caller gets refusals faster than the rate.
     pub(crate) async fn pace_refusal(&self, caller: &Caller) {
         let account = self.account(caller).ok().flatten();
-        let debt = account.map(|it| it.refusals.add(self.time_of(1), 2 * REFUSAL_DELAY));
-        if let Some(delay) = debt.filter(|it| *it > REFUSAL_DELAY) {
+        let debt = account.map(|account| account.refusals.add(self.time_of(1), 2 * REFUSAL_DELAY));
+        if let Some(delay) = debt.filter(|debt| *debt > REFUSAL_DELAY) {
             sleep(delay.saturating_sub(REFUSAL_DELAY)).await;
         }
     }
@@ -229,7 +235,10 @@ impl Limits {
 
     /// Lets a live query count with at least this much memory.
     pub(crate) fn grow(&self, held: &mut Held, bytes: usize) -> Result<(), Problem> {
-        let known = held.memory.as_ref().map_or(0, |it| it.num_permits());
+        let known = held
+            .memory
+            .as_ref()
+            .map_or(0, |memory| memory.num_permits());
         let more = u32::try_from(bytes.saturating_sub(known)).unwrap_or(u32::MAX);
         let more = Arc::clone(&held.account.live_bytes).try_acquire_many_owned(more);
         let more = more.map_err(|_| self.refuse(Limit::Live, Duration::ZERO))?;
@@ -241,12 +250,11 @@ impl Limits {
     }
 
     pub(crate) fn measure(&self, page: &mut Page) {
-        let labels = LABELS.map(|it| [("limit", it)]);
-        let rows = labels.iter().zip(&self.refusals);
+        let rows = LABELS.iter().zip(&self.refusals);
         page.counters(
             "rkv_caller_refusals_total",
             "Requests of end users and visitors that a limit for each caller has refused.",
-            rows.map(|(labels, count)| (&labels[..], count.load(Ordering::Relaxed) as f64)),
+            rows.map(|(limit, count)| ([("limit", limit)], count.load(Ordering::Relaxed) as f64)),
         );
     }
 
@@ -256,10 +264,10 @@ impl Limits {
 
     fn expect_fuel(&self, account: &Account, function: &str) -> Result<(), Problem> {
         let wait = account.fuel.lock().wait(function);
-        match wait.is_zero() {
-            true => Ok(()),
-            false => Err(self.refuse(Limit::Fuel, wait)),
+        if wait.is_zero() {
+            return Ok(());
         }
+        Err(self.refuse(Limit::Fuel, wait))
     }
 
     /// `None` for a caller without limits.
@@ -274,7 +282,8 @@ impl Limits {
         let now = Instant::now();
         if now >= accounts.swept_at + SWEEP_INTERVAL {
             accounts.swept_at = now;
-            (accounts.by_id).retain(|_, it| Arc::strong_count(it) > 1 || !it.is_paid(now));
+            (accounts.by_id)
+                .retain(|_, account| Arc::strong_count(account) > 1 || !account.is_paid(now));
         }
         if accounts.by_id.len() >= MAX_ACCOUNTS {
             return Err(self.refuse(Limit::Callers, SWEEP_INTERVAL));
@@ -316,7 +325,9 @@ impl rkv_raft::Accounts for Limits {
     }
 
     fn wait(&self, caller: &str, function: &str) -> Duration {
-        let wait = self.known(caller).map(|it| it.fuel.lock().wait(function));
+        let wait = self
+            .known(caller)
+            .map(|account| account.fuel.lock().wait(function));
         wait.unwrap_or_default()
     }
 }

@@ -13,7 +13,7 @@ fn visitor(number: usize) -> Caller {
 }
 
 fn limits() -> Limits {
-    Limits::with(100, 5 * SECOND, (2 << 20, 256 << 20))
+    Limits::with(100, 5 * SECOND, 2 << 20, 256 << 20)
 }
 
 /// How many of 1,000 requests pass.
@@ -114,7 +114,7 @@ async fn the_results_of_one_caller_take_a_part_of_the_memory() {
 async fn a_full_table_drops_only_idle_callers() {
     let (limits, caller) = (limits(), visitor(0));
     let mut held: Vec<_> = (0..1_000).map(|_| limits.hold(&caller).unwrap()).collect();
-    assert!((1..MAX_ACCOUNTS).all(|it| limits.admit(&visitor(it)).is_ok()));
+    assert!((1..MAX_ACCOUNTS).all(|number| limits.admit(&visitor(number)).is_ok()));
     assert!(limits.admit(&visitor(MAX_ACCOUNTS)).is_err());
     charge(&limits, &visitor(1), "search", 3_600_000_000);
     advance(SWEEP_INTERVAL).await;

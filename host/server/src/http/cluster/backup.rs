@@ -14,13 +14,15 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::machines::Consistency;
 use crate::request::Problem;
-use rkv_backup::{BackupFile, PageError, Position};
+use rkv_backup::{BackupFile, Backups, PageError, Position};
+use rkv_types::clock;
 
 pub(crate) async fn backup(api: Api, parameters: Parameters) -> Result<Response, Problem> {
     let is_stale = parameters.consistency()? == Consistency::Stale;
+    let write = move |backups: Backups| async move { backups.write(is_stale).await };
     let download = match parameters.text("kept")? {
         Some(name) => kept(&api, &name).await?,
-        None => api.admin.backup(is_stale).await?,
+        None => api.admin.download(write).await?,
     };
     let backup = &download.file;
     // The backup caught up with the log, which may have revealed a revocation from before the request.
@@ -44,19 +46,12 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
         number.map_err(|_| Problem::bad_request(format!("`{name}` must not be negative")))
     };
     let (after, archived_ms) = (number("after")?, number("archived")?);
-    let page = api
-        .admin
-        .backups
-        .log_after(after, archived_ms.is_some())
-        .await;
+    let backups = &api.admin.backups;
+    let page = backups.log_after(after, archived_ms.is_some()).await;
     // Catching up may have revealed a revocation from before the request.
     api.caller().expect(&api.access.auth(), Needs::Root)?;
-    (api.admin.archived_ms).fetch_max(
-        archived_ms
-            .unwrap_or_default()
-            .min(rkv_types::clock::now_ms()),
-        Ordering::Relaxed,
-    );
+    let archived_ms = archived_ms.unwrap_or_default().min(clock::now_ms());
+    (api.admin.archived_ms).fetch_max(archived_ms, Ordering::Relaxed);
     if let Some(faults) = number("faults")? {
         *api.admin.archive_faults.lock() = Some((faults, Instant::now()));
     }
@@ -68,15 +63,11 @@ pub(crate) async fn log(api: Api, parameters: Parameters) -> Result<Response, Pr
         };
         Problem::new(status, code, title, error.to_string())
     })?;
+    let before = page.before.map(|digest| format!("{digest:016x}"));
     let headers = [
         ("content-type", "application/octet-stream".to_owned()),
         ("rkv-more", page.has_more.to_string()),
-        (
-            "rkv-before",
-            page.before
-                .map(|it| format!("{it:016x}"))
-                .unwrap_or_default(),
-        ),
+        ("rkv-before", before.unwrap_or_default()),
     ];
     Ok((headers, headers_of(&page.end), page.bytes).into_response())
 }
@@ -95,22 +86,19 @@ async fn kept(api: &Api, name: &str) -> Result<Download, Problem> {
     let name = name.trim_start_matches("kept/");
     let found = api.admin.backups.kept(name.to_owned()).await;
     if let Some(file) = found.map_err(admin::Error::from)? {
-        return Ok(api.admin.offer(file).await?);
+        return Ok(api.admin.download(|_| async { Ok(file) }).await?);
     }
     let id = name.split_once('-').map_or(name, |(id, _)| id);
     match find_state(api, id).await {
         Ok((_, kept)) if name == id || name == kept.backup => {
-            Ok(api.admin.backup_of_kept(kept.id).await?)
+            let write = move |backups: Backups| async move { backups.write_of_kept(kept.id).await };
+            Ok(api.admin.download(write).await?)
         }
         Err(problem) if problem.is_retryable() => Err(problem),
         _ => {
             let detail = "no kept state has that backup: GET /kept lists the states, and GET /stats?scope=cluster the `kept_backups` of each node";
-            Err(Problem::new(
-                StatusCode::NOT_FOUND,
-                "no_such_backup",
-                "No such backup",
-                detail,
-            ))
+            let (status, title) = (StatusCode::NOT_FOUND, "No such backup");
+            Err(Problem::new(status, "no_such_backup", title, detail))
         }
     }
 }

@@ -4,10 +4,9 @@ use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use rkv_api::access::{CaRotation, UserCertificate};
 use rkv_auth::{AuthError, Authorities, Stage};
 use rkv_net::authority::{Purpose, fingerprint, issue};
-use rkv_types::NodeId;
-use serde::Serialize;
 
 use crate::access::AccessError;
 use crate::http::common::Api;
@@ -16,8 +15,7 @@ use crate::request::Problem;
 use crate::request::tls::Tls;
 
 pub(crate) fn authorities(api: &Api) -> Result<Authorities, Problem> {
-    let auth = api.access.auth();
-    let authorities = auth.authorities.clone();
+    let authorities = api.access.auth().authorities.clone();
     Ok(authorities.ok_or(AccessError::from(AuthError::NoAuthorities))?)
 }
 
@@ -27,13 +25,8 @@ pub(crate) fn expect_tls(tls: Option<Extension<Tls>>) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = "the answer is secret, and this request came without TLS";
-    let status = StatusCode::BAD_REQUEST;
-    Err(Problem::new(
-        status,
-        "tls_required",
-        "TLS is missing",
-        detail,
-    ))
+    let (status, title) = (StatusCode::BAD_REQUEST, "TLS is missing");
+    Err(Problem::new(status, "tls_required", title, detail))
 }
 
 pub(crate) async fn authority(api: Api) -> Result<Response, Problem> {
@@ -42,75 +35,53 @@ pub(crate) async fn authority(api: Api) -> Result<Response, Problem> {
     Ok((content_type, roots).into_response())
 }
 
-/// The status of the rotation of the authorities.
-#[derive(Serialize)]
-pub(crate) struct Rotation {
-    stage: &'static str,
-    /// The sha256 of the certificate of the authority that currently signs for clients.
-    fingerprint: Option<String>,
-    /// The root certificates that clients must trust, in PEM format.
-    certificates: String,
-    /// The members that have not reached the stage, or do not answer.
-    behind: Vec<NodeId>,
-}
-
-pub(crate) async fn status(api: Api) -> Result<Json<Rotation>, Problem> {
+pub(crate) async fn status(api: Api) -> Result<Json<CaRotation>, Problem> {
     // Catch up first: a stale `steady` would look like a finished rotation.
     api.admin.catch_up().await?;
     let authorities = authorities(&api)?;
-    Ok(Json(Rotation {
-        stage: match authorities.stage() {
-            Stage::Steady => "steady",
-            Stage::Prepared => "prepared",
-            Stage::Switched => "switched",
-        },
+    let stage = match authorities.stage() {
+        Stage::Steady => "steady",
+        Stage::Prepared => "prepared",
+        Stage::Switched => "switched",
+    };
+    Ok(Json(CaRotation {
+        stage: stage.to_owned(),
         fingerprint: fingerprint(&authorities.clients.certificate),
         certificates: authorities.client_roots(),
         behind: api.consensus.node.members_behind(&authorities).await,
     }))
 }
 
-async fn rotate_to(api: Api, stage: Stage) -> Result<Json<Rotation>, Problem> {
+async fn rotate_to(api: Api, stage: Stage) -> Result<Json<CaRotation>, Problem> {
     api.admin.rotate_to(stage).await?;
     status(api).await
 }
 
-pub(crate) async fn prepare(api: Api) -> Result<Json<Rotation>, Problem> {
+pub(crate) async fn prepare(api: Api) -> Result<Json<CaRotation>, Problem> {
     rotate_to(api, Stage::Prepared).await
 }
 
-pub(crate) async fn switch(api: Api) -> Result<Json<Rotation>, Problem> {
+pub(crate) async fn switch(api: Api) -> Result<Json<CaRotation>, Problem> {
     rotate_to(api, Stage::Switched).await
 }
 
-pub(crate) async fn finish(api: Api) -> Result<Json<Rotation>, Problem> {
+pub(crate) async fn finish(api: Api) -> Result<Json<CaRotation>, Problem> {
     rotate_to(api, Stage::Steady).await
-}
-
-/// A certificate with its key, in PEM format.
-#[derive(Serialize)]
-pub(crate) struct Certified {
-    certificate: String,
-    key: String,
 }
 
 pub(crate) async fn certify(
     api: Api,
     tls: Option<Extension<Tls>>,
     Path(name): Path<String>,
-) -> Result<Json<Certified>, Problem> {
+) -> Result<Json<UserCertificate>, Problem> {
     expect_tls(tls)?;
     let authority = authorities(&api)?.clients;
-    let generation = api
-        .access
-        .auth()
-        .users
-        .get(&name)
-        .map(|user| user.generation);
-    let generation = generation.ok_or(AccessError::from(AuthError::UnknownUser))?;
-    let issued = issue(&authority, Purpose::User(generation), &name, &[]);
+    let auth = api.access.auth();
+    let user = auth.users.get(&name);
+    let user = user.ok_or(AccessError::from(AuthError::UnknownUser))?;
+    let issued = issue(&authority, Purpose::User(user.generation), &name, &[]);
     let issued = issued.map_err(|error| Problem::bad_request(error.to_string()))?;
-    Ok(Json(Certified {
+    Ok(Json(UserCertificate {
         certificate: issued.certificate(),
         key: issued.key(),
     }))

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use rkv_api::cluster::Health;
 
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
@@ -38,19 +38,19 @@ pub(crate) const READY: &[Group] = &[
 pub(crate) async fn health(api: &Api, parameters: &Parameters) -> Result<Response, Problem> {
     let is_serializable = parameters.text("serializable")?.as_deref() == Some("true");
     let excluded = parameters.texts("exclude")?;
-    let health = match api.admin.condition().expect_no_alarm(&excluded) {
+    let health = match api.admin.status.condition().expect_no_alarm(&excluded) {
         Ok(()) => expect_reads(api, is_serializable).await,
         alarm => alarm,
     };
     Ok(match health {
-        Ok(()) => Json(json!({"health": "true", "reason": ""})).into_response(),
-        Err(reason) => unhealthy(&reason),
+        Ok(()) => Json(Health::new(true, Some(String::new()))).into_response(),
+        Err(reason) => unhealthy(reason),
     })
 }
 
 /// The verdict of etcd's `/health`, apart from alarms.
 pub(crate) async fn expect_reads(api: &Api, is_serializable: bool) -> Result<(), String> {
-    api.admin.condition().expect_reads(is_serializable)?;
+    api.admin.status.condition().expect_reads(is_serializable)?;
     if is_serializable {
         return Ok(());
     }
@@ -58,15 +58,15 @@ pub(crate) async fn expect_reads(api: &Api, is_serializable: bool) -> Result<(),
     read.map_err(|reason| format!("RANGE ERROR:{reason}"))
 }
 
-pub(crate) fn unhealthy(reason: &str) -> Response {
-    let body = json!({"health": "false", "reason": reason});
+pub(crate) fn unhealthy(reason: String) -> Response {
+    let body = Health::new(false, Some(reason));
     (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
 }
 
 /// The check of etcd that a path names, if this node has etcd's checks.
 pub(crate) fn named(api: &Api, groups: &[Group], name: &str) -> Option<Group> {
     let found = groups.iter().find(|group| group.0 == name);
-    found.copied().filter(|_| api.admin.has_etcd_health())
+    found.copied().filter(|_| api.admin.has_etcd_health)
 }
 
 /// Runs the checks of a probe. `exclude=` takes the names of etcd's checks and of rkv's.
@@ -76,8 +76,8 @@ pub(crate) async fn probe(
     parameters: &Parameters,
 ) -> Result<Response, Problem> {
     let excluded = parameters.texts("exclude")?;
-    let counts = |name: &str| excluded.iter().all(|it| it != name);
-    let condition = api.admin.condition();
+    let counts = |name: &str| excluded.iter().all(|other| other != name);
+    let condition = api.admin.status.condition();
     let (mut lines, mut has_failed) = (String::new(), false);
     for &(name, checks) in groups {
         if !counts(name) {

@@ -2,8 +2,6 @@
 //!
 //! Responses are plain text, as in etcd and Kubernetes, instead of problem documents.
 
-use std::fmt::Write as _;
-
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -15,24 +13,24 @@ use crate::request::Problem;
 use rkv_status::Check;
 
 pub(crate) async fn live(api: Api, parameters: Parameters) -> Result<Response, Problem> {
-    if api.admin.has_etcd_health() {
+    if api.admin.has_etcd_health {
         return etcd_health::probe(&api, etcd_health::LIVE, &parameters).await;
     }
     let probe = Probe::parse(Check::LIVE, &parameters)?;
-    Ok(probe.answer("livez", |check| api.admin.check(check)))
+    Ok(probe.answer("livez", |check| api.admin.status.check(check)))
 }
 
 pub(crate) async fn ready(api: Api, parameters: Parameters) -> Result<Response, Problem> {
-    if api.admin.has_etcd_health() {
+    if api.admin.has_etcd_health {
         return etcd_health::probe(&api, etcd_health::READY, &parameters).await;
     }
     let mut probe = Probe::parse(Check::READY, &parameters)?;
     probe.warnings = api.admin.warnings();
     if probe.verbose {
-        probe.warnings.extend(api.admin.switches.status.stalls());
+        probe.warnings.extend(api.admin.status.stalls());
         probe.warnings.extend(api.report.warnings());
     }
-    Ok(probe.answer("readyz", |check| api.admin.check(check)))
+    Ok(probe.answer("readyz", |check| api.admin.status.check(check)))
 }
 
 pub(crate) async fn live_check(
@@ -44,7 +42,7 @@ pub(crate) async fn live_check(
         return etcd_health::probe(&api, &[group], &parameters).await;
     }
     let probe = Probe::one(Check::LIVE, &name)?;
-    Ok(probe.answer("livez", |check| api.admin.check(check)))
+    Ok(probe.answer("livez", |check| api.admin.status.check(check)))
 }
 
 pub(crate) async fn ready_check(
@@ -56,7 +54,7 @@ pub(crate) async fn ready_check(
         return etcd_health::probe(&api, &[group], &parameters).await;
     }
     let probe = Probe::one(Check::READY, &name)?;
-    Ok(probe.answer("readyz", |check| api.admin.check(check)))
+    Ok(probe.answer("readyz", |check| api.admin.status.check(check)))
 }
 
 /// The checks that a client asks for.
@@ -91,13 +89,8 @@ impl Probe {
         let Some(position) = found else {
             let names: Vec<&str> = checks.iter().map(|check| check.name()).collect();
             let detail = format!("there is no check `{name}` here, only {}", names.join(", "));
-            let status = StatusCode::NOT_FOUND;
-            return Err(Problem::new(
-                status,
-                "no_such_check",
-                "No such check",
-                detail,
-            ));
+            let (status, title) = (StatusCode::NOT_FOUND, "No such check");
+            return Err(Problem::new(status, "no_such_check", title, detail));
         };
         Ok(Self {
             checks: &checks[position..=position],
@@ -109,34 +102,27 @@ impl Probe {
 
     /// Lists the failed checks, and with `verbose` the passed ones too.
     fn answer(&self, probe: &str, check: impl Fn(Check) -> Result<(), String>) -> Response {
-        let mut lines = String::new();
-        let mut failed = false;
+        let (mut lines, mut has_failed) = (String::new(), false);
         for &one in self.checks {
             let name = one.name();
-            let line = if self.excluded.contains(&one) {
-                Ok(format!("[+]{name} excluded: ok"))
-            } else {
-                match check(one) {
-                    Ok(()) => Ok(format!("[+]{name} ok")),
-                    Err(reason) => Err(format!("[-]{name} failed: {reason}")),
+            match (!self.excluded.contains(&one)).then(|| check(one)) {
+                Some(Err(reason)) => {
+                    has_failed = true;
+                    lines += &format!("[-]{name} failed: {reason}\n");
                 }
-            };
-            failed |= line.is_err();
-            if let Some(line) = line.map_or_else(Some, |passed| self.verbose.then_some(passed)) {
-                // Writing to a string does not fail.
-                let _ = writeln!(lines, "{line}");
+                _ if !self.verbose => {}
+                Some(Ok(())) => lines += &format!("[+]{name} ok\n"),
+                None => lines += &format!("[+]{name} excluded: ok\n"),
             }
         }
         for warning in &self.warnings {
-            let _ = writeln!(lines, "[!]{warning}");
+            lines += &format!("[!]{warning}\n");
         }
-        let (status, summary) = if failed {
-            let summary = format!("{probe} check failed");
-            (StatusCode::SERVICE_UNAVAILABLE, summary)
-        } else {
-            (StatusCode::OK, "ok".to_owned())
-        };
-        (status, format!("{lines}{summary}\n")).into_response()
+        if has_failed {
+            let text = format!("{lines}{probe} check failed\n");
+            return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+        }
+        format!("{lines}ok\n").into_response()
     }
 }
 

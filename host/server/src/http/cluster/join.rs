@@ -8,9 +8,9 @@ use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use rkv_api::cluster::Invitation;
 use rkv_auth::{AuthError, JoinAnswer};
 use rkv_kv_api::Message;
-use serde::Serialize;
 
 use super::certificates::{authorities, expect_tls};
 use crate::access::{AccessError, Joiner, invitation};
@@ -22,23 +22,14 @@ use crate::request::tls::Tls;
 /// The maximum length of a secret, in bytes. Real secrets have 64.
 const MAX_SECRET_BYTES: usize = 1 << 10;
 
-/// An invitation, as returned to the operator.
-#[derive(Debug, Serialize)]
-pub(crate) struct Invited {
-    /// For `rkvd --join`.
-    join: String,
-    /// When the invitation expires, in ms since 1970.
-    expires_ms: u64,
-}
-
 pub(crate) async fn invite(
     api: Api,
     Forwarded(command): Forwarded,
-) -> Result<Json<Invited>, Problem> {
+) -> Result<Json<Invitation>, Problem> {
     let (secret, expires_ms) = api.access.invite(command).await?;
     let join = invitation(&api.consensus, &secret);
     let join = join.ok_or(AccessError::from(AuthError::NoAuthorities))?;
-    Ok(Json(Invited { join, expires_ms }))
+    Ok(Json(Invitation { join, expires_ms }))
 }
 
 /// The joining node, from the header `Rkv-Node: ID/INSTANCE`.

@@ -6,7 +6,7 @@ use axum::extract::Path;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::Problem;
-use rkv_raft::Leadership;
+use rkv_api::cluster::{Leadership, Upgrade};
 use rkv_types::NodeId;
 use rkv_types::config::is_host_port;
 
@@ -38,7 +38,8 @@ pub(crate) async fn transfer_leadership(
     parameters: Parameters,
 ) -> Result<Json<Leadership>, Problem> {
     let target = transfer_target(&parameters)?;
-    Ok(Json(api.admin.transfer_leadership(target).await?))
+    let rkv_raft::Leadership { leader, term } = api.admin.transfer_leadership(target).await?;
+    Ok(Json(Leadership { leader, term }))
 }
 
 pub(crate) fn transfer_target(parameters: &Parameters) -> Result<NodeId, Problem> {
@@ -66,7 +67,7 @@ pub(crate) fn raft_addr(parameters: &Parameters) -> Result<String, Problem> {
     }
 }
 
-pub(crate) async fn finish_upgrade(api: Api) -> Result<Json<serde_json::Value>, Problem> {
+pub(crate) async fn finish_upgrade(api: Api) -> Result<Json<Upgrade>, Problem> {
     let log_version = api.admin.finish_upgrade().await?;
-    Ok(Json(serde_json::json!({ "log_version": log_version })))
+    Ok(Json(Upgrade { log_version }))
 }

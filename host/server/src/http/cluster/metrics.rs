@@ -22,7 +22,7 @@ const STORE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn scrape(api: Api) -> Result<Response, Problem> {
     // Before the permit, so that a scrape that hangs on the volume does not keep later scrapes out.
-    let status = api.admin.node().status;
+    let status = api.admin.status.node();
     let store = tokio::time::timeout(STORE_TIMEOUT, api.kv.figures()).await;
     let permit = Arc::clone(&api.scrapes).acquire_owned();
     let permit = tokio::time::timeout(SCRAPE_TIMEOUT, permit).await;
@@ -49,33 +49,29 @@ fn write(
     store: Option<(i64, StatusAnswer)>,
 ) -> Result<String, impl std::error::Error + use<>> {
     let mut page = Page::default();
-    page.gauges(
+    page.info(
         "rkv_build_info",
         "The version of this daemon.",
-        [(&[("version", env!("CARGO_PKG_VERSION"))][..], 1.0)],
+        ("version", env!("CARGO_PKG_VERSION")),
     );
     api.admin.measure(status, &mut page);
     crate::etcd::write_versions(&mut page);
     if let Some((revision, store)) = store {
-        for (name, help, value) in [
-            (
-                "etcd_debugging_mvcc_keys_total",
-                "The keys of the store.",
-                store.keys as f64,
-            ),
-            (
-                "etcd_debugging_mvcc_current_revision",
-                "The revision of the store.",
-                revision as f64,
-            ),
-            (
-                "etcd_debugging_mvcc_compact_revision",
-                "The oldest revision that can be read.",
-                store.compacted_revision as f64,
-            ),
-        ] {
-            page.gauge(name, help, value);
-        }
+        page.gauge(
+            "etcd_debugging_mvcc_keys_total",
+            "The keys of the store.",
+            store.keys as f64,
+        );
+        page.gauge(
+            "etcd_debugging_mvcc_current_revision",
+            "The revision of the store.",
+            revision as f64,
+        );
+        page.gauge(
+            "etcd_debugging_mvcc_compact_revision",
+            "The oldest revision that can be read.",
+            store.compacted_revision as f64,
+        );
     }
     api.metrics.write(&mut page);
     api.access.limits.measure(&mut page);
@@ -84,10 +80,10 @@ fn write(
         "Clients that listen to events.",
         api.listeners.count() as f64,
     );
-    page.gauge(
+    page.flag(
         "rkv_open",
         "1 if authentication is off and the HTTP address is not a loopback address.",
-        f64::from(open_warning(&api.consensus).is_some()),
+        open_warning(&api.consensus).is_some(),
     );
     if let Some(audit) = &api.audit {
         page.counter(
@@ -96,7 +92,7 @@ fn write(
             audit.lost() as f64,
         );
     }
-    if let Some(ends) = api.certificate.as_ref().and_then(|it| it.ends()) {
+    if let Some(ends) = api.certificate.as_ref().and_then(|own| own.ends()) {
         page.gauge(
             "rkv_tls_certificate_end_timestamp_seconds",
             "When the certificate for clients ends, in seconds since 1970.",
@@ -104,17 +100,11 @@ fn write(
         );
     }
     let expiries = api.consensus.node.local.expiries.lock().clone();
-    let labels: Vec<_> = expiries
-        .iter()
-        .map(|expiry| [("certificate", expiry.usage.label())])
-        .collect();
+    let expiries = expiries.iter();
     page.gauges(
         "rkv_tls_expiry_timestamp_seconds",
         "When the first certificate of a chain or of a file of CAs expires, in seconds since 1970.",
-        labels
-            .iter()
-            .zip(&expiries)
-            .map(|(labels, it)| (&labels[..], it.ends as f64)),
+        expiries.map(|expiry| ([("certificate", expiry.usage.label())], expiry.ends as f64)),
     );
     write_process(&mut page);
     page.encode()

@@ -4,16 +4,15 @@ use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use rkv_api::cluster::{ClusterStats, Health, Member, MemberStats};
+use rkv_raft::{ClusterStatus, NodeStatus};
 use serde::Serialize;
-use serde_json::json;
 
 use super::etcd_health;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::request::tls::Tls;
 use crate::request::{Monitoring, Problem};
-use rkv_raft::{ClusterStatus, ServerStatus};
-use rkv_status::Outage;
 
 /// Without `--etcd-health`, ignores alarms, and asks for a leader only if the request asks for JSON or has etcd's
 /// parameters, or on an address for metrics.
@@ -23,7 +22,7 @@ pub(crate) async fn health(
     headers: HeaderMap,
     monitoring: Option<Extension<Monitoring>>,
 ) -> Result<Response, Problem> {
-    if api.admin.has_etcd_health() {
+    if api.admin.has_etcd_health {
         return etcd_health::health(&api, &parameters).await;
     }
     let is_serializable = parameters.text("serializable")?;
@@ -41,24 +40,26 @@ pub(crate) async fn health(
         health = etcd_health::expect_reads(&api, false).await;
     }
     Ok(match health {
-        Ok(()) => Json(json!({"health": "true"})).into_response(),
-        Err(reason) => etcd_health::unhealthy(&reason),
+        Ok(()) => Json(Health::new(true, None)).into_response(),
+        Err(reason) => etcd_health::unhealthy(reason),
     })
 }
 
-pub(crate) async fn servers(api: Api) -> Json<Vec<ServerStatus>> {
-    Json(api.admin.servers().await)
+pub(crate) async fn servers(api: Api) -> Json<Vec<Member>> {
+    Json(api.admin.status.servers().await)
 }
 
 pub(crate) async fn state(api: Api) -> &'static str {
     api.admin.role().name()
 }
 
+/// The response to `/stats` for one node.
 #[derive(Serialize)]
-struct Cluster {
-    nodes: Vec<ClusterStatus>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    no_majority: Option<Outage>,
+struct OwnStats {
+    #[serde(flatten)]
+    status: NodeStatus,
+    /// If the cluster removed this node: why, and what to do.
+    removed: Option<String>,
 }
 
 pub(crate) async fn stats(
@@ -66,14 +67,22 @@ pub(crate) async fn stats(
     parameters: Parameters,
     tls: Option<Extension<Tls>>,
 ) -> Result<Response, Problem> {
-    let status = &api.admin;
     match parameters.text("scope")?.as_deref() {
-        None | Some("node") => Ok(Json(status.node()).into_response()),
+        None | Some("node") => {
+            let (status, removed) = (api.admin.status.node(), api.consensus.node.removal());
+            Ok(Json(OwnStats { status, removed }).into_response())
+        }
         Some("cluster") => {
-            let nodes = status.cluster().await?;
+            let nodes = api.admin.cluster().await?;
             let has_tls = tls.is_some_and(|tls| tls.is_advertised());
-            let no_majority = status.outage(&nodes, has_tls).await;
-            Ok(Json(Cluster { nodes, no_majority }).into_response())
+            let no_majority = api.admin.status.outage(&nodes, has_tls).await;
+            let member = |node: ClusterStatus| MemberStats {
+                id: node.id,
+                reachable: node.reachable,
+                stats: node.stats,
+            };
+            let nodes = nodes.into_iter().map(member).collect();
+            Ok(Json(ClusterStats { nodes, no_majority }).into_response())
         }
         Some(scope) => Err(Problem::bad_request(format!(
             "`{scope}` is not a scope: node (the default) or cluster"

@@ -2,28 +2,16 @@
 
 use axum::Json;
 use axum::http::{HeaderMap, header};
+use rkv_api::access::{self, NewToken};
 use rkv_auth::{Auth, Kind, Token, TokenOf};
 use rkv_types::clock;
-use serde::Serialize;
 
-use super::users::NewToken;
 use crate::http::common::Api;
 use crate::http::common::options::AccessChange;
 use crate::http::common::parameters::Parameters;
 use crate::request::Problem;
 
-#[derive(Serialize)]
-pub(crate) struct TokenView {
-    user: String,
-    /// Empty for a login token.
-    name: String,
-    /// The start of the token's hash, which tells it from an earlier token of the same name.
-    id: String,
-    /// In seconds. `None` for a token that never expires.
-    expires_in: Option<u64>,
-}
-
-pub(crate) async fn list(api: Api) -> Json<Vec<TokenView>> {
+pub(crate) async fn list(api: Api) -> Json<Vec<access::Token>> {
     let auth = api.access.current().await;
     let now_ms = clock::now_ms();
     let tokens = auth.tokens.iter();
@@ -31,8 +19,8 @@ pub(crate) async fn list(api: Api) -> Json<Vec<TokenView>> {
     let shown = tokens.filter(|(_, token)| {
         token.is_valid(now_ms) && caller.expect_self(&auth, &token.user).is_ok()
     });
-    let view = |(hash, token): (&String, &Token)| TokenView {
-        id: format!("{hash:.12}"),
+    let view = |(hash, token): (&String, &Token)| access::Token {
+        id: Some(format!("{hash:.12}")),
         user: token.user.clone(),
         name: token.name.clone(),
         expires_in: (token.expires_ms > 0).then(|| (token.expires_ms - now_ms) / 1_000),

@@ -1,22 +1,20 @@
 //! `/login`, `/auth`, `/users` and `/roles`. Passwords are sent in the body, because URLs end up in logs.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
+use rkv_api::access::{AuthStatus, Login, NewToken, Role, RoleKeys, User};
 use rkv_auth::{
     Acting, DEFAULT_PREFIX, Kind, NewUser, Permission, RoleOfUser, RolePermission, RoleRight,
 };
 use rkv_kv_api::prefix_end;
-use serde::{Deserialize, Serialize};
 
-use super::end_users::prefix;
 use crate::access::{LOGIN_MS, RIGHTS};
 use crate::http::common::Api;
 use crate::http::common::options::{AccessChange, Forwarded};
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::machine_name;
+use crate::http::services::end_users::prefix;
 use crate::request::Problem;
 
 /// The longest password in bytes.
@@ -26,25 +24,11 @@ const MAX_PASSWORD_BYTES: usize = 1 << 10;
 const ACT: &str = "act";
 
 pub(crate) fn right_names() -> Vec<&'static str> {
-    RIGHTS.iter().map(|it| it.0).chain([ACT]).collect()
+    RIGHTS.iter().map(|(name, _)| *name).chain([ACT]).collect()
 }
 
 /// The names of the kinds of key access in the API, indexed by `Permission::kind`.
 const ACCESS: [&str; 3] = ["read", "write", "readwrite"];
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Login {
-    user: String,
-    password: String,
-}
-
-#[derive(Serialize)]
-pub(crate) struct NewToken {
-    pub(super) token: String,
-    /// In seconds. `None` for a token that never expires.
-    pub(super) expires_in: Option<u64>,
-}
 
 pub(crate) async fn log_in(
     api: Api,
@@ -67,17 +51,9 @@ pub(crate) async fn log_in(
     }))
 }
 
-#[derive(Serialize)]
-pub(crate) struct Status {
-    enabled: bool,
-    revision: u64,
-    /// Whether authentication can never be turned off.
-    permanent: bool,
-}
-
-pub(crate) async fn status(api: Api) -> Json<Status> {
+pub(crate) async fn status(api: Api) -> Json<AuthStatus> {
     let auth = api.access.auth();
-    Json(Status {
+    Json(AuthStatus {
         enabled: auth.enabled,
         revision: auth.revision(),
         permanent: auth.is_permanent,
@@ -97,13 +73,6 @@ pub(crate) async fn enable(
     Ok(api.access.change(kind, command).await?)
 }
 
-#[derive(Serialize)]
-pub(crate) struct User {
-    name: String,
-    roles: Vec<String>,
-    has_password: bool,
-}
-
 pub(crate) async fn list(api: Api) -> Json<Vec<User>> {
     let auth = api.access.current().await;
     let user = |(name, user): (&String, &rkv_auth::User)| User {
@@ -118,7 +87,7 @@ pub(crate) async fn list(api: Api) -> Json<Vec<User>> {
 async fn password(api: &Api, body: Body) -> Result<Option<String>, Problem> {
     let body = api.bodies.read(body, "the password", MAX_PASSWORD_BYTES);
     let body = body.await?;
-    let text = String::from_utf8(body.bytes.to_vec());
+    let text = str::from_utf8(&body.bytes);
     let text = text.map_err(|_| Problem::bad_request("a password is UTF-8"))?;
     // Strip the byte order mark and the newline that editors add.
     match text
@@ -177,46 +146,17 @@ pub(crate) async fn revoke_role(
     Ok(api.access.change(revoke, command).await?)
 }
 
-#[derive(Serialize)]
-pub(crate) struct Role {
-    name: String,
-    keys: Vec<Range>,
-    rights: Vec<&'static str>,
-    /// The machines that the role may call without the right `call`.
-    machines: Vec<String>,
-    /// The machines whose outboxes the role may use without the right `outbox`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    outboxes: Vec<String>,
-    /// Single commands and queries, as `machine/name`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    commands: Vec<String>,
-    /// The machines in which the role may act for end users, each with its prefix.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    acts: BTreeMap<String, String>,
-}
-
-#[derive(Serialize)]
-struct Range {
-    access: &'static str,
-    key: String,
-    /// In etcd's notation: empty for a single key.
-    range_end: String,
-}
-
 pub(crate) fn access_of(permission: &Permission) -> &'static str {
     let kind = usize::try_from(permission.kind).ok();
     kind.and_then(|kind| ACCESS.get(kind).copied())
         .unwrap_or_default()
 }
 
-impl From<&Permission> for Range {
-    fn from(permission: &Permission) -> Self {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Self {
-            access: access_of(permission),
-            key: text(&permission.key),
-            range_end: text(&permission.range_end),
-        }
+fn role_keys(permission: &Permission) -> RoleKeys {
+    RoleKeys {
+        access: access_of(permission).to_owned(),
+        key: String::from_utf8_lossy(&permission.key).into_owned(),
+        range_end: String::from_utf8_lossy(&permission.range_end).into_owned(),
     }
 }
 
@@ -224,11 +164,11 @@ pub(crate) async fn roles(api: Api) -> Json<Vec<Role>> {
     let auth = api.access.current().await;
     let role = |(name, role): (&String, &rkv_auth::Role)| Role {
         name: name.clone(),
-        keys: role.permissions.iter().map(Into::into).collect(),
+        keys: role.permissions.iter().map(role_keys).collect(),
         rights: RIGHTS
             .into_iter()
             .filter(|(_, right)| role.rights.contains(&i32::from(*right)))
-            .map(|(name, _)| name)
+            .map(|(name, _)| name.to_owned())
             .collect(),
         machines: role.machines.clone(),
         outboxes: role.outboxes.clone(),
@@ -331,7 +271,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
         .flat_map(|list| list.split(','))
         .map(Into::into)
         .collect();
-    if let Some(wrong) = only.iter().find(|it| !rkv_schema::is_name(it)) {
+    if let Some(wrong) = only.iter().find(|function| !rkv_schema::is_name(function)) {
         return Err(Problem::bad_request(format!(
             "`{wrong:.200}` is not the name of a command or query: only=hold,mine names two"
         )));
@@ -341,20 +281,16 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
             "`only` needs the right `call` and a machine",
         ));
     }
-    match RIGHTS.iter().find(|(known, _)| *known == name) {
-        Some((_, right)) => Ok(RoleRight {
-            role,
-            right: (*right).into(),
-            machine,
-            only,
-        }),
-        None => {
-            let known = right_names().join(", ");
-            Err(Problem::bad_request(format!(
-                "`{name}` is not a right: {known}"
-            )))
-        }
-    }
+    let Some((_, right)) = RIGHTS.into_iter().find(|(known, _)| *known == name) else {
+        let detail = format!("`{name}` is not a right: {}", right_names().join(", "));
+        return Err(Problem::bad_request(detail));
+    };
+    Ok(RoleRight {
+        role,
+        right: right.into(),
+        machine,
+        only,
+    })
 }
 
 pub(crate) async fn allow(
