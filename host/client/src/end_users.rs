@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use http::Method;
-use serde::{Deserialize, Serialize};
+use rkv_api::services::Audience;
+pub use rkv_api::services::{Issuer, Key};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::call::Repeat;
@@ -11,64 +13,9 @@ use crate::keys::{encoded, to_json};
 use crate::transport::Call;
 use crate::{Client, Error};
 
-/// A login provider whose tokens identify end users.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Issuer {
-    /// The prefix of the names of its end users.
-    pub name: String,
-    /// The `iss` of its tokens.
-    pub issuer: String,
-    /// The first of its audiences, or empty.
-    pub audience: String,
-    /// The values of `aud` or `azp` that it accepts. Without any, it accepts the tokens that have no `aud`.
-    pub audiences: Vec<String>,
-    /// The claim that identifies an end user.
-    pub subject_claim: String,
-    /// The URL from which the nodes fetch its keys, instead of OIDC discovery.
-    pub jwks_url: Option<String>,
-    /// The machines that its end users may call.
-    pub machines: Vec<String>,
-    /// The claims that a service sees.
-    pub claims: Vec<String>,
-    /// Whether the nodes fetch its keys.
-    pub discovery: bool,
-    /// The keys that sign its tokens.
-    pub keys: Vec<Key>,
-}
-
-/// A public key of an issuer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Key {
-    /// Its id, or empty.
-    pub kid: String,
-    /// Its algorithm, such as `RS256`.
-    pub alg: String,
-}
-
 /// The settings for [`Client::add_issuer`]. For an issuer that exists, start with the default: what is not set stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct NewIssuer {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    issuer: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    audience: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    machines: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    claims: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subject_claim: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    jwks_url: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    jwks: Option<Value>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    discovery: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    force: bool,
-}
+pub struct NewIssuer(rkv_api::services::NewIssuer);
 
 impl NewIssuer {
     /// Accepts the tokens with this `iss`, and this `aud` or `azp`, in these machines.
@@ -86,69 +33,64 @@ impl NewIssuer {
     /// The `iss` of the tokens. It cannot be changed later.
     #[must_use]
     pub fn url(mut self, url: impl Into<String>) -> Self {
-        self.issuer = Some(url.into());
+        self.0.issuer = Some(url.into());
         self
     }
 
     /// The machines that the end users may call.
     #[must_use]
     pub fn machines(mut self, machines: Vec<String>) -> Self {
-        self.machines = Some(machines);
+        self.0.machines = Some(machines);
         self
     }
 
     /// Whether the issuer returns from fixed keys, or from their URL, to OIDC discovery.
     #[must_use]
-    pub fn discovery(self, discovery: bool) -> Self {
-        Self { discovery, ..self }
+    pub fn discovery(mut self, discovery: bool) -> Self {
+        self.0.discovery = discovery;
+        self
     }
 
     /// Whether the name may have been that of another provider, whose end users' rows the new ones then get.
     #[must_use]
-    pub fn force(self, force: bool) -> Self {
-        Self { force, ..self }
+    pub fn force(mut self, force: bool) -> Self {
+        self.0.force = force;
+        self
     }
 
     /// Replaces the audience by any number of them. With none, the issuer accepts the tokens that have no `aud`.
     #[must_use]
-    pub fn audiences(self, audiences: Vec<String>) -> Self {
-        Self {
-            audience: Some(audiences),
-            ..self
-        }
+    pub fn audiences(mut self, audiences: Vec<String>) -> Self {
+        self.0.audience = Some(Audience::List(audiences));
+        self
     }
 
     /// The claim that identifies an end user, instead of `sub`. It cannot be changed later.
     #[must_use]
-    pub fn subject_claim(self, name: impl Into<String>) -> Self {
-        let subject_claim = Some(name.into());
-        Self {
-            subject_claim,
-            ..self
-        }
+    pub fn subject_claim(mut self, name: impl Into<String>) -> Self {
+        self.0.subject_claim = Some(name.into());
+        self
     }
 
     /// The URL of a JWK set that the nodes fetch and refresh, instead of OIDC discovery.
     #[must_use]
-    pub fn jwks_url(self, url: impl Into<String>) -> Self {
-        let jwks_url = Some(url.into());
-        Self { jwks_url, ..self }
+    pub fn jwks_url(mut self, url: impl Into<String>) -> Self {
+        self.0.jwks_url = Some(url.into());
+        self
     }
 
     /// The claims that a service sees.
     #[must_use]
-    pub fn claims(self, claims: Vec<String>) -> Self {
-        Self {
-            claims: Some(claims),
-            ..self
-        }
+    pub fn claims(mut self, claims: Vec<String>) -> Self {
+        self.0.claims = Some(claims);
+        self
     }
 
     /// A fixed JWK set, instead of OIDC discovery.
     #[must_use]
-    pub fn jwks(self, set: Value) -> Self {
-        let jwks = Some(set);
-        Self { jwks, ..self }
+    pub fn jwks(mut self, set: Value) -> Self {
+        self.0.jwks = Some(set);
+        self
     }
 }
 

@@ -3,62 +3,14 @@
 //! The argument `state` is the id of a kept state, or the name of a machine for its newest one.
 
 use http::Method;
-use serde::{Deserialize, Serialize};
+pub use rkv_api::switch::KeptState;
 
 use crate::call::Repeat;
 use crate::keys::{Listing, encoded};
 use crate::operator::Export;
 use crate::switch::{Activated, Options};
 use crate::transport::Call;
-use crate::{Client, Error, tables};
-
-const STORE_PROTOCOL: &str = "rkv:kv@2";
-
-/// One machine, as it was just before a switch.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct KeptState {
-    /// The log index of the switch.
-    pub id: u64,
-    /// The machine, which may have been removed.
-    pub machine: String,
-    /// The kind of switch: `activation`, `rollback`, `return`, `reset`, `removal`, `deletion` or `restore`.
-    pub cause: String,
-    /// Whether the state lasts until `ends_ms`. Otherwise it can also end at a limit of size or number.
-    pub protected: bool,
-    /// Whether this is the machine's rollback state.
-    pub rollback_state: bool,
-    /// The module that the state belongs to.
-    pub module: String,
-    /// The name of that module.
-    pub name: String,
-    /// The version of that module.
-    pub version: String,
-    /// The protocols of that module.
-    pub protocols: Vec<String>,
-    /// The size. For a state in the machine's map, that of the old values.
-    pub bytes: u64,
-    /// The time of the switch in ms since 1970, if the cluster has recorded it.
-    pub time_ms: Option<u64>,
-    /// When the state ends, in ms since 1970. `None` if it lasts until the next switch.
-    pub ends_ms: Option<u64>,
-}
-
-impl KeptState {
-    /// Whether [`Client::kept_listing`] can read the state.
-    pub fn has_keys(&self) -> bool {
-        self.protocols
-            .iter()
-            .any(|protocol| protocol == STORE_PROTOCOL)
-    }
-
-    /// Whether [`Client::export_kept_rows`] can read the state.
-    pub fn has_tables(&self) -> bool {
-        self.protocols
-            .iter()
-            .any(|protocol| protocol == tables::PROTOCOL)
-    }
-}
+use crate::{Client, Error};
 
 fn path_of(state: &str) -> String {
     format!("/kept/{}", encoded(state))

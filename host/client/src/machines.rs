@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+pub use rkv_api::machines::Machine;
+use rkv_api::machines::MapSize;
 
 use crate::keys::encoded;
 use crate::machine::Switched;
-use crate::stored::MapSize;
 use crate::switch::Discarded;
 use crate::{Client, Error};
 
@@ -14,42 +14,8 @@ use crate::{Client, Error};
 /// store.
 pub const MAIN: &str = "main";
 
-/// A state machine of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Machine {
-    /// Its name, for [`Client::machine`].
-    pub machine: String,
-    /// The log index at which it was added, 0 for the main one.
-    pub since: u64,
-    /// The active module. `None` until one is activated.
-    pub module: Option<String>,
-    /// The name of the module.
-    pub name: Option<String>,
-    /// The version of the module.
-    pub version: Option<String>,
-    /// The memory that the machine uses on the node that answered.
-    pub memory_bytes: u64,
-    /// Why the node that answered cannot use the machine's state. `None` if the state is usable.
-    pub quarantine: Option<String>,
-}
-
 /// A machine with its health on the node that answered.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Details {
-    /// Its name, module and memory.
-    #[serde(flatten)]
-    pub machine: Machine,
-    /// The memory limit. 0 without a module.
-    pub memory_limit_bytes: u64,
-    /// The size of a stored machine.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub map: Option<MapSize>,
-    /// Problems that do not stop the machine from serving requests, such as being full.
-    pub warnings: Vec<String>,
-    /// Whether the node is still loading its module or its state.
-    pub loading: bool,
-}
+pub type Details = rkv_api::machines::Details<MapSize>;
 
 /// The resource limits of a machine. `None` keeps the current limit, or uses the cluster's default for a new machine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -2,30 +2,19 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+pub use rkv_api::machines::{Description, Message};
+use rkv_api::services::Outlook;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::answer::Answer;
 use crate::call::Repeat;
 use crate::findings::{Objection, StoreReport, WayBack};
 use crate::keys::encoded;
 use crate::options::Options;
 use crate::remedy::Remedy;
-use crate::tables::Outlook;
 use crate::transport::Call;
 use crate::{Client, Error};
-
-/// A module's description of itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Description {
-    /// The module's name, which is the same in all its versions.
-    pub name: String,
-    /// Its version.
-    pub version: String,
-    /// The schema version of the state that the module writes.
-    pub schema: u32,
-    /// The schema versions that the module can read.
-    pub reads_schemas: Vec<u32>,
-}
 
 /// A module of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,24 +163,7 @@ struct ReplayFindings {
 }
 
 /// The comparison of the active and the new module on one function of a service.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct FunctionReport {
-    /// For a timer, `table.field`.
-    pub name: String,
-    /// `command`, `query` or `timer`.
-    pub kind: String,
-    /// The calls that both modules got. 0 if the function was not tried.
-    pub calls: u64,
-    /// The calls with different results.
-    pub differences: u64,
-    /// The calls that have succeeded in the active module, and throw or trap in the new one.
-    pub failures: u64,
-    /// The first failure, or else the first difference.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub example: Option<Example>,
-}
+pub type FunctionReport = rkv_api::switch::FunctionReport<Example>;
 
 /// A call of a service with different results.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -245,21 +217,6 @@ pub struct Difference {
     pub new: String,
 }
 
-/// A message that a module has logged.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Message {
-    /// Increases with each message on the node.
-    pub id: u64,
-    /// The time, in ms since the Unix epoch.
-    pub time_ms: u64,
-    /// `error`, `warn`, `info`, `debug` or `trace`.
-    pub level: String,
-    /// The module.
-    pub module: String,
-    /// The text of the message.
-    pub text: String,
-}
-
 /// The state that a module starts with.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Start {
@@ -302,11 +259,17 @@ impl Client {
         &self,
         module: impl Into<Bytes>,
     ) -> Result<(Module, bool), Error> {
-        let call = Call::post("/fsm/modules", module)
-            .slow(self.timeout)
-            .compiling();
-        let answer = self.call(call, Repeat::Safe).await?;
+        let answer = self.post_module("/fsm/modules", module).await?;
         Ok((answer.json()?, answer.status == StatusCode::CREATED))
+    }
+
+    pub(crate) async fn post_module(
+        &self,
+        path: &str,
+        module: impl Into<Bytes>,
+    ) -> Result<Answer, Error> {
+        let call = Call::post(path, module).slow(self.timeout).compiling();
+        self.call(call, Repeat::Safe).await
     }
 
     /// Downloads the component of an uploaded module.

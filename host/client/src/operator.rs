@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use rkv_api::services::Rows;
+pub use rkv_api::services::{CallTotals, Checked, Fault, Verified};
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::answer::Answer;
 use crate::call::Repeat;
 use crate::keys::encoded;
-use crate::tables::Rows;
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -91,61 +91,6 @@ impl Batch {
     }
 }
 
-/// The result of checking a batch.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct Checked {
-    /// For each valid row, its key and its values in unique indexes, such as `key [1,"A1"]` and `ticket ["T-1"]`. No two
-    /// rows of an import may share one of these.
-    pub claims: Vec<Vec<String>>,
-    /// Why the row after those is invalid.
-    pub error: Option<String>,
-    /// How many more bytes of the quota the valid rows take.
-    pub growth: i64,
-    /// How many bytes of the quota are available now. Negative if the quota is exceeded.
-    pub room: i64,
-}
-
-/// The result of one step of a verification.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct Verified {
-    /// The number of rows or index entries that were checked.
-    pub checked: u64,
-    /// The faults that were found in these rows or entries.
-    pub faults: Vec<Fault>,
-    /// Where the next step begins. `None` at the end.
-    pub after: Option<String>,
-}
-
-/// Something that is wrong with a row or an index entry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Fault {
-    /// A description, with the key of the row.
-    pub message: String,
-    /// The index, if [rebuilding](Client::rebuild_index) it repairs the fault.
-    pub index: Option<String>,
-}
-
-/// The totals of one function on one node, since that node has loaded the machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct CallTotals {
-    /// All calls.
-    pub calls: u64,
-    /// The calls that returned an error.
-    pub refusals: u64,
-    /// The calls that threw an exception. They are part of `refusals`.
-    pub exceptions: u64,
-    /// The calls that trapped.
-    pub traps: u64,
-    /// The time of all calls, in microseconds.
-    pub time_us: u64,
-    /// The fuel of all calls.
-    pub fuel: u64,
-}
-
 /// The lines of an export, as they arrive.
 #[derive(Debug)]
 pub struct Export {
@@ -179,7 +124,9 @@ impl Export {
 }
 
 fn table_parameters(tables: &[String]) -> String {
-    let all = tables.iter().map(|it| format!("table={}", encoded(it)));
+    let all = tables
+        .iter()
+        .map(|table| format!("table={}", encoded(table)));
     all.collect::<Vec<_>>().join("&")
 }
 
@@ -217,23 +164,16 @@ impl Client {
     }
 
     async fn measure(&self, rows: &Selection) -> Result<(u64, u64), Error> {
-        #[derive(Deserialize)]
-        struct Part {
-            count: u64,
-            /// Absent with a filter, or without rows.
-            #[serde(default)]
-            bytes: u64,
-            next: Option<String>,
-        }
-        let (mut total, mut after) = ((0, 0), Some(String::new()));
+        let (mut count, mut bytes, mut after) = (0, 0, Some(String::new()));
         while let Some(position) = after {
             let Selection(target) = rows.clone().with("after", &position);
-            let part: Part = self
-                .get_json(&self.route(&format!("{target}count=true")))
-                .await?;
-            (total, after) = ((total.0 + part.count, total.1 + part.bytes), part.next);
+            let target = self.route(&format!("{target}count=true"));
+            let part: Rows<IgnoredAny> = self.get_json(&target).await?;
+            count += part.count.unwrap_or_default();
+            bytes += part.bytes.unwrap_or_default();
+            after = part.next;
         }
-        Ok(total)
+        Ok((count, bytes))
     }
 
     /// Adds or replaces rows in one transaction. A row with `"$tag": null` is only added.
@@ -372,7 +312,7 @@ impl Client {
     ) -> Result<Verified, Error> {
         let given = [("index", index), ("after", after)].into_iter();
         let given: Vec<String> = given
-            .filter_map(|(name, it)| Some(format!("{name}={}", encoded(it?))))
+            .filter_map(|(name, value)| Some(format!("{name}={}", encoded(value?))))
             .collect();
         self.get_json(&self.route(&format!(
             "tables/{}/verify?{}",

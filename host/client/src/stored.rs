@@ -1,27 +1,16 @@
 //! Stored machines, whose state the nodes keep on disk.
 
-use serde::{Deserialize, Serialize};
+pub use rkv_api::machines::MapSize;
+use rkv_api::machines::PairPage;
+use rkv_api::text::{Key, Value};
+use serde::Serialize;
 
 use crate::call::Repeat;
-use crate::json::{KeyValue, RawKey, RawValue};
 use crate::keys::encoded_bytes;
 use crate::machine::Module;
 use crate::switch::{Activated, Options};
 use crate::transport::Call;
 use crate::{Client, Error};
-
-/// The size of a stored machine, in bytes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct MapSize {
-    /// The size of the pairs, as counted against the quota.
-    pub used_bytes: u64,
-    /// The quota.
-    pub quota_bytes: u64,
-    /// The size of the machine's file on the node that answered.
-    pub file_bytes: u64,
-}
 
 /// A key of a stored machine with its value, as the module has written them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -37,16 +26,16 @@ pub struct Pair {
 #[derive(Serialize)]
 struct RawPair {
     #[serde(flatten)]
-    key: RawKey,
+    key: Key,
     #[serde(flatten)]
-    value: RawValue,
+    value: Value,
 }
 
 impl From<Pair> for RawPair {
     fn from(pair: Pair) -> Self {
         Self {
-            key: pair.key.as_slice().into(),
-            value: pair.value.as_slice().into(),
+            key: Key::printable(&pair.key),
+            value: Value::printable(&pair.value),
         }
     }
 }
@@ -64,18 +53,16 @@ impl Client {
         after: Option<&[u8]>,
         limit: u32,
     ) -> Result<(Vec<Pair>, bool), Error> {
-        #[derive(Deserialize)]
-        struct Page {
-            items: Vec<KeyValue>,
-            more: bool,
-        }
         let (name, prefix) = (encoded_bytes(name.as_bytes()), encoded_bytes(prefix));
         let after = after.map(|key| format!("&after={}", encoded_bytes(key)));
         let after = after.unwrap_or_default();
         let target = format!("/machines/{name}/state?limit={limit}&prefix={prefix}{after}");
-        let Page { items, more } = self.get_json(&target).await?;
-        let pair = |KeyValue { key, value, .. }| Pair { key, value };
-        Ok((items.into_iter().map(pair).collect(), more))
+        let PairPage { items, more } = self.get_json(&target).await?;
+        let pairs = items.into_iter().map(|pair| Pair {
+            key: pair.key.into(),
+            value: pair.value.into(),
+        });
+        Ok((pairs.collect(), more))
     }
 
     /// Uploads the key-value store that is bundled with the leader's rkvd, like [`upload`](Self::upload).
@@ -83,10 +70,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn upload_bundled(&self) -> Result<Module, Error> {
-        let call = Call::post("/fsm/bundled", Vec::new())
-            .slow(self.timeout)
-            .compiling();
-        self.call(call, Repeat::Safe).await?.json()
+        self.post_module("/fsm/bundled", Vec::new()).await?.json()
     }
 
     /// Activates the bundled store in `main`. Does not [finish the upgrade](Self::finish_upgrade). Safe to repeat.

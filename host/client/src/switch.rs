@@ -1,15 +1,16 @@
 //! Activations and rollbacks, which replace the module of a machine.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::Method;
+pub use rkv_api::machines::{Activation, Compiled, Kept, KeptBackup};
+use rkv_api::switch::KeptState;
+pub use rkv_api::switch::RollbackPlan;
 use serde::{Deserialize, Serialize};
 
 use crate::call::Repeat;
-use crate::kept::KeptState;
 use crate::keys::encoded;
-use crate::machine::{Description, Start, Switched, Trial};
+use crate::machine::{Start, Switched, Trial};
 use crate::machines::Limits;
 use crate::modules::Reported;
 pub use crate::options::Options;
@@ -49,45 +50,7 @@ fn always() -> bool {
 }
 
 /// The modules of a state machine, present and past.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct Overview {
-    /// `None` until a module is activated.
-    pub active: Option<Activation>,
-    /// The earlier modules, oldest first. A change of limits counts as an activation.
-    pub history: Vec<Activation>,
-    /// The rollback state: the state from before the last activation, if it was kept.
-    pub previous: Option<Kept>,
-    /// The compilation status of the uploaded modules on each member.
-    pub nodes: Vec<Compiled>,
-    /// The states that switches have replaced, oldest first.
-    #[serde(default)]
-    pub kept: Vec<KeptState>,
-    /// The backups that 0.4.0 has written of discarded states of this machine, oldest first.
-    #[serde(default)]
-    pub backups: Vec<KeptBackup>,
-}
-
-impl Overview {
-    /// The module of a plain rollback: the newest one that is not active.
-    pub fn earlier(&self) -> Option<&Activation> {
-        let active = &self.active.as_ref()?.module;
-        self.history.iter().rfind(|it| it.module != *active)
-    }
-}
-
-/// A backup that nodes of 0.4.0 have written before a request discarded the last copy of a state.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct KeptBackup {
-    /// The name of the file in the folder `kept` of a data directory.
-    pub file: String,
-    /// The nodes that have the file.
-    pub nodes: Vec<u64>,
-    /// When the first node deletes the file, in ms since 1970.
-    pub until_ms: u64,
-}
+pub type Overview = rkv_api::machines::Overview<Compiled>;
 
 /// The result of deleting a machine or a rollback state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,68 +63,6 @@ pub struct Discarded {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<KeptBackup>,
     /// Human-readable notes, such as where that backup is.
-    pub warnings: Vec<String>,
-}
-
-/// The modules on one node, by their sha256.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Compiled {
-    /// The node.
-    pub id: u64,
-    /// The modules that the node has compiled.
-    pub ready: Vec<String>,
-    /// The modules that the node is compiling.
-    pub compiling: Vec<String>,
-    /// The modules that the node could not compile, with the reason.
-    pub failed: BTreeMap<String, String>,
-}
-
-/// A module that is or was active.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct Activation {
-    /// Its sha256.
-    pub module: String,
-    /// The log index of the switch.
-    pub since: u64,
-    /// The time of the switch in ms since 1970, if the cluster has recorded it.
-    #[serde(default)]
-    pub time_ms: Option<u64>,
-    /// The user who asked for the switch, if the cluster has recorded one and the caller is root or that user.
-    #[serde(default)]
-    pub user: Option<String>,
-    /// Whether there is a user whose name the caller may not read.
-    #[serde(default)]
-    pub user_hidden: bool,
-    /// The module's description of itself.
-    #[serde(flatten)]
-    pub description: Description,
-}
-
-/// A rollback state.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct Kept {
-    /// The module that it belongs to.
-    pub module: String,
-    /// Its size.
-    pub bytes: u64,
-    /// The number of commands applied since, which this state lacks.
-    pub commands_since: u64,
-    /// Whether this state has writes that the current state lacks, as after a reset.
-    pub last_copy: bool,
-}
-
-/// The effects of a return to the rollback state.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct RollbackPlan {
-    /// The number of commands that the rollback state lacks.
-    pub dropped_commands: u64,
-    /// Human-readable lines about the messages, timers and rows of a service, or about the sizes of another machine.
-    pub effects: Vec<String>,
-    /// Effects that can repeat outside the cluster, and the parts of the state that were not compared.
     pub warnings: Vec<String>,
 }
 

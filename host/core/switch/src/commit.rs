@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rkv_api::switch::Outcome;
 use rkv_machine::Rejection;
 use rkv_types::{Failure, LogIndex, NodeId, clock};
 use rkv_wire::{Activation, Keeping, Proposal, StateSource};
@@ -10,7 +11,7 @@ use crate::modules::outcome_of;
 use crate::plan::{Aim, Plan, last_switch};
 use crate::switches::Target;
 use crate::trial::Tried;
-use crate::{Outcome, Refused, Relation, Request, Switch, SwitchError};
+use crate::{Refused, Relation, Request, Switch, SwitchError};
 
 /// How long the leader waits for a switch that may copy a kept state.
 const COPY_TIMEOUT: Duration = Duration::from_secs(100);
@@ -31,8 +32,7 @@ impl Target<'_> {
         tried: Tried,
         request: &Request,
     ) -> Result<Option<Outcome>, SwitchError> {
-        let turn = self.switches.turns.of(self.handle.name());
-        let _turn = turn.lock().await;
+        let _turn = self.turn().await;
         self.node.wait_for_machine(self.handle).await?;
         if last_switch(&self.handle.view()) != last_switch(&plan.view) {
             return Ok(None);
@@ -55,7 +55,7 @@ impl Target<'_> {
             self.warning_of_missing(plan),
         ];
         Ok(Some(Outcome {
-            module: plan.aim.module,
+            module: plan.aim.module.to_string(),
             index: applied.index,
             changed: true,
             dropped_commands: applied.dropped,

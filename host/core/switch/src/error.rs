@@ -1,9 +1,10 @@
 //! Why a switch, or another request about modules, has failed. The texts give no advice that names parameters: each
 //! front end words the way out itself.
 
+use rkv_api::switch::Objection;
 use rkv_machine::{MAX_MACHINES, MachineError, MachineHandle, Rejection};
 use rkv_raft::ProposeError;
-use rkv_trial::{DryRun, Objection, TryError};
+use rkv_trial::{DryRun, TryError};
 use rkv_types::{Failure, LogIndex, MachineName, ModuleId, NodeId};
 
 const WHICH_ID: &str = "Use the id from the response to the upload, or from GET /fsm/modules: a core module is wrapped into a \

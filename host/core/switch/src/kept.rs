@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rkv_api::switch::KeptState as KeptInfo;
 use rkv_machine::{Cause, KeptState, MachineHandle, ROLLBACK_MS};
-use rkv_raft::{NodeStatus, ProposeError, RaftMachine};
+use rkv_raft::{ProposeError, RaftMachine};
 use rkv_storage::KeptBackups;
 use rkv_types::{LogIndex, MachineName, ModuleId, clock};
 use rkv_wire::{Keeping, Proposal};
-use serde::Serialize;
 
 use crate::keeping::end_of_week;
 use crate::modules::carry_out;
@@ -16,37 +16,6 @@ use crate::switches::Target;
 use crate::{Conflict, SwitchError, Switches};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A kept state, as clients see it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct KeptInfo {
-    /// The log index of the switch that has replaced the state.
-    pub id: LogIndex,
-    /// The machine, which may have been removed.
-    pub machine: String,
-    /// The switch because of which the state is kept.
-    pub cause: Cause,
-    /// Whether the state lasts until `ends_ms`. Otherwise it can also end at a limit of size or number.
-    pub protected: bool,
-    /// Whether a rollback with `state=previous` returns to this state.
-    pub rollback_state: bool,
-    /// The module that the state belongs to.
-    pub module: ModuleId,
-    /// The name of that module.
-    pub name: String,
-    /// The version of that module.
-    pub version: String,
-    /// The protocols of that module, which tell how the state can be exported.
-    pub protocols: Vec<String>,
-    /// The size. For a state in the machine's map, that of the old values.
-    pub bytes: u64,
-    /// The time of the switch in ms since 1970, if the cluster has recorded it.
-    pub time_ms: Option<u64>,
-    /// When the state ends, in ms since 1970. `None` if it lasts until the next switch.
-    pub ends_ms: Option<u64>,
-    /// The value of `kept=` with which `GET /backup` returns a backup of the state.
-    pub backup: String,
-}
 
 /// A kept state that a client has named.
 #[derive(Debug, Clone)]
@@ -58,46 +27,63 @@ pub struct Which {
 }
 
 impl Which {
+    fn by_id(machine: &Arc<RaftMachine>, id: LogIndex) -> Self {
+        Self {
+            machine: Arc::clone(machine),
+            id: Some(id),
+        }
+    }
+
     /// The state, if it has not ended.
     pub fn state(&self) -> Option<KeptState> {
         self.machine.handle.view().kept_state(self.id).cloned()
     }
 }
 
-impl KeptInfo {
-    /// The kept states of a machine on this node, the oldest first.
-    pub async fn all_of(machine: &MachineHandle) -> Vec<Self> {
-        let view = machine.view();
-        let in_map = machine.rollback_sizes().await;
-        let info = |kept: &KeptState| {
-            let time_ms = (kept.time_ms > 0).then_some(kept.time_ms);
-            let after_a_day = time_ms
-                .filter(|_| kept.is_in_map())
-                .map(|ms| ms.saturating_add(ROLLBACK_MS));
-            let description = kept.active.description.clone();
-            Self {
-                id: kept.until,
-                machine: machine.name().to_string(),
-                cause: kept.cause,
-                protected: kept.is_protected(),
-                rollback_state: view.previous.as_deref() == Some(kept) && !view.is_removed(),
-                module: kept.active.module,
-                name: description.name,
-                version: description.version,
-                protocols: description.protocols,
-                bytes: in_map.get(&kept.until).copied().unwrap_or(kept.bytes),
-                time_ms,
-                ends_ms: if kept.is_protected() {
-                    kept.ends_ms
-                } else {
-                    after_a_day.or(kept.ends_ms)
-                },
-                backup: KeptBackups::name_of(machine.name(), kept.until),
-            }
-        };
-        let mut all: Vec<Self> = view.kept().map(info).collect();
-        all.sort_by_key(|kept| kept.id);
-        all
+/// The kept states of a machine on this node, the oldest first.
+pub async fn kept_states(machine: &MachineHandle) -> Vec<KeptInfo> {
+    let view = machine.view();
+    let in_map = machine.rollback_sizes().await;
+    let info = |kept: &KeptState| {
+        let time_ms = (kept.time_ms > 0).then_some(kept.time_ms);
+        let after_a_day = time_ms
+            .filter(|_| kept.is_in_map())
+            .map(|ms| ms.saturating_add(ROLLBACK_MS));
+        let description = kept.active.description.clone();
+        KeptInfo {
+            id: kept.until,
+            machine: machine.name().to_string(),
+            cause: name_of(kept.cause).to_owned(),
+            protected: kept.is_protected(),
+            rollback_state: view.previous.as_deref() == Some(kept) && !view.is_removed(),
+            module: kept.active.module.to_string(),
+            name: description.name,
+            version: description.version,
+            protocols: description.protocols,
+            bytes: in_map.get(&kept.until).copied().unwrap_or(kept.bytes),
+            time_ms,
+            ends_ms: if kept.is_protected() {
+                kept.ends_ms
+            } else {
+                after_a_day.or(kept.ends_ms)
+            },
+            backup: KeptBackups::name_of(machine.name(), kept.until),
+        }
+    };
+    let mut all: Vec<KeptInfo> = view.kept().map(info).collect();
+    all.sort_by_key(|kept| kept.id);
+    all
+}
+
+fn name_of(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Activation => "activation",
+        Cause::Rollback => "rollback",
+        Cause::Return => "return",
+        Cause::Reset => "reset",
+        Cause::Removal => "removal",
+        Cause::Deletion => "deletion",
+        Cause::Restore => "restore",
     }
 }
 
@@ -129,8 +115,8 @@ impl Switches {
         machine: &RaftMachine,
         force: bool,
     ) -> Result<Option<KeptInfo>, SwitchError> {
-        let (target, turn) = (self.target(machine), self.turns.of(machine.handle.name()));
-        let _turn = turn.lock().await;
+        let target = self.target(machine);
+        let _turn = target.turn().await;
         target.node.expect_leader()?;
         let term = target.node.term();
         match target.node.wait_for_machine(target.handle).await {
@@ -155,8 +141,7 @@ impl Switches {
         if !force {
             target.expect_removable(&view)?;
         }
-        let members = self.consensus.node.member_statuses().await.into_iter();
-        let members: Vec<NodeStatus> = members.filter_map(|member| member.stats).collect();
+        let members = target.members().await;
         let keeping = Keeping {
             ends_ms: Some(end_of_week(&members)),
             time_ms: clock::now_ms(),
@@ -180,8 +165,8 @@ impl Switches {
         machine: &RaftMachine,
         force: bool,
     ) -> Result<Option<KeptInfo>, SwitchError> {
-        let (target, turn) = (self.target(machine), self.turns.of(machine.handle.name()));
-        let _turn = turn.lock().await;
+        let target = self.target(machine);
+        let _turn = target.turn().await;
         let term = target.catch_up().await?;
         let view = target.handle.view();
         let id = view.previous.as_ref().map(|kept| kept.until);
@@ -203,11 +188,8 @@ impl Switches {
 
     /// Deletes a kept state.
     pub async fn delete_kept(&self, which: &Which) -> Result<KeptInfo, SwitchError> {
-        let (target, turn) = (
-            self.target(&which.machine),
-            self.turns.of(which.machine.handle.name()),
-        );
-        let turn = turn.lock().await;
+        let target = self.target(&which.machine);
+        let turn = target.turn().await;
         let term = target.catch_up().await?;
         let view = target.handle.view();
         let protected = view.kept().filter(|kept| kept.is_protected());
@@ -240,17 +222,9 @@ impl Switches {
             let is_spare = |kept: &&KeptState| {
                 kept.active.module == module && !kept.is_protected() && !view.needs(module)
             };
-            for id in view
-                .kept()
-                .filter(is_spare)
-                .map(|kept| kept.until)
-                .collect::<Vec<_>>()
-            {
-                self.delete_kept(&Which {
-                    machine: Arc::clone(&machine),
-                    id: Some(id),
-                })
-                .await?;
+            for kept in view.kept().filter(is_spare).collect::<Vec<_>>() {
+                self.delete_kept(&Which::by_id(&machine, kept.until))
+                    .await?;
             }
         }
         Ok(())
@@ -288,13 +262,7 @@ impl Switches {
             if self.consensus.node.time_of_majority().await < Some(ends_ms) {
                 continue;
             }
-            match self
-                .delete_kept(&Which {
-                    machine: Arc::clone(&machine),
-                    id: Some(id),
-                })
-                .await
-            {
+            match self.delete_kept(&Which::by_id(&machine, id)).await {
                 Ok(kept) => tracing::info!(id, machine = kept.machine, "a kept state has ended"),
                 Err(error) => tracing::debug!(id, %error, "a kept state has not ended yet"),
             }
@@ -305,10 +273,8 @@ impl Switches {
 
 impl Target<'_> {
     pub(crate) async fn info(&self, id: LogIndex) -> Option<KeptInfo> {
-        KeptInfo::all_of(self.handle)
-            .await
-            .into_iter()
-            .find(|kept| kept.id == id)
+        let all = kept_states(self.handle).await;
+        all.into_iter().find(|kept| kept.id == id)
     }
 
     /// Waits until the machine has applied this leader's log. Returns the term.
@@ -338,8 +304,7 @@ impl Target<'_> {
     /// Deletes the machine unless it has a module or a kept state.
     pub(crate) async fn remove_if_empty(&self) -> Result<(), ProposeError> {
         // The lock excludes switches by this leader. The term excludes those by other leaders.
-        let turn = self.switches.turns.of(self.handle.name());
-        let _turn = turn.lock().await;
+        let _turn = self.turn().await;
         let term = self.catch_up().await?;
         let (machine, view) = (self.handle.name().clone(), self.handle.view());
         let present = self

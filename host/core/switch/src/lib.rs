@@ -29,8 +29,8 @@ mod trial;
 mod voters;
 
 pub use error::{Conflict, Objected, Refused, Relation, SwitchError};
-pub use kept::{KeptInfo, Which};
+pub use kept::{Which, kept_states};
 pub use limits::{QUOTA_FLAG, largest_quota, quota_for_memory};
 pub use modules::{ModuleInfo, Modules};
-pub use request::{Checks, Outcome, REPLAYED_COMMANDS, Request, Switch, WantedLimits};
+pub use request::{Checks, REPLAYED_COMMANDS, Request, Switch, WantedLimits};
 pub use switches::Switches;

@@ -47,14 +47,7 @@ impl Target<'_> {
             ..
         } = request.limits;
         limits.fuel_per_entry = fuel_per_entry.unwrap_or(limits.fuel_per_entry);
-        let members = self
-            .switches
-            .consensus
-            .node
-            .member_statuses()
-            .await
-            .into_iter();
-        let members: Vec<NodeStatus> = members.filter_map(|node| node.stats).collect();
+        let members = self.members().await;
         limits.quota_bytes = match (description.stored, request.limits.quota_bytes) {
             (true, Some(wanted)) => wanted,
             (true, None) => self.usual_quota(request, &limits, &members),

@@ -8,7 +8,6 @@ use rkv_machine::{KeptState, MachineError, MachineHandle, Operation, Rejection};
 use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::{Description, ModuleId};
 use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
-use serde::{Deserialize, Serialize};
 use tokio::sync::{RwLock, Semaphore};
 
 use crate::{Conflict, Refused, Relation, SwitchError, Switches};
@@ -17,7 +16,7 @@ use crate::{Conflict, Refused, Relation, SwitchError, Switches};
 const MAX_COMPILATIONS: usize = 2;
 
 /// An uploaded module.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ModuleInfo {
     /// The module's SHA-256.
     pub module: ModuleId,
@@ -27,7 +26,6 @@ pub struct ModuleInfo {
     pub description: Option<Description>,
     /// Milliseconds spent compiling and checking the module; `None` if this request did not compile
     /// it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub compile_ms: Option<u64>,
 }
 

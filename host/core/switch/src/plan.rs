@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use rkv_api::switch::Outcome;
 use rkv_machine::{ActiveModule, Cause, KeptState, View};
 use rkv_raft::{NodeStatus, ProposeError};
 use rkv_types::{Description, Limits, LogIndex, ModuleId};
 use rkv_wire::StateSource;
 
 use crate::switches::Target;
-use crate::{Conflict, Outcome, Request, Switch, SwitchError};
+use crate::{Conflict, Request, Switch, SwitchError};
 
 /// The versions of the stores that earlier releases have bundled. A store with own rules has a version of its own.
 const RELEASED_STORES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
@@ -146,7 +147,7 @@ fn repetition(switch: Switch, view: &View) -> Option<&'static str> {
 
 fn nothing(active: &ActiveModule, reason: &str) -> Planned {
     Planned::Nothing(Box::new(Outcome {
-        module: active.module,
+        module: active.module.to_string(),
         index: active.since,
         changed: false,
         dropped_commands: 0,

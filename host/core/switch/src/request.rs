@@ -1,10 +1,6 @@
-//! What a client asks for, and what it gets.
+//! The request for a switch.
 
-use rkv_trial::DryRun;
 use rkv_types::{LogIndex, ModuleId};
-use serde::Serialize;
-
-use crate::KeptInfo;
 
 /// The default number of recent commands that a dry run replays.
 pub const REPLAYED_COMMANDS: u32 = 1_000;
@@ -94,26 +90,4 @@ impl Request {
             user: None,
         }
     }
-}
-
-/// The result of a switch.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Outcome {
-    /// The module that is active now.
-    pub module: ModuleId,
-    /// The entry that activated the module.
-    pub index: LogIndex,
-    /// `false` if the machine was as requested already.
-    pub changed: bool,
-    /// The number of commands whose effect is missing from the new state.
-    pub dropped_commands: u64,
-    /// The state that the switch has set aside.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub kept: Option<KeptInfo>,
-    /// Why nothing was changed, and problems to expect with these limits or with voters that were not ready.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
-    /// The report of the trial.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub dry_run: Option<Box<DryRun>>,
 }

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use rkv_api::switch::Outcome;
 use rkv_machine::{MAX_MACHINES, MachineHandle};
-use rkv_raft::{Consensus, RaftMachine, RaftNode};
+use rkv_raft::{Consensus, NodeStatus, RaftMachine, RaftNode};
 use rkv_status::Status;
 use rkv_types::MachineName;
 use rkv_wire::Proposal;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
 use crate::modules::carry_out;
 use crate::plan::Planned;
-use crate::{Conflict, Modules, Outcome, Request, SwitchError};
+use crate::{Conflict, Modules, Request, SwitchError};
 
 /// How often a request is planned, if other switches of its machine keep coming in between.
 const ATTEMPTS: usize = 5;
@@ -31,7 +32,7 @@ pub struct Switches {
     pub modules: Modules,
     pub(crate) trials: Arc<Semaphore>,
     /// Order the entries about a machine's module and kept states.
-    pub(crate) turns: Arc<Locks>,
+    turns: Arc<Locks>,
     /// Locked while a machine is added, and so has no module for a moment.
     pub(crate) adding: Arc<Locks>,
     /// Locked from counting the machines until one more exists.
@@ -59,6 +60,23 @@ pub(crate) struct Target<'a> {
     pub(crate) node: &'a RaftNode,
     pub(crate) machine: &'a RaftMachine,
     pub(crate) handle: &'a MachineHandle,
+}
+
+impl Target<'_> {
+    /// Excludes other entries about the machine's module and kept states.
+    pub(crate) async fn turn(&self) -> OwnedMutexGuard<()> {
+        self.switches
+            .turns
+            .of(self.handle.name())
+            .lock_owned()
+            .await
+    }
+
+    /// The statuses of the members that answer.
+    pub(crate) async fn members(&self) -> Vec<NodeStatus> {
+        let members = self.node.member_statuses().await.into_iter();
+        members.filter_map(|member| member.stats).collect()
+    }
 }
 
 impl Switches {
@@ -124,13 +142,8 @@ impl Switches {
         if others.len() >= MAX_MACHINES {
             return Err(Conflict::TooManyMachines.into());
         }
-        carry_out(
-            node,
-            Proposal::AddMachine {
-                machine: name.clone(),
-            },
-        )
-        .await?;
+        let machine = name.clone();
+        carry_out(node, Proposal::AddMachine { machine }).await?;
         drop(counting);
         let machine = self.consensus.machine(name);
         let machine = machine.ok_or_else(|| Conflict::Removed(name.clone()))?;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use rkv_api::switch::{DryRunReport, Ground, Objection};
 use rkv_machine::{MachineError, Rejection};
 use rkv_raft::RaftMachine;
-use rkv_trial::{
-    Candidate, Cause, Check, DryRun, Extent, Ground, Objection, Options, TryError, try_switch,
-};
+use rkv_trial::{Candidate, Cause, Check, DryRun, Extent, Options, TryError, try_switch};
 use rkv_types::{Failure, Limits, ModuleId};
 use rkv_wire::StateSource;
 
@@ -24,7 +23,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Tried {
     /// The report, if the request has asked for a trial and there was something to try.
-    pub(crate) report: Option<Box<DryRun>>,
+    pub(crate) report: Option<Box<DryRunReport>>,
     /// Whether the module deletes rows or runs overdue timers, or may do so.
     pub(crate) deletes_rows: bool,
 }
@@ -110,7 +109,7 @@ impl Target<'_> {
         };
         if report.cause == Some(Cause::CannotReadItself) {
             // The nodes could not restart.
-            return Err(Conflict::Rejected(report.reason.unwrap_or_default()).into());
+            return Err(Conflict::Rejected(report.report.reason.unwrap_or_default()).into());
         }
         let deletes_rows = report.stops.iter().any(|stop| stop.kind == Ground::Plan);
         if checks.is_some_and(|checks| checks.is_strict)
@@ -128,18 +127,17 @@ impl Target<'_> {
             .filter(is_relevant)
             .filter(|stop| !is_accepted(stop));
         let stops: Vec<Objection> = stops.cloned().collect();
-        let report = Box::new(report);
         if stops.is_empty() {
             let is_asked = checks.is_some() || deletes_rows;
             return Ok(Tried {
-                report: is_asked.then_some(report),
+                report: is_asked.then(|| Box::new(report.report)),
                 deletes_rows,
             });
         }
         Err(SwitchError::Objected(Objected {
             relation: self.relation(aim),
             stops,
-            report,
+            report: Box::new(report),
         }))
     }
 

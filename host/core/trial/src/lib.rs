@@ -24,10 +24,7 @@ mod store;
 mod switch;
 
 pub use check::Check;
-pub use dry_run::{
-    Cause, Comparison, Coverage, Difference, Differing, DryRun, FunctionReport, Ground, Objection,
-    WayBackReport,
-};
-pub use rollback::{RollbackPlan, RollbackReader};
-pub use store::{ExistingKeys, PartReport, PartResult, StoreReport};
+pub use dry_run::{Cause, DryRun};
+pub use rkv_api::switch::Ground;
+pub use rollback::{RollbackReader, rollback_plan};
 pub use switch::{Candidate, Extent, Options, TryError, try_switch};

@@ -1,11 +1,11 @@
 //! Reads the rollback state, and tells what a return to it would discard.
 
+use rkv_api::switch::RollbackPlan;
 use rkv_machine::{MachineError, MachineHandle, RollbackCopy};
 use rkv_map::{Map, Maps, View};
 use rkv_schema::{Service, Setback};
 use rkv_state::{Response, Rules};
 use rkv_types::Description;
-use serde::Serialize;
 
 use crate::sandbox::Sandbox;
 use crate::stop::on_own_thread;
@@ -13,52 +13,41 @@ use crate::stop::on_own_thread;
 /// The largest rollback state that is copied from a snapshot for a comparison, in bytes.
 const MAX_COPIED_BYTES: u64 = 256 << 20;
 
-/// The effects of a rollback with `state=previous`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct RollbackPlan {
-    /// The number of commands of clients that the rollback state lacks.
-    pub dropped_commands: u64,
-    /// The other effects.
-    #[serde(flatten)]
-    pub setback: Setback,
-}
-
-impl RollbackPlan {
-    /// Compares this node's present state with the rollback state. `None` if there is no rollback state. A failed
-    /// comparison is a warning in the plan.
-    pub async fn of(machine: &MachineHandle) -> Option<Self> {
-        let (kept, dropped_commands, usage, has_tables) = {
-            let view = machine.view();
-            let (kept, commands) = (view.previous.clone()?, view.commands_since_previous);
-            (kept, commands, view.usage, view.has_tables())
-        };
-        let mut setback = Setback::default();
-        if has_tables && kept.active.description.speaks(rkv_schema::PROTOCOL) {
-            match compare_tables(machine).await {
+/// Compares this node's present state with the rollback state. `None` if there is no rollback state. A failed
+/// comparison is a warning in the plan.
+pub async fn rollback_plan(machine: &MachineHandle) -> Option<RollbackPlan> {
+    let (kept, dropped_commands, usage, has_tables) = {
+        let view = machine.view();
+        let (kept, commands) = (view.previous.clone()?, view.commands_since_previous);
+        (kept, commands, view.usage, view.has_tables())
+    };
+    let mut setback = Setback::default();
+    if has_tables && kept.active.description.speaks(rkv_schema::PROTOCOL) {
+        match compare_tables(machine).await {
                 Ok(compared) => setback = compared,
                 Err(reason) => setback.warnings.push(format!(
                     "rows, timers and messages were not compared, so timers may run again and messages may be delivered \
                      again: {reason}"
                 )),
             }
-        } else {
-            let present = match usage.map {
-                Some(map) => format!("{} bytes", map.used_bytes),
-                None => format!("{} bytes of memory", usage.memory_bytes),
-            };
-            let earlier = match machine.rollback_sizes().await.get(&kept.until) {
-                Some(bytes) => format!("{bytes} bytes of old values"),
-                None => format!("{} bytes", kept.bytes),
-            };
-            setback.effects.push(format!(
-                "returns from the present state ({present}) to the rollback state ({earlier})"
-            ));
-        }
-        Some(Self {
-            dropped_commands,
-            setback,
-        })
+    } else {
+        let present = match usage.map {
+            Some(map) => format!("{} bytes", map.used_bytes),
+            None => format!("{} bytes of memory", usage.memory_bytes),
+        };
+        let earlier = match machine.rollback_sizes().await.get(&kept.until) {
+            Some(bytes) => format!("{bytes} bytes of old values"),
+            None => format!("{} bytes", kept.bytes),
+        };
+        setback.effects.push(format!(
+            "returns from the present state ({present}) to the rollback state ({earlier})"
+        ));
     }
+    Some(RollbackPlan {
+        dropped_commands,
+        effects: setback.effects,
+        warnings: setback.warnings,
+    })
 }
 
 type Compared = Result<Setback, Box<dyn std::error::Error + Send + Sync>>;

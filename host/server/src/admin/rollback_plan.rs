@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rkv_api::switch::RollbackPlan;
 use rkv_raft::RaftMachine;
 use rkv_switch::SwitchError;
-use rkv_trial::{RollbackPlan, RollbackReader};
+use rkv_trial::RollbackReader;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Error, Service, permit};
@@ -19,7 +20,9 @@ impl Service {
         let (permit, handle) = (self.copy_permit().await?, machine.handle.clone());
         let work = async move {
             let _permit = permit;
-            RollbackPlan::of(&handle).await.ok_or_else(none_kept)
+            rkv_trial::rollback_plan(&handle)
+                .await
+                .ok_or_else(none_kept)
         };
         self.finish("rollback-plan", work).await
     }

@@ -42,9 +42,9 @@ impl Service {
             return Ok(None);
         };
         // Most texts are too short to be worth the keys.
-        let open = |it: &str| {
-            (it.len() > PADDED_DIGITS)
-                .then(|| keys().open(it))
+        let open = |text: &str| {
+            (text.len() > PADDED_DIGITS)
+                .then(|| keys().open(text))
                 .flatten()
         };
         let opened = (sealer.schema).open_cursors(&sealer.function, json, open);
@@ -72,14 +72,14 @@ impl Service {
     /// Seals the cursors of a result. Cancel safe.
     pub(super) async fn seal(&self, sealer: &mut Sealer, json: &Bytes) -> Bytes {
         let present = self.schema_of(&sealer.machine).await.ok();
-        let present = present.filter(|it| !Arc::ptr_eq(it, &sealer.schema));
+        let present = present.filter(|schema| !Arc::ptr_eq(schema, &sealer.schema));
         // After an activation, either version may have made the result.
-        let earlier = present.map(|it| std::mem::replace(&mut sealer.schema, it));
+        let earlier = present.map(|schema| std::mem::replace(&mut sealer.schema, schema));
         let Some(keys) = self.keys_of(&sealer.machine) else {
             return json.clone();
         };
         let seal = |json: Bytes, schema: &Arc<Schema>| {
-            let sealed = schema.seal_cursors(&sealer.function, &json, |it| keys().seal(it));
+            let sealed = schema.seal_cursors(&sealer.function, &json, |cursor| keys().seal(cursor));
             sealed.map_or(json, Bytes::from)
         };
         (earlier.iter().chain([&sealer.schema])).fold(json.clone(), seal)

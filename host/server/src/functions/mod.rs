@@ -24,8 +24,8 @@ use crate::request::body::Received;
 use crate::streams::Streams;
 pub(crate) use live::Subscription;
 pub(crate) use mask::Mask;
-pub(crate) use prepare::Call;
 use prepare::Prepared;
+pub(crate) use prepare::{Call, catch_up};
 use schema::Schemas;
 pub(crate) use schema::{expect_tables, pairs, value};
 

@@ -146,7 +146,10 @@ impl Service {
     ) -> Result<Allow, Problem> {
         let is_enough = |allow: &Allow| *allow == Allow::Anyone || outsider.name().is_some();
         let known = self.schema_of(machine).await.ok();
-        if let Some(allow) = known.and_then(|it| it.allow(kind, name)).filter(is_enough) {
+        if let Some(allow) = known
+            .and_then(|schema| schema.allow(kind, name))
+            .filter(is_enough)
+        {
             return Ok(allow);
         }
         catch_up(machine).await?;
@@ -163,7 +166,7 @@ impl Service {
         machine: &RaftMachine,
         (kind, name): (Kind, &str),
     ) -> Result<(), Problem> {
-        if (self.schema_of(machine).await).is_ok_and(|it| it.has(kind, name)) {
+        if (self.schema_of(machine).await).is_ok_and(|schema| schema.has(kind, name)) {
             return Ok(());
         }
         catch_up(machine).await?;
@@ -174,7 +177,8 @@ impl Service {
         if schema.has(kind, name) {
             return Ok(());
         }
-        let [commands, queries] = [Kind::Command, Kind::Query].map(|it| listed(schema.names(it)));
+        let [commands, queries] =
+            [Kind::Command, Kind::Query].map(|kind| listed(schema.names(kind)));
         let (machine, kind) = (machine.handle.name(), kind.plural());
         let detail = format!(
             "`{name:.200}` is none of the {kind} of {machine}. Its commands: {commands}. Its queries: {queries}"
@@ -210,7 +214,7 @@ impl Service {
 }
 
 /// A new module may have just been activated through another node.
-async fn catch_up(machine: &RaftMachine) -> Result<(), Problem> {
+pub(crate) async fn catch_up(machine: &RaftMachine) -> Result<(), Problem> {
     let caught_up = machine.reads.catch_up().await;
     caught_up.map_err(|error| Problem::from(error).not_applied())
 }

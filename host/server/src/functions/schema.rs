@@ -19,7 +19,12 @@ type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 pub(super) struct Schemas(RwLock<HashMap<LogIndex, Arc<Schema>>>);
 
 fn active_since(machine: &RaftMachine) -> Option<LogIndex> {
-    machine.handle.view().active.as_ref().map(|it| it.since)
+    machine
+        .handle
+        .view()
+        .active
+        .as_ref()
+        .map(|active| active.since)
 }
 
 /// Fails unless the module that is active on this node is a service.
@@ -50,7 +55,10 @@ impl Service {
         expect_tables(machine)?;
         let schema = Arc::new(Schema::parse(value(machine, SCHEMA_KEY).await?.as_deref())?);
         let machines = self.consensus.machines();
-        let active: Vec<LogIndex> = machines.iter().filter_map(|it| active_since(it)).collect();
+        let active: Vec<LogIndex> = machines
+            .iter()
+            .filter_map(|machine| active_since(machine))
+            .collect();
         let mut schemas = self.schemas.0.write();
         schemas.insert(since, Arc::clone(&schema));
         schemas.retain(|since, _| active.contains(since));
@@ -61,7 +69,8 @@ impl Service {
 /// The value of one key in the map of a stored machine.
 pub(crate) async fn value(machine: &RaftMachine, key: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
     let (mut first, _) = pairs(machine, key, None, 1).await?;
-    Ok(first.pop().filter(|it| it.0 == key).map(|it| it.1))
+    let found = first.pop().filter(|(found, _)| found == key);
+    Ok(found.map(|(_, value)| value))
 }
 
 /// Up to `most` pairs with a prefix, and whether more follow.

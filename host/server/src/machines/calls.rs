@@ -63,9 +63,10 @@ impl Service {
         // Also audit a command that fails before it is proposed.
         audit::note(Notes::log);
         wait_for_module(machine, self.timeout).await?;
-        let part = match client.is_small {
-            true => Part::Operator,
-            false => Part::All,
+        let part = if client.is_small {
+            Part::Operator
+        } else {
+            Part::All
         };
         let grant = self.authorize(caller, machine, part).await?;
         grant.apply(bytes, client).await

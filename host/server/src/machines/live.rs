@@ -82,7 +82,9 @@ impl Results {
         query: Option<Watched>,
     ) -> Result<Self, Error> {
         let is_of_outbox = query.as_ref().is_some_and(|query| query.is_of_outbox);
-        let (function, message) = query.map(|it| ((it.name, it.allow), it.message)).unzip();
+        let (function, message) = query
+            .map(|query| ((query.name, query.allow), query.message))
+            .unzip();
         let _listener = room.listeners.admit()?;
         let arguments = room.reserve(message.as_ref().map_or(0, Bytes::len))?;
         let source = message.map_or(Source::AnyChange, |message| Source::Query {
@@ -93,7 +95,7 @@ impl Results {
             refresh_clocks(machine, Consistency::Linearizable).await?;
         }
         machine.reads.catch_up().await?;
-        let payer = caller.outsider().map(|it| it.id().into());
+        let payer = caller.outsider().map(|outsider| outsider.id().into());
         Ok(Self {
             query: machine.handle.subscribe(source, payer).await?,
             consensus: Arc::clone(consensus),

@@ -109,8 +109,9 @@ pub(crate) async fn wait_for_module(
     };
     // Boxed to keep the future of the common path small.
     let waited = Box::pin(tokio::time::timeout(timeout, ready)).await;
-    waited.unwrap_or(Err(match machine.is_loaded() {
-        true => ReadError::NoModule,
-        false => ReadError::Loading,
+    waited.unwrap_or(Err(if machine.is_loaded() {
+        ReadError::NoModule
+    } else {
+        ReadError::Loading
     }))
 }

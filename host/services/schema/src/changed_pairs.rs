@@ -42,11 +42,11 @@ pub(crate) fn compare<P: Pairs>(
         *budget = budget.saturating_sub(page_cost);
         let (mut page, mut is_cut) = (page.into_iter().peekable(), false);
         scan(right, &start, end.as_deref(), &mut |key, value| {
-            while let Some(only) = page.next_if(|it| it.0.as_slice() < key) {
+            while let Some(only) = page.next_if(|(other, _)| other.as_slice() < key) {
                 visit(&only.0, [Some(only.1.as_slice()), None]);
             }
-            let other = page.next_if(|it| it.0.as_slice() == key);
-            let other = other.as_ref().map(|it| it.1.as_slice());
+            let other = page.next_if(|(other, _)| other.as_slice() == key);
+            let other = other.as_ref().map(|(_, value)| value.as_slice());
             if other != Some(value) {
                 visit(key, [other, Some(value)]);
             }
@@ -104,7 +104,10 @@ mod tests {
                 map.set(&key, value.as_deref()).unwrap();
             }
             if values[0] != values[1] {
-                expected.insert(numbered(row), values.map(|it| it.map(|it| it[0])));
+                expected.insert(
+                    numbered(row),
+                    values.map(|value| value.map(|bytes| bytes[0])),
+                );
             }
         }
         let view = map.view();
@@ -112,7 +115,10 @@ mod tests {
             let mut found = BTreeMap::new();
             let sides = [(&view, Some(1)), (&view, Some(2))];
             let is_complete = compare(sides, &mut budget, &mut |key, values| {
-                let earlier = found.insert(key.to_vec(), values.map(|it| it.map(|it| it[0])));
+                let earlier = found.insert(
+                    key.to_vec(),
+                    values.map(|value| value.map(|bytes| bytes[0])),
+                );
                 assert_eq!(earlier, None);
             });
             (is_complete.unwrap(), found)
@@ -120,6 +126,6 @@ mod tests {
         assert_eq!(changes(usize::MAX), (true, expected.clone()));
         let (is_complete, found) = changes(3 * PAGE_COST);
         assert!(!is_complete && !found.is_empty() && found.len() < expected.len());
-        assert!(found.iter().all(|(key, it)| expected[key] == *it));
+        assert!(found.iter().all(|(key, values)| expected[key] == *values));
     }
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use rkv_api::services::Table;
 use rkv_tuple::Kind;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::Schema;
-use crate::schema::{Table, is_option};
+use crate::schema::is_option;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Type {
@@ -113,9 +114,9 @@ impl Schema {
             .flatten()
             .map(column)
             .collect();
-        columns.sort_by_cached_key(|it| {
-            let in_key = table.key.iter().position(|name| name == it.name);
-            [in_key, required.get(it.name).copied()].map(|at| at.unwrap_or(usize::MAX))
+        columns.sort_by_cached_key(|column| {
+            let in_key = table.key.iter().position(|name| name == column.name);
+            [in_key, required.get(column.name).copied()].map(|at| at.unwrap_or(usize::MAX))
         });
         columns
     }
@@ -124,7 +125,7 @@ impl Schema {
     pub fn columns(&self) -> impl Serialize {
         let tables = self.tables.iter();
         tables
-            .map(|(name, it)| (name, self.columns_of(it)))
+            .map(|(name, table)| (name, self.columns_of(table)))
             .collect::<BTreeMap<_, _>>()
     }
 }

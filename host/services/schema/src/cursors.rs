@@ -55,12 +55,14 @@ impl Cursors {
     fn of(schema: &Schema) -> Self {
         let tags = schema.tables.iter().flat_map(|(name, table)| {
             let indexes = table.indexes.iter();
-            let indexes = indexes.map(|(name, it)| it.stored.as_deref().unwrap_or(name));
-            indexes.chain([""]).map(|it| tag(table.stored(name), it))
+            let indexes = indexes.map(|(name, index)| index.stored.as_deref().unwrap_or(name));
+            indexes
+                .chain([""])
+                .map(|index| tag(table.stored(name), index))
         });
         let members = [Kind::Command, Kind::Query].into_iter().flat_map(|kind| {
             let open = schema.functions(kind).iter();
-            let open = open.filter(|it| it.1.allow.is_some());
+            let open = open.filter(|(_, function)| function.allow.is_some());
             open.map(move |(name, function)| {
                 let arguments = declared(schema, &Value::Object(function.arguments.clone()));
                 (name.clone(), Members { kind, arguments })
@@ -109,17 +111,21 @@ impl Cursors {
 
     /// `text` with `seal` applied to each run of digits that is a cursor. `None` if there is none.
     fn seal_in(&self, text: &str, seal: impl Fn(&str) -> String) -> Option<String> {
-        let is_other = |it: char| !it.is_ascii_hexdigit();
-        text.split(is_other).any(|it| self.is_made(it)).then(|| {
-            let seal = |piece: &str| {
-                let (digits, rest) = piece.split_at(piece.find(is_other).unwrap_or(piece.len()));
-                match self.is_made(digits) {
-                    true => seal(digits) + rest,
-                    false => piece.to_owned(),
-                }
-            };
-            text.split_inclusive(is_other).map(seal).collect()
-        })
+        let is_other = |letter: char| !letter.is_ascii_hexdigit();
+        text.split(is_other)
+            .any(|word| self.is_made(word))
+            .then(|| {
+                let seal = |piece: &str| {
+                    let (digits, rest) =
+                        piece.split_at(piece.find(is_other).unwrap_or(piece.len()));
+                    if self.is_made(digits) {
+                        seal(digits) + rest
+                    } else {
+                        piece.to_owned()
+                    }
+                };
+                text.split_inclusive(is_other).map(seal).collect()
+            })
     }
 }
 
@@ -153,14 +159,16 @@ impl Schema {
         open: impl Fn(&str) -> Option<String>,
     ) -> Result<Option<Vec<u8>>, PlainCursor> {
         let cursors = self.cursors();
-        let is_meant =
-            |members: &Members, name: &str, maker: &str| match members.arguments.is_empty() {
-                true => maker == function || members.kind == Kind::Query && is_usual(name),
-                false => contains(&members.arguments, name),
-            };
+        let is_meant = |members: &Members, name: &str, maker: &str| {
+            if members.arguments.is_empty() {
+                maker == function || members.kind == Kind::Query && is_usual(name)
+            } else {
+                contains(&members.arguments, name)
+            }
+        };
         let members = cursors.members.get(function);
         rewrite(json, |name, text| {
-            let is_other = |it: char| !it.is_ascii_hexdigit();
+            let is_other = |letter: char| !letter.is_ascii_hexdigit();
             // A function that returns its argument would have a cursor within that text sealed.
             if halves(text).any(|half| cursors.is_plain(half))
                 || text.split(is_other).any(|word| cursors.is_made(word))
@@ -214,12 +222,15 @@ fn declared(schema: &Schema, whole: &Value) -> BTreeSet<String> {
         let referred = schema.referred(part);
         let referred = referred.filter(|_| followed.insert((name, part["$ref"].as_str())));
         let lists = ["allOf", "anyOf", "oneOf", "prefixItems", "items"];
-        let listed = lists.iter().filter_map(|it| part[it].as_array()).flatten();
+        let listed = lists
+            .iter()
+            .filter_map(|keyword| part[keyword].as_array())
+            .flatten();
         let same = listed.chain(part.get("items")).chain(referred);
         waiting.extend(same.map(|schema| (name, schema)));
         let members = |keyword: &str| part[keyword].as_object().into_iter().flatten();
-        waiting.extend(members("properties").map(|(name, it)| (name.as_str(), it)));
-        let values = members("patternProperties").map(|it| it.1);
+        waiting.extend(members("properties").map(|(name, member)| (name.as_str(), member)));
+        let values = members("patternProperties").map(|(_, value)| value);
         let values = values.chain(part.get("additionalProperties"));
         waiting.extend(values.map(|schema| (ANY_NAME, schema)));
     }

@@ -59,7 +59,7 @@ impl<P: Pairs> Service<P> {
             types: Types,
             columns: Columns,
         }
-        let names = only.map_or_else(|| self.schema.table_names().collect(), |it| vec![it]);
+        let names = only.map_or_else(|| self.schema.table_names().collect(), |name| vec![name]);
         let tables = names.into_iter().map(|name| self.table(name));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
         let unused = || self.catalog.unused(&self.schema).filter(|_| only.is_none());

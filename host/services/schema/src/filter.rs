@@ -58,9 +58,9 @@ impl Filter {
             text.split_at(text.find(['!', '<', '>', '^', '=']).unwrap_or(text.len()));
         let found = OPERATORS
             .iter()
-            .find_map(|(symbol, it)| Some((*it, rest.strip_prefix(symbol)?.trim())));
+            .find_map(|(symbol, operator)| Some((*operator, rest.strip_prefix(symbol)?.trim())));
         let (operator, value) = found
-            .filter(|it| !it.1.starts_with(['=', '>']))
+            .filter(|(_, value)| !value.starts_with(['=', '>']))
             .ok_or_else(|| {
                 wrong(
                     "expected a field, one of = != < <= > >= ^= and a value, as in show=1"

@@ -24,17 +24,15 @@ mod versions;
 
 pub use cursors::PlainCursor;
 pub use end_users::{Allow, END_USER, FORBIDDEN, VISITOR, refusal_data, with_claims};
-pub use listing::{Page, Selection};
-pub use plan::Outlook;
-pub use schedules::Schedule;
+pub use listing::Selection;
+pub use plan::ActivationPlan;
+pub use rkv_api::services::{Backlog, PROTOCOL};
+pub use schedules::MAX_SCHEDULES;
 pub use schema::{Kind, Schema, is_name, message};
 pub use service::{Pairs, Service, Visit, get};
 pub use setback::Setback;
-pub use status::{Backlog, Catalog, Status, Timers};
+pub use status::{Catalog, Status, Timers};
 pub use versions::{FailedTimer, Mismatch, Rescheduled, Versions, timer_progress};
-
-/// The protocol of a module that writes a schema.
-pub const PROTOCOL: &str = "rkv:tables@1";
 
 /// The protocol of a module that takes the commands and queries of an operator.
 pub const OPERATOR_PROTOCOL: &str = "rkv:tables-operator@1";

@@ -1,7 +1,7 @@
 //! Lists and counts the rows of a table, page by page.
 
+use rkv_api::services;
 use rkv_tuple::{Element, Kind, TAG, end_of, numbered, skip};
-use serde::Serialize;
 
 use crate::filter::Filter;
 use crate::rows::{Row, Rows, packed_items, raw};
@@ -16,6 +16,8 @@ const MAX_EXAMINED_BYTES: usize = 32 << 20;
 const FULL_PAGE_BYTES: usize = 4 << 20;
 
 const MAX_FILTERS: usize = 20;
+
+type Page = services::Rows<Row>;
 
 /// Which rows to list.
 #[derive(Debug, Default)]
@@ -32,21 +34,6 @@ pub struct Selection {
     pub limit: Option<usize>,
     /// Whether each row gets its [tag](rkv_tuple::tag).
     pub tags: bool,
-}
-
-/// Some rows of a table.
-#[derive(Debug, Default, Serialize)]
-pub struct Page {
-    items: Vec<Row>,
-    /// The position of the last row that was examined, if more rows follow. It is a string, because some JSON parsers
-    /// round large numbers.
-    next: Option<String>,
-    /// The number of matching rows up to `next`, if they are only counted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    count: Option<u64>,
-    /// The bytes of the quota that the counted rows or index entries use. `None` if there is a filter.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    bytes: Option<u64>,
 }
 
 /// A field of an index that gives a row one entry for each item.
@@ -71,7 +58,10 @@ impl<P: Pairs> Service<P> {
                 "there are more than {MAX_FILTERS} filters"
             )));
         }
-        let filters = selection.filters.iter().map(|it| Filter::parse(&rows, it));
+        let filters = selection
+            .filters
+            .iter()
+            .map(|text| Filter::parse(&rows, text));
         let filters = filters.collect::<Result<Vec<_>, _>>()?;
         let (id, index_fields, has_nulls) = self.order(&rows, selection.index.as_deref())?;
         let fields = [index_fields, &rows.table.key].concat();
@@ -207,12 +197,12 @@ impl<P: Pairs> Service<P> {
                 "{table} has no index `{name:.200}`. Its indexes: {names}"
             )));
         };
-        match self.catalog.is_building(rows.table.stored(table), stored) {
-            true => Err(Error::Request(format!(
+        if self.catalog.is_building(rows.table.stored(table), stored) {
+            return Err(Error::Request(format!(
                 "the index {table}.{name} is still being built: wait, or leave it out"
-            ))),
-            false => Ok((id, &index.fields[..], index.nulls)),
+            )));
         }
+        Ok((id, &index.fields[..], index.nulls))
     }
 
     fn row_of_entry(&self, rows: &Rows<'_>, key: &[u8]) -> Result<Vec<u8>, Error> {

@@ -6,44 +6,27 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use rkv_api::services::{Effect, Outlook};
 use rkv_tuple::{Element, Kind};
 use rkv_types::clock::Time;
-use serde::Serialize;
 use serde_json::Value;
 
 use crate::columns::Type;
 use crate::rows::{self, Row, Rows};
-use crate::status::Job;
+use crate::schedules::is_due;
 use crate::{Error, Pairs, Schema, Service};
 
 /// Counting stops after this many rows or bytes of one table.
 const MAX_COUNTED_ROWS: u64 = 1_000_000;
 const MAX_COUNTED_BYTES: usize = 256 << 20;
 
-/// What an activation does to the tables.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Outlook {
-    /// The changes as the module describes them, except those that `effects` has with numbers.
-    changes: Vec<String>,
-    effects: Vec<Effect>,
-    warnings: Vec<String>,
-    /// The jobs that continue after the activation.
-    jobs: Vec<Job>,
-    /// The changes that can block a rollback.
-    way_back: Vec<String>,
-    /// Whether a type changes in a table that has rows.
-    types_changed: bool,
+/// The effects of an activation on a service.
+#[derive(Debug)]
+pub struct ActivationPlan {
+    /// The effects on the tables.
+    pub outlook: Outlook,
     /// The changes of arguments that open pages do not survive.
-    #[serde(skip)]
     pub broken_calls: Vec<String>,
-}
-
-/// A change that concerns stored rows.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Effect {
-    text: String,
-    /// Whether the change deletes data or runs overdue timers.
-    needs_confirmation: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -64,7 +47,7 @@ impl fmt::Display for Count {
     }
 }
 
-impl Outlook {
+impl ActivationPlan {
     /// Compares a service before and after an activation at the time `now`. `before` is `None` for an empty state.
     ///
     /// # Errors
@@ -78,24 +61,18 @@ impl Outlook {
             text: text.clone(),
             needs_confirmation: true,
         };
-        let mut outlook = Self {
+        let mut outlook = Outlook {
             changes: after.schema.changes.clone(),
             effects: after.schema.questions.iter().map(question).collect(),
             warnings: after.schema.warnings.clone(),
             jobs: after.catalog.jobs.clone(),
             way_back: after.schema.way_back.clone(),
             types_changed: false,
-            broken_calls: before.map_or_else(Vec::new, |it| it.schema.broken_calls(&after.schema)),
         };
-        let Some(before) = before else {
-            let empty = Schema::default();
-            outlook.name_schedules(&empty, after, now)?;
-            outlook.changes.extend(empty.openings(&after.schema));
-            return Ok(outlook);
-        };
+        let empty = Schema::default();
+        let earlier = before.map_or(&empty, |before| &before.schema);
         for stored in after.catalog.tables.keys() {
-            if before
-                .schema
+            if earlier
                 .changes
                 .contains(&format!("the table {stored} is deleted"))
             {
@@ -105,97 +82,92 @@ impl Outlook {
                 ));
             }
         }
-        outlook.name_schedules(&before.schema, after, now)?;
-        outlook
-            .changes
-            .extend(before.schema.openings(&after.schema));
-        for (stored, place) in &before.catalog.tables {
-            if before.schema.is_schedules(&after.schema, stored) {
-                continue;
-            }
-            let (old, new) = (before.stored_as(stored)?, after.stored_as(stored)?);
-            let name = new
-                .as_ref()
-                .or(old.as_ref())
-                .map_or(&**stored, |it| it.name);
-            let mut table = TablePlan {
-                outlook: &mut outlook,
-                before,
-                after,
-                name,
-                id: place.id,
-            };
-            if after
-                .catalog
-                .tables
-                .get(stored)
-                .is_none_or(|other| other.id != place.id)
-            {
-                table.restate(
-                    &format!("the table {stored} is deleted"),
-                    "deletes the table {}",
-                    true,
-                )?;
-                continue;
-            }
-            match (&old, &new) {
-                (Some(_), None) => {
-                    let change = format!("the table {stored} is removed, and its rows stay");
-                    table.restate(&change, "hides the table {}, and keeps its rows", false)?;
-                }
-                (None, Some(_)) => {
-                    table.note("the table {} comes back with its old rows", None, false)?
-                }
-                _ => {}
-            }
-            if let Some(new) = &new {
-                let lost = after.schema.lost_fields.get(stored);
-                table.fields(old.as_ref(), new, &place.kept, lost)?;
-                table.indexes(old.as_ref(), new)?;
-                if old.as_ref().map(|old| before.row_types(old)) != Some(after.row_types(new)) {
-                    before.scan_all(place.id, &mut |_, _| {
-                        table.outlook.types_changed = true;
-                        false
-                    })?;
+        name_schedules(&mut outlook, earlier, after, now)?;
+        outlook.changes.extend(earlier.openings(&after.schema));
+        let mut broken_calls = Vec::new();
+        if let Some(before) = before {
+            broken_calls = earlier.broken_calls(&after.schema);
+            for stored in before.catalog.tables.keys() {
+                if !earlier.is_schedules(&after.schema, stored) {
+                    plan_table(&mut outlook, [before, after], stored, now)?;
                 }
             }
-            table.timers(old.as_ref(), new.as_ref(), now)?;
         }
-        Ok(outlook)
+        Ok(Self {
+            outlook,
+            broken_calls,
+        })
     }
+}
 
-    /// Replaces the lines about the table of the schedules with lines about the schedules.
-    fn name_schedules<P: Pairs>(
-        &mut self,
-        before: &Schema,
-        after: &Service<P>,
-        now: Time,
-    ) -> Result<(), Error> {
-        let is_table = |name: &str| before.is_schedules(&after.schema, name);
-        for lines in [&mut self.changes, &mut self.warnings, &mut self.way_back] {
-            lines.retain(|line| !line.split([' ', '.', ',']).any(is_table));
-        }
-        self.jobs.retain(|job| !is_table(&job.table));
-        let mut lines = before.rescheduled(&after.schema);
-        for (name, schedule) in after.schedules()? {
-            if let Some(line) = lines.get_mut(name.as_str())
-                && schedule.is_due(now)
-            {
-                line.push_str(". It has missed a run, and runs at once");
-            }
-        }
-        self.changes.extend(lines.into_values());
-        Ok(())
+/// Adds the effects on a table that exists before the activation.
+fn plan_table<P: Pairs>(
+    outlook: &mut Outlook,
+    [before, after]: [&Service<P>; 2],
+    stored: &str,
+    now: Time,
+) -> Result<(), Error> {
+    let place = &before.catalog.tables[stored];
+    let (old, new) = (before.stored_as(stored)?, after.stored_as(stored)?);
+    let (old, new) = (old.as_ref(), new.as_ref());
+    let mut table = TablePlan {
+        outlook,
+        before,
+        after,
+        name: new.or(old).map_or(stored, |rows| rows.name),
+        id: place.id,
+    };
+    if after.catalog.tables.get(stored).map(|other| other.id) != Some(place.id) {
+        let change = format!("the table {stored} is deleted");
+        return table.restate(&change, "deletes the table {}", true);
     }
+    match (old, new) {
+        (Some(_), None) => {
+            let change = format!("the table {stored} is removed, and its rows stay");
+            table.restate(&change, "hides the table {}, and keeps its rows", false)?;
+        }
+        (None, Some(_)) => table.note("the table {} comes back with its old rows", None, false)?,
+        _ => {}
+    }
+    if let Some(new) = new {
+        table.fields(old, new, &place.kept, after.schema.lost_fields.get(stored))?;
+        table.indexes(old, new)?;
+        if old.map(|old| before.row_types(old)) != Some(after.row_types(new)) {
+            before.scan_all(place.id, &mut |_, _| {
+                table.outlook.types_changed = true;
+                false
+            })?;
+        }
+    }
+    table.timers(old, new, now)
+}
 
-    /// The effects that delete data or run overdue timers.
-    pub fn hazards(&self) -> impl Iterator<Item = &str> {
-        let effects = self
-            .effects
-            .iter()
-            .filter(|effect| effect.needs_confirmation);
-        effects.map(|effect| effect.text.as_str())
+/// Replaces the lines about the table of the schedules with lines about the schedules.
+fn name_schedules<P: Pairs>(
+    outlook: &mut Outlook,
+    before: &Schema,
+    after: &Service<P>,
+    now: Time,
+) -> Result<(), Error> {
+    let is_table = |name: &str| before.is_schedules(&after.schema, name);
+    for lines in [
+        &mut outlook.changes,
+        &mut outlook.warnings,
+        &mut outlook.way_back,
+    ] {
+        lines.retain(|line| !line.split([' ', '.', ',']).any(is_table));
     }
+    outlook.jobs.retain(|job| !is_table(&job.table));
+    let mut lines = before.rescheduled(&after.schema);
+    for (name, schedule) in after.schedules()? {
+        if let Some(line) = lines.get_mut(name.as_str())
+            && is_due(&schedule, now)
+        {
+            line.push_str(". It has missed a run, and runs at once");
+        }
+    }
+    outlook.changes.extend(lines.into_values());
+    Ok(())
 }
 
 impl<P: Pairs> Service<P> {
@@ -222,14 +194,19 @@ impl<P: Pairs> Service<P> {
 
 /// A schema without its descriptions. Adds the names of the types that it refers to.
 fn undocumented(schema: &Value, referred: &mut Vec<String>) -> Value {
-    let name = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next());
+    let name = schema["$ref"]
+        .as_str()
+        .and_then(|path| path.rsplit('/').next());
     referred.extend(name.map(str::to_owned));
     match schema {
-        Value::Array(items) => items.iter().map(|it| undocumented(it, referred)).collect(),
+        Value::Array(items) => items
+            .iter()
+            .map(|item| undocumented(item, referred))
+            .collect(),
         Value::Object(members) => members
             .iter()
-            .filter(|(keyword, it)| *keyword != "description" || !it.is_string())
-            .map(|(keyword, it)| (keyword.clone(), undocumented(it, referred)))
+            .filter(|(keyword, part)| *keyword != "description" || !part.is_string())
+            .map(|(keyword, part)| (keyword.clone(), undocumented(part, referred)))
             .collect(),
         other => other.clone(),
     }
@@ -267,14 +244,11 @@ fn timer_fields<'a>(rows: Option<&Rows<'a>>) -> Vec<(&'a str, &'a str)> {
 
 impl<P: Pairs> TablePlan<'_, P> {
     fn count(&self, service: &Service<P>, affects: Affects<'_>) -> Result<Count, Error> {
-        let (mut count, mut rows, mut bytes) = (
-            Count {
-                rows: 0,
-                is_exact: true,
-            },
-            0,
-            0,
-        );
+        let mut count = Count {
+            rows: 0,
+            is_exact: true,
+        };
+        let (mut rows, mut bytes) = (0, 0);
         service.scan_all(self.id, &mut |_, stored| {
             count.is_exact = rows < MAX_COUNTED_ROWS && bytes < MAX_COUNTED_BYTES;
             count.rows += u64::from(affects.is_none_or(|affects| affects(&rows::parse(stored))));
@@ -357,7 +331,10 @@ impl<P: Pairs> TablePlan<'_, P> {
             }
             return Ok(());
         }
-        for field in old_fields.iter().filter(|it| !new_fields.contains(it)) {
+        for field in old_fields
+            .iter()
+            .filter(|field| !new_fields.contains(field))
+        {
             let text = format!("hides the field {{}}.{field}, and keeps its values");
             self.note(&text, Some(&|row| value(row, field).is_some()), false)?;
         }
@@ -384,8 +361,12 @@ impl<P: Pairs> TablePlan<'_, P> {
         now: Time,
     ) -> Result<(), Error> {
         let (old_timers, new_timers) = (timer_fields(old), timer_fields(new));
-        let lacks = |timers: &[(&str, &str)], stored: &str| timers.iter().all(|it| it.1 != stored);
-        for (name, stored) in old_timers.iter().filter(|it| lacks(&new_timers, it.1)) {
+        let lacks =
+            |timers: &[(&str, &str)], stored: &str| timers.iter().all(|timer| timer.1 != stored);
+        for (name, stored) in old_timers
+            .iter()
+            .filter(|timer| lacks(&new_timers, timer.1))
+        {
             let text = format!("the timer {{}}.{name} is set, and will not run any more");
             self.note(&text, Some(&|row| value(row, stored).is_some()), false)?;
         }
@@ -415,12 +396,12 @@ impl<P: Pairs> TablePlan<'_, P> {
             let is_steady =
                 column.is_none_or(|column| column.r#type != Type::Scalar(Kind::Timestamp));
             let is_overdue = |row: &Row| {
-                let json = row.get(*stored).map_or(&*default, |it| it.get());
-                match is_steady {
-                    true => json.parse().is_ok_and(|ms: u64| ms <= now.steady_ms),
-                    false => matches!(Kind::Timestamp.parse_json(json), Some(Element::Text(time))
-                        if time <= rkv_tuple::time::format(now.wall_ms.cast_signed())),
+                let json = row.get(*stored).map_or(&*default, |raw| raw.get());
+                if is_steady {
+                    return json.parse().is_ok_and(|ms: u64| ms <= now.steady_ms);
                 }
+                matches!(Kind::Timestamp.parse_json(json), Some(Element::Text(time))
+                    if time <= rkv_tuple::time::format(now.wall_ms.cast_signed()))
             };
             let mut overdue = self.count(self.after, Some(&is_overdue))?;
             if !is_new {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use rkv_api::services::Table;
 use rkv_tuple::{Element, Kind};
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::Error;
 use crate::columns::Column;
-use crate::schema::Table;
 use crate::status::Place;
 
 /// The field with the version of a row.
@@ -87,7 +87,10 @@ impl Rows<'_> {
         let parts: Vec<&str> = match serde_json::from_str::<Vec<&RawValue>>(text) {
             Ok(parts) if is_array => parts.into_iter().map(RawValue::get).collect(),
             Err(error) if is_array => return Err(self.bad_key(what, fields, &error.to_string())),
-            _ => Some(text).filter(|it| !it.is_empty()).into_iter().collect(),
+            _ => Some(text)
+                .filter(|text| !text.is_empty())
+                .into_iter()
+                .collect(),
         };
         if parts.len() > fields.len() {
             return Err(self.bad_key(what, fields, "there are too many parts"));
@@ -143,6 +146,6 @@ impl Rows<'_> {
         let value = row
             .get(name)
             .or_else(|| row.get(self.table.stored_field(name)));
-        value.map_or("null", |it| it.get())
+        value.map_or("null", |json| json.get())
     }
 }

@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use rkv_api::services::Schedule;
 use rkv_tuple::numbered;
 use rkv_types::clock::Time;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::status::Place;
 use crate::{Catalog, Pairs, Schema, Service, Timers};
 
 /// The table with a row for each schedule.
 pub(crate) const TABLE: &str = "_schedules";
+
+/// The most schedules whose runs are read.
+pub const MAX_SCHEDULES: usize = 1_000;
 
 /// A schedule as the module declares it.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
@@ -20,28 +24,18 @@ pub(crate) struct Cron {
     cron: String,
 }
 
-/// A schedule with its runs. The times are in RFC 3339.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// A row of [`TABLE`]. The times are in RFC 3339.
+#[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Schedule {
-    #[serde(skip_serializing)]
+struct Runs {
     name: String,
-    cron: String,
-    pub(crate) last: Option<String>,
+    last: Option<String>,
     next: Option<String>,
-    /// Whether the run that is due has failed.
-    #[serde(skip_deserializing)]
-    failing: bool,
 }
 
-impl Schedule {
-    /// The most schedules whose runs are read.
-    pub const MAX_READ: usize = 1_000;
-
-    pub(crate) fn is_due(&self, now: Time) -> bool {
-        let next = self.next.as_deref().and_then(rkv_tuple::time::parse);
-        next.is_some_and(|ms| ms <= now.wall_ms.cast_signed())
-    }
+pub(crate) fn is_due(schedule: &Schedule, now: Time) -> bool {
+    let next = schedule.next.as_deref().and_then(rkv_tuple::time::parse);
+    next.is_some_and(|ms| ms <= now.wall_ms.cast_signed())
 }
 
 impl Catalog {
@@ -64,18 +58,18 @@ impl Schema {
         rows: impl Iterator<Item = &'a [u8]>,
         timers: &Timers,
     ) -> BTreeMap<String, Schedule> {
-        let rows = rows.filter_map(|row| serde_json::from_slice::<Schedule>(row).ok());
-        let mut rows: BTreeMap<_, _> = rows
-            .map(|schedule| (schedule.name.clone(), schedule))
-            .collect();
+        let rows = rows.filter_map(|row| serde_json::from_slice::<Runs>(row).ok());
+        let mut rows: BTreeMap<_, _> = rows.map(|runs| (runs.name.clone(), runs)).collect();
         let failing: Vec<[String; 1]> = (timers.failed_rows(TABLE))
             .filter_map(|key| serde_json::from_str(key).ok())
             .collect();
         let schedule = |(name, declared): (&String, &Cron)| {
+            let Runs { last, next, .. } = rows.remove(name).unwrap_or_default();
             let schedule = Schedule {
                 cron: declared.cron.clone(),
                 failing: failing.iter().any(|key| key[0] == *name),
-                ..rows.remove(name).unwrap_or_default()
+                last,
+                next,
             };
             (name.clone(), schedule)
         };
@@ -114,7 +108,7 @@ impl<P: Pairs> Service<P> {
         if let Some(place) = self.catalog.schedules() {
             self.scan_all(place.id, &mut |_, row| {
                 rows.push(row.to_vec());
-                rows.len() < Schedule::MAX_READ
+                rows.len() < MAX_SCHEDULES
             })?;
         }
         let rows = rows.iter().map(Vec::as_slice);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use rkv_api::services::Table;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -73,52 +74,6 @@ pub struct Schema {
     pub(crate) cursors: OnceLock<Cursors>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Table {
-    pub(crate) row: Value,
-    pub(crate) key: Vec<String>,
-    #[serde(default = "first_version")]
-    pub(crate) version: u32,
-    #[serde(default)]
-    pub(crate) indexes: BTreeMap<String, Index>,
-    #[serde(default)]
-    changes: bool,
-    /// The name in the catalog, if the table was renamed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    stored: Option<String>,
-    /// The names in stored rows of the fields that were renamed.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) stored_fields: BTreeMap<String, String>,
-}
-
-impl Table {
-    pub(crate) fn stored<'a>(&'a self, name: &'a str) -> &'a str {
-        self.stored.as_deref().unwrap_or(name)
-    }
-
-    pub(crate) fn stored_field<'a>(&'a self, name: &'a str) -> &'a str {
-        self.stored_fields.get(name).map_or(name, String::as_str)
-    }
-}
-
-fn first_version() -> u32 {
-    1
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Index {
-    pub(crate) fields: Vec<String>,
-    unique: bool,
-    pub(crate) timer: bool,
-    /// Whether the rows whose first field is null have entries.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) nulls: bool,
-    /// The name in the catalog, if the index's field was renamed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) stored: Option<String>,
-}
-
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Function {
@@ -181,11 +136,11 @@ impl Schema {
 
     /// Follows references to the schema that they point to.
     pub(crate) fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
-        let of_option = |it: &'a Value| it["anyOf"].get(0).filter(|_| is_option(it));
-        let next = |it: &&'a Value| {
-            self.referred(it)
-                .or_else(|| it["allOf"].get(0))
-                .or_else(|| of_option(it))
+        let of_option = |part: &'a Value| part["anyOf"].get(0).filter(|_| is_option(part));
+        let next = |part: &&'a Value| {
+            self.referred(part)
+                .or_else(|| part["allOf"].get(0))
+                .or_else(|| of_option(part))
         };
         let chain = std::iter::successors(Some(schema), next);
         chain.take(MAX_REFERENCES).last().unwrap_or(schema)
@@ -216,8 +171,9 @@ impl Schema {
 
 /// Whether a schema is the choice between one type and null.
 pub(crate) fn is_option(schema: &Value) -> bool {
-    let is_null =
-        |it: &Value| it["enum"][0].is_null() && it["nullable"] == true && it.get("type").is_none();
+    let is_null = |choice: &Value| {
+        choice["enum"][0].is_null() && choice["nullable"] == true && choice.get("type").is_none()
+    };
     schema["anyOf"].get(1).is_some_and(is_null) && schema["anyOf"].get(2).is_none()
 }
 

@@ -68,7 +68,7 @@ impl<P: Pairs> Service<P> {
     /// The name of the table whose rows are stored under this name.
     pub(crate) fn declared_name(&self, stored: &str) -> Option<&str> {
         let mut tables = self.schema.tables.iter();
-        let found = tables.find(|(name, it)| it.stored(name) == stored);
+        let found = tables.find(|(name, table)| table.stored(name) == stored);
         found.map(|(name, _)| name.as_str())
     }
 
@@ -100,9 +100,10 @@ impl<P: Pairs> Service<P> {
         let rows = self.table(table)?;
         let fields = &rows.table.key;
         let key = rows.pack("key", fields, text)?;
-        match rkv_tuple::elements(&key).count() == fields.len() {
-            true => Ok(key),
-            false => Err(rows.bad_key("key", fields, "there are too few parts")),
+        if rkv_tuple::elements(&key).count() == fields.len() {
+            Ok(key)
+        } else {
+            Err(rows.bad_key("key", fields, "there are too few parts"))
         }
     }
 

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use rkv_types::clock::Time;
-use serde::Serialize;
 
 use crate::changed_pairs::{VisitChange, compare};
 use crate::export::counter_key;
+use crate::schedules::is_due;
 use crate::timers::{ahead_ms, timers_of};
 use crate::{Error, Pairs, Service, get, parse, rows};
 
@@ -16,7 +16,7 @@ use crate::{Error, Pairs, Service, get, parse, rows};
 const BUDGET: usize = 512 << 20;
 
 /// The effects of a return to the rollback state, as lines for a person.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Setback {
     /// The changes, with their numbers.
     pub effects: Vec<String>,
@@ -145,13 +145,16 @@ impl<P: Pairs> Plan<'_, P> {
     }
 
     fn name_of(&self, stored: &str) -> String {
-        let name = self.states.iter().find_map(|it| it.declared_name(stored));
+        let name = self
+            .states
+            .iter()
+            .find_map(|state| state.declared_name(stored));
         name.unwrap_or(stored).to_owned()
     }
 
     /// Adds a line for each number above 0. The `{}` of a text becomes the number with its noun.
     fn add(&mut self, subject: &str, noun: &str, counts: [(u64, &str); 3]) {
-        for (count, text) in counts.into_iter().filter(|it| it.0 > 0) {
+        for (count, text) in counts.into_iter().filter(|(count, _)| *count > 0) {
             let plural = if count == 1 { "" } else { "s" };
             let text = text.replace("{}", &format!("{count} {noun}{plural}"));
             self.setback.effects.push(format!("{subject}: {text}"));
@@ -181,10 +184,15 @@ impl<P: Pairs> Plan<'_, P> {
         let changes = present.schema.rescheduled(&kept.schema);
         self.setback.effects.extend(changes.into_values());
         let (runs, mut overdue) = (present.schedules()?, 0);
-        for (name, schedule) in kept.schedules()?.iter().filter(|it| it.1.is_due(now)) {
-            let text = match runs.get(name).is_some_and(|run| run.last > schedule.last) {
-                true => "runs AGAIN at once, although it has run since",
-                false => "runs at once",
+        for (name, schedule) in kept
+            .schedules()?
+            .iter()
+            .filter(|(_, schedule)| is_due(schedule, now))
+        {
+            let text = if runs.get(name).is_some_and(|run| run.last > schedule.last) {
+                "runs AGAIN at once, although it has run since"
+            } else {
+                "runs at once"
             };
             self.setback
                 .effects
@@ -197,12 +205,12 @@ impl<P: Pairs> Plan<'_, P> {
     /// Returns the number of rows whose timers run at once.
     fn timers(&mut self, stored: &str, now: Time) -> Result<u64, Error> {
         let timers = self.states.map(|state| state.timers_of(stored));
-        let names: BTreeSet<&str> = timers.iter().flatten().map(|it| it.0).collect();
+        let names: BTreeSet<&str> = timers.iter().flatten().map(|timer| timer.0).collect();
         let mut all_overdue = 0;
         for timer in names {
-            let found = [0, 1].map(|side| timers[side].iter().find(|it| it.0 == timer));
+            let found = [0, 1].map(|side| timers[side].iter().find(|other| other.0 == timer));
             let (mut overdue, mut later, mut lost) = (0, 0, 0);
-            let ids = found.map(|it| it.map(|it| it.2));
+            let ids = found.map(|timer| timer.map(|&(_, _, id)| id));
             self.compare(ids, &mut |entry, values| match values {
                 [None, _] if ahead_ms(entry, now) == Some(0) => overdue += 1,
                 [None, _] => later += 1,
@@ -223,7 +231,7 @@ impl<P: Pairs> Plan<'_, P> {
                 (later, "returns to its earlier setting for {}"),
                 (lost, "loses its present setting for {}"),
             ];
-            let name = found[0].or(found[1]).map_or(timer, |it| it.1);
+            let name = found[0].or(found[1]).map_or(timer, |timer| timer.1);
             let subject = format!("timer {}.{name}", self.name_of(stored));
             self.add(&subject, "row", counts);
             all_overdue += overdue;
@@ -237,7 +245,7 @@ impl<P: Pairs> Plan<'_, P> {
         let ids = self.states.map(|state| state.table_id(stored));
         let is_complete = self.compare(ids, &mut |_, messages| {
             // An attempt changes the row of a message. Unrelated states can give one number to different messages.
-            let [present, kept] = messages.map(|it| it.map(id_of));
+            let [present, kept] = messages.map(|row| row.map(id_of));
             if present != kept {
                 discarded += u64::from(present.is_some());
                 repeated += u64::from(kept.is_some());
@@ -246,13 +254,15 @@ impl<P: Pairs> Plan<'_, P> {
         // An acknowledged message leaves no row, so only the counter shows that it existed.
         let [present, kept] = self.states.map(|state| state.last_number(stored));
         let sent = present?.saturating_sub(kept?);
-        let delivered = match self.is_ancestor && is_complete {
-            true => sent.saturating_sub(discarded),
-            false => 0,
+        let delivered = if self.is_ancestor && is_complete {
+            sent.saturating_sub(discarded)
+        } else {
+            0
         };
-        let repeats = match self.is_ancestor {
-            true => "delivers {} AGAIN, already acknowledged or deleted, under the same id",
-            false => "delivers {} of the rollback state, perhaps again, under the same id",
+        let repeats = if self.is_ancestor {
+            "delivers {} AGAIN, already acknowledged or deleted, under the same id"
+        } else {
+            "delivers {} of the rollback state, perhaps again, under the same id"
         };
         let counts = [
             (repeated, repeats),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rkv_api::services::{Backlog, Job};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -30,17 +31,6 @@ pub(crate) struct Place {
     pub(crate) kept: Vec<String>,
 }
 
-/// A background job. Its position is omitted, because that is the key of a row and may be confidential.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Job {
-    kind: String,
-    pub(crate) table: String,
-    index: Option<String>,
-    state: String,
-    rows: u64,
-}
-
 impl Catalog {
     /// Reads the value of [`CATALOG_KEY`](crate::CATALOG_KEY), which a module need not write.
     ///
@@ -65,7 +55,7 @@ impl Catalog {
             schema
                 .tables
                 .iter()
-                .all(|(name, it)| it.stored(name) != *stored)
+                .all(|(name, table)| table.stored(name) != *stored)
         })
     }
 
@@ -73,7 +63,7 @@ impl Catalog {
     pub fn hidden_fields<'a>(&'a self, schema: &'a Schema) -> BTreeMap<&'a str, &'a [String]> {
         let tables = schema.tables.iter();
         let places =
-            tables.filter_map(|(name, it)| Some((name, self.tables.get(it.stored(name))?)));
+            tables.filter_map(|(name, table)| Some((name, self.tables.get(table.stored(name))?)));
         let fields = places.map(|(name, place)| (name.as_str(), &place.kept[..]));
         fields.filter(|(_, kept)| !kept.is_empty()).collect()
     }
@@ -166,21 +156,9 @@ impl Timers {
             .next
             .iter()
             .map(|retry| (&retry.table, &retry.key));
-        let own = aside.chain(retries).filter(move |it| it.0 == table);
-        own.filter_map(|it| it.1.as_deref().map(RawValue::get))
+        let own = aside.chain(retries).filter(move |(name, _)| *name == table);
+        own.filter_map(|(_, key)| key.as_deref().map(RawValue::get))
     }
-}
-
-/// The messages of an outbox that were not acknowledged yet.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Backlog {
-    /// Their number, including dead letters.
-    pub messages: u64,
-    /// The number of dead letters.
-    pub dead: u64,
-    /// When the oldest message was sent, in ms since 1970.
-    pub oldest_ms: Option<u64>,
 }
 
 /// The state of a service's background work.
@@ -212,7 +190,7 @@ impl Status {
         };
         let tables = catalog.tables.iter();
         let backlogs: BTreeMap<String, Backlog> = tables
-            .filter_map(|(name, it)| Some((name.clone(), *by_id.get(&it.id)?)))
+            .filter_map(|(name, place)| Some((name.clone(), *by_id.get(&place.id)?)))
             .collect();
         let mut warnings = warnings(&catalog, &timers);
         if backlogs.values().any(|backlog| backlog.dead > 0) {
@@ -238,7 +216,12 @@ fn warnings(catalog: &Catalog, timers: &Timers) -> Vec<String> {
     let has_failed = catalog.jobs.iter().any(|job| job.state == "failed");
     let jobs = has_failed.then(|| "jobs: a job has panicked or failed on a row".to_owned());
     let advice = "see `rkv machine describe`, then activate a fixed module, or fix the row and run `rkv machine retry`";
-    let stalled = timers.retries.next.iter().filter(|it| it.stalled).count();
+    let stalled = timers
+        .retries
+        .next
+        .iter()
+        .filter(|retry| retry.stalled)
+        .count();
     // Only the first retries are listed, and stand for the others.
     let are_all_stalled = stalled > 0 && stalled == timers.retries.next.len();
     let wall_clock =
@@ -264,8 +247,8 @@ fn warnings(catalog: &Catalog, timers: &Timers) -> Vec<String> {
     ];
     let others = others
         .into_iter()
-        .filter(|it| it.0)
-        .map(|it| it.1.to_owned());
+        .filter(|(applies, _)| *applies)
+        .map(|(_, text)| text.to_owned());
     aside
         .into_iter()
         .chain(jobs)

@@ -1,10 +1,10 @@
 //! Reads the timers of a table, and the times in the entries of their indexes.
 
+use rkv_api::services::Table;
 use rkv_tuple::time::WALL_MS;
 use rkv_tuple::{Element, skip};
 use rkv_types::clock::Time;
 
-use crate::schema::Table;
 use crate::status::Place;
 
 /// The part of the warning that follows the name of the timer.
@@ -13,7 +13,7 @@ pub(crate) const WALL_CLOCK: &str = "is set to a time of the wall clock, and is 
 
 /// The stored name, the declared name and the index id of each timer of a table.
 pub(crate) fn timers_of<'a>(table: &'a Table, place: &Place) -> Vec<(&'a str, &'a str, u32)> {
-    let timers = table.indexes.iter().filter(|(_, it)| it.timer);
+    let timers = table.indexes.iter().filter(|(_, index)| index.timer);
     let timers = timers.filter_map(|(name, index)| {
         let stored = index.stored.as_deref().unwrap_or(name);
         Some((stored, name.as_str(), *place.indexes.get(stored)?))

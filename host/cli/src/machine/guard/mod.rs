@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
+use rkv_api::cluster::{ClusterStats, MemberStats};
 use rkv_client::machines::MAIN;
 use rkv_client::switch::Options;
+use rkv_client::tables::{Retries, Retry, Schema};
 use rkv_client::{Client, Error};
 use serde::Deserialize;
 
@@ -30,49 +32,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 const EXCEPTION: u32 = 2;
 
 #[derive(Deserialize)]
-struct Cluster {
-    nodes: Vec<Node>,
-}
-
-#[derive(Deserialize)]
-struct Node {
-    id: u64,
-    stats: Option<Stats>,
-}
-
-#[derive(Deserialize)]
 struct Stats {
     fsm: Reading,
     #[serde(default)]
     machines: BTreeMap<String, Reading>,
 }
 
-#[derive(Deserialize)]
-struct Schema {
-    retries: Retries,
-}
-
-/// The timers that have failed. A service catches their exceptions itself, so the nodes do not count them.
-#[derive(Default, Deserialize)]
-struct Retries {
-    count: u64,
-    next: Vec<Retry>,
-}
-
-#[derive(Deserialize)]
-struct Retry {
-    table: String,
-    timer: String,
-    /// 0 with a module of an older SDK.
-    #[serde(default)]
-    code: u32,
-    message: Option<String>,
-}
-
-impl Retry {
-    fn name(&self) -> String {
-        format!("{}.{}", self.table, self.timer)
-    }
+fn name_of(retry: &Retry) -> String {
+    format!("{}.{}", retry.table, retry.timer)
 }
 
 /// A guard that knows how the old version behaved.
@@ -175,9 +142,9 @@ impl Guard {
 
     /// The readings by node, and the nodes that have none.
     async fn readings(&self) -> Result<(BTreeMap<u64, Reading>, Vec<u64>), Error> {
-        let cluster: Cluster = self.brief().get_json("/stats?scope=cluster").await?;
+        let cluster: ClusterStats<Stats> = self.brief().get_json("/stats?scope=cluster").await?;
         let (mut readings, mut silent) = (BTreeMap::new(), Vec::new());
-        for Node { id, stats } in cluster.nodes {
+        for MemberStats { id, stats, .. } in cluster.nodes {
             let reading = stats.and_then(|mut stats| {
                 if self.name == MAIN {
                     Some(stats.fsm)
@@ -195,13 +162,14 @@ impl Guard {
         Ok((readings, silent))
     }
 
-    /// `None` if the machine is no service.
+    /// The timers that have failed, or `None` if the machine is no service. A service catches their exceptions itself, so the
+    /// nodes do not count them.
     async fn service_retries(&self) -> anyhow::Result<Option<Retries>> {
         let client = self.brief();
         if client.service().await?.is_none() {
             return Ok(None);
         }
-        let Schema { retries } = client.schema().await?;
+        let Schema { retries, .. } = client.schema().await?;
         Ok(Some(retries))
     }
 
@@ -256,11 +224,16 @@ impl Guard {
     async fn judge_timers(&mut self, node: u64, retries: &Retries) -> anyhow::Result<()> {
         let threw_before = |new: &Retry| {
             let mut old = self.old_retries.next.iter();
-            old.any(|old| old.name() == new.name() && matches!(old.code, 0 | EXCEPTION))
+            old.any(|old| {
+                name_of(old) == name_of(new) && matches!(old.code, None | Some(0 | EXCEPTION))
+            })
         };
-        let mut throwing = retries.next.iter().filter(|retry| retry.code == EXCEPTION);
+        let mut throwing = retries
+            .next
+            .iter()
+            .filter(|retry| retry.code == Some(EXCEPTION));
         if let Some(retry) = throwing.find(|retry| !threw_before(retry)) {
-            let finding = format!("the timer {} has thrown", retry.name());
+            let finding = format!("the timer {} has thrown", name_of(retry));
             let stack = self
                 .first_stack(node)
                 .await

@@ -103,8 +103,7 @@ impl Answer {
     /// Text for a comparison with `other`. Includes the digest if the shortened texts are equal.
     pub(super) fn beside(&self, other: &Self) -> String {
         if self.shown == other.shown {
-            let [a, b, c, d, ..] = self.digest;
-            format!("{} [{a:02x}{b:02x}{c:02x}{d:02x}...]", self.shown)
+            format!("{} [{}...]", self.shown, hex::encode(&self.digest[..4]))
         } else {
             self.shown.clone()
         }

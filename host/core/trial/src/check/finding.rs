@@ -198,7 +198,7 @@ pub(super) fn same_bytes(what: &'static str, expected: &[u8], found: &[u8]) -> R
     let from_there = |bytes: &[u8]| {
         let rest = &bytes[offset..];
         let shown = &rest[..rest.len().min(SHOWN_BYTES)];
-        let digits: String = shown.iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits = hex::encode(shown);
         let dots = if shown.len() < rest.len() { "..." } else { "" };
         match shown {
             [] => format!("nothing ({} bytes in all)", bytes.len()),

@@ -1,10 +1,11 @@
 //! Tries a module that speaks the store's protocol as a store, as a dry run does.
 
+use rkv_api::switch::{PartReport, PartResult};
 use rkv_state::{Rules, Setup};
 use rkv_wasm::Context;
 
 use super::report::Report;
-use crate::store::{PartReport, PartResult, StoreTrial};
+use crate::store::StoreTrial;
 
 /// Other answers and refusals may be intended, so only the dry run stops for them: it knows the active module.
 pub(super) fn check(setup: &Setup, now: Context, report: &mut Report<'_>) {
@@ -30,7 +31,7 @@ pub(super) fn check(setup: &Setup, now: Context, report: &mut Report<'_>) {
             PartResult::Differs => "WARNING",
             _ => "UNTRIED",
         };
-        let names: Vec<&str> = same.iter().map(|part| part.name).collect();
+        let names: Vec<&str> = same.iter().map(|part| &*part.name).collect();
         let detail = same[0].detail.as_deref();
         let detail = detail.unwrap_or("the trial has ended after several traps, or took too long");
         let names = names.join(", ");

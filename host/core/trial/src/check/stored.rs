@@ -225,15 +225,15 @@ pub(super) fn check(
     if let Some(moved) = check.moves(&mut baseline.state) {
         report.step("moves its state to a snapshot and back", moved);
     }
-    let position = (Rules::NEWEST, check.last());
-    let adopted = (baseline.state).switch(subject.setup.clone(), position, Switch::default());
+    let (setup, switch) = (subject.setup.clone(), Switch::default());
+    let adopted = (baseline.state).switch(setup, Rules::NEWEST, check.last(), switch);
     report.step(
         "adopts the map that it has written",
         adopted.map_err(Finding::of_call("`adopt`")),
     );
     Some(Sandbox::new(
         Box::new(baseline.state),
-        position.0,
-        position.1,
+        Rules::NEWEST,
+        check.last(),
     ))
 }

@@ -23,25 +23,13 @@ pub fn parse_lines(file: &[u8]) -> Result<Vec<Vec<u8>>, BadLine> {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         match line.strip_prefix(HEX.as_bytes()) {
             Some(digits) => {
-                commands.push(parse_hex(digits.trim_ascii()).ok_or(BadLine(number + 1))?);
+                commands.push(hex::decode(digits.trim_ascii()).map_err(|_| BadLine(number + 1))?);
             }
             None if line.is_empty() => {}
             None => commands.push(line.to_vec()),
         }
     }
     Ok(commands)
-}
-
-fn parse_hex(digits: &[u8]) -> Option<Vec<u8>> {
-    let (pairs, rest) = digits.as_chunks::<2>();
-    if !rest.is_empty() {
-        return None;
-    }
-    let digit = |digit: u8| char::from(digit).to_digit(16);
-    pairs
-        .iter()
-        .map(|&[high, low]| Some((digit(high)? * 16 + digit(low)?) as u8))
-        .collect()
 }
 
 /// Formats bytes on one line as [`parse_lines`] reads them, but shortens long ones.
@@ -62,7 +50,7 @@ impl fmt::Display for Shown<'_> {
             None => {
                 f.write_str(HEX)?;
                 let shown = &bytes[..bytes.len().min(SHOWN_BYTES)];
-                shown.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+                f.write_str(&hex::encode(shown))?;
                 shown.len() < bytes.len()
             }
         };

@@ -1,114 +1,18 @@
 //! Where the results of two modules differ.
 
-use std::collections::BTreeSet;
-
+use rkv_api::switch::{Comparison, Difference, Differing, FunctionReport};
 use rkv_machine::{Handled, reply_of};
 use rkv_schema::Kind;
 use rkv_state::Outcome;
 use rkv_types::LogIndex;
 use rkv_wasm::Event;
 use rkv_wire::Reply;
-use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::excerpt::{is_long, push, truncate};
 
 /// The maximum number of differences that are described. Further differences are only counted.
 const MAX_DESCRIBED: usize = 10;
-
-/// The results of the newest commands in the active module and in a new one.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Comparison {
-    /// Log index of the first command.
-    pub from: LogIndex,
-    /// Log index of the last command.
-    pub to: LogIndex,
-    /// Earlier commands that both modules got. Includes the timers of a service, but no ticks.
-    pub commands: u64,
-    /// Calls with different results.
-    pub differences: u64,
-    /// The differences in which a call has succeeded, and throws or traps in the new module.
-    pub failures: u64,
-    /// For a service: each of its functions, including those that were not tried.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub functions: Vec<FunctionReport>,
-    /// Suspicious writes of the new module, and data that was not compared.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub warnings: BTreeSet<String>,
-    /// The first few differences.
-    pub first: Vec<Difference>,
-    /// Whether the two modules end with different snapshots, although they have the same schema.
-    pub state_differs: bool,
-    /// Whether a command that the new module refuses still changes the module's state.
-    pub refusals_change_state: bool,
-    /// How long the active module took, in ms.
-    pub old_ms: u64,
-    /// How long the new module took, in ms.
-    pub new_ms: u64,
-    /// Why the replay ended early or did not begin. `None` if the log merely had too few commands.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-}
-
-/// The results for one function of a service, or for one kind of call of a plain module.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct FunctionReport {
-    /// For a timer, `table.field`.
-    pub name: String,
-    /// `command`, `query` or `timer`.
-    pub kind: &'static str,
-    /// The calls that both modules got.
-    pub calls: u64,
-    /// As [`Comparison::differences`].
-    pub differences: u64,
-    /// As [`Comparison::failures`].
-    pub failures: u64,
-    /// The first failure, or else the first difference.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub example: Option<Difference>,
-}
-
-/// A command with different results.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Difference {
-    /// The log index of the command.
-    pub index: LogIndex,
-    /// The part of the result that differs.
-    pub what: Differing,
-    /// Whether the call has succeeded, and throws or traps in the new module.
-    #[serde(rename = "failure")]
-    pub is_failure: bool,
-    /// The function of a service with its arguments, or a query.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub call: String,
-    /// For a service: the table, key and field, or the path within the answer.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub place: String,
-    /// The active module's result, in human-readable form.
-    pub old: String,
-    /// The new module's result, in human-readable form.
-    pub new: String,
-}
-
-/// The part of a result that differs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Differing {
-    /// The response or the refusal.
-    Answer,
-    /// The events.
-    Events,
-    /// Whether or how the module trapped.
-    Trap,
-    /// The new version of a service has thrown an exception.
-    Exception,
-    /// The rows that a service has written.
-    Rows,
-    /// The messages that a service has sent.
-    Messages,
-    /// The state after the timers of a plain module.
-    State,
-}
 
 /// The result of a command, reduced to hashes and short excerpts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,80 +32,67 @@ struct Digested {
     text: String,
 }
 
-impl Comparison {
-    pub(super) fn count_command(&mut self, index: LogIndex) {
-        if self.commands == 0 {
-            self.from = index;
-        }
-        self.to = index;
-        self.commands += 1;
+pub(super) fn count_command(comparison: &mut Comparison, index: LogIndex) {
+    if comparison.commands == 0 {
+        comparison.from = index;
     }
+    comparison.to = index;
+    comparison.commands += 1;
+}
 
-    /// Adds the results of one command.
-    pub(super) fn add(&mut self, old: &Record, new: Record) {
-        if !old.is_tick {
-            self.count_command(old.index);
-        }
-        if let Some(difference) = old.difference(new) {
-            self.add_difference(difference);
-        }
+/// Adds the results of one command.
+pub(super) fn add_results(comparison: &mut Comparison, old: &Record, new: Record) {
+    if !old.is_tick {
+        count_command(comparison, old.index);
     }
-
-    /// Whether there is nothing to report.
-    pub(super) fn is_empty(&self) -> bool {
-        self.commands + self.differences == 0 && self.reason.is_none()
-    }
-
-    fn add_difference(&mut self, difference: Difference) {
-        self.differences += 1;
-        self.failures += u64::from(difference.is_failure);
-        if self.first.len() < MAX_DESCRIBED {
-            self.first.push(difference);
-        }
-    }
-
-    /// The report of a function, which is added if necessary. A timer has no kind.
-    pub(super) fn function(&mut self, kind: Option<Kind>, name: &str) -> &mut FunctionReport {
-        let known = self.functions.iter().position(|report| report.name == name);
-        let at = known.unwrap_or_else(|| {
-            let kind = match kind {
-                Some(Kind::Command) => "command",
-                Some(Kind::Query) => "query",
-                None => "timer",
-            };
-            self.functions.push(FunctionReport::new(name, kind));
-            self.functions.len() - 1
-        });
-        &mut self.functions[at]
-    }
-
-    pub(super) fn add_of_function(
-        &mut self,
-        kind: Option<Kind>,
-        name: &str,
-        difference: Difference,
-    ) {
-        self.function(kind, name).add(&difference);
-        self.add_difference(difference);
+    if let Some(difference) = old.difference(new) {
+        add_difference(comparison, difference);
     }
 }
 
-impl FunctionReport {
-    pub(super) fn new(name: &str, kind: &'static str) -> Self {
-        Self {
-            name: name.to_owned(),
-            kind,
-            ..Self::default()
-        }
+pub(super) fn add_difference(comparison: &mut Comparison, difference: Difference) {
+    comparison.differences += 1;
+    comparison.failures += u64::from(difference.is_failure);
+    if comparison.first.len() < MAX_DESCRIBED {
+        comparison.first.push(difference);
     }
+}
 
-    pub(super) fn add(&mut self, difference: &Difference) {
-        if self.differences == 0 || self.failures == 0 && difference.is_failure {
-            self.example = Some(difference.clone());
-        }
-        self.differences += 1;
-        self.failures += u64::from(difference.is_failure);
+/// A report without calls. A timer has no kind.
+pub(super) fn untried(kind: Option<Kind>, name: &str) -> FunctionReport {
+    let kind = match kind {
+        Some(Kind::Command) => "command",
+        Some(Kind::Query) => "query",
+        None => "timer",
+    };
+    FunctionReport {
+        name: name.to_owned(),
+        kind: kind.to_owned(),
+        ..FunctionReport::default()
     }
+}
+
+/// The report of a function, which is added if necessary.
+pub(super) fn report_of<'a>(
+    comparison: &'a mut Comparison,
+    kind: Option<Kind>,
+    name: &str,
+) -> &'a mut FunctionReport {
+    let reports = &mut comparison.functions;
+    let known = reports.iter().position(|report| report.name == name);
+    let at = known.unwrap_or_else(|| {
+        reports.push(untried(kind, name));
+        reports.len() - 1
+    });
+    &mut reports[at]
+}
+
+pub(super) fn add_to_function(report: &mut FunctionReport, difference: &Difference) {
+    if report.differences == 0 || report.failures == 0 && difference.is_failure {
+        report.example = Some(difference.clone());
+    }
+    report.differences += 1;
+    report.failures += u64::from(difference.is_failure);
 }
 
 impl Record {
@@ -240,10 +131,9 @@ impl Record {
             index: self.index,
             what,
             is_failure,
-            call: String::new(),
-            place: String::new(),
             old: old.text.clone(),
             new: new.text,
+            ..Difference::default()
         })
     }
 }
@@ -370,8 +260,8 @@ mod tests {
         let mut comparison = Comparison::default();
         for ((old, new, what, old_text, new_text), index) in cases.into_iter().zip(7..) {
             let old = record(index, old, &[]);
-            comparison.add(&old, old.clone());
-            comparison.add(&old, record(index, new, &[("k", "v")]));
+            add_results(&mut comparison, &old, old.clone());
+            add_results(&mut comparison, &old, record(index, new, &[("k", "v")]));
             let found = comparison.first.last().expect("a difference");
             let texts = (found.old.as_str(), found.new.as_str());
             assert_eq!(
@@ -392,8 +282,12 @@ mod tests {
     fn events_are_compared_with_their_limits() {
         let mut comparison = Comparison::default();
         let old = record(1, response(b""), &[("a", "bc")]);
-        comparison.add(&old, record(1, response(b""), &[("ab", "c")]));
-        comparison.add(&old, record(1, response(b""), &[]));
+        add_results(
+            &mut comparison,
+            &old,
+            record(1, response(b""), &[("ab", "c")]),
+        );
+        add_results(&mut comparison, &old, record(1, response(b""), &[]));
         let texts = comparison
             .first
             .iter()
@@ -408,7 +302,11 @@ mod tests {
         let mut comparison = Comparison::default();
         for index in 0..20 {
             let old = record(index, response(old.as_bytes()), &[]);
-            comparison.add(&old, record(index, response(new.as_bytes()), &[]));
+            add_results(
+                &mut comparison,
+                &old,
+                record(index, response(new.as_bytes()), &[]),
+            );
         }
         assert_eq!(
             (comparison.differences, comparison.first.len()),

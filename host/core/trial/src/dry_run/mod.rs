@@ -11,7 +11,7 @@
 //! ```
 
 mod comparison;
-mod objections;
+pub(crate) mod objections;
 mod probes;
 mod replay;
 mod report;
@@ -21,6 +21,7 @@ mod way_back;
 
 use std::time::{Duration, Instant};
 
+use rkv_api::switch::{Comparison, DryRunReport, PartResult, WayBack};
 use rkv_machine::{MachineCopy, MachineError};
 use rkv_state::{Frozen, Rules, Saved, Setup};
 use rkv_types::clock::now_ms;
@@ -28,12 +29,9 @@ use rkv_wasm::Module;
 
 use crate::excerpt::excerpt;
 use crate::sandbox::Position;
-use crate::store::{PartResult, ROLLBACK, StoreTrial};
+use crate::store::{ROLLBACK, StoreTrial};
 use crate::switch::{Extent, Options};
-pub use comparison::{Comparison, Difference, Differing, FunctionReport};
-pub use objections::{Ground, Objection};
-pub use report::{Cause, Coverage, DryRun};
-pub use way_back::WayBackReport;
+pub use report::{Cause, DryRun};
 use way_back::Written;
 
 /// The commands that are replayed for a change of limits.
@@ -117,26 +115,25 @@ impl Trial {
     pub(crate) fn run(&mut self, options: &Options) -> Result<DryRun, MachineError> {
         let started = (self.live.as_ref()).map_or_else(Instant::now, |live| live.started);
         let mut tried = takeover::run(&self.new, self.saved(), self.position)?;
-        tried.elapsed_ms = in_ms(started.elapsed());
+        tried.report.elapsed_ms = in_ms(started.elapsed());
         let caller = options.caller.as_deref();
         match options.extent {
             Extent::Limits if tried.accepted => {
-                tried
-                    .stops
-                    .extend(self.try_limits(caller).map(objections::limits));
+                let failure = self.try_limits(caller);
+                tried.report.stops.extend(failure.map(objections::limits));
                 return Ok(tried);
             }
             Extent::Full { commands } if tried.accepted => {
-                self.compare(&mut tried, commands)?;
+                self.compare(&mut tried.report, commands)?;
                 if is_store(&self.new) {
-                    self.try_store(&mut tried, caller);
+                    self.try_store(&mut tried.report, caller);
                 }
             }
             _ => {}
         }
         let loses_store = self.active_store().is_some() && !is_store(&self.new);
-        tried.stops = objections::of(&tried, loses_store, options.starts_empty);
-        tried.coverage = Coverage::of(&tried);
+        tried.report.stops = objections::of(&tried, loses_store, options.starts_empty);
+        tried.report.coverage = report::coverage(&tried);
         Ok(tried)
     }
 
@@ -191,7 +188,7 @@ impl Trial {
         (comparison, written.unwrap_or(Written::After(Vec::new())))
     }
 
-    fn compare(&mut self, tried: &mut DryRun, commands: u32) -> Result<(), MachineError> {
+    fn compare(&mut self, tried: &mut DryRunReport, commands: u32) -> Result<(), MachineError> {
         let Some(live) = &self.live else {
             return Ok(());
         };
@@ -213,7 +210,9 @@ impl Trial {
                     }
                 }
             }
-            tried.replay = (are_services || !comparison.is_empty()).then_some(comparison);
+            let is_empty =
+                comparison.commands + comparison.differences == 0 && comparison.reason.is_none();
+            tried.replay = (are_services || !is_empty).then_some(comparison);
         }
         tried.way_back = Some(way_back::try_it(self, live, written)?);
         self.accepted = accepted;
@@ -233,7 +232,7 @@ impl Trial {
             .then(|| format!("all {count} recent commands fail: {}", first.new))
     }
 
-    fn try_store(&self, tried: &mut DryRun, caller: Option<&str>) {
+    fn try_store(&self, tried: &mut DryRunReport, caller: Option<&str>) {
         let started_ms = now_ms();
         let mut report = self.store_trial(caller).run(self.saved());
         if (report.parts.iter()).any(|part| part.result == PartResult::Fails) {
@@ -243,7 +242,7 @@ impl Trial {
         if let Some(part) = rollback.filter(|part| part.result.stops()) {
             // The trial has looked further than the takeover by the active module. Untried, nothing is known.
             let commands = tried.way_back.take().map_or(0, |known| known.commands);
-            tried.way_back = part.detail.clone().map(|reason| WayBackReport {
+            tried.way_back = part.detail.clone().map(|reason| WayBack {
                 works: false,
                 reason: Some(reason),
                 commands,

@@ -1,57 +1,19 @@
 //! The findings that stop a switch. No client has a rule of its own.
 
-use rkv_schema::Outlook;
-use serde::Serialize;
+use rkv_api::services::Outlook;
+use rkv_api::switch::{Ground, Objection, PartReport, PartResult};
 
 use super::DryRun;
 use crate::check::Checked;
-use crate::store::{PartReport, PartResult};
 
-/// A reason not to activate a module.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Objection {
-    /// The kind of finding.
-    pub kind: Ground,
-    /// The finding, as a clause that can follow "because".
-    pub text: String,
-}
-
-/// The kinds of [`Objection`]. The names are part of the API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Ground {
-    /// The module cannot take over the state.
-    State,
-    /// Calls that succeeded now throw or trap.
-    Failures,
-    /// The module refuses the arguments that open pages send.
-    Pages,
-    /// The module disables the store or a part of it.
-    Store,
-    /// The active store could not take the keys back.
-    WayBack,
-    /// The plan of a service needs confirmation.
-    Plan,
-    /// With the new limits, the active module fails in every command.
-    Limits,
-    /// In the check, a function throws or traps and never succeeds. Made-up arguments may be the cause.
-    Throws,
-    /// The check has shown that nodes could get different results, or lose their state.
-    Check,
-    /// The request is strict, and the dry run has found differences or has not seen enough.
-    Strict,
-}
-
-impl Ground {
-    fn because(self, text: String) -> Objection {
-        Objection { kind: self, text }
-    }
+fn objection(kind: Ground, text: String) -> Objection {
+    Objection { kind, text }
 }
 
 /// `loses_store` says that only the active module speaks the store's protocol.
 pub(super) fn of(tried: &DryRun, loses_store: bool, starts_empty: bool) -> Vec<Objection> {
     let mut found = Vec::new();
-    let mut add = |kind: Ground, text| found.push(kind.because(text));
+    let mut add = |kind, text| found.push(objection(kind, text));
     if let Some(reason) = &tried.reason {
         add(
             Ground::State,
@@ -66,8 +28,8 @@ pub(super) fn of(tried: &DryRun, loses_store: bool, starts_empty: bool) -> Vec<O
         );
         add(Ground::Failures, text);
     }
-    if let Some(tables) = (tried.tables.as_ref()).filter(|tables| !tables.broken_calls.is_empty()) {
-        let calls = tables.broken_calls.join("; ");
+    if !tried.broken_calls.is_empty() {
+        let calls = tried.broken_calls.join("; ");
         let text = format!(
             "pages that are open or cached would fail: {calls} (keep old arguments, and make new ones optional)"
         );
@@ -104,20 +66,28 @@ pub(super) fn of(tried: &DryRun, loses_store: bool, starts_empty: bool) -> Vec<O
 }
 
 pub(super) fn limits(failure: String) -> Objection {
-    Ground::Limits.because(format!("the limits are too low for the module ({failure})"))
+    objection(
+        Ground::Limits,
+        format!("the limits are too low for the module ({failure})"),
+    )
 }
 
 /// Names only the first failed step, because the others often have the same cause.
-pub(super) fn of_check(checked: &Checked) -> impl Iterator<Item = Objection> {
-    let failed = checked
-        .failures
-        .first()
-        .map(|failure| Ground::Check.because(format!("the module fails the check {failure}")));
+pub(crate) fn of_check(checked: &Checked) -> impl Iterator<Item = Objection> {
+    let failed = checked.failures.first().map(|failure| {
+        objection(
+            Ground::Check,
+            format!("the module fails the check {failure}"),
+        )
+    });
     let throwing = checked.throwing.first_key_value().map(|(name, failure)| {
         let others = and_more(checked.throwing.len());
-        Ground::Throws.because(format!(
-            "{name}{others} threw or trapped in the check, and never succeeded ({failure})"
-        ))
+        objection(
+            Ground::Throws,
+            format!(
+                "{name}{others} threw or trapped in the check, and never succeeded ({failure})"
+            ),
+        )
     });
     failed.into_iter().chain(throwing)
 }

@@ -1,9 +1,11 @@
 //! Gives two versions of a plain module the recent queries and the next timers, on the present state. The log has no
 //! queries, and only the timers that were due.
 
+use rkv_api::switch::{Difference, Differing, FunctionReport};
+use rkv_schema::Kind;
 use rkv_state::{Call, Failed, Outcome, Response, Saved};
 
-use super::comparison::{Difference, Differing, FunctionReport, Record};
+use super::comparison::{Record, add_to_function, untried};
 use super::takeover::differ;
 use super::{Live, Trial};
 use crate::excerpt::excerpt;
@@ -34,17 +36,17 @@ pub(super) fn compare(
     )?;
     let new = probe(Sandbox::activate(&trial.new, saved(), position)?, recent)?;
 
-    let mut queries = FunctionReport::new("queries", "query");
+    let mut queries = untried(Some(Kind::Query), "queries");
     let answers = old.answers.iter().zip(new.answers).zip(recent);
     for ((old, new), query) in answers {
         queries.calls += 1;
         if let Some(mut difference) = old.difference(new) {
             difference.call = excerpt(&query.message);
-            queries.add(&difference);
+            add_to_function(&mut queries, &difference);
         }
     }
 
-    let mut timers = FunctionReport::new("timers", "timer");
+    let mut timers = untried(None, "timers");
     let none = record(index, Ok(b"no timer".to_vec()));
     timers.calls = old.timers.len().max(new.timers.len()) as u64;
     let mut pairs =
@@ -60,14 +62,14 @@ pub(super) fn compare(
         first = Some(Difference {
             index,
             what: Differing::State,
-            is_failure: false,
-            call: String::new(),
-            place: String::new(),
             old: "that of the active module".to_owned(),
             new: "another state".to_owned(),
+            ..Difference::default()
         });
     }
-    first.iter().for_each(|found| timers.add(found));
+    if let Some(found) = &first {
+        add_to_function(&mut timers, found);
+    }
     Ok(vec![queries, timers])
 }
 

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use rkv_api::switch::Comparison;
 use rkv_machine::{Earlier, Handled, MachineCopy};
 use rkv_state::{Command, Rules, Saved, Setup};
 use rkv_types::{LogIndex, TrapKind};
 use rkv_wire::Reply;
 
-use super::comparison::{Comparison, Record};
+use super::comparison::{Record, add_results};
 use super::in_ms;
 use super::takeover::differ;
 use crate::sandbox::Sandbox;
@@ -63,7 +64,7 @@ fn compare(
             refused.insert(handled.context.index);
         }
         if let Some(old) = expected.next() {
-            comparison.add(old, handled.into());
+            add_results(comparison, old, handled.into());
         }
         true
     });

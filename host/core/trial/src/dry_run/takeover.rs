@@ -2,7 +2,7 @@
 //! exists at a time.
 
 use rkv_machine::MachineError;
-use rkv_schema::{Outlook, Service};
+use rkv_schema::{ActivationPlan, Service};
 use rkv_state::{Proof, Refusal, Saved, Setup, StateError};
 use rkv_types::clock::Time;
 use rkv_types::{Description, TrapKind};
@@ -17,20 +17,24 @@ pub(super) fn run(
     saved: Option<&Saved>,
     position: Position,
 ) -> Result<DryRun, MachineError> {
-    let mut tried = DryRun {
-        stored: setup.module.description().stored,
-        state_bytes: saved.map_or(0, Saved::bytes),
-        ..DryRun::default()
-    };
+    let mut tried = DryRun::default();
+    tried.report.stored = setup.module.description().stored;
+    tried.report.state_bytes = saved.map_or(0, Saved::bytes);
     let migrated = Sandbox::activate(setup, saved.cloned(), position)
         .and_then(|mut sandbox| Ok((sandbox.save()?, sandbox.state.usage().memory_bytes)));
     let mut refused = None;
     match migrated {
         Ok((migrated, memory_bytes)) => {
-            (tried.migrated_bytes, tried.memory_bytes) = (migrated.bytes(), memory_bytes);
-            tried.state_changed = saved.map_or(Ok(false), |saved| differ(saved, &migrated))?;
-            match outlook(saved, &migrated, position.1.time) {
-                Ok(tables) => tried.tables = tables,
+            tried.report.migrated_bytes = migrated.bytes();
+            tried.report.memory_bytes = memory_bytes;
+            tried.report.state_changed =
+                saved.map_or(Ok(false), |saved| differ(saved, &migrated))?;
+            match plan(saved, &migrated, position.1.time) {
+                Ok(None) => {}
+                Ok(Some(plan)) => {
+                    tried.report.tables = Some(plan.outlook);
+                    tried.broken_calls = plan.broken_calls;
+                }
                 Err(error) => refused = Some((Cause::Refused, error.to_string())),
             }
             if let Err(error) = read_back(setup, &migrated) {
@@ -59,8 +63,8 @@ pub(super) fn run(
             tried.failure = Some(failure);
         }
     }
-    tried.accepted = refused.is_none();
-    (tried.cause, tried.reason) = refused.unzip();
+    tried.report.accepted = refused.is_none();
+    (tried.cause, tried.report.reason) = refused.unzip();
     Ok(tried)
 }
 
@@ -68,12 +72,12 @@ fn has_tables(state: &Saved) -> bool {
     state.description().speaks(rkv_schema::PROTOCOL)
 }
 
-/// What a module with tables did when it took over the state `before`. `None` for other modules.
-fn outlook(
+/// The effects of a service taking over the state `before`. `None` for other modules.
+fn plan(
     before: Option<&Saved>,
     after: &Saved,
     now: Time,
-) -> Result<Option<Outlook>, rkv_schema::Error> {
+) -> Result<Option<ActivationPlan>, rkv_schema::Error> {
     let open = |state: &Saved| {
         let map = state.map().filter(|_| has_tables(state));
         map.map(|(view, _)| Service::open(view))
@@ -83,8 +87,8 @@ fn outlook(
     };
     // A module that has broken the protocol must still be replaceable.
     let before = before.and_then(open).and_then(Result::ok);
-    match Outlook::between(before.as_ref(), &after, now) {
-        Err(rkv_schema::Error::Broken(_)) => Outlook::between(None, &after, now).map(Some),
+    match ActivationPlan::between(before.as_ref(), &after, now) {
+        Err(rkv_schema::Error::Broken(_)) => ActivationPlan::between(None, &after, now).map(Some),
         compared => compared.map(Some),
     }
 }

@@ -1,8 +1,8 @@
 //! Tries a plain rollback: the active module takes over a state that the new module has written.
 
+use rkv_api::switch::WayBack;
 use rkv_machine::MachineError;
 use rkv_state::{Call, Saved, StateError};
-use serde::Serialize;
 
 use super::takeover::refusal;
 use super::{Live, Trial};
@@ -11,18 +11,6 @@ use crate::stop::Deadline;
 
 /// A job of a service takes one step in each tick.
 const MAX_TICKS: usize = 20;
-
-/// Whether the active module could return without its rollback state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct WayBackReport {
-    /// Whether the active module has taken over the state of the new module.
-    pub works: bool,
-    /// Why it has not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-    /// The commands that the new module had run on that state.
-    pub commands: u64,
-}
 
 /// What the new module writes before the rollback.
 pub(super) enum Written {
@@ -36,7 +24,7 @@ pub(super) fn try_it(
     trial: &Trial,
     live: &Live,
     written: Written,
-) -> Result<WayBackReport, MachineError> {
+) -> Result<WayBack, MachineError> {
     let (mut position, mut commands) = (trial.position, 0);
     let go_back = || {
         let state = match written {
@@ -61,7 +49,7 @@ pub(super) fn try_it(
         }
         Err(error) => Some(refusal(error)?.failure().message),
     };
-    Ok(WayBackReport {
+    Ok(WayBack {
         works: reason.is_none(),
         reason,
         commands,

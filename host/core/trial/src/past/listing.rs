@@ -2,8 +2,9 @@
 
 use openraft::EntryPayload;
 use rkv_auth::Kind as Change;
+use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{Operation, Outcome, TxnRequest, TxnResponse};
-use rkv_kv_api::{Message, command, prefix_end, reply};
+use rkv_kv_api::{Message, prefix_end, reply};
 use rkv_machine::Machines;
 use rkv_schema::{END_USER, OPERATOR, VISITOR};
 use rkv_wire::{Activation, Command, Entry, Proposal, Reply, StateSource};
@@ -92,7 +93,7 @@ fn speaks(machines: &Machines, machine: &str, protocol: &str) -> bool {
     found.is_some_and(|(_, handle)| handle.view().speaks(protocol) == Some(true))
 }
 
-fn of_store(machines: &Machines, machine: &str, command: &Command) -> Option<command::Kind> {
+fn of_store(machines: &Machines, machine: &str, command: &Command) -> Option<Kind> {
     let bytes = speaks(machines, machine, rkv_kv_api::PROTOCOL).then_some(&command.bytes[..])?;
     rkv_kv_api::Command::decode(bytes).ok()?.kind
 }
@@ -103,10 +104,10 @@ pub(super) fn function<'a>(machines: &Machines, machine: &str, command: &'a Comm
         return "(change of rows by an operator)";
     }
     match of_store(machines, machine, command) {
-        Some(command::Kind::Put(_) | command::Kind::PutAll(_)) => "put",
-        Some(command::Kind::DeleteRange(_) | command::Kind::DeletePart(_)) => "delete",
-        Some(command::Kind::Txn(_)) => "txn",
-        Some(command::Kind::Add(_)) => "incr",
+        Some(Kind::Put(_) | Kind::PutAll(_)) => "put",
+        Some(Kind::DeleteRange(_) | Kind::DeletePart(_)) => "delete",
+        Some(Kind::Txn(_)) => "txn",
+        Some(Kind::Add(_)) => "incr",
         Some(_) => "(leases and history)",
         None if speaks(machines, machine, rkv_schema::PROTOCOL) => {
             rkv_state::function_of(None, &command.bytes)
@@ -148,7 +149,7 @@ struct Touched {
 
 impl Touched {
     /// `None` if the command is not about keys, or has written none.
-    fn of(command: &command::Kind, reply: &Reply) -> Option<Self> {
+    fn of(command: &Kind, reply: &Reply) -> Option<Self> {
         let reply = match reply {
             Reply::Response(bytes) => rkv_kv_api::Reply::decode(&bytes[..]).ok(),
             _ => None,
@@ -160,30 +161,26 @@ impl Touched {
             Some(reply::Kind::DeletePart(done)) => done.deleted,
             _ => 0,
         };
+        let revoke = |id| format!("revoke the lease {id}");
         match (command, &reply) {
-            (command::Kind::Put(put), _) => this.add("put", (&put.key, &[]), 1),
-            (command::Kind::Add(add), _) => this.add("incr", (&add.key, &[]), 1),
-            (command::Kind::PutAll(all), _) => all
-                .puts
-                .iter()
-                .for_each(|put| this.add("put", (&put.key, &[]), 1)),
-            (command::Kind::DeleteRange(delete), _) => {
+            (Kind::Put(put), _) => this.add("put", (&put.key, &[]), 1),
+            (Kind::Add(add), _) => this.add("incr", (&add.key, &[]), 1),
+            (Kind::PutAll(all), _) => {
+                for put in &all.puts {
+                    this.add("put", (&put.key, &[]), 1);
+                }
+            }
+            (Kind::DeleteRange(delete), _) => {
                 this.add("delete", (&delete.key, &delete.range_end), deleted)
             }
-            (command::Kind::DeletePart(delete), _) => {
+            (Kind::DeletePart(delete), _) => {
                 this.add("delete", (&delete.key, &delete.range_end), deleted)
             }
-            (command::Kind::Txn(txn), Some(reply::Kind::Txn(done))) => this.add_txn(txn, done),
-            (command::Kind::Txn(_), _) => this.operations.push("txn".to_owned()),
-            (command::Kind::Revoke(lease), _) => this
-                .operations
-                .push(format!("revoke the lease {}", lease.id)),
-            (command::Kind::EndLease(lease), _) if !lease.is_poll => this
-                .operations
-                .push(format!("revoke the lease {}", lease.id)),
-            (command::Kind::Compact(_), _) => {
-                this.operations.push("compact the history".to_owned())
-            }
+            (Kind::Txn(txn), Some(reply::Kind::Txn(done))) => this.add_txn(txn, done),
+            (Kind::Txn(_), _) => this.operations.push("txn".to_owned()),
+            (Kind::Revoke(lease), _) => this.operations.push(revoke(lease.id)),
+            (Kind::EndLease(lease), _) if !lease.is_poll => this.operations.push(revoke(lease.id)),
+            (Kind::Compact(_), _) => this.operations.push("compact the history".to_owned()),
             _ => {}
         }
         this.keys.take_if(|_| !is_done);

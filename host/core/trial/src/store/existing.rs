@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use rkv_api::switch::ExistingKeys;
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{KeyValue, PutRequest, RangeRequest};
 use rkv_kv_api::{answer, prefix_end, query};
-use serde::Serialize;
 
 use super::PREFIX;
 use super::session::{Miss, Session, Tried, ensure};
@@ -20,15 +20,6 @@ const MAX_READS: usize = 2_000;
 
 /// The most refusals that a report lists.
 const MAX_LISTED: usize = 5;
-
-/// What the trial has done with the keys that the store had.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct ExistingKeys {
-    /// The number of keys that were tried, each from another prefix.
-    pub tried: usize,
-    /// The first keys whose present value or whose deletion the module refuses, each with the refusal.
-    pub refused: Vec<String>,
-}
 
 /// One key from each folder, the shallow folders first. A folder is a prefix that ends with a slash. A key outside of all
 /// folders stands for itself, but only the first few do.
@@ -121,7 +112,7 @@ pub(super) fn change(store: &mut Session, pairs: &[KeyValue], report: &mut Exist
             // The rule for a later key may read this one. The same put was judged above.
             let _ = store.send(Kind::Put(put), "put");
         }
-        report.tried += usize::from(is_of_user && changed != Err(Miss::Untried));
+        report.tried += u64::from(is_of_user && changed != Err(Miss::Untried));
         match changed {
             Err(Miss::Refuses(text)) if is_of_user && report.refused.len() < MAX_LISTED => {
                 report.refused.push(named(text));

@@ -17,12 +17,11 @@ mod words;
 
 use std::time::Duration;
 
+use rkv_api::switch::{ExistingKeys, PartReport, PartResult, StoreReport};
 use rkv_state::{Saved, Setup};
-use serde::Serialize;
 
 use crate::sandbox::{Position, Sandbox};
 use crate::stop::Deadline;
-pub use existing::ExistingKeys;
 use handover::Handover;
 use session::{Miss, Session, Tried};
 
@@ -38,59 +37,6 @@ const MAX_SNAPSHOT_BYTES: u64 = 64 << 20;
 
 const TAKEOVER: &str = "takeover";
 pub(crate) const ROLLBACK: &str = "rollback";
-
-/// The results of the trial of a store.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct StoreReport {
-    /// Each part of the store, in the order of the trial.
-    pub parts: Vec<PartReport>,
-    /// The keys of the present state that were tried.
-    pub existing: ExistingKeys,
-    /// Why the trial on the present state has ended early.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-    /// The first error that the module has logged, if a part has failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub logged: Option<String>,
-}
-
-/// The result for one part of the store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct PartReport {
-    /// The part, such as `watch`.
-    pub name: &'static str,
-    /// How the part has done.
-    pub result: PartResult,
-    /// The request that has not worked, and its answer.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub detail: Option<String>,
-}
-
-/// How a part of the store has done. Of the results on two states, the later one in this list counts. So a full quota in
-/// the present state is no fault, if the part works on an empty state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum PartResult {
-    /// The trial had ended before, for its time limit or after several traps.
-    Untried,
-    /// The part does not work in the active module either.
-    Unchanged,
-    /// The module refuses a request that the part needs.
-    Refuses,
-    /// All answers are as expected.
-    Works,
-    /// An answer or an event is not that of the store.
-    Differs,
-    /// The module traps, loses keys, or keeps them beyond their time.
-    Fails,
-}
-
-impl PartResult {
-    /// Whether the module may have disabled the part.
-    pub fn stops(self) -> bool {
-        !matches!(self, Self::Works | Self::Unchanged)
-    }
-}
 
 /// A module that is to be tried as a store.
 #[derive(Debug, Clone, Copy)]
@@ -144,14 +90,8 @@ impl StoreTrial<'_> {
 
     /// How a put or a get fails on a copy of `present`, unless the active module fails too.
     pub(crate) fn breaks_puts(self, present: &Saved) -> Option<String> {
-        let deadline = Deadline::after(LONGEST);
-        let (run, start) = (
-            Run {
-                trial: self,
-                deadline,
-            },
-            Handover::untouched(Some(present.clone()), self.position),
-        );
+        let run = Run::start(self);
+        let start = Handover::untouched(Some(present.clone()), self.position);
         let failure = |setup| match run.arrive(setup, start.clone(), PREFIX) {
             Err(Miss::Fails(text)) => Some(text),
             _ => None,
@@ -181,7 +121,7 @@ impl StoreTrial<'_> {
                 Err(Miss::Refuses(text)) => (PartResult::Refuses, Some(text)),
             };
             PartReport {
-                name,
+                name: name.to_owned(),
                 result,
                 detail,
             }
@@ -191,10 +131,7 @@ impl StoreTrial<'_> {
 
     /// One run. Only one instance exists at a time.
     fn play(self, start: Option<&Saved>, existing: &mut ExistingKeys) -> Results {
-        let run = Run {
-            trial: self,
-            deadline: Deadline::after(LONGEST),
-        };
+        let run = Run::start(self);
         let first = run.left_by_active(start);
         let mut store = match run.open(self.new, &first) {
             Ok(store) => store,
@@ -233,7 +170,12 @@ struct Run<'a> {
     deadline: Deadline,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn start(trial: StoreTrial<'a>) -> Self {
+        let deadline = Deadline::after(LONGEST);
+        Self { trial, deadline }
+    }
+
     fn session(&self, sandbox: Sandbox) -> Session {
         Session::new(sandbox, self.trial.caller, self.deadline)
     }

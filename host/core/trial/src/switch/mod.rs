@@ -16,7 +16,7 @@ use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
 use crate::check::{self, Check, Checked, Style, Subject};
-use crate::dry_run::{DryRun, Live, Trial};
+use crate::dry_run::{DryRun, Live, Trial, objections};
 use crate::stop::{is_abandoned, on_own_thread};
 
 /// The least memory that a try needs, unless the module's limit is lower.
@@ -140,7 +140,9 @@ async fn try_now(
             || limits.memory_bytes < active.limits.memory_bytes
     });
     if options.extent == Extent::Limits && !is_lowered {
-        return Ok(DryRun::of_nothing());
+        let mut nothing = DryRun::default();
+        nothing.report.accepted = true;
+        return Ok(nothing);
     }
     // Compiling can take long, so no memory is reserved meanwhile.
     let handle = machine.clone();
@@ -202,7 +204,8 @@ fn run(mut trial: Trial, options: &Options, registry: &Registry) -> Result<DryRu
         None if found.is_blind => found.throwing.clear(),
         _ => {}
     }
-    tried.add_check(found);
+    tried.report.stops.extend(objections::of_check(&found));
+    tried.report.check = Some(found.text);
     Ok(tried)
 }
 

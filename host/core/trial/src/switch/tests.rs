@@ -1,6 +1,7 @@
 //! Tries switches on machines that apply a log by hand.
 
 use openraft::entry::RaftEntry;
+use rkv_api::switch::Coverage;
 use rkv_guest_tools::{guest, link_compiled};
 use rkv_machine::NodeMemory;
 use rkv_wasm::Engine;
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::past::{Host, Scratch};
-use crate::{Cause, Coverage, Ground};
+use crate::{Cause, Ground};
 
 /// Enough for all tests of this process at once.
 const TOTAL_BYTES: u64 = 64 << 30;
@@ -213,7 +214,7 @@ async fn a_fuel_limit_at_which_every_put_fails_stops_the_store() {
     let mut store = node.activate(rkv_bundled::KV).await;
     let tried = node.tried(&store, checking(&[])).await;
     assert_eq!(
-        (grounds(&tried), tried.coverage, tried.check),
+        (grounds(&tried), tried.coverage, tried.report.check),
         (vec![], Coverage::Empty, None)
     );
     for (fuel, expected) in [(100_000_000, &[][..]), (1_000, &[Ground::Limits])] {

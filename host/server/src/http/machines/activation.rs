@@ -1,20 +1,21 @@
-//! The routes that switch a machine's module. They translate parameters into a [`Request`], and decide nothing.
+//! The routes that switch a machine's module, or try to. They translate parameters into a [`Request`], and decide nothing.
 
 use std::sync::Arc;
 
 use axum::Json;
 use bytes::Bytes;
+use rkv_api::switch::Outcome;
 use rkv_raft::RaftMachine;
-use rkv_switch::{Checks, Outcome, REPLAYED_COMMANDS, Request, Switch, SwitchError, WantedLimits};
+use rkv_switch::{Checks, REPLAYED_COMMANDS, Relation, Request, Switch, SwitchError, WantedLimits};
 use rkv_types::{Limits, ModuleId};
 
-use super::modules::find_module;
+use super::modules::{find_module, find_uploaded};
 use crate::admin;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
-use crate::http::common::target::Target;
+use crate::http::common::target::{Id, Target};
 use crate::problems::{Asked, objected};
-use crate::request::Problem;
+use crate::request::{DryRunView, Problem};
 
 /// The maximum number of commands that a dry run replays.
 pub(crate) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
@@ -44,14 +45,22 @@ pub(crate) async fn upgrade_store(
     let modules = api.admin.switches.modules.clone();
     let work = async move { modules.upload(Bytes::from_static(rkv_bundled::KV)).await };
     let (bundled, _) = api.admin.finish("upload", work).await?;
-    let main = Arc::clone(&api.consensus.main);
-    carry_out(
-        &api,
-        main,
-        Switch::UpgradeStore(bundled.module),
-        &parameters,
-    )
-    .await
+    let switch = Switch::UpgradeStore(bundled.module);
+    carry_out(&api, Arc::clone(&api.consensus.main), switch, &parameters).await
+}
+
+pub(crate) async fn dry_run(
+    api: Api,
+    Target(machine): Target,
+    Id(id): Id,
+    parameters: Parameters,
+) -> Result<Json<DryRunView>, Problem> {
+    machine.wait_loaded().await?;
+    let module = find_uploaded(&api, &id).await?;
+    let request = request_of(&api, Switch::Activate(module), &parameters)?;
+    let report = api.admin.dry_run(&machine, module, &request).await?;
+    let relation = Relation::of(module, &machine.handle);
+    Ok(Json(DryRunView::new(report, relation)))
 }
 
 pub(crate) async fn carry_out(
@@ -60,10 +69,8 @@ pub(crate) async fn carry_out(
     switch: Switch,
     parameters: &Parameters,
 ) -> Result<Json<Outcome>, Problem> {
-    let (request, switches) = (
-        request_of(api, switch, parameters)?,
-        api.admin.switches.clone(),
-    );
+    let request = request_of(api, switch, parameters)?;
+    let switches = api.admin.switches.clone();
     let work = async move { switches.switch(&machine, &request).await };
     answer(api.admin.finish("switch", work).await, switch, parameters).map(Json)
 }
@@ -165,11 +172,8 @@ pub(crate) fn activation(
     parameters: &Parameters,
     module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
 ) -> Result<Switch, Problem> {
-    let (module, state, from) = (
-        module_text(parameters)?,
-        parameters.text("state")?,
-        parameters.text("from")?,
-    );
+    let module = module_text(parameters)?;
+    let (state, from) = (parameters.text("state")?, parameters.text("from")?);
     let switch = match (state.as_deref(), from.as_deref()) {
         (None, None) => Ok(Switch::Activate as fn(ModuleId) -> Switch),
         (Some("reset"), None) => Ok(Switch::Reset as _),

@@ -7,16 +7,16 @@ use axum::http::HeaderMap;
 use axum::response::{Response, sse};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::stream;
+use rkv_api::text::Key;
+use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange};
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::common::Api;
-use crate::http::common::json::Key;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, failed, serve};
 use crate::http::common::target::Target;
 use crate::request::Problem;
-use rkv_raft::{EmittedEvent, EventId, EventNews, EventReader, KeyRange};
 
 pub(crate) async fn listen(
     api: Api,
@@ -103,7 +103,7 @@ impl Feed {
                 Some(EventNews::Events(events)) => self.ready = events.into(),
                 Some(EventNews::Missed(after)) => {
                     self.sent = Some(after);
-                    return Some(missed(after));
+                    return Some(Ok(missed(after)));
                 }
                 None => return Some(Ok(self.bookmark())),
             }
@@ -128,7 +128,7 @@ impl Feed {
 #[derive(Serialize)]
 struct Message<'a> {
     #[serde(flatten)]
-    key: Key<'a>,
+    key: Key,
     index: u64,
     time_ms: u64,
     #[serde(flatten)]
@@ -159,18 +159,9 @@ fn message(event: &EmittedEvent) -> Result<sse::Event, axum::Error> {
 }
 
 /// Reports that events up to `after` were dropped before they were sent.
-fn missed(after: EventId) -> Result<sse::Event, axum::Error> {
-    #[derive(Serialize)]
-    struct Missed {
-        after: String,
-    }
-    let after = after.to_string();
-    sse::Event::default()
-        .event("missed")
-        .id(&after)
-        .json_data(Missed {
-            after: after.clone(),
-        })
+fn missed(after: EventId) -> sse::Event {
+    let event = sse::Event::default().event("missed").id(after.to_string());
+    event.data(format!(r#"{{"after":"{after}"}}"#))
 }
 
 #[cfg(test)]
@@ -228,7 +219,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_gap_is_an_event_with_the_id_to_resume_from() {
-        let text = sent(missed("12.3".parse().unwrap()).unwrap()).await;
+        let text = sent(missed("12.3".parse().unwrap())).await;
         assert_eq!(
             text,
             "event: missed\nid: 12.3\ndata: {\"after\":\"12.3\"}\n\n"

@@ -2,7 +2,8 @@
 
 use axum::Json;
 use axum::response::Response;
-use rkv_switch::{KeptInfo, Outcome, Switch, SwitchError, Which};
+use rkv_api::switch::{KeptState, Outcome};
+use rkv_switch::{Switch, SwitchError, Which, kept_states};
 
 use super::activation::carry_out;
 use super::previous::{self, Source};
@@ -11,7 +12,10 @@ use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{Id, catch_up_machines};
 use crate::request::Problem;
 
-pub(crate) async fn list(api: Api, parameters: Parameters) -> Result<Json<Vec<KeptInfo>>, Problem> {
+pub(crate) async fn list(
+    api: Api,
+    parameters: Parameters,
+) -> Result<Json<Vec<KeptState>>, Problem> {
     let name = parameters.text("machine")?;
     catch_up_machines(&api).await?;
     let mut all = Vec::new();
@@ -20,7 +24,7 @@ pub(crate) async fn list(api: Api, parameters: Parameters) -> Result<Json<Vec<Ke
             .as_deref()
             .is_none_or(|name| name == machine.handle.name().as_str())
         {
-            all.extend(KeptInfo::all_of(&machine.handle).await);
+            all.extend(kept_states(&machine.handle).await);
         }
     }
     all.sort_by_key(|kept| kept.id);
@@ -33,18 +37,16 @@ pub(crate) async fn find(api: &Api, text: &str) -> Result<Which, Problem> {
 }
 
 /// Like [`find`], for a state that must not have ended.
-pub(crate) async fn find_state(api: &Api, text: &str) -> Result<(Which, KeptInfo), Problem> {
+pub(crate) async fn find_state(api: &Api, text: &str) -> Result<(Which, KeptState), Problem> {
     let which = find(api, text).await?;
     let id = which.state().map(|kept| kept.until);
-    let mut all = KeptInfo::all_of(&which.machine.handle).await.into_iter();
+    let mut all = kept_states(&which.machine.handle).await.into_iter();
     let info = all.find(|kept| Some(kept.id) == id);
-    Ok((
-        which,
-        info.ok_or_else(|| SwitchError::NoSuchKept(text.to_owned()))?,
-    ))
+    let info = info.ok_or_else(|| SwitchError::NoSuchKept(text.to_owned()))?;
+    Ok((which, info))
 }
 
-pub(crate) async fn show(api: Api, Id(id): Id) -> Result<Json<KeptInfo>, Problem> {
+pub(crate) async fn show(api: Api, Id(id): Id) -> Result<Json<KeptState>, Problem> {
     Ok(Json(find_state(&api, &id).await?.1))
 }
 
@@ -57,7 +59,7 @@ pub(crate) async fn restore(
     carry_out(&api, machine, Switch::Restore(id), &parameters).await
 }
 
-pub(crate) async fn delete(api: Api, Id(id): Id) -> Result<Json<KeptInfo>, Problem> {
+pub(crate) async fn delete(api: Api, Id(id): Id) -> Result<Json<KeptState>, Problem> {
     let ((which, _), switches) = (find_state(&api, &id).await?, api.admin.switches.clone());
     let work = async move { switches.delete_kept(&which).await };
     Ok(Json(api.admin.finish("delete-kept", work).await?))

@@ -6,6 +6,7 @@ pub(super) mod commands;
 pub(super) mod events;
 pub(super) mod kept;
 pub(super) mod modules;
+pub(super) mod overview;
 pub(super) mod previous;
 pub(super) mod routes;
 pub(super) mod state;

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use rkv_api::store::Item;
+use rkv_api::switch::{KeptState, Removal, RollbackPlan};
 use rkv_raft::RaftMachine;
 use rkv_schema::Service;
-use rkv_switch::KeptInfo;
-use rkv_trial::{RollbackPlan, RollbackReader};
+use rkv_trial::RollbackReader;
 use rkv_types::LogIndex;
 use serde::Serialize;
-use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::state;
 use crate::access::Needs;
-use crate::http::common::json::{Item, line};
+use crate::http::common::json::line;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{CATCH_UP_TIMEOUT, Target};
 use crate::http::common::{Api, export};
@@ -43,8 +43,8 @@ pub(crate) async fn discard(
 }
 
 /// The response to a request that has removed a state. It has a body only if the state is kept.
-pub(crate) fn discarded(kept: Option<KeptInfo>) -> Response {
-    let body = kept.map(|kept| Json(json!({ "kept": kept })));
+pub(crate) fn discarded(kept: Option<KeptState>) -> Response {
+    let body = kept.map(|kept| Json(Removal { kept }));
     body.map_or_else(|| ().into_response(), IntoResponse::into_response)
 }
 
@@ -71,14 +71,8 @@ async fn open(
         return Ok((reader, permit));
     }
     let (name, module) = (machine.handle.name(), reader.description());
-    let id = id
-        .or(machine
-            .handle
-            .view()
-            .previous
-            .as_ref()
-            .map(|kept| kept.until))
-        .unwrap_or_default();
+    let previous = machine.handle.view().previous.clone();
+    let id = id.or(previous.map(|kept| kept.until)).unwrap_or_default();
     let way_out = if module.speaks(rkv_kv_api::PROTOCOL) {
         format!("`rkv kept export {id}` and GET /kept/{id}/keys return its keys")
     } else if module.speaks(rkv_schema::PROTOCOL) {
@@ -92,12 +86,8 @@ async fn open(
         "that state of {name} belongs to the module `{}`, which has no {content}: {way_out}",
         module.name
     );
-    Err(Problem::new(
-        StatusCode::CONFLICT,
-        "conflict",
-        "Conflict",
-        detail,
-    ))
+    let status = StatusCode::CONFLICT;
+    Err(Problem::new(status, "conflict", "Conflict", detail))
 }
 
 pub(crate) async fn rows(
@@ -126,7 +116,9 @@ pub(crate) async fn rows_of(
     let opened = open(&api, &source, &parameters, (rkv_schema::PROTOCOL, "tables")).await?;
     let check = move || {
         let service = Service::open(opened.0.map().unwrap_or_default())?;
-        table.iter().try_for_each(|it| service.expect_table(it))?;
+        table
+            .iter()
+            .try_for_each(|name| service.expect_table(name))?;
         Ok::<_, Problem>((service, table, opened))
     };
     let (service, table, opened) = export::blocking(check).await?;
@@ -143,9 +135,9 @@ pub(crate) async fn keys_of(
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     #[derive(Serialize)]
-    struct Line<'a> {
+    struct Line {
         #[serde(flatten)]
-        item: Item<'a>,
+        item: Item,
         #[serde(skip_serializing_if = "Option::is_none")]
         ttl: Option<i64>,
     }
@@ -160,8 +152,17 @@ pub(crate) async fn keys_of(
     Ok(export::stream(api, move |out| {
         let _permit = permit;
         loop {
-            for kv in &page.kvs {
-                let (item, ttl) = (kv.into(), leases.get(&kv.lease).copied());
+            for kv in page.kvs.drain(..) {
+                let ttl = leases.get(&kv.lease).copied();
+                let item = Item {
+                    key: kv.key.into(),
+                    value: kv.value.into(),
+                    size: None,
+                    revision: kv.mod_revision,
+                    create_revision: kv.create_revision,
+                    version: kv.version,
+                    lease: kv.lease,
+                };
                 out.write_all(line(&Line { item, ttl }).as_bytes())?;
             }
             let Some(rest) = &page.next else {

@@ -1,12 +1,12 @@
 //! `/machines/{machine}/state`: the raw pairs of a stored machine.
 
 use axum::Json;
-use axum::response::{IntoResponse, Response};
+use rkv_api::machines::{Pair, PairPage};
+use rkv_api::text::Value;
 use rkv_raft::RaftMachine;
-use serde::Serialize;
 
 use crate::functions::pairs;
-use crate::http::common::json::{Key, Value, Values, preview};
+use crate::http::common::json::{Values, preview};
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::Target;
 use crate::machines::Consistency;
@@ -15,23 +15,6 @@ use crate::request::Problem;
 /// The default and the maximum number of pairs in a page.
 const DEFAULT_PAIRS: u32 = 100;
 const MAX_PAIRS: u32 = 10_000;
-
-#[derive(Serialize)]
-struct Pair<'a> {
-    #[serde(flatten)]
-    key: Key<'a>,
-    #[serde(flatten)]
-    value: Option<Value<'a>>,
-    /// The size of the whole value in bytes.
-    size: usize,
-}
-
-#[derive(Serialize)]
-struct Page<'a> {
-    items: Vec<Pair<'a>>,
-    /// Whether a request with the last key as `after` finds more.
-    more: bool,
-}
 
 pub(crate) fn page_size(parameters: &Parameters) -> Result<usize, Problem> {
     Ok(parameters.limit()?.unwrap_or(DEFAULT_PAIRS).min(MAX_PAIRS) as usize)
@@ -53,7 +36,7 @@ pub(crate) async fn catch_up(
 pub(crate) async fn browse(
     Target(machine): Target,
     parameters: Parameters,
-) -> Result<Response, Problem> {
+) -> Result<Json<PairPage>, Problem> {
     let (prefix, after) = (parameters.bytes("prefix"), parameters.bytes("after"));
     let (most, values) = (
         page_size(&parameters)?,
@@ -62,15 +45,15 @@ pub(crate) async fn browse(
     catch_up(&machine, &parameters).await?;
     let prefix = prefix.unwrap_or_default();
     let (pairs, more) = pairs(&machine, &prefix, after.as_deref(), most).await?;
-    let items = pairs.iter().map(|(key, value)| Pair {
-        key: key.as_slice().into(),
-        size: value.len(),
+    let items = pairs.into_iter().map(|(key, value)| Pair {
+        key: key.into(),
+        size: value.len() as u64,
         value: match values {
-            Values::None => None,
-            Values::Preview(bytes) => Some(preview(value, bytes).into()),
-            Values::Whole => Some(value.as_slice().into()),
+            Values::None => Value::default(),
+            Values::Preview(bytes) => preview(&value, bytes).into(),
+            Values::Whole => value.into(),
         },
     });
     let items = items.collect();
-    Ok(Json(Page { items, more }).into_response())
+    Ok(Json(PairPage { items, more }))
 }

@@ -4,12 +4,12 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::StatusCode;
+use rkv_api::services::{self, Audience, Key, NewIssuer};
 use rkv_auth::{
     Auth, AuthError, Issuer, Kind, NamedIssuer, Origins, PublicKey, is_origin, is_prefix,
 };
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::access::{AccessError, NO_KEYS, discover, keys_of};
 use crate::http::common::Api;
@@ -25,73 +25,45 @@ const MAX_ITEMS: usize = 100;
 /// The longest URL, audience or name of a claim, in bytes.
 const MAX_TEXT_BYTES: usize = 512;
 
-/// A setting that is left out keeps its present value.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewIssuer {
-    issuer: Option<String>,
-    audience: Option<Audience>,
-    machines: Option<Vec<String>>,
-    claims: Option<Vec<String>>,
-    subject_claim: Option<String>,
-    /// A JWK set, instead of discovery.
-    jwks: Option<Value>,
-    jwks_url: Option<String>,
-    /// Returns from `jwks` or `jwks_url` to discovery.
-    #[serde(default)]
-    discovery: bool,
-    /// Gives the name of a removed issuer to another provider.
-    #[serde(default)]
-    force: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "`audience` is a text or a list of texts")]
-enum Audience {
-    One(String),
-    /// Empty for tokens without `aud`.
-    List(Vec<String>),
-}
-
-impl NewIssuer {
-    /// The issuer `known` with these settings, and the new JWK set if that is fixed.
-    fn applied_to(self, known: Option<&Issuer>) -> Result<(Issuer, Option<Value>), Problem> {
-        let is_complete =
-            self.issuer.is_some() && self.audience.is_some() && self.machines.is_some();
-        if known.is_none() && !is_complete {
+/// The issuer `known` with the settings `new`, and the new JWK set if that is fixed.
+fn apply_settings(
+    new: NewIssuer,
+    known: Option<&Issuer>,
+) -> Result<(Issuer, Option<Value>), Problem> {
+    let is_complete = new.issuer.is_some() && new.audience.is_some() && new.machines.is_some();
+    if known.is_none() && !is_complete {
+        return Err(Problem::bad_request(
+            "a new issuer needs `issuer`, `audience` and `machines` (--issuer, --audience and --machine)",
+        ));
+    }
+    let sources = [new.jwks.is_some(), new.jwks_url.is_some(), new.discovery];
+    let mut issuer = known.cloned().unwrap_or_default();
+    match sources.iter().filter(|is_given| **is_given).count() {
+        0 if known.is_some() => {}
+        0 | 1 => (issuer.is_discovered, issuer.keys_url) = (new.jwks.is_none(), new.jwks_url),
+        _ => {
             return Err(Problem::bad_request(
-                "a new issuer needs `issuer`, `audience` and `machines` (--issuer, --audience and --machine)",
+                "give only one of `jwks`, `jwks_url` and `discovery`",
             ));
         }
-        let sources = [self.jwks.is_some(), self.jwks_url.is_some(), self.discovery];
-        let mut issuer = known.cloned().unwrap_or_default();
-        match sources.iter().filter(|is_given| **is_given).count() {
-            0 if known.is_some() => {}
-            0 | 1 => (issuer.is_discovered, issuer.keys_url) = (self.jwks.is_none(), self.jwks_url),
-            _ => {
-                return Err(Problem::bad_request(
-                    "give only one of `jwks`, `jwks_url` and `discovery`",
-                ));
-            }
-        }
-        let audiences = match self.audience {
-            Some(Audience::One(only)) => vec![only],
-            Some(Audience::List(all)) => all,
-            None => issuer.audiences().map(str::to_owned).collect(),
-        };
-        issuer.url = self.issuer.unwrap_or(issuer.url);
-        issuer.machines = self.machines.unwrap_or(issuer.machines);
-        issuer.claims = self.claims.unwrap_or(issuer.claims);
-        issuer.subject_claim = self
-            .subject_claim
-            .or(issuer.subject_claim)
-            .filter(|claim| claim != "sub");
-        expect_limits(&issuer, &audiences)?;
-        let mut audiences = audiences.into_iter();
-        issuer.audience = audiences.next().unwrap_or_default();
-        issuer.other_audiences = audiences.collect();
-        Ok((issuer, self.jwks))
     }
+    let audiences = match new.audience {
+        Some(Audience::One(only)) => vec![only],
+        Some(Audience::List(all)) => all,
+        None => issuer.audiences().map(str::to_owned).collect(),
+    };
+    issuer.url = new.issuer.unwrap_or(issuer.url);
+    issuer.machines = new.machines.unwrap_or(issuer.machines);
+    issuer.claims = new.claims.unwrap_or(issuer.claims);
+    issuer.subject_claim = new
+        .subject_claim
+        .or(issuer.subject_claim)
+        .filter(|claim| claim != "sub");
+    expect_limits(&issuer, &audiences)?;
+    let mut audiences = audiences.into_iter();
+    issuer.audience = audiences.next().unwrap_or_default();
+    issuer.other_audiences = audiences.collect();
+    Ok((issuer, new.jwks))
 }
 
 fn expect_limits(issuer: &Issuer, audiences: &[String]) -> Result<(), Problem> {
@@ -131,12 +103,12 @@ fn expect_same_people(auth: &Auth, name: &str, issuer: &Issuer) -> Result<(), Pr
 }
 
 pub(crate) fn prefix(text: String) -> Result<String, Problem> {
-    match is_prefix(&text) {
-        true => Ok(text),
-        false => Err(Problem::bad_request(format!(
-            "`{text:.200}` cannot be the prefix of end users: use 1 to 64 small letters, digits, _ and -"
-        ))),
+    if is_prefix(&text) {
+        return Ok(text);
     }
+    Err(Problem::bad_request(format!(
+        "`{text:.200}` cannot be the prefix of end users: use 1 to 64 small letters, digits, _ and -"
+    )))
 }
 
 async fn read<T: DeserializeOwned>(api: &Api, body: Body, form: &str) -> Result<T, Problem> {
@@ -145,25 +117,33 @@ async fn read<T: DeserializeOwned>(api: &Api, body: Body, form: &str) -> Result<
         .map_err(|error| Problem::bad_request(format!("the body is {form}: {error}")))
 }
 
-fn view(name: &str, issuer: &Issuer) -> Value {
-    let key = |key: &PublicKey| json!({ "kid": key.id, "alg": key.algorithm });
-    json!({
-        "name": name,
-        "issuer": issuer.url,
-        "audience": issuer.audience,
-        "audiences": issuer.audiences().collect::<Vec<_>>(),
-        "machines": issuer.machines,
-        "claims": issuer.claims,
-        "subject_claim": issuer.identifying_claim(),
-        "jwks_url": issuer.keys_url,
-        "discovery": issuer.is_discovered,
-        "keys": issuer.keys.iter().map(key).collect::<Vec<_>>(),
-    })
+fn view(name: &str, issuer: &Issuer) -> services::Issuer {
+    let key = |key: &PublicKey| Key {
+        kid: key.id.clone(),
+        alg: key.algorithm.clone(),
+    };
+    services::Issuer {
+        name: name.to_owned(),
+        issuer: issuer.url.clone(),
+        audience: issuer.audience.clone(),
+        audiences: issuer.audiences().map(str::to_owned).collect(),
+        machines: issuer.machines.clone(),
+        claims: issuer.claims.clone(),
+        subject_claim: issuer.identifying_claim().to_owned(),
+        jwks_url: issuer.keys_url.clone(),
+        discovery: issuer.is_discovered,
+        keys: issuer.keys.iter().map(key).collect(),
+    }
 }
 
-pub(crate) async fn issuers(api: Api) -> Json<Vec<Value>> {
+pub(crate) async fn issuers(api: Api) -> Json<Vec<services::Issuer>> {
     let auth = api.access.current().await;
-    Json(auth.issuers.iter().map(|it| view(it.0, it.1)).collect())
+    Json(
+        auth.issuers
+            .iter()
+            .map(|(name, issuer)| view(name, issuer))
+            .collect(),
+    )
 }
 
 pub(crate) async fn add_issuer(
@@ -171,13 +151,13 @@ pub(crate) async fn add_issuer(
     Path(name): Path<String>,
     AccessChange(command): AccessChange,
     body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<services::Issuer>, Problem> {
     let form = r#"{"issuer": URL, "audience": "..." or [...], "machines": [...]}, and may have "claims", "subject_claim", and "jwks" or "jwks_url""#;
     let new: NewIssuer = read(&api, body, form).await?;
     let name = prefix(name)?;
     let auth = api.access.current().await;
     let force = new.force;
-    let (mut issuer, fixed) = new.applied_to(auth.issuers.get(&name))?;
+    let (mut issuer, fixed) = apply_settings(new, auth.issuers.get(&name))?;
     // Without authentication, anyone could make this node fetch a URL.
     if !auth.enabled {
         return Err(AccessError::from(AuthError::EndUsersNeedAuth).into());
@@ -196,7 +176,7 @@ pub(crate) async fn add_issuer(
 
 async fn first_keys(issuer: &Issuer, fixed: Option<Value>) -> Result<Vec<PublicKey>, Problem> {
     if let Some(set) = fixed {
-        let keys = keys_of(&set).and_then(|it| (!it.is_empty()).then_some(it).ok_or(NO_KEYS));
+        let keys = keys_of(&set).and_then(|keys| (!keys.is_empty()).then_some(keys).ok_or(NO_KEYS));
         return keys.map_err(|reason| Problem::bad_request(format!("jwks: {reason}")));
     }
     let detail = match Box::pin(discover(issuer)).await {

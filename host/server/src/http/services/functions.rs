@@ -70,15 +70,17 @@ pub(crate) async fn query(
     request: Request,
 ) -> Result<Response, Problem> {
     let is_live = parameters.flag("watch")?;
-    let body = match is_live {
-        true => ("the live query", max_live_arguments(&api)),
-        false => ("the query", api.limits.max_body_bytes),
+    let body = if is_live {
+        ("the live query", max_live_arguments(&api))
+    } else {
+        ("the query", api.limits.max_body_bytes)
     };
     let (call, arguments) = receive(&api, (machine, (Kind::Query, name)), request, body).await?;
     let consistency = parameters.consistency()?;
     if is_live {
         parameters.exclude(&["consistency"], "watch=true")?;
-        return live::query(&api, (call, arguments), id, foreign.map(|it| it.0)).await;
+        let foreign = foreign.map(|Extension(foreign)| foreign);
+        return live::query(&api, (call, arguments), id, foreign).await;
     }
     let json = api.functions.query(call, arguments, consistency).await?;
     Ok((JSON, json).into_response())

@@ -65,7 +65,7 @@ async fn stream(
         }
         let keep_alive = || Event::default().comment("");
         let next = tokio::select! {
-            result = live.next() => result.map(|it| event(&mask, it)),
+            result = live.next() => result.map(|result| event(&mask, result)),
             Ok(()) = rights.changed() => live.results.expect_right().map(|()| keep_alive()).map_err(Problem::from),
             () = sleep(KEEP_ALIVE) => live.results.expect_right().map(|()| keep_alive()).map_err(Problem::from),
         };
@@ -78,9 +78,10 @@ async fn stream(
     let events = stream::iter([first]).chain(later).map(Ok);
     Ok(serve_with(api, machine, events, move |reason| {
         let problem = Problem::from(ReadError::Quarantined(reason.clone()));
-        match mask.hides_details() {
-            true => mask.shown(problem).detail().to_owned(),
-            false => reason,
+        if mask.hides_details() {
+            mask.shown(problem).detail().to_owned()
+        } else {
+            reason
         }
     }))
 }

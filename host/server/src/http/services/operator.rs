@@ -9,7 +9,8 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use rkv_raft::{CallTotals, ClientCommand, RaftMachine};
+use rkv_api::services::CallTotals;
+use rkv_raft::{ClientCommand, RaftMachine};
 use rkv_schema::OPERATOR_PROTOCOL;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 use super::rows::with_service;
 use super::tables::JSON;
 use crate::access::{Part, hex};
-use crate::functions::expect_tables;
+use crate::functions::{catch_up, expect_tables};
 use crate::http::common::Api;
 use crate::http::common::options::Forwarded;
 use crate::http::common::parameters::Parameters;
@@ -34,11 +35,7 @@ async fn authorize(api: &Api, machine: &Arc<RaftMachine>) -> Result<Grant<'stati
     let takes_them = || machine.handle.view().speaks(OPERATOR_PROTOCOL) == Some(true);
     if !takes_them() {
         // A new module may have just been activated through another node.
-        machine
-            .reads
-            .catch_up()
-            .await
-            .map_err(|error| Problem::from(error).not_applied())?;
+        catch_up(machine).await?;
         expect_tables(machine)?;
     }
     takes_them().then_some(grant).ok_or_else(|| {
@@ -49,29 +46,21 @@ async fn authorize(api: &Api, machine: &Arc<RaftMachine>) -> Result<Grant<'stati
 }
 
 /// Sends a command that does not add rows, so that a full machine accepts it too. Returns the module's answer.
-async fn ask_small(
-    api: &Api,
-    machine: &Arc<RaftMachine>,
-    command: Value,
-    client: ClientCommand,
-) -> Result<Bytes, Problem> {
-    let client = ClientCommand {
-        is_small: true,
-        ..client
-    };
-    let grant = authorize(api, machine).await?;
-    Ok(grant
-        .apply_as_operator(command.to_string().into(), client)
-        .await?)
-}
-
 async fn send_small(
     api: &Api,
     machine: &Arc<RaftMachine>,
     command: Value,
-    client: ClientCommand,
-) -> Result<(), Problem> {
-    ask_small(api, machine, command, client).await.map(drop)
+    mut client: ClientCommand,
+) -> Result<Bytes, Problem> {
+    client.is_small = true;
+    let grant = authorize(api, machine).await?;
+    let command = command.to_string().into();
+    Ok(grant.apply_as_operator(command, client).await?)
+}
+
+async fn ask(api: &Api, machine: &Arc<RaftMachine>, query: Value) -> Result<Bytes, Problem> {
+    let grant = authorize(api, machine).await?;
+    Ok(grant.query_as_operator(query.to_string().into()).await?)
 }
 
 /// The message `verb` with the rows of a request's body: one object, or an array of them.
@@ -86,11 +75,8 @@ fn batch(verb: &str, table: &str, parameters: &Parameters, body: &[u8]) -> Resul
             ));
         }
     };
-    let (table, version, replaces) = (
-        json!(table),
-        json!(parameters.number("version")?),
-        parameters.flag("replace")?,
-    );
+    let (table, version) = (json!(table), json!(parameters.number("version")?));
+    let replaces = parameters.flag("replace")?;
     let import = json!(parameters.number("import")?);
     Ok(format!(r#"{{"{verb}":{{"table":{table},"version":{version},"import":{import},"replaces":{replaces},"rows":{rows}}}}}"#).into())
 }
@@ -103,14 +89,10 @@ pub(crate) async fn put(
     parameters: Parameters,
     body: Body,
 ) -> Result<(), Problem> {
-    let body = api
-        .bodies
-        .read(body, "the batch of rows", api.limits.max_body_bytes)
-        .await?;
-    let (grant, command) = (
-        authorize(&api, &machine).await?,
-        batch("put", &table, &parameters, &body.bytes)?,
-    );
+    let limit = api.limits.max_body_bytes;
+    let body = api.bodies.read(body, "the batch of rows", limit).await?;
+    let grant = authorize(&api, &machine).await?;
+    let command = batch("put", &table, &parameters, &body.bytes)?;
     grant.apply_as_operator(command, client).await?;
     Ok(())
 }
@@ -122,14 +104,10 @@ pub(crate) async fn check(
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, Problem> {
-    let body = api
-        .bodies
-        .read(body, "the batch of rows", api.limits.max_body_bytes)
-        .await?;
-    let (grant, query) = (
-        authorize(&api, &machine).await?,
-        batch("check", &table, &parameters, &body.bytes)?,
-    );
+    let limit = api.limits.max_body_bytes;
+    let body = api.bodies.read(body, "the batch of rows", limit).await?;
+    let grant = authorize(&api, &machine).await?;
+    let query = batch("check", &table, &parameters, &body.bytes)?;
     Ok((JSON, grant.query_as_operator(query).await?).into_response())
 }
 
@@ -151,13 +129,9 @@ pub(crate) async fn delete(
         service.key(&name, &text)
     });
     let key = hex(&key.await.map_err(Problem::not_applied)?);
-    send_small(
-        &api,
-        &machine,
-        json!({ "delete": { "table": table, "key": key, "tag": parameters.text("tag")? } }),
-        client,
-    )
-    .await
+    let command =
+        json!({ "delete": { "table": table, "key": key, "tag": parameters.text("tag")? } });
+    send_small(&api, &machine, command, client).await.map(drop)
 }
 
 pub(crate) async fn verify(
@@ -168,12 +142,7 @@ pub(crate) async fn verify(
 ) -> Result<Response, Problem> {
     let (index, after) = (parameters.text("index")?, parameters.text("after")?);
     let query = json!({ "verify": { "table": table, "index": index, "after": after } });
-    let grant = authorize(&api, &machine).await?;
-    Ok((
-        JSON,
-        grant.query_as_operator(query.to_string().into()).await?,
-    )
-        .into_response())
+    Ok((JSON, ask(&api, &machine, query).await?).into_response())
 }
 
 pub(crate) async fn rebuild(
@@ -185,7 +154,7 @@ pub(crate) async fn rebuild(
 ) -> Result<(), Problem> {
     let command =
         json!({ "rebuild": { "table": table, "index": required(&parameters, "index")? } });
-    send_small(&api, &machine, command, client).await
+    send_small(&api, &machine, command, client).await.map(drop)
 }
 
 pub(crate) async fn set_counter(
@@ -198,13 +167,9 @@ pub(crate) async fn set_counter(
     let last = last.map_err(|_| Problem::bad_request("last is a whole number from 0 on"))?;
     let (table, lowers) = (parameters.text("table")?, parameters.force()?);
     let import = parameters.number("import")?;
-    send_small(
-        &api,
-        &machine,
-        json!({ "counter": { "table": table, "last": last, "lowers": lowers, "import": import } }),
-        client,
-    )
-    .await
+    let command =
+        json!({ "counter": { "table": table, "last": last, "lowers": lowers, "import": import } });
+    send_small(&api, &machine, command, client).await.map(drop)
 }
 
 pub(crate) async fn begin_import(
@@ -217,7 +182,7 @@ pub(crate) async fn begin_import(
     let source = parameters.text("source")?;
     let command =
         json!({ "begin_import": { "tables": tables, "replace": replace, "source": source } });
-    Ok((JSON, ask_small(&api, &machine, command, client).await?).into_response())
+    Ok((JSON, send_small(&api, &machine, command, client).await?).into_response())
 }
 
 pub(crate) async fn check_replacement(
@@ -226,9 +191,7 @@ pub(crate) async fn check_replacement(
     parameters: Parameters,
 ) -> Result<(), Problem> {
     let query = json!({ "check_replacement": { "tables": parameters.texts("table")? } });
-    let grant = authorize(&api, &machine).await?;
-    grant.query_as_operator(query.to_string().into()).await?;
-    Ok(())
+    ask(&api, &machine, query).await.map(drop)
 }
 
 pub(crate) async fn end_import(
@@ -239,7 +202,7 @@ pub(crate) async fn end_import(
 ) -> Result<(), Problem> {
     required(&parameters, "import")?;
     let command = json!({ "end_import": { "import": parameters.number("import")? } });
-    send_small(&api, &machine, command, client).await
+    send_small(&api, &machine, command, client).await.map(drop)
 }
 
 pub(crate) async fn retry(
@@ -247,7 +210,8 @@ pub(crate) async fn retry(
     Target(machine): Target,
     Forwarded(client): Forwarded,
 ) -> Result<(), Problem> {
-    send_small(&api, &machine, json!({ "resume": {} }), client).await
+    let command = json!({ "resume": {} });
+    send_small(&api, &machine, command, client).await.map(drop)
 }
 
 pub(crate) async fn stats(
@@ -255,13 +219,18 @@ pub(crate) async fn stats(
 ) -> Result<Json<BTreeMap<String, CallTotals>>, Problem> {
     machine.wait_loaded().await?;
     expect_tables(&machine)?;
-    Ok(Json(
-        machine
-            .handle
-            .view()
-            .calls
-            .as_ref()
-            .map(|it| it.totals())
-            .unwrap_or_default(),
-    ))
+    let calls = machine.handle.view().calls.clone();
+    let all = calls.iter().flat_map(|calls| calls.totals());
+    let all = all.map(|(function, totals)| {
+        let totals = CallTotals {
+            calls: totals.calls,
+            refusals: totals.refusals,
+            exceptions: totals.exceptions,
+            traps: totals.traps,
+            time_us: totals.time_us,
+            fuel: totals.fuel,
+        };
+        (function, totals)
+    });
+    Ok(Json(all.collect()))
 }

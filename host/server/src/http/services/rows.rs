@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use rkv_raft::{MapView, RaftMachine, ReadError};
-use rkv_schema::{Page, Selection, Service};
+use rkv_schema::{Selection, Service};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::Needs;
@@ -49,7 +49,7 @@ pub(crate) async fn list(
     Target(machine): Target,
     Name(table): Name,
     parameters: Parameters,
-) -> Result<Json<Page>, Problem> {
+) -> Result<Response, Problem> {
     let selection = Selection {
         index: parameters.text("index")?,
         prefix: parameters.text("prefix")?.unwrap_or_default(),
@@ -61,7 +61,7 @@ pub(crate) async fn list(
     let page = with_service(&api, &machine, &parameters, move |service, _permit| {
         service.page(&table, &selection)
     });
-    Ok(Json(page.await?))
+    Ok(Json(page.await?).into_response())
 }
 
 pub(crate) async fn export(
@@ -71,7 +71,9 @@ pub(crate) async fn export(
 ) -> Result<Response, Problem> {
     let table = parameters.text("table")?;
     let checked = with_service(&api, &machine, &parameters, |service, permit| {
-        table.iter().try_for_each(|it| service.expect_table(it))?;
+        table
+            .iter()
+            .try_for_each(|name| service.expect_table(name))?;
         Ok((service, table, permit))
     });
     let (service, table, permit) = checked.await?;

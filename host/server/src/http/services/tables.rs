@@ -6,8 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use rkv_api::services::{Backlog, Schedule};
 use rkv_raft::RaftMachine;
-use rkv_schema::{Backlog, CATALOG_KEY, Catalog, Schedule, Schema, TIMERS_KEY, Timers};
+use rkv_schema::{CATALOG_KEY, Catalog, MAX_SCHEDULES, Schema, TIMERS_KEY, Timers};
 use serde::Serialize;
 
 use crate::access::Needs;
@@ -41,6 +42,8 @@ pub(crate) async fn schema(
     Target(machine): Target,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
+    /// Readers get a [`rkv_api::services::Schema`]. That type would round the large numbers in keys, and drop the options of
+    /// outboxes that only the module knows.
     #[derive(Serialize)]
     struct Status<'a, Columns> {
         #[serde(flatten)]
@@ -63,11 +66,11 @@ pub(crate) async fn schema(
     let catalog = &Catalog::parse(value(&machine, CATALOG_KEY).await?.as_deref())?;
     let timers = value(&machine, TIMERS_KEY).await?;
     let runs = match catalog.schedules_prefix() {
-        Some(prefix) => pairs(&machine, &prefix, None, Schedule::MAX_READ).await?.0,
+        Some(prefix) => pairs(&machine, &prefix, None, MAX_SCHEDULES).await?.0,
         None => Vec::new(),
     };
     let schedules = schema.schedules(
-        runs.iter().map(|it| it.1.as_slice()),
+        runs.iter().map(|(_, row)| row.as_slice()),
         &Timers::parse(timers.as_deref(), true)?,
     );
     let may_read_rows = api.caller().expect(&api.consensus.auth(), Needs::Root);
@@ -97,6 +100,6 @@ pub(crate) async fn openapi(
     let version = view
         .active
         .as_ref()
-        .map_or("", |it| &it.description.version);
+        .map_or("", |active| &active.description.version);
     Ok(Json(schema.openapi(&name, version, problem())).into_response())
 }

@@ -22,10 +22,10 @@ pub(super) struct Dialect<'a> {
 impl<'a> Dialect<'a> {
     /// No type gets the name `reserved`.
     pub(super) fn new(types: &'a Map<String, Value>, reserved: &str) -> Self {
-        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         let (mut names, mut taken) = (BTreeMap::new(), BTreeSet::from([reserved.to_owned()]));
         for (number, name) in types.keys().enumerate() {
-            let mut component = name.replace(|it: char| !is_allowed(it), "_");
+            let mut component = name.replace(|letter: char| !is_allowed(letter), "_");
             while component.is_empty()
                 || taken.contains(&component)
                 || (component != *name && types.contains_key(&component))
@@ -55,16 +55,22 @@ impl<'a> Dialect<'a> {
     pub(super) fn object(&self, old: &Keywords) -> Value {
         let mut new = Keywords::new();
         for (keyword, value) in old {
-            new.extend(self.keyword(keyword, value).map(|it| (keyword.clone(), it)));
+            new.extend(
+                self.keyword(keyword, value)
+                    .map(|value| (keyword.clone(), value)),
+            );
         }
         convert_values(old, &mut new);
         self.convert_collections(old, &mut new);
         convert_type(old, &mut new);
-        if new.get("default").is_some_and(|it| !fits(it, &new)) {
+        if new
+            .get("default")
+            .is_some_and(|default| !fits(default, &new))
+        {
             new.remove("default");
         }
         let target = old.get("$ref").and_then(Value::as_str);
-        if let Some(name) = target.and_then(|it| self.names.get(it.strip_prefix(COMPONENTS)?)) {
+        if let Some(name) = target.and_then(|path| self.names.get(path.strip_prefix(COMPONENTS)?)) {
             let reference = json!({ "$ref": format!("{COMPONENTS}{name}") });
             if new.is_empty() {
                 return reference;
@@ -79,11 +85,15 @@ impl<'a> Dialect<'a> {
     fn keyword(&self, keyword: &str, value: &Value) -> Option<Value> {
         let is_valid = match (keyword, value) {
             ("properties", Value::Object(all)) => {
-                let all = all.iter().map(|(name, it)| (name.clone(), self.schema(it)));
+                let all = all
+                    .iter()
+                    .map(|(name, part)| (name.clone(), self.schema(part)));
                 return Some(Value::Object(all.collect()));
             }
             ("allOf" | "anyOf" | "oneOf", Value::Array(all)) if !all.is_empty() => {
-                return Some(Value::Array(all.iter().map(|it| self.schema(it)).collect()));
+                return Some(Value::Array(
+                    all.iter().map(|part| self.schema(part)).collect(),
+                ));
             }
             ("not", _) | ("additionalProperties", Value::Object(_)) => {
                 return Some(self.schema(value));

@@ -30,7 +30,11 @@ fn ids(nulls: bool, prefix: &str, filters: &[&str]) -> Result<Vec<u64>, String> 
         filters: filters.iter().map(|filter| (*filter).to_owned()).collect(),
         ..Selection::default()
     };
-    let counted = json!(service.page("t", &selection).map_err(|it| it.to_string())?);
+    let counted = json!(
+        service
+            .page("t", &selection)
+            .map_err(|error| error.to_string())?
+    );
     selection.limit = Some(1);
     let mut ids = Vec::new();
     loop {

@@ -170,7 +170,7 @@ fn no_schema_makes_the_host_panic_or_loop() {
         if service.expect_table("stock").is_ok() {
             assert!(service.page("stock", &Selection::default()).is_ok());
             assert!(service.export(None, &mut Vec::new()).is_ok());
-            assert!(Outlook::between(Some(&service), &service, Default::default()).is_ok());
+            assert!(ActivationPlan::between(Some(&service), &service, Default::default()).is_ok());
         }
     }
     assert!(accepted > 200, "{accepted}");
@@ -225,12 +225,8 @@ fn a_backlog_belongs_to_the_table_with_its_id() {
     let catalog = br#"{"tables":{"mail":{"id":4}}}"#;
     let outboxes = br#"{"1":{"messages":9},"4":{"messages":3,"dead":1,"oldest_ms":7}}"#;
     let status = Status::of(Some(catalog), None, Some(outboxes));
-    let backlog = Backlog {
-        messages: 3,
-        dead: 1,
-        oldest_ms: Some(7),
-    };
-    assert_eq!(status.backlogs, [("mail".to_owned(), backlog)].into());
+    let expected = json!({ "mail": { "messages": 3, "dead": 1, "oldest_ms": 7 } });
+    assert_eq!(json!(status.backlogs), expected);
     assert!(
         status
             .warnings

@@ -1,5 +1,6 @@
 //! The plan of an activation.
 
+use rkv_api::services::Effect;
 use rkv_types::clock::Time;
 
 use super::*;
@@ -44,29 +45,18 @@ fn the_fields_of_other_versions_are_listed_as_hidden() {
 
 /// The effects, with `!` before those that need confirmation.
 fn effects(before: &(Value, Value), after: &(Value, Value)) -> Vec<String> {
-    let [before, after] = [before, after].map(|it| service(&it.0, &it.1.to_string(), &ROWS));
+    let [before, after] =
+        [before, after].map(|(schema, catalog)| service(schema, &catalog.to_string(), &ROWS));
     let now = Time {
         wall_ms: 0,
         steady_ms: 100,
     };
-    let outlook = json!(Outlook::between(Some(&before), &after, now).unwrap());
-    let line = |it: &Value| {
-        format!(
-            "{}{}",
-            if it["needs_confirmation"] == true {
-                "!"
-            } else {
-                ""
-            },
-            it["text"].as_str().unwrap()
-        )
+    let plan = ActivationPlan::between(Some(&before), &after, now).unwrap();
+    let line = |effect: &Effect| {
+        let mark = if effect.needs_confirmation { "!" } else { "" };
+        format!("{mark}{}", effect.text)
     };
-    outlook["effects"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(line)
-        .collect()
+    plan.outlook.effects.iter().map(line).collect()
 }
 
 #[test]
@@ -179,17 +169,9 @@ fn a_table_that_the_last_activation_has_deleted_comes_back_with_a_warning() {
     let before = service(&json!({ "changes": ["the table t is deleted"] }), "{}", &[]);
     let (schema, catalog) = version(&["id"], false);
     let after = service(&schema, &catalog.to_string(), &[]);
-    let now = Time {
-        wall_ms: 0,
-        steady_ms: 0,
-    };
-    let outlook = json!(Outlook::between(Some(&before), &after, now).unwrap());
-    assert!(
-        outlook["warnings"]
-            .to_string()
-            .contains("`rollback --previous`"),
-        "{outlook}"
-    );
+    let plan = ActivationPlan::between(Some(&before), &after, Time::default()).unwrap();
+    let warnings = plan.outlook.warnings.concat();
+    assert!(warnings.contains("`rollback --previous`"), "{plan:?}");
 }
 
 #[test]
@@ -203,7 +185,11 @@ fn a_change_of_a_nested_type_counts_if_the_table_has_rows() {
             schema["way_back"] = json!(["a line"]);
             service(&schema, &catalog.to_string(), rows)
         });
-        json!(Outlook::between(Some(&before), &after, Time::default()).unwrap())
+        json!(
+            ActivationPlan::between(Some(&before), &after, Time::default())
+                .unwrap()
+                .outlook
+        )
     };
     let wider = json!({ "enum": ["paid", "refunded"] });
     let documented = json!({ "enum": ["paid"], "description": "Of an order." });

@@ -45,7 +45,11 @@ fn a_plan_names_schedules_and_needs_no_confirmation() {
         (Some("a"), None, PAST, "the schedule digest is removed"),
     ] {
         let [before, after] = [old, new].map(|cron| version(cron, None, next));
-        let outlook = json!(Outlook::between(Some(&before), &after, NOW).unwrap());
+        let outlook = json!(
+            ActivationPlan::between(Some(&before), &after, NOW)
+                .unwrap()
+                .outlook
+        );
         assert_eq!(outlook["changes"], json!([expected]));
         assert_eq!(outlook["effects"], json!([]));
         assert_eq!(outlook["types_changed"], false);

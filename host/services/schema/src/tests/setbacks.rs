@@ -96,7 +96,7 @@ fn a_repeated_timer_is_a_warning_unless_both_modules_have_stable_ids() {
         let present = shop(stable_ids[0], 0, &[]);
         let kept = shop(stable_ids[1], 0, &[(2, entry, "")]);
         let plan = Setback::between(&present, &kept, NOW, true).unwrap();
-        let has_warning = plan.warnings.iter().any(|it| it.contains("NEW ids"));
+        let has_warning = plan.warnings.iter().any(|line| line.contains("NEW ids"));
         assert_eq!(has_warning, warns, "{stable_ids:?} {entry}");
     }
 }

@@ -46,7 +46,7 @@ impl Conversion {
         for name in after.columns.iter().map(|column| column.name) {
             let mut values = (samples.iter())
                 .map(|(key, old, new)| (key, before.field(old, name), after.field(new, name)));
-            match values.find(|it| it.1 != it.2) {
+            match values.find(|(_, old, new)| old != new) {
                 None if before.column(name).is_some() => kept.push(name.to_owned()),
                 None => {}
                 Some((key, old, new)) => warnings.push(format!(

@@ -27,7 +27,9 @@ fn walk<'a>(name: &'a str, value: &'a Value, visit: &mut impl FnMut(&'a str, &'a
     }
     if let Some(members) = value.as_object() {
         visit(name, value);
-        members.iter().for_each(|it| walk(it.0, it.1, visit));
+        for (name, member) in members {
+            walk(name, member, visit);
+        }
     }
 }
 
@@ -48,11 +50,12 @@ impl Declared {
                 declared.note_aliases(name, part, weight > 0);
             });
         }
-        let added = surplus.into_iter().filter(|it| it.1 > 0);
-        declared.added.extend(added.map(|it| it.0));
+        let added = surplus.into_iter().filter(|(_, count)| *count > 0);
+        declared.added.extend(added.map(|(field, _)| field));
         for (name, table) in &old.tables {
             let mut tables = new.tables.iter();
-            let found = tables.find(|it| it.1.stored(it.0) == table.stored(name));
+            let found = tables
+                .find(|(new_name, new_table)| new_table.stored(new_name) == table.stored(name));
             let Some((new_name, new_table)) = found else {
                 continue;
             };
@@ -81,23 +84,28 @@ impl Declared {
     fn note_aliases(&mut self, name: &str, part: &Value, is_new: bool) {
         let aliases = part["x-aliases"].as_array().into_iter().flatten();
         for alias in aliases.filter_map(Value::as_str) {
-            let tags = properties(part).map(|it| &it.1["enum"][0]);
+            let tags = properties(part).map(|(_, property)| &property["enum"][0]);
             let variants = tags.chain([&part["enum"][0], &part["required"][0]]);
             let names: Vec<&str> = match name {
                 "" => variants.filter_map(Value::as_str).collect(),
                 field => vec![field],
             };
             for name in names {
-                match is_new {
-                    true => self.rename(alias, name),
-                    false => self.rename(name, alias),
+                if is_new {
+                    self.rename(alias, name)
+                } else {
+                    self.rename(name, alias)
                 }
             }
         }
     }
 
     pub(super) fn is_same_name(&self, old: &str, new: &str) -> bool {
-        old == new || self.renamed.get(old).is_some_and(|it| it.contains(new))
+        old == new
+            || self
+                .renamed
+                .get(old)
+                .is_some_and(|names| names.contains(new))
     }
 
     /// The first difference. Its place is a path such as `.items[0].total`.
@@ -121,7 +129,7 @@ impl Declared {
     }
 
     fn compare_optional(&self, old: Option<&Value>, new: Option<&Value>) -> Option<Mismatch> {
-        let text = |it: Option<&Value>| it.map_or(NOTHING.to_owned(), Value::to_string);
+        let text = |value: Option<&Value>| value.map_or(NOTHING.to_owned(), Value::to_string);
         match old.zip(new) {
             Some((old, new)) => self.compare(old, new),
             None => Some(Mismatch::of(text(old), text(new))),
@@ -143,11 +151,13 @@ impl Declared {
                 None if self.removed.contains(name) => continue,
                 None => {}
             }
-            if let Some(found) = self.compare_optional(Some(value), same.map(|it| it.1)) {
+            if let Some(found) = self.compare_optional(Some(value), same.map(|(_, value)| value)) {
                 return Some(found.within(format_args!(".{name}")));
             }
         }
-        let name = unmatched.into_iter().find(|it| !self.added.contains(*it))?;
+        let name = unmatched
+            .into_iter()
+            .find(|name| !self.added.contains(*name))?;
         let found = self.compare_optional(None, new.get(name))?;
         Some(found.within(format_args!(".{name}")))
     }

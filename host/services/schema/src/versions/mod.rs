@@ -94,14 +94,8 @@ impl Versions {
                 continue;
             };
             let is_converted = before.table.version != after.table.version;
-            let [old_ids, new_ids] = [before, &after].map(|table| {
-                table
-                    .place
-                    .indexes
-                    .values()
-                    .copied()
-                    .collect::<BTreeSet<_>>()
-            });
+            let [old_ids, new_ids] = [before, &after]
+                .map(|table| BTreeSet::from_iter(table.place.indexes.values().copied()));
             if is_converted || old_ids != new_ids {
                 reshaped.extend(old_ids.union(&new_ids).chain([&after.place.id]));
             }
@@ -162,7 +156,11 @@ impl Versions {
 
     /// Whether the activation of the new version runs `init`.
     pub fn runs_init(&self) -> bool {
-        self.new.schema.changes.iter().any(|it| it == "`init` runs")
+        self.new
+            .schema
+            .changes
+            .iter()
+            .any(|line| line == "`init` runs")
     }
 
     /// Whether the versions store this row or entry differently, so that a write of one is not valid for the other.
@@ -198,7 +196,7 @@ impl Versions {
         new: &Changes,
         with_ids: bool,
     ) -> Option<(Mismatch, bool)> {
-        let keys: BTreeSet<&[u8]> = old.iter().chain(new.iter()).map(|it| it.0).collect();
+        let keys: BTreeSet<&[u8]> = old.iter().chain(new.iter()).map(|(key, _)| key).collect();
         keys.into_iter().find_map(|key| {
             let table = self.tables.get(&id_of(key))?;
             let after = |own: &Changes, other: &Changes| match own.get(key) {
@@ -249,9 +247,15 @@ impl Versions {
         let [old, new] = stored.map(|row| rows.present(key, row));
         let is_known = |name: &&str| {
             let mut known = before.columns.iter();
-            known.any(|it| before.table.stored_field(it.name) == rows.table.stored_field(name))
+            known.any(|column| {
+                before.table.stored_field(column.name) == rows.table.stored_field(name)
+            })
         };
-        let names = rows.columns.iter().map(|it| it.name).filter(is_known);
+        let names = rows
+            .columns
+            .iter()
+            .map(|column| column.name)
+            .filter(is_known);
         let mut names = names.filter(|name| !skips_id || *name != "id");
         names.find_map(|name| {
             let [old, new] = [&old, &new].map(|row| rows.field(row, name).as_bytes());

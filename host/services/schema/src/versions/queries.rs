@@ -27,7 +27,7 @@ impl Versions {
         &self,
         commands: impl Iterator<Item = Message<'a, &'a [u8]>>,
     ) -> Result<Vec<Message<'a, Vec<u8>>>, Error> {
-        let commands = commands.filter(|it| it.1.len() <= MAX_SOURCE_BYTES);
+        let commands = commands.filter(|(_, command)| command.len() <= MAX_SOURCE_BYTES);
         let mut sources: Vec<Message<'a, Value>> = Vec::new();
         for (caller, command) in commands {
             let mut call: Map<String, Value> = serde_json::from_slice(command).unwrap_or_default();
@@ -35,7 +35,7 @@ impl Versions {
             let caller = caller.and_then(crate::end_users::as_plain_user);
             sources.extend(call.into_iter().map(|(_, arguments)| (caller, arguments)));
         }
-        let caller = sources.first().and_then(|it| it.0);
+        let caller = sources.first().and_then(|source| source.0);
         for rows in self.old.all_tables()? {
             let mut left = MAX_ROWS;
             self.old.scan_all(rows.place.id, &mut |key, stored| {

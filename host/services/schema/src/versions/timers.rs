@@ -58,8 +58,8 @@ pub(super) fn of(tables: &[Rows<'_>]) -> std::vec::IntoIter<(u32, (String, Strin
 }
 
 fn failures(changes: &Changes) -> impl Iterator<Item = FailedTimer> {
-    let retries = changes.iter().filter(|it| it.0.starts_with(RETRY));
-    retries.filter_map(|it| serde_json::from_slice(it.1.new.as_deref()?).ok())
+    let retries = changes.iter().filter(|(key, _)| key.starts_with(RETRY));
+    retries.filter_map(|(_, change)| serde_json::from_slice(change.new.as_deref()?).ok())
 }
 
 /// The pairs that record which timers have run or failed. An activation resets them, so that failed timers run again.
@@ -81,7 +81,7 @@ impl Versions {
     /// The number of rows for which a call at the time `now` has run each timer, by the name of the timer.
     pub fn timers_run(&self, changes: &Changes, now: Time) -> BTreeMap<String, u64> {
         let mut runs = BTreeMap::new();
-        for (entry, _) in changes.iter().filter(|it| it.1.old.is_some()) {
+        for (entry, _) in changes.iter().filter(|(_, change)| change.old.is_some()) {
             if let Some((table, field)) = self.timers.get(&id_of(entry))
                 && ahead_ms(skip(entry, 1), now) == Some(0)
             {
@@ -104,7 +104,7 @@ impl Versions {
 
     /// Warnings about the times for which a call has set timers.
     pub fn timer_warnings(&self, changes: &Changes) -> impl Iterator<Item = String> {
-        let added = changes.iter().filter(|it| it.1.old.is_none());
+        let added = changes.iter().filter(|(_, change)| change.old.is_none());
         added.filter_map(|(entry, _)| {
             let (table, field) = self.timers.get(&id_of(entry))?;
             timer_warning(table, field, entry)

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use rkv_map::{Map, View};
-use rkv_schema::{Outlook, TIMERS_KEY};
+use rkv_schema::{ActivationPlan, TIMERS_KEY};
 use rkv_tables::rkv_fsm::stored::Span;
 use rkv_tables::untyped::TableInfo;
 use rkv_tables::{Db, Service, Test};
@@ -165,7 +165,9 @@ impl World {
             wall_ms: 0,
             steady_ms: now_ms,
         };
-        let outlook = Outlook::between(Some(&before), &opened(&mut self.test), now).unwrap();
+        let outlook = ActivationPlan::between(Some(&before), &opened(&mut self.test), now)
+            .unwrap()
+            .outlook;
         let hazards: Vec<&str> = outlook.hazards().collect();
         for (what, expected) in self.follow(&next, now_ms) {
             assert!(

@@ -8,13 +8,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use rkv_api::switch::{Comparison, Differing};
 use rkv_map::View;
 use rkv_schema::Kind;
 use rkv_state::{Call, Effects, Failed, Recording, Setup, Stored};
 use rkv_types::clock::now_ms;
 use rkv_wasm::Context;
 
-use super::comparison::{Comparison, Differing};
+use super::comparison::{add_difference, add_to_function, count_command, report_of};
 use super::{Trial, in_ms, logged_errors};
 use crate::stop::{Deadline, Stop, expect_waiter};
 use copies::Copies;
@@ -71,7 +72,7 @@ fn compare(
 ) -> Result<(), Stop> {
     let (deadline, copies) = (Deadline::after(LONGEST), Copies::of(trial, active, view)?);
     for (kind, name) in copies.versions.functions() {
-        comparison.function(kind, &name);
+        report_of(comparison, kind, &name);
     }
     comparison
         .warnings
@@ -207,10 +208,10 @@ impl Replay<'_> {
             return Ok(None);
         };
         if is_recorded && !call.is_query() && !verdict.functions.is_empty() {
-            self.comparison.count_command(call.context.index);
+            count_command(self.comparison, call.context.index);
         }
         for (name, calls) in &verdict.functions {
-            self.comparison.function(call.kind, name).calls += calls;
+            report_of(self.comparison, call.kind, name).calls += calls;
         }
         self.comparison.warnings.append(&mut verdict.warnings);
         let Some((name, mut difference)) = verdict.difference else {
@@ -224,8 +225,8 @@ impl Replay<'_> {
             let warning = "only the new version has the rows that `init` writes, which may explain differences";
             self.comparison.warnings.insert(warning.to_owned());
         }
-        self.comparison
-            .add_of_function(call.kind, &name, difference);
+        add_to_function(report_of(self.comparison, call.kind, &name), &difference);
+        add_difference(self.comparison, difference);
         Ok(None)
     }
 }

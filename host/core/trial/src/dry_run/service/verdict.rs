@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rkv_api::switch::{Difference, Differing};
 use rkv_map::Changes;
 use rkv_schema::{EXCEPTION, FIRST_OWN_CODE, Mismatch, Versions, reply_exception};
 use rkv_state::{Call, Effects, Failed, Response};
 use rkv_wasm::Event;
 
-use crate::dry_run::comparison::{Difference, Differing};
 use crate::excerpt::excerpt;
 
 pub(super) struct Verdict {

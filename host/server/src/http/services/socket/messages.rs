@@ -26,7 +26,7 @@ pub(super) struct Message {
 
 /// `expires_ms` is the end of the token, in ms since 1970.
 pub(super) fn ready(expires_ms: Option<u64>) -> String {
-    let left_ms = expires_ms.map(|it| it.saturating_sub(clock::now_ms()));
+    let left_ms = expires_ms.map(|end_ms| end_ms.saturating_sub(clock::now_ms()));
     json!({ "type": "ready", "expires_in_ms": left_ms }).to_string()
 }
 

@@ -289,7 +289,7 @@ impl Session {
             let detail = "this socket has too many live queries: end some, or open another socket";
             return Err(Problem::overloaded(detail, MAX_SUBSCRIPTIONS));
         }
-        let arguments = args.map(|it| it.get().to_owned()).unwrap_or_default();
+        let arguments = args.map(|json| json.get().to_owned()).unwrap_or_default();
         let limit = max_live_arguments(&self.api);
         if arguments.len() > limit {
             return Err(Problem::too_large("the live query", limit));
@@ -307,7 +307,7 @@ impl Session {
     }
 
     fn unsubscribe(&mut self, id: u64) {
-        self.subscriptions.retain(|it| it.0 != id);
+        self.subscriptions.retain(|(other, _)| *other != id);
     }
 
     async fn check_rights(&mut self) -> Result<(), Over> {
