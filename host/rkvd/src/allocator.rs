@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// If the thread cannot be started.
-pub fn return_freed_memory() -> io::Result<()> {
+pub(crate) fn return_freed_memory() -> io::Result<()> {
     mimalloc::option_set(mi_option_purge_delay, KEEP_MS);
     mimalloc::option_set(mi_option_arena_purge_mult, 1);
     let thread = thread::Builder::new().name("rkv-trim".to_owned());

@@ -42,7 +42,7 @@ pub(crate) fn around(file: &Path) -> io::Result<Option<PathBuf>> {
 
 /// The latest change of the database or the log in a folder of etcd, or `None` if the folder has neither.
 pub(crate) fn last_write(folder: &Path) -> Result<Option<SystemTime>, Unreadable> {
-    let written = |path: &Path| read(path, |it| it.metadata()?.modified());
+    let written = |path: &Path| read(path, |file| file.metadata()?.modified());
     let files = |log: &Path| log.read_dir()?.map(|entry| Ok(entry?.path())).collect();
     let log: Option<Vec<PathBuf>> = read(&folder.join(ETCD_LOG), files)?;
     let mut last = written(&folder.join(ETCD_DATABASE))?;
@@ -61,7 +61,10 @@ fn read<T>(
         Ok(value) => return Ok(Some(value)),
         Err(source) => source,
     };
-    let path = match path.ancestors().find(|it| it.is_symlink() && !it.exists()) {
+    let path = match path
+        .ancestors()
+        .find(|link| link.is_symlink() && !link.exists())
+    {
         None if source.kind() == io::ErrorKind::NotFound => return Ok(None),
         link => link.unwrap_or(path).to_owned(),
     };

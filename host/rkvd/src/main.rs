@@ -1,5 +1,17 @@
 //! The rkv daemon: runs a node until a signal, or one of the offline tools.
 
+mod allocator;
+mod check;
+mod cli;
+mod etcd_folder;
+mod memory;
+mod node;
+mod probe;
+mod progress;
+mod recovery;
+mod supervisor;
+mod telemetry;
+
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
@@ -11,15 +23,14 @@ use anyhow::anyhow;
 use rkv_net::tls::Certificate;
 use rkv_status::Check;
 use rkv_types::config::Config;
-use rkvd::check::{self, Verdict};
-use rkvd::cli::{self, FsmTool, Invocation, Settings, Tool, UsageError};
-use rkvd::node::{self, Node};
-use rkvd::probe::Probe;
-use rkvd::recovery::{self, Outcome, RecoveryError, for_owner};
-use rkvd::supervisor;
-use rkvd::telemetry::{self, LogFormat};
 use rustix::fs::Mode;
 use tokio::signal::unix::{SignalKind, signal};
+
+use cli::{FsmTool, Invocation, Settings, Tool, UsageError};
+use node::Node;
+use probe::Probe;
+use recovery::{Outcome, for_owner, migrate, recover, reset_root, restore, skip};
+use telemetry::LogFormat;
 
 /// Exit code if the request was invalid or was not carried out. Also clap's for a wrong command
 /// line.
@@ -43,75 +54,53 @@ fn main() -> ExitCode {
         hide_panics_of_redb();
     }
     rkv_wasm::offer_compiler(&["fsm", "compile", "--"]);
-    let (result, failure) = carry_out(invocation);
-    result.unwrap_or_else(|error| failed(&*error, failure))
+    carry_out(invocation).unwrap_or_else(|error| failed(&*error, NOT_DONE))
 }
 
-/// Returns the result, and the exit code for an error.
-fn carry_out(invocation: Invocation) -> (anyhow::Result<ExitCode>, u8) {
+fn carry_out(invocation: Invocation) -> anyhow::Result<ExitCode> {
     match invocation {
-        Invocation::Node(settings) => match settings.config() {
-            Ok(config) => (run(config, &settings), 1),
-            Err(error) => (Err(error.into()), NOT_DONE),
-        },
-        Invocation::Config(settings) => (describe(&settings), NOT_DONE),
-        Invocation::Version(text) => {
-            let written = io::stdout().write_all(text.as_bytes());
-            (
-                written.map(|()| ExitCode::SUCCESS).map_err(Into::into),
-                NOT_DONE,
-            )
-        }
-        Invocation::Manual(folder) => {
-            let written = cli::write_manual(&folder).map(|()| ExitCode::SUCCESS);
-            (written.map_err(Into::into), NOT_DONE)
-        }
-        Invocation::Tool(Tool::Health(probe)) => (health(&probe), 1),
-        Invocation::Tool(Tool::Fsm(FsmTool::Check { options, log })) => {
-            (check(&options, &log), NOT_DONE)
-        }
-        Invocation::Tool(Tool::Fsm(FsmTool::Precompile { folder, module })) => {
-            (precompile(&folder, &module), NOT_DONE)
-        }
-        Invocation::Tool(Tool::Fsm(FsmTool::Compile { cache })) => {
-            let compiled = rkv_wasm::compile_input(cache).map(|()| ExitCode::SUCCESS);
-            (compiled.map_err(Into::into), NOT_DONE)
-        }
-        Invocation::Tool(Tool::Restore(options)) => {
-            recovered(for_owner(&options.data_dir, |out| {
-                recovery::restore(&options, out)
-            }))
-        }
-        Invocation::Tool(Tool::Recover(options)) => {
-            recovered(for_owner(&options.data_dir, |out| {
-                recovery::recover(&options, out)
-            }))
-        }
-        Invocation::Tool(Tool::Migrate(options)) => {
-            recovered(for_owner(&options.data_dir, |out| {
-                recovery::migrate(&options, out)
-            }))
-        }
-        Invocation::Tool(Tool::Skip(options)) => recovered(for_owner(&options.data_dir, |out| {
-            recovery::skip(&options, out)
-        })),
-        Invocation::Tool(Tool::ResetRoot(options)) => {
-            recovered(for_owner(&options.data_dir, |out| {
-                recovery::reset_root(&options, out)
-            }))
-        }
-        Invocation::Tool(Tool::Dump(options)) => {
-            recovered(recovery::dump(&options, &mut io::stdout()))
-        }
-        Invocation::Tool(Tool::Export(options)) => {
-            recovered(recovery::export(&options, &mut io::stdout()))
-        }
-        Invocation::Tool(Tool::Keys(options)) => recovered(recovery::past::keys(&options)),
-        Invocation::Tool(Tool::Replay(options)) => recovered(recovery::past::replay(&options)),
-        Invocation::Tool(Tool::Verify(options)) => {
-            recovered(recovery::verify(&options, &mut io::stdout()))
-        }
+        Invocation::Node(settings) => return Ok(exit_code(run(settings.config()?, &settings))),
+        Invocation::Tool(tool) => return run_tool(tool),
+        Invocation::Config(settings) => describe(&settings)?,
+        Invocation::Version(text) => io::stdout().write_all(text.as_bytes())?,
+        Invocation::Manual(folder) => cli::write_manual(&folder)?,
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn run_tool(tool: Tool) -> anyhow::Result<ExitCode> {
+    let outcome = match tool {
+        Tool::Health(probe) => return Ok(exit_code(health(&probe))),
+        Tool::Fsm(tool) => return run_fsm_tool(tool),
+        Tool::Restore(options) => for_owner(&options.data_dir, |out| restore(&options, out)),
+        Tool::Recover(options) => for_owner(&options.data_dir, |out| recover(&options, out)),
+        Tool::Migrate(options) => for_owner(&options.data_dir, |out| migrate(&options, out)),
+        Tool::Skip(options) => for_owner(&options.data_dir, |out| skip(&options, out)),
+        Tool::ResetRoot(options) => for_owner(&options.data_dir, |out| reset_root(&options, out)),
+        Tool::Verify(options) => recovery::verify(&options, &mut io::stdout()),
+        Tool::Dump(options) => recovery::dump(&options, &mut io::stdout()),
+        Tool::Export(options) => recovery::export(&options, &mut io::stdout()),
+        Tool::Keys(options) => recovery::past::keys(&options),
+        Tool::Replay(options) => recovery::past::replay(&options),
+    };
+    Ok(match outcome? {
+        Outcome::Good => ExitCode::SUCCESS,
+        Outcome::Damaged => ExitCode::FAILURE,
+        Outcome::Open => ExitCode::from(NOT_DONE),
+    })
+}
+
+fn run_fsm_tool(tool: FsmTool) -> anyhow::Result<ExitCode> {
+    match tool {
+        FsmTool::Check { options, log } => {
+            telemetry::start(&log, LogFormat::Auto)?;
+            telemetry::warn(telemetry::doubt(&log).as_slice());
+            return Ok(check::run(&options, &mut io::stdout())?);
+        }
+        FsmTool::Precompile { folder, module } => precompile(&folder, &module)?,
+        FsmTool::Compile { cache } => rkv_wasm::compile_input(cache)?,
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// redb panics on some damaged files. A map catches that, and reports the damage as an error.
@@ -130,47 +119,34 @@ fn failed(error: &dyn std::error::Error, code: u8) -> ExitCode {
     ExitCode::from(code)
 }
 
-fn recovered(result: Result<Outcome, RecoveryError>) -> (anyhow::Result<ExitCode>, u8) {
-    let code = result.map(|outcome| match outcome {
-        Outcome::Good => ExitCode::SUCCESS,
-        Outcome::Damaged => ExitCode::FAILURE,
-        Outcome::Open => ExitCode::from(NOT_DONE),
-    });
-    (code.map_err(Into::into), NOT_DONE)
+/// For a node and for its health check, whose errors mean that the node has failed.
+fn exit_code(result: anyhow::Result<()>) -> ExitCode {
+    result.map_or_else(|error| failed(&*error, 1), |()| ExitCode::SUCCESS)
 }
 
-fn check(options: &check::Options, log: &str) -> anyhow::Result<ExitCode> {
-    telemetry::start(log, LogFormat::Auto)?;
-    telemetry::warn(telemetry::doubt(log).as_slice());
-    match check::run(options, &mut io::stdout())? {
-        Verdict::Good => Ok(ExitCode::SUCCESS),
-        Verdict::Bad => Ok(ExitCode::FAILURE),
-    }
-}
-
-fn precompile(folder: &Path, module: &Path) -> anyhow::Result<ExitCode> {
+fn precompile(folder: &Path, module: &Path) -> anyhow::Result<()> {
     let module = fs::read(module)?;
     for wasm in [rkv_bundled::KV, &module[..]] {
         let native = rkv_wasm::Precompiled::of(wasm)?;
         fs::write(folder.join(native.section), native.code)?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-fn health(probe: &Probe) -> anyhow::Result<ExitCode> {
+fn health(probe: &Probe) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(no_runtime)?;
     println!("{}", runtime.block_on(probe.run())?);
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn no_runtime(error: io::Error) -> anyhow::Error {
     anyhow!("cannot start the async runtime: {error}")
 }
 
-fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
+fn describe(settings: &Settings) -> anyhow::Result<()> {
     let config = settings.config()?;
     if config.has_certificate() {
         Certificate::open(config.tls.clone(), config.certificate_names())?;
@@ -180,10 +156,10 @@ fn describe(settings: &Settings) -> anyhow::Result<ExitCode> {
         eprintln!("rkvd: warning: {warning}");
     }
     io::stdout().write_all(settings.describe()?.as_bytes())?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-fn run(config: Config, settings: &Settings) -> anyhow::Result<ExitCode> {
+fn run(config: Config, settings: &Settings) -> anyhow::Result<()> {
     let (log, format) = settings.logging();
     telemetry::start(log, format)?;
     let no_thread = |error| anyhow!("cannot start a thread: {error}");
@@ -193,7 +169,7 @@ fn run(config: Config, settings: &Settings) -> anyhow::Result<ExitCode> {
         let flags = settings.ignored.join(", ");
         tracing::warn!(flags, "these flags of etcd have no effect in rkv");
     }
-    rkvd::allocator::return_freed_memory().map_err(no_thread)?;
+    allocator::return_freed_memory().map_err(no_thread)?;
     let runtime = node::runtime().map_err(no_runtime)?;
     // On a thread of the runtime, because only those have enough stack for calls into the module.
     let ended = runtime.block_on(runtime.spawn(serve(config)));
@@ -203,7 +179,7 @@ fn run(config: Config, settings: &Settings) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs a node until SIGTERM or SIGINT, until the cluster refuses it, or until it cannot go on.
-async fn serve(config: Config) -> anyhow::Result<ExitCode> {
+async fn serve(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     // Ignore SIGHUP: by default it would end the process, which systemd would count as a clean
@@ -216,19 +192,18 @@ async fn serve(config: Config) -> anyhow::Result<ExitCode> {
         }
     });
     let Some(mut node) = Node::start(config, &mut signalled).await? else {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     };
     supervisor::ready();
     let status = Arc::clone(node.status());
     let is_alive = move || Check::LIVE.iter().all(|check| status.check(*check).is_ok());
     let ended = tokio::select! {
-        () = signalled => Ok(ExitCode::SUCCESS),
+        () = signalled => Ok(()),
         reason = node.failed() => Err(reason),
-        () = supervisor::feed_watchdog(is_alive) => Ok(ExitCode::SUCCESS),
+        () = supervisor::feed_watchdog(is_alive) => Ok(()),
     };
     supervisor::stopping();
     let closed = node.shutdown().await;
-    let code = ended?;
-    closed.map_err(|error| anyhow!("the log was not closed cleanly: {error}"))?;
-    Ok(code)
+    ended?;
+    closed.map_err(|error| anyhow!("the log was not closed cleanly: {error}"))
 }

@@ -4,7 +4,7 @@ use rkv_machine::NodeMemory;
 
 const MIB: u64 = 1 << 20;
 
-/// What a node without data needs: code, buffers, and the memory that the allocator keeps.
+/// The memory of a node without data: code, buffers, and the memory that the allocator keeps.
 const PROCESS_BYTES: u64 = 48 * MIB;
 
 /// Limit on the memory that is reserved for the host: recent log entries, request bodies, answers,

@@ -1,6 +1,6 @@
 //! `rkvd health`: the health check for containers and orchestrators.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rkv_client::{Client, HealthCheck};
@@ -8,18 +8,18 @@ use rkv_types::config;
 
 /// A health check of one node.
 #[derive(Debug, clap::Args)]
-pub struct Probe {
+pub(crate) struct Probe {
     /// HTTP address of the node. 0.0.0.0 stands for this machine
     #[arg(long, env = "RKV_SERVER_ADDR", value_name = "HOST:PORT", default_value = config::SERVER_ADDR)]
-    pub server_addr: String,
+    pub(crate) server_addr: String,
 
     /// Check only for failures that a restart may repair (/livez, not /readyz)
     #[arg(long)]
-    pub live: bool,
+    pub(crate) live: bool,
 
     /// Timeout of the check
     #[arg(long, value_name = "MS", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
-    pub timeout_ms: u64,
+    pub(crate) timeout_ms: u64,
 }
 
 impl Probe {
@@ -27,8 +27,8 @@ impl Probe {
     ///
     /// # Errors
     /// If the node is not healthy or does not answer in time.
-    pub async fn run(&self) -> Result<String, rkv_client::Error> {
-        let addr = reachable(&self.server_addr);
+    pub(crate) async fn run(&self) -> Result<String, rkv_client::Error> {
+        let addr = instead_of_wildcard(&self.server_addr).unwrap_or(self.server_addr.clone());
         let (check, state) = if self.live {
             (HealthCheck::Live, "alive")
         } else {
@@ -40,18 +40,13 @@ impl Probe {
     }
 }
 
-/// The address to connect to: loopback if a node listens on all interfaces.
-fn reachable(addr: &str) -> String {
-    match addr.parse::<SocketAddr>() {
-        Ok(mut socket) if socket.ip().is_unspecified() => {
-            socket.set_ip(match socket.ip() {
-                IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-                IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-            });
-            socket.to_string()
-        }
-        _ => addr.to_owned(),
-    }
+/// The address that a program reaches if it connects to `addr`, if that is 0.0.0.0 or `[::]`.
+pub(crate) fn instead_of_wildcard(addr: &str) -> Option<String> {
+    let addr = addr.parse::<SocketAddr>().ok()?;
+    let host = if addr.is_ipv4() { "127.0.0.1" } else { "[::1]" };
+    addr.ip()
+        .is_unspecified()
+        .then(|| format!("{host}:{}", addr.port()))
 }
 
 #[cfg(test)]
@@ -61,12 +56,12 @@ mod tests {
     #[test]
     fn an_address_of_all_interfaces_is_asked_on_loopback() {
         for (given, dialled) in [
-            ("0.0.0.0:10002", "127.0.0.1:10002"),
-            ("[::]:10002", "[::1]:10002"),
-            ("10.0.0.7:10002", "10.0.0.7:10002"),
-            ("node-1:10002", "node-1:10002"),
+            ("0.0.0.0:10002", Some("127.0.0.1:10002")),
+            ("[::]:10002", Some("[::1]:10002")),
+            ("10.0.0.7:10002", None),
+            ("node-1:10002", None),
         ] {
-            assert_eq!(reachable(given), dialled);
+            assert_eq!(instead_of_wildcard(given).as_deref(), dialled);
         }
     }
 }

@@ -5,17 +5,17 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 
 /// The node serves requests.
-pub fn ready() {
+pub(crate) fn ready() {
     tell(NotifyState::Ready);
 }
 
 /// The node is shutting down.
-pub fn stopping() {
+pub(crate) fn stopping() {
     tell(NotifyState::Stopping);
 }
 
 /// Notifies systemd's watchdog regularly, for as long as `is_alive` returns true. Never returns.
-pub async fn feed_watchdog(is_alive: impl Fn() -> bool) {
+pub(crate) async fn feed_watchdog(is_alive: impl Fn() -> bool) {
     let Some(timeout) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;
     };

@@ -28,7 +28,7 @@ const VALID: &str =
 
 /// Format of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Human on a terminal, JSON elsewhere.
     Auto,
     /// Text.
@@ -41,7 +41,7 @@ pub enum LogFormat {
 ///
 /// # Errors
 /// If the filter is invalid.
-pub fn filter(text: &str) -> Result<String, String> {
+pub(crate) fn filter(text: &str) -> Result<String, String> {
     match targets(text) {
         Ok(_) => Ok(text.to_owned()),
         Err(_) => Err(VALID.to_owned()),
@@ -50,7 +50,7 @@ pub fn filter(text: &str) -> Result<String, String> {
 
 /// A warning if a part of a filter is neither a level nor a target. The parser takes any word for a target, so a misspelt
 /// level would turn off the log.
-pub fn doubt(filter: &str) -> Option<String> {
+pub(crate) fn doubt(filter: &str) -> Option<String> {
     let is_understood = |part: &str| {
         let is_target = CRATES.split(' ').any(|name| part.starts_with(name));
         is_level(part) || is_target && !part.ends_with('=')
@@ -62,14 +62,17 @@ pub fn doubt(filter: &str) -> Option<String> {
 }
 
 /// Logs warnings about settings.
-pub fn warn(warnings: &[String]) {
+pub(crate) fn warn(warnings: &[String]) {
     for warning in warnings {
         tracing::warn!(target: SETTINGS, "{warning}");
     }
 }
 
 fn parts(filter: &str) -> impl Iterator<Item = &str> {
-    filter.split(',').map(str::trim).filter(|it| !it.is_empty())
+    filter
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
 }
 
 fn is_level(part: &str) -> bool {
@@ -89,7 +92,7 @@ fn targets(filter: &str) -> Result<Targets, ParseError> {
 ///
 /// # Errors
 /// If the filter is invalid.
-pub fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
+pub(crate) fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
     let targets = targets(filter)?;
     let is_terminal = io::stderr().is_terminal();
     let lines = fmt::layer()
@@ -115,7 +118,7 @@ pub fn start(filter: &str, format: LogFormat) -> Result<(), ParseError> {
 ///
 /// # Errors
 /// If the thread cannot be started.
-pub fn write_in_background() -> io::Result<()> {
+pub(crate) fn write_in_background() -> io::Result<()> {
     stderr::start(|lines| {
         tracing::warn!(lines, "standard error has not taken some lines of this log")
     })?;
@@ -135,7 +138,7 @@ pub fn write_in_background() -> io::Result<()> {
 }
 
 /// Writes `text` after the log so far, and waits for that unless standard error is blocked. The process may end afterwards.
-pub fn last_words(text: &str) {
+pub(crate) fn last_words(text: &str) {
     // There is no other place to report a failure.
     let _ = Stderr.write_all(text.as_bytes());
     rkv_map::blocking(|| stderr::flush(LAST_WORDS_DEADLINE));

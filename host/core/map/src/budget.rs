@@ -237,14 +237,14 @@ impl Space {
     /// The space that is needed, and the space that is available.
     pub fn check(self, operation: Operation) -> Result<(), Shortage> {
         let needed = operation.bytes().saturating_add(operation.margin(self));
-        match needed <= self.free {
-            true => Ok(()),
-            false => Err(Shortage {
-                operation,
-                needed,
-                available: self.free,
-            }),
+        if needed <= self.free {
+            return Ok(());
         }
+        Err(Shortage {
+            operation,
+            needed,
+            available: self.free,
+        })
     }
 
     /// The growth of the log after which a snapshot is due at the latest, in bytes.
@@ -262,9 +262,10 @@ impl Space {
     pub fn log_room(self, log_bytes: u64, data: u64) -> u64 {
         let needed = self.reserve() + (FILE_FACTOR - FILL_FACTOR + WORK_FACTOR) * data;
         let spare = self.free.saturating_sub(needed);
-        let allowed = match self.snapshot_interval() < MAX_SNAPSHOT_INTERVAL {
-            true => self.log_budget(),
-            false => self.log_budget().max(log_bytes + spare),
+        let allowed = if self.snapshot_interval() < MAX_SNAPSHOT_INTERVAL {
+            self.log_budget()
+        } else {
+            self.log_budget().max(log_bytes + spare)
         };
         allowed.saturating_sub(log_bytes)
     }

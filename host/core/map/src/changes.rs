@@ -21,7 +21,7 @@ pub struct Change {
 
 impl Change {
     fn bytes(&self, key: &[u8]) -> usize {
-        let length = |value: &Option<Data>| value.as_ref().map_or(0, |it| it.len());
+        let length = |value: &Option<Data>| value.as_ref().map_or(0, |value| value.len());
         CHANGE_BYTES + key.len() + length(&self.old) + length(&self.new)
     }
 }
@@ -106,8 +106,8 @@ mod tests {
                 map.set(&[rng.u8(..5)], value.as_deref()).unwrap();
             }
             all.join(&map.take_changes().unwrap());
-            assert!(all.iter().all(|(_, it)| it.old != it.new));
-            let bytes = all.iter().map(|(key, it)| it.bytes(key));
+            assert!(all.iter().all(|(_, change)| change.old != change.new));
+            let bytes = all.iter().map(|(key, change)| change.bytes(key));
             assert_eq!(all.bytes(), bytes.sum());
 
             let mut copy = Map::from(map.view());

@@ -7,61 +7,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fastrand::Rng;
-use redb::{StorageBackend, TableDefinition};
+use redb::TableDefinition;
 use tempfile::TempDir;
 
-use super::tests::{Pairs, copy_of, flush, id_of, maps_in, pairs_of};
+use super::testing::*;
 use super::*;
 
 const PAGE_BYTES: usize = 4096;
 
-fn key(number: usize) -> Vec<u8> {
-    format!("key-{number:04}").into_bytes()
-}
-
-fn fill(map: &mut Map, pairs: usize, value_bytes: usize) -> Pairs {
-    for number in 0..pairs {
-        let value = format!("value-{number:04}{:value_bytes$}", "");
-        map.set(&key(number), Some(value.as_bytes())).unwrap();
-    }
-    flush(map);
-    pairs_of(map)
-}
-
-/// The file of a map that no process has open.
-struct Sample {
-    folder: TempDir,
-    id: MapId,
-    path: PathBuf,
-    pairs: Pairs,
-}
-
 impl Sample {
-    /// With `is_killed`, the file is as a crash leaves it.
-    fn new(pairs: usize, is_killed: bool) -> Self {
-        let folder = TempDir::new().unwrap();
-        let mut map = maps_in(&folder, Flushing::ByHand).create().unwrap();
-        let (id, pairs) = (id_of(&map), fill(&mut map, pairs, 30));
-        let path = folder.path().join(id.file_name());
-        // Flush again, so that the commit before the last one has the same pairs.
-        flush(&mut map);
-        let open = fs::read(&path).unwrap();
-        drop(map);
-        if is_killed {
-            fs::write(&path, open).unwrap();
-        }
-        Self {
-            folder,
-            id,
-            path,
-            pairs,
-        }
-    }
-
-    fn resume(&self) -> Result<Map, MapError> {
-        Ok(maps_in(&self.folder, Flushing::ByHand).resume(self.id)?.0)
-    }
-
     fn marker(&self) -> PathBuf {
         self.folder.path().join(self.id.marker_name())
     }
@@ -142,7 +96,9 @@ fn flipped_bits_give_right_answers_or_an_error_and_the_inspection_agrees() {
             bytes[at] ^= 1 << bit;
             fs::write(&sample.path, bytes).unwrap();
             let inspected = inspect(&sample.path, true).map(drop);
-            let used = sample.resume().and_then(|mut it| sample.exercise(&mut it));
+            let used = sample
+                .resume()
+                .and_then(|mut map| sample.exercise(&mut map));
             assert!(!matches!(used, Err(MapError::Unwritable(_))), "{used:?}");
             assert_eq!(inspected.is_ok(), used.is_ok(), "{inspected:?}, {used:?}");
             assert_eq!(fs::remove_file(sample.marker()).is_ok(), used.is_err());
@@ -163,7 +119,9 @@ fn a_damaged_key_or_branch_never_hides_a_pair() {
     for damage in damages {
         let sample = Sample::new(3_000, false);
         damage(&sample.path);
-        let used = sample.resume().and_then(|mut it| sample.exercise(&mut it));
+        let used = sample
+            .resume()
+            .and_then(|mut map| sample.exercise(&mut map));
         assert!(matches!(used, Err(MapError::Damaged(_))), "{used:?}");
     }
 }
@@ -173,10 +131,11 @@ fn damage_under_an_open_map_is_found_by_the_first_read() {
     for is_rewritten in [false, true] {
         let sample = Sample::new(3_000, false);
         let mut map = sample.resume().unwrap();
-        let pairs = match is_rewritten {
+        let pairs = if is_rewritten {
             // Afterwards, this process has written every page.
-            true => fill(&mut map, 3_000, 1),
-            false => sample.pairs.clone(),
+            fill(&mut map, 3_000, 1)
+        } else {
+            sample.pairs.clone()
         };
         // In more pages than redb's cache holds, because a cached page is still right.
         let keys: Vec<_> = (0..3_000).step_by(250).map(key).collect();
@@ -289,71 +248,11 @@ fn only_the_files_of_unused_maps_are_deleted() {
     assert_eq!(left, foreign.into_iter().chain(folders).collect());
 }
 
-/// A disk that has `room` bytes for copies.
-#[derive(Debug)]
-struct SmallDisk {
-    folder: OsFolder,
-    room: u64,
-}
-
-fn copies_in(folder: &OsFolder) -> usize {
-    let names = folder.list().unwrap();
-    names.iter().filter(|name| name.ends_with(".copy")).count()
-}
-
-impl Folder for SmallDisk {
-    fn create(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
-        self.folder.create(name)
-    }
-    fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
-        self.folder.open(name)
-    }
-    fn replace(&self, name: &str, by: &str) -> io::Result<()> {
-        self.folder.replace(name, by)
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.folder.remove(name)
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.folder.list()
-    }
-    /// Reports map files as 1 GiB larger, so that every map looks worth shrinking.
-    fn allocated(&self, name: &str) -> io::Result<u64> {
-        let padding = if name.ends_with(".redb") { 1 << 30 } else { 0 };
-        Ok(self.folder.allocated(name)? + padding)
-    }
-    fn space(&self) -> io::Result<Space> {
-        let mut disk = Space {
-            total: 1 << 30,
-            free: self.room,
-            foreign: 0,
-        };
-        disk.free += disk.floor();
-        for copy in self
-            .folder
-            .list()?
-            .iter()
-            .filter(|name| name.ends_with(".copy"))
-        {
-            disk.free -= self.folder.allocated(copy)?;
-        }
-        Ok(disk)
-    }
-}
-
-fn small_disk(folder: &TempDir, room: u64) -> Maps {
-    let disk = SmallDisk {
-        folder: OsFolder(folder.path().into()),
-        room,
-    };
-    Maps::new(Arc::new(disk), Flushing::ByHand)
-}
-
 #[test]
 fn flush_points_share_a_flush_only_if_the_disk_has_room_for_their_pages() {
     for (room, expected) in [(1 << 29, 1), (0, 3)] {
         let folder = TempDir::new().unwrap();
-        let maps = small_disk(&folder, room);
+        let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(room));
         let mut map = maps.create().unwrap();
         for number in 0..12_000_u32 {
             map.set(&number.to_be_bytes(), Some(&[1; 800])).unwrap();
@@ -378,36 +277,39 @@ fn flush_points_share_a_flush_only_if_the_disk_has_room_for_their_pages() {
 #[test]
 fn two_copies_do_not_count_on_the_same_free_space() {
     let folder = TempDir::new().unwrap();
-    let maps = small_disk(&folder, 3 << 20);
+    let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(3 << 20));
     let mut all = [(); 2].map(|()| maps.create().unwrap());
     for map in &mut all {
         fill(map, 40, 30_000);
     }
     let mut most = 0;
     while maps.work() {
-        most = most.max(copies_in(&OsFolder(folder.path().into())));
+        most = most.max(copies_in(&OsFolder(folder.path().into())).len());
     }
     assert_eq!(most, 1);
-    assert!(all.iter().all(|it| it.file().unwrap().usage().scrubs == 1));
+    assert!(
+        all.iter()
+            .all(|map| map.file().unwrap().usage().scrubs == 1)
+    );
 }
 
 #[test]
 fn a_copy_gives_up_before_it_takes_the_room_of_the_log() {
     let folder = TempDir::new().unwrap();
-    let maps = small_disk(&folder, 1 << 20);
+    let (maps, _) = faulty_maps(&folder, Flushing::ByHand, Some(1 << 20));
     let mut map = maps.create().unwrap();
     fill(&mut map, 100, 30);
     let os = OsFolder(folder.path().into());
     let name = id_of(&map).file_name();
     let inode = || os.inode(&name).unwrap();
     let before = inode();
-    assert!(maps.work() && copies_in(&os) == 1);
+    assert!(maps.work() && copies_in(&os).len() == 1);
     // Write keys into the range that has already been copied.
     for number in 0..100 {
         map.set(&[number], Some(&[0; 60_000])).unwrap();
     }
     flush(&mut map);
     while maps.work() {}
-    assert_eq!((inode(), copies_in(&os)), (before, 0));
+    assert_eq!((inode(), copies_in(&os).len()), (before, 0));
     assert_eq!(pairs_of(&map).len(), 200);
 }

@@ -146,12 +146,12 @@ impl MapFile {
 
     /// How long the writer has been waiting for a flush, if that is too long although the disk has room.
     pub fn stalled_for(&self) -> Option<Duration> {
-        Some(self.blocked_for()).filter(|it| *it > STALLED_AFTER && !self.waits_for_room())
+        Some(self.blocked_for()).filter(|waited| *waited > STALLED_AFTER && !self.waits_for_room())
     }
 
     pub(crate) fn blocked_for(&self) -> Duration {
         let since = self.queue.lock().blocked_since;
-        since.map_or(Duration::ZERO, |it| it.elapsed())
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     fn waits_for_room(&self) -> bool {
@@ -336,7 +336,7 @@ impl MapFile {
         let room = self
             .home
             .as_ref()
-            .map(|it| it.budget.disk().room_for_pages());
+            .map(|home| home.budget.disk().room_for_pages());
         let (mut keys, data) = (0, writing.stats.data_bytes());
         let fitting = view.layers.iter().take_while(|layer| {
             keys += layer.keys();

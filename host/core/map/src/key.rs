@@ -6,6 +6,9 @@ use std::ops::Deref;
 
 use crate::Data;
 
+/// A file key and its new value. `None` deletes the key.
+pub(crate) type Write<'a> = (&'a [u8], Option<&'a [u8]>);
+
 /// The length up to which a key needs no allocation. With it, a [`Key`] takes 32 bytes.
 const INLINE_BYTES: usize = 30;
 

@@ -13,7 +13,8 @@
 //! budget    how the disk is divided, and what each operation needs of it
 //! pages     verifies each page that redb reads
 //! damage    remembers that a file is damaged, or that a write has failed
-//! folder    files, on a disk that may be full
+//! home      the file of one map, on a disk that may be full
+//! folder    files and their names
 //! own_files the disk space of a node's files
 //! room_wait lets the writes of a node wait on a full disk
 //! blocking  keeps waits for the disk off the workers of the async runtime
@@ -47,6 +48,8 @@ mod room_wait;
 mod stats;
 mod stream;
 #[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;
 mod tree;
 mod undo;
@@ -58,13 +61,12 @@ pub use budget::{Budget, MapSizes, Operation, Reservation, SNAPSHOTS_ON_DISK, Sh
 pub use changes::{Change, Changes};
 pub use error::MapError;
 pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile, Turn};
-pub use folder::{Folder, OsFolder, Space};
-pub use home::MapId;
+pub use folder::{Folder, MapId, OsFolder, Space};
 pub use map::{Count, Map, Mark, Retired};
 pub use maps::{Flushing, Maps, inspect};
-pub use rollback::{MAX_ROLLBACK_BYTES, Past, RollbackState};
+pub use rollback::Past;
 pub use room_wait::{RoomWait, is_out_of_space};
-pub use stats::{PAIR_BYTES, Stats, Tally};
+pub use stats::{MAX_ROLLBACK_BYTES, PAIR_BYTES, RollbackState, Stats, Tally};
 pub use stream::{Export, Import, ImportCheck};
 pub use tree::is_catching_panics;
 pub use undo::Undo;

@@ -148,7 +148,9 @@ impl Map {
     /// The memory of the keys that were changed since the last mark, with their new values.
     /// Excludes the rollback state. Depends only on the writes, so all nodes agree.
     pub fn held_bytes(&self) -> u64 {
-        self.journal.as_ref().map_or(0, |it| it.held_bytes)
+        self.journal
+            .as_ref()
+            .map_or(0, |journal| journal.held_bytes)
     }
 
     /// A running total of the old values that [`Self::set`] had to read, in bytes. The same writes
@@ -188,7 +190,7 @@ impl Map {
     }
 
     fn read_below(&mut self, key: &Key) -> Result<Option<Data>, MapError> {
-        if let Some(Note(_, value)) = self.last_read.as_ref().filter(|it| it.0 == *key) {
+        if let Some(Note(_, value)) = self.last_read.as_ref().filter(|note| note.0 == *key) {
             return Ok(value.clone());
         }
         if self.ends.is_after_end(key) {

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use crate::file::view_of;
-use crate::folder::{OsFile, Untouched, WaitingFile};
-use crate::home::Home;
+use crate::folder::{OsFile, Untouched};
+use crate::home::{Home, WaitingFile};
 use crate::room_wait::{RoomWait, is_out_of_space};
 use crate::tree::{Check, Tree};
 use crate::walk::scrub;
@@ -137,8 +137,7 @@ impl Maps {
 
     /// Waits for disk space outside of the lock, which the readers of the maps' sizes need.
     fn start(&self, id: MapId, is_new: bool) -> Result<Arc<MapFile>, MapError> {
-        let is_full =
-            |error: &MapError| matches!(error, MapError::Unwritable(it) if is_out_of_space(it));
+        let is_full = |error: &MapError| matches!(error, MapError::Unwritable(cause) if is_out_of_space(cause));
         let start = || self.try_start(id, is_new);
         self.room_wait.retry(&id.file_name(), is_full, start)
     }

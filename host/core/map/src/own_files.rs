@@ -37,7 +37,9 @@ impl OwnFiles {
 
 fn allocated(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let files = entries.map(|it| it.metadata()).chain([fs::metadata(path)]);
+    let files = entries
+        .map(|entry| entry.metadata())
+        .chain([fs::metadata(path)]);
     files.flatten().map(|file| file.blocks() * 512).sum()
 }
 

@@ -9,11 +9,8 @@
 use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
 
-use crate::stats::{ROLLBACK, rollback_key};
-use crate::{Export, Import, Map, MapError, Maps, Stats, Tally, View};
-
-/// The default size above which a map discards ordinary rollback states, in bytes.
-pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;
+use crate::stats::{end_of, rollback_key};
+use crate::{Export, Import, Map, MapError, Maps, RollbackState, View};
 
 /// The number of changed keys above which a bounded map discards ordinary rollback states. A rollback keeps all of them
 /// in memory.
@@ -21,67 +18,6 @@ pub(crate) const MAX_ROLLBACK_PAIRS: u64 = 1_000_000;
 
 /// The bytes that one step of a copy reads.
 const CHUNK_BYTES: usize = 1 << 20;
-
-/// The state from before an activation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RollbackState {
-    /// The log index of that activation.
-    pub since: u64,
-    /// Whether the state is exempt from the limits.
-    pub is_protected: bool,
-    /// The limit of all ordinary states together, while this state is the newest.
-    pub(crate) max_bytes: u64,
-    /// The steady time of the first command after the activation, in ms.
-    pub(crate) steady_ms: Option<u64>,
-    pub(crate) wake_ms: Option<u64>,
-    /// The tally of the saved old values.
-    pub tally: Tally,
-}
-
-impl RollbackState {
-    /// A state without changes, for the activation at the log index `since`.
-    pub fn new(since: u64, is_protected: bool, max_bytes: u64) -> Self {
-        Self {
-            since,
-            is_protected,
-            max_bytes,
-            steady_ms: None,
-            wake_ms: None,
-            tally: Tally::default(),
-        }
-    }
-}
-
-impl Stats {
-    /// The size of the protected rollback states, or of the ordinary ones, as a quota would count it.
-    pub fn rollback_bytes(&self, protected: bool) -> u64 {
-        self.sum(protected, Tally::used_bytes)
-    }
-
-    pub(crate) fn sum(&self, protected: bool, measure: impl Fn(&Tally) -> u64) -> u64 {
-        let states = self.rollbacks.iter();
-        let states = states.filter(|state| state.is_protected == protected);
-        states.map(|state| measure(&state.tally)).sum()
-    }
-
-    /// Drops a rollback state, and the ordinary states that depend on it.
-    pub(crate) fn drop_rollback_state(&mut self, since: u64) {
-        let states = &mut self.rollbacks;
-        if let Some(at) = states.iter().position(|state| state.since == since) {
-            let protected = states[..at].iter().rposition(|state| state.is_protected);
-            states.drain(protected.map_or(0, |before| before + 1)..=at);
-        }
-    }
-
-    /// Drops ordinary rollback states, the oldest first, for as long as `is_too_much`.
-    pub(crate) fn trim(&mut self, is_too_much: impl Fn(&Self) -> bool) {
-        while is_too_much(self)
-            && let Some(oldest) = self.rollbacks.iter().position(|state| !state.is_protected)
-        {
-            self.rollbacks.remove(oldest);
-        }
-    }
-}
 
 /// An earlier state of a map.
 #[derive(Debug, Clone)]
@@ -166,12 +102,6 @@ impl Past {
     }
 }
 
-/// The first file key after the old values of a rollback state.
-pub(crate) fn end_of(since: u64) -> Vec<u8> {
-    let next = since.checked_add(1);
-    next.map_or(vec![ROLLBACK + 1], |next| rollback_key(next, &[]).to_vec())
-}
-
 /// Encodes an optional value: 0 for `None`, or 1 followed by the value.
 pub(crate) fn tagged(value: Option<&[u8]>) -> Vec<u8> {
     value.map_or(vec![0], |value| [&[1], value].concat())
@@ -187,8 +117,7 @@ mod tests {
 
     use super::*;
     use crate::Span;
-
-    type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
+    use crate::testing::{Pairs, copy_of};
 
     const LIMIT: u64 = 1_000;
 
@@ -197,15 +126,6 @@ mod tests {
         let add = |key: &[u8], value: &[u8]| pairs.insert(key.to_vec(), value.to_vec()).is_none();
         view.scan(Span::default(), add).unwrap();
         pairs
-    }
-
-    /// The map after a trip through its bytes.
-    fn copied(map: &Map) -> Map {
-        let (mut export, mut import) = (Export::new(map.view()), Import::new(Map::default()));
-        while let Some(chunk) = export.read(50).unwrap() {
-            import.write(&chunk).unwrap();
-        }
-        import.finish().unwrap()
     }
 
     #[test]
@@ -232,7 +152,7 @@ mod tests {
                         map.drop_rollback_state(since);
                         moments.remove(&since);
                     }
-                    (5, _) => map = copied(&map),
+                    (5, _) => map = copy_of(map.view(), 50).unwrap(),
                     _ => {
                         let value = random.bool().then(|| vec![random.u8(..2); 20]);
                         map.set(&[random.u8(..40)], value.as_deref()).unwrap();

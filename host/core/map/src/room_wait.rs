@@ -79,9 +79,12 @@ mod tests {
         ] {
             let (wait, has_failed) = (RoomWait::default(), Cell::new(false));
             wait.set_enabled(is_enabled);
-            let result = wait.retry("file", is_out_of_space, || match has_failed.replace(true) {
-                true => Ok(wait.is_waiting()),
-                false => Err(io::Error::from(kind)),
+            let result = wait.retry("file", is_out_of_space, || {
+                if has_failed.replace(true) {
+                    Ok(wait.is_waiting())
+                } else {
+                    Err(io::Error::from(kind))
+                }
             });
             assert_eq!(result.ok(), is_repeated.then_some(true), "{kind}");
             assert!(!wait.is_waiting());

@@ -7,8 +7,8 @@
 
 use twox_hash::XxHash3_128;
 
+use crate::MapError;
 use crate::key::Key;
-use crate::{MAX_ROLLBACK_BYTES, MapError, RollbackState};
 
 pub(crate) const LIVE: u8 = 0;
 pub(crate) const ROLLBACK: u8 = 1;
@@ -16,9 +16,18 @@ pub(crate) const ROLLBACK: u8 = 1;
 /// The bytes that a pair counts towards the quota in addition to its key and its value.
 pub const PAIR_BYTES: u64 = 32;
 
+/// The default size above which a map discards ordinary rollback states, in bytes.
+pub const MAX_ROLLBACK_BYTES: u64 = 256 << 20;
+
 /// The file key for a key of the module.
 pub(crate) fn live_key(key: &[u8]) -> Key {
     Key::join(&[LIVE], key)
+}
+
+/// The first file key after the old values of a rollback state.
+pub(crate) fn end_of(since: u64) -> Vec<u8> {
+    let next = since.checked_add(1);
+    next.map_or(vec![ROLLBACK + 1], |next| rollback_key(next, &[]).to_vec())
 }
 
 /// The file key that stores the value that `key` had before the activation at index `since`.
@@ -74,6 +83,36 @@ impl Tally {
     }
 }
 
+/// The state from before an activation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RollbackState {
+    /// The log index of that activation.
+    pub since: u64,
+    /// Whether the state is exempt from the limits.
+    pub is_protected: bool,
+    /// The limit of all ordinary states together, while this state is the newest.
+    pub(crate) max_bytes: u64,
+    /// The steady time of the first command after the activation, in ms.
+    pub(crate) steady_ms: Option<u64>,
+    pub(crate) wake_ms: Option<u64>,
+    /// The tally of the saved old values.
+    pub tally: Tally,
+}
+
+impl RollbackState {
+    /// A state without changes, for the activation at the log index `since`.
+    pub fn new(since: u64, is_protected: bool, max_bytes: u64) -> Self {
+        Self {
+            since,
+            is_protected,
+            max_bytes,
+            steady_ms: None,
+            wake_ms: None,
+            tally: Tally::default(),
+        }
+    }
+}
+
 /// A map's state apart from its pairs. It is written, undone and copied together with the pairs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stats {
@@ -103,6 +142,35 @@ const STATE_WORDS: usize = 9;
 const MAX_STATES: u64 = 1 << 10;
 
 impl Stats {
+    /// The size of the protected rollback states, or of the ordinary ones, as a quota would count it.
+    pub fn rollback_bytes(&self, protected: bool) -> u64 {
+        self.sum(protected, Tally::used_bytes)
+    }
+
+    pub(crate) fn sum(&self, protected: bool, measure: impl Fn(&Tally) -> u64) -> u64 {
+        let states = self.rollbacks.iter();
+        let states = states.filter(|state| state.is_protected == protected);
+        states.map(|state| measure(&state.tally)).sum()
+    }
+
+    /// Drops a rollback state, and the ordinary states that depend on it.
+    pub(crate) fn drop_rollback_state(&mut self, since: u64) {
+        let states = &mut self.rollbacks;
+        if let Some(at) = states.iter().position(|state| state.since == since) {
+            let protected = states[..at].iter().rposition(|state| state.is_protected);
+            states.drain(protected.map_or(0, |before| before + 1)..=at);
+        }
+    }
+
+    /// Drops ordinary rollback states, the oldest first, for as long as `is_too_much`.
+    pub(crate) fn trim(&mut self, is_too_much: impl Fn(&Self) -> bool) {
+        while is_too_much(self)
+            && let Some(oldest) = self.rollbacks.iter().position(|state| !state.is_protected)
+        {
+            self.rollbacks.remove(oldest);
+        }
+    }
+
     /// The tallies of everything that an export contains: the pairs and the rollback states.
     pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
         let states = self.rollbacks.iter().map(|state| &state.tally);

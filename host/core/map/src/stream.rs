@@ -23,13 +23,13 @@ fn without_pairs(stats: &Stats) -> Stats {
 }
 
 fn compare(found: &Stats, written: &Stats) -> Result<(), MapError> {
-    match found == written {
-        true => Ok(()),
-        false => Err(MapError::damaged(format!(
-            "a copy of {} pairs does not have the sum of the {} that were written",
-            found.live.pairs, written.live.pairs
-        ))),
+    if found == written {
+        return Ok(());
     }
+    Err(MapError::damaged(format!(
+        "a copy of {} pairs does not have the sum of the {} that were written",
+        found.live.pairs, written.live.pairs
+    )))
 }
 
 /// Reads a view as bytes. Fails at the end if the pairs do not match the view's stats.
@@ -121,7 +121,7 @@ impl Export {
     }
 }
 
-/// What the bytes of an [`Export`] contain.
+/// A part of the bytes of an [`Export`].
 enum Item<'a> {
     /// The map's stats with empty tallies. Comes before the first pair.
     Start(Stats),

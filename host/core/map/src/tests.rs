@@ -1,51 +1,13 @@
 //! Maps against a `BTreeMap`, and with damaged files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
-use std::sync::Arc;
 
 use fastrand::Rng;
 use tempfile::TempDir;
 
+use super::testing::{Pairs, Sample, copy_of, flush, id_of, keep_state, maps_in, meta, pairs_of};
 use super::*;
-
-pub(super) type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
-
-pub(super) fn maps_in(folder: &TempDir, flushing: Flushing) -> Maps {
-    Maps::new(Arc::new(OsFolder(folder.path().into())), flushing)
-}
-
-pub(super) fn meta(byte: u8) -> Option<EncodeMeta> {
-    Some(Box::new(move || Ok(vec![byte])))
-}
-
-pub(super) fn id_of(map: &Map) -> MapId {
-    map.file().unwrap().id().unwrap()
-}
-
-pub(super) fn flush(map: &mut Map) {
-    map.add_flush_point(meta(0)).unwrap();
-    map.last_flush_point().unwrap().flushed().unwrap();
-}
-
-pub(super) fn pairs_of(map: &Map) -> Pairs {
-    let mut pairs = Pairs::new();
-    let read = |key: &[u8], value: &[u8]| pairs.insert(key.into(), value.into()).is_none();
-    map.scan(Span::default(), read).unwrap();
-    pairs
-}
-
-pub(super) fn copy_of(view: View, chunk_bytes: usize) -> Result<Map, MapError> {
-    let expected = Export::bytes_of(view.stats());
-    let (mut export, mut import, mut bytes) = (Export::new(view), Import::new(Map::default()), 0);
-    while let Some(chunk) = export.read(chunk_bytes)? {
-        bytes += chunk.len() as u64;
-        import.write(&chunk)?;
-    }
-    assert_eq!(bytes, expected);
-    import.finish()
-}
 
 fn key(rng: &mut Rng) -> Vec<u8> {
     (0..rng.usize(..4))
@@ -68,11 +30,8 @@ fn compare_a_scan(rng: &mut Rng, map: &Map, model: &Pairs) {
     let (start, end) = (key(rng), rng.bool().then(|| key(rng)));
     let (backwards, most) = (rng.bool(), rng.usize(1..30));
     let is_within = |key: &Vec<u8>| *key >= start && end.as_ref().is_none_or(|end| key < end);
-    let mut expected: Vec<_> = model
-        .clone()
-        .into_iter()
-        .filter(|(key, _)| is_within(key))
-        .collect();
+    let mut expected = Vec::from_iter(model.clone());
+    expected.retain(|(key, _)| is_within(key));
     if backwards {
         expected.reverse();
     }
@@ -105,7 +64,10 @@ fn a_map_behaves_as_a_btree_map_through_undos_flush_points_flushes_scrubs_and_re
                 70..78 => {
                     let probed = key(rng);
                     let peeked = map.peek(&probed).unwrap();
-                    assert_eq!(peeked.as_deref(), model.get(&probed).map(|it| &it[..]));
+                    assert_eq!(
+                        peeked.as_deref(),
+                        model.get(&probed).map(|value| &value[..])
+                    );
                     let (mark, stats, mut undone) =
                         (map.mark(), map.stats().clone(), model.clone());
                     (0..5).for_each(|_| write(rng, &mut map, &mut undone));
@@ -119,11 +81,7 @@ fn a_map_behaves_as_a_btree_map_through_undos_flush_points_flushes_scrubs_and_re
                     map.file().unwrap().work().unwrap();
                 }
                 93..95 => {
-                    map.keep_rollback_state(crate::RollbackState::new(
-                        step,
-                        false,
-                        crate::MAX_ROLLBACK_BYTES,
-                    ));
+                    keep_state(&mut map, step);
                     rollback = Some(model.clone());
                 }
                 95..97 => {
@@ -132,11 +90,7 @@ fn a_map_behaves_as_a_btree_map_through_undos_flush_points_flushes_scrubs_and_re
                         continue;
                     };
                     map.drop_ordinary_states();
-                    map.keep_rollback_state(crate::RollbackState::new(
-                        step,
-                        false,
-                        crate::MAX_ROLLBACK_BYTES,
-                    ));
+                    keep_state(&mut map, step);
                     map.go_back(&past).unwrap();
                     model = rollback.replace(model).unwrap();
                 }
@@ -186,11 +140,7 @@ fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
     let folder = TempDir::new().unwrap();
     let maps = maps_in(&folder, Flushing::ByHand);
     let mut map = maps.create().unwrap();
-    map.keep_rollback_state(crate::RollbackState::new(
-        7,
-        false,
-        crate::MAX_ROLLBACK_BYTES,
-    ));
+    keep_state(&mut map, 7);
     map.set(b"key", Some(b"new")).unwrap();
     flush(&mut map);
     let keys_in_file = |map: &Map| {
@@ -217,76 +167,53 @@ fn a_rollback_state_ends_with_its_time_and_is_deleted_from_the_file() {
     assert_eq!((map.stats().rollbacks.len(), keys_in_file(&map)), (0, 1));
 
     // A rollback state that is discarded before its flush never reaches the file.
-    map.keep_rollback_state(crate::RollbackState::new(
-        8,
-        false,
-        crate::MAX_ROLLBACK_BYTES,
-    ));
+    keep_state(&mut map, 8);
     map.set(b"key", Some(b"newer")).unwrap();
     map.drop_rollback_state(8);
     flush(&mut map);
     assert_eq!(keys_in_file(&map), 1);
 }
 
-/// A closed file with a thousand pairs.
-fn filled(folder: &TempDir) -> (MapId, PathBuf) {
-    let mut map = maps_in(folder, Flushing::ByHand).create().unwrap();
-    for number in 0..1_000 {
-        let (key, value) = (format!("key-{number:04}"), format!("value-{number:04}"));
-        map.set(key.as_bytes(), Some(value.as_bytes())).unwrap();
-    }
-    flush(&mut map);
-    (id_of(&map), folder.path().join(id_of(&map).file_name()))
-}
-
 #[test]
 fn the_scrub_finds_a_pair_that_the_tree_has_lost() {
-    let folder = TempDir::new().unwrap();
-    let (_, path) = filled(&folder);
+    let Sample { path, .. } = &Sample::new(1_000, false);
     let file = fs::File::options()
         .read(true)
         .write(true)
-        .open(&path)
+        .open(path)
         .unwrap();
     let tree = tree::Tree::open(folder::OsFile(file), None, tree::Check::OnDemand).unwrap();
     tree.commit(|writer| writer.write_all([(&b"\0key-0500"[..], None)]))
         .unwrap();
     drop(tree);
-    let error = inspect(&path, true).unwrap_err().to_string();
+    let error = inspect(path, true).unwrap_err().to_string();
     assert!(
         error.contains("its 999 pairs do not have the sum of the 1000"),
         "{error}"
     );
-    assert!(copy_of(inspect(&path, false).unwrap().0, 1 << 20).is_err());
+    assert!(copy_of(inspect(path, false).unwrap().0, 1 << 20).is_err());
 }
 
 #[test]
 fn a_file_that_is_missing_empty_cut_short_or_unfinished_is_damaged() {
-    let folder = TempDir::new().unwrap();
-    let (id, path) = filled(&folder);
-    let whole = fs::read(&path).unwrap();
-    let is_damaged = |id| {
-        let resumed = maps_in(&folder, Flushing::ByHand).resume(id);
-        matches!(resumed, Err(MapError::Damaged(_)))
-    };
-    assert!(!is_damaged(id));
+    let mut sample = Sample::new(1_000, false);
+    let whole = fs::read(&sample.path).unwrap();
+    let is_damaged = |sample: &Sample| matches!(sample.resume(), Err(MapError::Damaged(_)));
+    assert!(!is_damaged(&sample));
     for content in [&[][..], &[7; 10_000], &whole[..100], &whole[..5_000]] {
-        fs::write(&path, content).unwrap();
-        assert!(is_damaged(id), "{} bytes", content.len());
+        fs::write(&sample.path, content).unwrap();
+        assert!(is_damaged(&sample), "{} bytes", content.len());
     }
-    fs::remove_file(&path).unwrap();
-    assert!(is_damaged(id));
-    let mut unfinished = maps_in(&folder, Flushing::ByHand).create().unwrap();
+    fs::remove_file(&sample.path).unwrap();
+    assert!(is_damaged(&sample));
+
+    let mut unfinished = maps_in(&sample.folder, Flushing::ByHand).create().unwrap();
     flush(&mut unfinished);
     unfinished.add_flush_point(None).unwrap();
-    let id = unfinished
-        .last_flush_point()
-        .unwrap()
-        .flushed()
-        .unwrap()
-        .unwrap();
+    unfinished.last_flush_point().unwrap().flushed().unwrap();
+    sample.id = id_of(&unfinished);
     drop(unfinished);
-    assert!(is_damaged(id));
+    assert!(is_damaged(&sample));
 }
 
 #[test]
@@ -329,35 +256,30 @@ fn maps_are_deleted_once_they_are_neither_named_nor_used() {
     let ids = [&named, &used].map(id_of);
     drop((named, other));
     maps.retain(|| Ok(BTreeSet::from([ids[0]]))).unwrap();
-    let left: BTreeSet<String> = OsFolder(folder.path().into())
-        .list()
-        .unwrap()
-        .into_iter()
-        .collect();
-    assert_eq!(left, ids.map(MapId::file_name).into());
+    let left = OsFolder(folder.path().into()).list().unwrap();
+    assert_eq!(BTreeSet::from_iter(left), ids.map(MapId::file_name).into());
 }
 
 #[test]
 fn entries_that_may_not_be_committed_do_not_reach_a_file() {
-    let folder = TempDir::new().unwrap();
-    let (id, path) = filled(&folder);
-    let maps = maps_in(&folder, Flushing::OnlyNew);
-    let (mut map, _) = maps.resume(id).unwrap();
+    let sample = Sample::new(1_000, false);
+    let maps = maps_in(&sample.folder, Flushing::OnlyNew);
+    let (mut map, _) = maps.resume(sample.id).unwrap();
     map.set(b"later", Some(b"")).unwrap();
     map.add_flush_point(meta(9)).unwrap();
     while maps.work() {}
     assert!(map.get(b"later").unwrap().is_some());
     drop((map, maps));
-    let (view, meta) = inspect(&path, true).unwrap();
+    let (view, meta) = inspect(&sample.path, true).unwrap();
     assert_eq!((view.stats().live.pairs, meta), (1_000, vec![0]));
 }
 
 #[test]
 fn opening_a_map_deletes_the_copy_of_an_interrupted_shrink() {
-    let folder = TempDir::new().unwrap();
-    let (id, path) = filled(&folder);
-    let copy = path.with_extension("copy");
-    std::fs::write(&copy, "half of a copy").unwrap();
-    maps_in(&folder, Flushing::ByHand).read(id).unwrap();
+    let sample = Sample::new(1_000, false);
+    let copy = sample.path.with_extension("copy");
+    fs::write(&copy, "half of a copy").unwrap();
+    let maps = maps_in(&sample.folder, Flushing::ByHand);
+    maps.read(sample.id).unwrap();
     assert!(!copy.exists());
 }

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::Stats;
-use crate::view::Write;
+use crate::key::Write;
 
 /// The memory of a note in addition to its key and its value, once it is applied to a map, in
 /// bytes.
@@ -93,7 +93,9 @@ impl Undo {
                 self.blocks.push_mut(Block { data, lengths })
             }
         };
-        parts.iter().for_each(|it| block.data.extend_from_slice(it));
+        parts
+            .iter()
+            .for_each(|part| block.data.extend_from_slice(part));
         block.lengths.push(lengths);
         self.count += 1;
     }
@@ -144,7 +146,10 @@ mod tests {
                 model.truncate(model.len().saturating_sub(rng.usize(..8)));
                 undo.truncate(model.len());
             }
-            let expected = model.iter().rev().map(|it| (&it.0[..], it.1.as_deref()));
+            let expected = model
+                .iter()
+                .rev()
+                .map(|note| (&note.0[..], note.1.as_deref()));
             assert!(undo.newest_first().eq(expected), "step {step}");
             assert_eq!(undo.count(), model.len());
         }

@@ -7,7 +7,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::key::Key;
+use crate::key::{Key, Write};
 use crate::stats::{LIVE, ROLLBACK};
 use crate::tree::{Bounds, Reader};
 use crate::{Data, MapError, Stats};
@@ -37,7 +37,7 @@ impl Span<'_> {
     }
 }
 
-/// What a scan finds at a key.
+/// The result of a scan at one key.
 pub(crate) enum Found<'a> {
     Value(&'a [u8]),
     /// A layer deletes the key. The tree may still have a value of `old_bytes`.
@@ -135,7 +135,10 @@ impl View {
 
     pub(crate) fn get(&self, key: &Key) -> Result<Option<Data>, MapError> {
         let mut newest_first = self.layers.iter().rev();
-        match (newest_first.find_map(|it| it.writes.get(key)), &self.tree) {
+        match (
+            newest_first.find_map(|layer| layer.writes.get(key)),
+            &self.tree,
+        ) {
             (Some(value), _) => Ok(value.clone()),
             (None, Some(tree)) => tree.get(key),
             (None, None) => Ok(None),
@@ -197,8 +200,6 @@ impl View {
     }
 }
 
-pub(crate) type Write<'a> = (&'a [u8], Option<&'a [u8]>);
-
 fn precedes(key: &[u8], other: &[u8], backwards: bool) -> bool {
     if backwards { key > other } else { key < other }
 }
@@ -211,15 +212,19 @@ pub(crate) fn merged<'a>(
 ) -> impl Iterator<Item = Write<'a>> {
     let bounds = (bounds.0.map(Key::from), bounds.1.map(Key::from));
     // Search only for the near bound: most scans end long before the far one.
-    let near = match backwards {
-        true => (Unbounded, bounds.1.as_ref()),
-        false => (bounds.0.as_ref(), Unbounded),
+    let near = if backwards {
+        (Unbounded, bounds.1.as_ref())
+    } else {
+        (bounds.0.as_ref(), Unbounded)
     };
     let writes_of = |layer: &'a Layer| {
         let (mut range, bounds) = (layer.writes.range::<Key, _>(near), bounds.clone());
-        let writes = std::iter::from_fn(move || match backwards {
-            true => range.next_back(),
-            false => range.next(),
+        let writes = std::iter::from_fn(move || {
+            if backwards {
+                range.next_back()
+            } else {
+                range.next()
+            }
         });
         writes
             .take_while(move |(key, _)| bounds.contains(*key))
@@ -229,9 +234,12 @@ pub(crate) fn merged<'a>(
     let mut layers: Vec<_> = layers.map(writes_of).collect();
     std::iter::from_fn(move || {
         let next = layers.iter_mut().filter_map(|layer| layer.peek().copied());
-        let first = next.reduce(|older, newer| match precedes(older.0, newer.0, backwards) {
-            true => older,
-            false => newer,
+        let first = next.reduce(|older, newer| {
+            if precedes(older.0, newer.0, backwards) {
+                older
+            } else {
+                newer
+            }
         })?;
         for layer in &mut layers {
             layer.next_if(|(key, _)| *key == first.0);

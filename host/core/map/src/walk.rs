@@ -5,12 +5,12 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use crate::home::Home;
+use crate::key::Write;
 use crate::stats::LIVE;
 use crate::tree::{Reader, Tree, Writer};
-use crate::view::Write;
 use crate::{MapError, Operation, Reservation, Stats, Tally};
 
-/// What one step reads, in bytes.
+/// The bytes that one step reads.
 const PIECE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
 /// Checks a whole commit: the checksum, the order and the reachability of each pair, and their sum.

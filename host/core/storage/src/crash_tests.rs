@@ -34,14 +34,13 @@ fn a_new_log_is_created_atomically() {
 /// Lets the power fail at every operation while a file is created.
 fn check_atomic_creation(name: &str, open: impl Fn(&TestFiles, &Path) -> Result<(), StorageError>) {
     let open = |files: &TestFiles| open(files, &files.root().join(name));
-    let mut operations = 0;
-    loop {
+    for operations in 0.. {
         let files = TestFiles::new();
         files.arm(operations, Fault::Power);
         let opened = open(&files);
         if files.fired().is_none() {
-            opened.unwrap();
-            break;
+            assert!(operations > 3, "{operations}");
+            return opened.unwrap();
         }
         opened.unwrap_err();
         for seed in seeds(IMAGES) {
@@ -60,9 +59,7 @@ fn check_atomic_creation(name: &str, open: impl Fn(&TestFiles, &Path) -> Result<
             let there = found.root().join(name).exists();
             assert!(there, "operation {operations}, seed {seed}");
         }
-        operations += 1;
     }
-    assert!(operations > 3, "{operations}");
 }
 
 #[test]
@@ -75,7 +72,7 @@ fn acknowledged_data_survives_a_power_failure_at_any_operation() {
 
 /// The next process sees data that the killed one had not synced. It must sync what it relies on.
 #[test]
-fn what_a_restarted_node_reports_survives_a_power_failure() {
+fn data_that_a_restarted_node_reports_survives_a_power_failure() {
     every_operation(Fault::Power, |node| {
         node.run_until_failure();
         node.restart();
@@ -85,7 +82,7 @@ fn what_a_restarted_node_reports_survives_a_power_failure() {
 
 /// This includes the name of the data directory itself.
 #[test]
-fn what_a_restarted_node_writes_survives_a_power_failure() {
+fn data_that_a_restarted_node_writes_survives_a_power_failure() {
     every_operation(Fault::Power, |node| {
         node.run_until_failure();
         node.restart();
@@ -141,15 +138,13 @@ fn a_disk_that_ignores_syncs_is_detected() {
 
 /// Runs `story` once for each operation at which the fault can happen.
 fn every_operation(fault: Fault, story: impl Fn(&mut Node)) {
-    let mut operations = 0;
-    loop {
+    for operations in 0.. {
         let mut node = Node::new(format!("{fault:?} at operation {operations}"));
         node.files.arm(operations, fault);
         story(&mut node);
         if !node.failed {
-            break;
+            assert!(operations > 100, "{operations}");
+            return;
         }
-        operations += 1;
     }
-    assert!(operations > 100, "{operations}");
 }

@@ -1,17 +1,19 @@
 //! The redb database of a node, with its identity.
 
 use std::fmt;
-use std::fs::OpenOptions;
-use std::path::Path;
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use redb::backends::InMemoryBackend;
-use redb::{Builder, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction};
+use redb::{
+    Builder, DatabaseError, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction,
+};
 
 use super::data_dir::LOST_VOTES;
-use super::files::{Files, OsFiles, sync_parent};
+use super::files::{Files, OsFiles, create, publish, remove, sync_parent};
 use super::identity::random_bytes;
-use super::new_database::NewDatabase;
 use super::schema::{
     AUTHORITIES, FIRST_SCHEMA, HOST_ADDRESSES, IDENTITY, LOG, LOG_VERSION, META, NEW_PASSWORD,
     PREVIOUS_SCHEMA, SCHEMA, SCHEMA_VERSION, TERM_CHANGES, decode_value, encode_value,
@@ -24,8 +26,6 @@ use rkv_types::{ClusterId, InstanceId, NodeId};
 use rkv_wal::FileId;
 use rkv_wire::Wire;
 use rkv_wire::versions::OLDEST_LOG;
-
-const NO_NODE_ID: &str = "this data directory has no node id yet";
 
 /// The page cache, in bytes.
 const CACHE_BYTES: usize = 1 << 20;
@@ -49,18 +49,13 @@ impl Database {
         Self::find(&*dir.files, path)?;
         let file = OpenOptions::new().read(true).write(true).open(path);
         let file = file.map_err(StorageError::io("open", path))?;
-        let redb = builder()
-            .create_with_backend(DatabaseFile::new(file, dir.room_wait()))
-            .map_err(|error| StorageError::io("open", path)(std::io::Error::other(error)))?;
-        Self::prepare(redb)
+        let redb = builder().create_with_backend(DatabaseFile::new(file, dir.room_wait()));
+        Self::prepare(redb.map_err(failed("open", path))?)
     }
 
     pub(super) fn open_in(files: &dyn Files, path: &Path) -> Result<Self, StorageError> {
         Self::find(files, path)?;
-        let redb = builder()
-            .open(path)
-            .map_err(|error| StorageError::io("open", path)(std::io::Error::other(error)))?;
-        Self::prepare(redb)
+        Self::prepare(builder().open(path).map_err(failed("open", path))?)
     }
 
     /// Creates the file if there is none, and fails if it is empty.
@@ -86,7 +81,7 @@ impl Database {
             return Err(StorageError::damaged(path.display(), "it is empty"));
         }
         let memory = InMemoryBackend::new();
-        let failed = |error| StorageError::io("copy", path)(std::io::Error::other(error));
+        let failed = |error| StorageError::io("copy", path)(io::Error::other(error));
         memory.set_len(bytes.len() as u64).map_err(failed)?;
         memory.write(0, &bytes).map_err(failed)?;
         Self::with_backend(memory)
@@ -100,7 +95,7 @@ impl Database {
         Self::prepare(redb)
     }
 
-    pub(super) fn prepare(redb: redb::Database) -> Result<Self, StorageError> {
+    fn prepare(redb: redb::Database) -> Result<Self, StorageError> {
         let database = Self {
             redb: Arc::new(redb),
             failure: Arc::default(),
@@ -111,7 +106,7 @@ impl Database {
                 .map_err(StorageError::database("read the schema"))?;
             let damaged =
                 |_| StorageError::damaged("the stored schema version", "it is not 4 bytes");
-            let version = stored.map(|it| it.value().try_into().map(u32::from_le_bytes));
+            let version = stored.map(|bytes| bytes.value().try_into().map(u32::from_le_bytes));
             let what = "the database node.redb".to_owned();
             match version.transpose().map_err(damaged)? {
                 Some(FIRST_SCHEMA..=SCHEMA_VERSION) => Ok(()),
@@ -155,6 +150,11 @@ impl Database {
     /// The identity of the node. `None` if the database is new.
     pub fn identity(&self) -> Result<Option<Identity>, StorageError> {
         self.read_meta(IDENTITY)
+    }
+
+    fn existing_identity(&self) -> Result<Identity, StorageError> {
+        let none = || StorageError::Refused("this data directory has no node id yet".into());
+        self.identity()?.ok_or_else(none)
     }
 
     /// The identity of the node, which must be `node_id`. `None` if the database is new.
@@ -202,16 +202,16 @@ impl Database {
     ) -> Result<(), StorageError> {
         self.change_meta("commit the identity", |meta| {
             put_meta(meta, IDENTITY, identity)?;
-            authorities.map_or(Ok(()), |it| put_meta(meta, AUTHORITIES, it))
+            authorities.map_or(Ok(()), |authorities| {
+                put_meta(meta, AUTHORITIES, authorities)
+            })
         })
     }
 
     /// Gives the cluster a new id, which the other members of the old cluster refuse. Durable on
     /// return.
     pub fn renew_cluster_id(&self) -> Result<ClusterId, StorageError> {
-        let Some(mut identity) = self.identity()? else {
-            return Err(StorageError::Refused(NO_NODE_ID.into()));
-        };
+        let mut identity = self.existing_identity()?;
         let Some(cluster) = identity.cluster else {
             let text = "this node has not joined a cluster yet";
             return Err(StorageError::Refused(text.into()));
@@ -230,9 +230,7 @@ impl Database {
     /// [`StorageError::OtherCluster`] if the node belongs to another cluster,
     /// [`StorageError::Refused`] if it has no identity.
     pub fn adopt_cluster(&self, cluster: ClusterId) -> Result<Identity, StorageError> {
-        let Some(mut identity) = self.identity()? else {
-            return Err(StorageError::Refused(NO_NODE_ID.into()));
-        };
+        let mut identity = self.existing_identity()?;
         match identity.cluster {
             Some(found) if found != cluster => Err(StorageError::OtherCluster {
                 found,
@@ -365,13 +363,39 @@ impl fmt::Debug for Database {
     }
 }
 
+/// A new database under a temporary name. redb creates a file in several steps, and cannot open one
+/// that was interrupted between them.
+#[derive(Debug)]
+pub(super) struct NewDatabase {
+    file: File,
+    temp: PathBuf,
+    path: PathBuf,
+}
+
+impl NewDatabase {
+    /// Creates the database that will be `path`, and opens it.
+    pub(super) fn create(files: &dyn Files, path: &Path) -> Result<(Self, Database), StorageError> {
+        let temp = path.with_extension("tmp");
+        remove(files, &temp)?;
+        let file = create(files, &temp)?;
+        let redb = builder().create(&temp).map_err(failed("create", &temp))?;
+        let database = Database::prepare(redb)?;
+        let path = path.to_path_buf();
+        Ok((Self { file, temp, path }, database))
+    }
+
+    /// Gives the database its final name. It must be closed.
+    pub(super) fn publish(self, files: &dyn Files) -> Result<(), StorageError> {
+        publish(files, &self.file, &self.temp, &self.path)
+    }
+}
+
 /// The meta table, open for writing.
 type MetaTable<'a> = redb::Table<'a, &'static str, &'static [u8]>;
 
 fn open_meta(transaction: &WriteTransaction) -> Result<MetaTable<'_>, StorageError> {
-    transaction
-        .open_table(META)
-        .map_err(StorageError::database("open the meta table"))
+    let meta = transaction.open_table(META);
+    meta.map_err(StorageError::database("open the meta table"))
 }
 
 fn put_meta(meta: &mut MetaTable<'_>, key: &str, value: &impl Wire) -> Result<(), StorageError> {
@@ -393,7 +417,12 @@ fn put_bytes(meta: &mut MetaTable<'_>, key: &str, bytes: &[u8]) -> Result<(), St
     inserted.map_err(StorageError::database("write the meta table"))
 }
 
-pub(super) fn builder() -> Builder {
+/// For `map_err`: reports an error of redb as that of an operation on a file.
+fn failed(verb: &'static str, path: &Path) -> impl FnOnce(DatabaseError) -> StorageError {
+    move |error| StorageError::io(verb, path)(io::Error::other(error))
+}
+
+fn builder() -> Builder {
     let mut builder = redb::Database::builder();
     builder
         .set_cache_size(CACHE_BYTES)

@@ -61,7 +61,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let open = || Database::open(folder.path().join("node.redb")).unwrap();
         assert_eq!(open().host_addresses().unwrap(), HostAddresses::default());
-        let addresses = ["10.0.0.2:0", "[fe80::1%3]:0"].map(|it| it.parse().unwrap());
+        let addresses = ["10.0.0.2:0", "[fe80::1%3]:0"].map(|text| text.parse().unwrap());
         let all = HostAddresses([("node-2".to_owned(), addresses.to_vec())].into());
         open().set_host_addresses(&all).unwrap();
         assert_eq!(open().host_addresses().unwrap(), all);

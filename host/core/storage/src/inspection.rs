@@ -116,9 +116,7 @@ impl Inspection {
 
     /// The files of the [kept backups](crate::KeptBackups).
     pub fn kept_backups(&self) -> Result<Vec<PathBuf>, StorageError> {
-        let mut files = Place::Kept.list(&self.dir.kept())?;
-        files.retain(|file| file.extension().is_some_and(|extension| extension == "rkv"));
-        Ok(files)
+        Place::Kept.list_with(&self.dir.kept(), "rkv")
     }
 
     /// The size of the log file in bytes, including unused space.

@@ -63,7 +63,7 @@ impl KeptBackups {
 
     /// Opens a backup. `None` if no listed backup has that name.
     pub fn open(&self, name: &str) -> Result<Option<SnapshotFile>, StorageError> {
-        let is_listed = self.listed.lock().iter().any(|it| it.name == name);
+        let is_listed = self.listed.lock().iter().any(|kept| kept.name == name);
         let opened = is_listed.then(|| SnapshotFile::open(&self.folder.join(name)));
         opened.transpose()
     }
@@ -100,10 +100,12 @@ impl KeptBackups {
     fn scan(&self, now_ms: u64) -> Result<(), StorageError> {
         let mut listed = Vec::new();
         for path in Place::Kept.list(&self.folder)? {
-            let found = fs::metadata(&path).and_then(|it| Ok((it.len(), it.modified()?)));
+            let found = fs::metadata(&path).and_then(|file| Ok((file.len(), file.modified()?)));
             let (bytes, written) = found.map_err(StorageError::io("read", &path))?;
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let machine = name.strip_suffix(".rkv").and_then(|it| it.split_once('-'));
+            let machine = name
+                .strip_suffix(".rkv")
+                .and_then(|stem| stem.split_once('-'));
             let until = written.duration_since(UNIX_EPOCH).unwrap_or_default() + KEPT_FOR;
             let until_ms = until.as_millis() as u64;
             match machine.filter(|_| now_ms < until_ms) {
@@ -119,7 +121,7 @@ impl KeptBackups {
                 }
             }
         }
-        listed.sort_by_key(|it| it.until_ms);
+        listed.sort_by_key(|kept| kept.until_ms);
         *self.listed.lock() = listed;
         Ok(())
     }
@@ -149,7 +151,7 @@ mod tests {
         let kept = KeptBackups::of(&dir);
         let week_later_ms = clock::now_ms() + KEPT_FOR.as_millis() as u64;
         kept.sweep(week_later_ms - 3_600_000).unwrap();
-        let machines: Vec<String> = kept.list().into_iter().map(|it| it.machine).collect();
+        let machines: Vec<String> = kept.list().into_iter().map(|kept| kept.machine).collect();
         assert_eq!(machines, ["a-b.c"]);
         assert_eq!(kept.open(&name).unwrap().unwrap().id(), backup.id());
         assert!(kept.open("../LOCK").unwrap().is_none());

@@ -33,7 +33,6 @@ mod machine_folders;
 mod map_crash_tests;
 mod markers;
 mod module_store;
-mod new_database;
 mod own_files;
 mod restoration;
 mod schema;

@@ -78,10 +78,8 @@ impl MachineFolders {
         }
         let folder = self.path.join(since.to_string());
         create_private(&*self.files, &folder)?;
-        for path in Place::Machine.list(&folder)? {
-            if path.extension() == Some(OsStr::new(PREVIOUS_EXTENSION)) {
-                remove(&*self.files, &path)?;
-            }
+        for path in Place::Machine.list_with(&folder, PREVIOUS_EXTENSION)? {
+            remove(&*self.files, &path)?;
         }
         CrashRecord::open_at(folder.join(CRASHES), self.last)
     }
@@ -102,7 +100,8 @@ impl MachineFolders {
             let is_removed = |since: LogIndex| {
                 name == Some(&since.to_string()) && since <= upto && !machines.contains(&since)
             };
-            if !name.and_then(|it| it.parse().ok()).is_some_and(is_removed) {
+            let since = name.and_then(|name| name.parse().ok());
+            if !since.is_some_and(is_removed) {
                 continue;
             }
             for path in Place::Machine.list(&folder)? {

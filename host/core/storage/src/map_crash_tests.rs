@@ -156,7 +156,7 @@ fn a_file_shrinks_under_writes_and_survives_a_fault_at_any_write_of_that() {
         // left.
         let failed = (0..)
             .step_by(3)
-            .take_while(|it| shrink(fault, *it) != (true, false));
+            .take_while(|operations| shrink(fault, *operations) != (true, false));
         assert!((5..200).contains(&failed.take(200).count()), "{fault:?}");
     }
 }

@@ -97,7 +97,9 @@ impl Markers {
     pub fn read(&self) -> Result<Recorded, StorageError> {
         let reason = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let finding = |text: &str| {
-            let parse = |it: SetBack| Some((it, text.strip_prefix(it.prefix())?.parse().ok()?));
+            let parse = |finding: SetBack| {
+                Some((finding, text.strip_prefix(finding.prefix())?.parse().ok()?))
+            };
             parse(SetBack::Node).or(parse(SetBack::Majority))
         };
         Ok(Recorded {
@@ -118,8 +120,8 @@ impl Markers {
 
     /// Records a finding, unless there is one for this cluster.
     pub fn record_set_back(&self, found: SetBack, cluster: ClusterId) -> Result<(), StorageError> {
-        match self.read().map(|it| it.set_back_in(Some(cluster))) {
-            Ok(Some(_)) => Ok(()),
+        match self.read() {
+            Ok(recorded) if recorded.set_back_in(Some(cluster)).is_some() => Ok(()),
             _ => self.write(SET_BACK, &format!("{}{cluster}", found.prefix())),
         }
     }
@@ -154,7 +156,8 @@ impl Markers {
         }
         let path = self.dir.join(name);
         let damaged = || io::Error::other("its content is damaged");
-        let parsed = fs::read_to_string(&path).and_then(|it| parse(it.trim()).ok_or_else(damaged));
+        let parsed =
+            fs::read_to_string(&path).and_then(|text| parse(text.trim()).ok_or_else(damaged));
         parsed
             .map(Some)
             .map_err(|source| StorageError::UnreadableMarker { path, source })

@@ -43,13 +43,8 @@ impl ModuleStore {
         };
         // An earlier process may have been killed between a rename and this sync.
         sync_dir(&*store.files, &store.folder)?;
-        for path in store.paths()? {
-            if path
-                .extension()
-                .is_some_and(|extension| extension == TEMP_EXTENSION)
-            {
-                remove(&*store.files, &path)?;
-            }
+        for path in Place::Modules.list_with(&store.folder, TEMP_EXTENSION)? {
+            remove(&*store.files, &path)?;
         }
         Ok(store)
     }
@@ -102,15 +97,9 @@ impl ModuleStore {
 
     /// The ids of all stored modules, sorted. Does not check the files.
     pub fn list(&self) -> Result<Vec<ModuleId>, StorageError> {
-        let mut ids: Vec<ModuleId> = self
-            .paths()?
-            .into_iter()
-            .filter(|path| {
-                path.extension()
-                    .is_some_and(|extension| extension == EXTENSION)
-            })
-            .filter_map(|path| path.file_stem()?.to_str()?.parse().ok())
-            .collect();
+        let paths = Place::Modules.list_with(&self.folder, EXTENSION)?;
+        let id = |path: &PathBuf| path.file_stem()?.to_str()?.parse().ok();
+        let mut ids: Vec<ModuleId> = paths.iter().filter_map(id).collect();
         ids.sort_unstable();
         Ok(ids)
     }
@@ -122,10 +111,6 @@ impl ModuleStore {
 
     fn path(&self, id: ModuleId) -> PathBuf {
         self.folder.join(format!("{id}.{EXTENSION}"))
-    }
-
-    fn paths(&self) -> Result<Vec<PathBuf>, StorageError> {
-        Place::Modules.list(&self.folder)
     }
 }
 
@@ -178,15 +163,9 @@ mod tests {
             let store = ModuleStore::open(&dir).unwrap();
             files.arm(calls, Fault::Full);
             let error = store.put(b"component").unwrap_err();
-            let StorageError::Io { source, .. } = &error else {
-                panic!("{error}")
-            };
-            assert_eq!(source.kind(), io::ErrorKind::StorageFull);
-            assert_eq!(
-                fs::read_dir(dir.modules()).unwrap().count(),
-                0,
-                "after {calls} calls"
-            );
+            assert!(error.is_out_of_space(), "{error}");
+            let left = fs::read_dir(dir.modules()).unwrap().count();
+            assert_eq!(left, 0, "after {calls} calls");
         }
     }
 

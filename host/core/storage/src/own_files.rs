@@ -93,6 +93,17 @@ impl Place {
         paths.retain(|path| self.owns(path));
         Ok(paths)
     }
+
+    /// As [`Self::list`], but only the entries with this extension.
+    pub(crate) fn list_with(
+        self,
+        folder: &Path,
+        extension: &str,
+    ) -> Result<Vec<PathBuf>, StorageError> {
+        let mut paths = self.list(folder)?;
+        paths.retain(|path| path.extension().is_some_and(|found| found == extension));
+        Ok(paths)
+    }
 }
 
 /// The files and folders in a data directory that rkv ignores.
@@ -136,7 +147,7 @@ fn matches(pattern: &str, name: &str) -> bool {
             '@' => return rest.rfind('.').map(|at| &rest[at..]),
             literal => return rest.strip_prefix(literal),
         };
-        let after = rest.trim_start_matches(|it: char| it.is_digit(radix));
+        let after = rest.trim_start_matches(|next: char| next.is_digit(radix));
         lengths
             .contains(&(rest.len() - after.len()))
             .then_some(after)

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::data_dir::{LOCK, create_private};
+use super::database::NewDatabase;
 use super::files::{Files, OsFiles, remove, sync_dir};
 use super::log::{create_log, to_wal_id, to_wal_vote};
 use super::markers::{Markers, RESTORING};
-use super::new_database::NewDatabase;
 use super::own_files::Place;
 use super::{DataDir, Identity, Origin, SnapshotFile, SnapshotStore, StorageError, random_bytes};
 use rkv_types::failpoint;
@@ -41,7 +41,10 @@ impl Restoration {
         restore: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
         leftovers(path)?;
-        let new_folders: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
+        let new_folders: Vec<&Path> = path
+            .ancestors()
+            .take_while(|folder| !folder.exists())
+            .collect();
         let markers = Markers::new(Arc::new(OsFiles), path);
         let was_marked = markers.is_restoring();
         create_private(&OsFiles, path)?;

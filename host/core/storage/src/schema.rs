@@ -89,16 +89,7 @@ mod tests {
         assert_eq!(decode_value::<LogId>("purged", &value).unwrap(), id);
         value[0] = VALUE_FORMAT + 1;
         let error = decode_value::<LogId>("purged", &value).unwrap_err();
-        assert!(
-            matches!(
-                error,
-                StorageError::NewerFormat {
-                    found: 3,
-                    known: 2,
-                    ..
-                }
-            ),
-            "{error}"
-        );
+        let expected = "has format 3, and this rkvd reads formats up to 2";
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }

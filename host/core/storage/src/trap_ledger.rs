@@ -126,16 +126,7 @@ mod tests {
         assert_eq!(ledger.first_traps().into_keys().collect::<Vec<_>>(), [20]);
         drop(ledger);
         let ledger = TrapLedger::open(Database::open(&path).unwrap()).unwrap();
-        assert_eq!(
-            (
-                ledger.get(3, 10),
-                ledger
-                    .first_traps()
-                    .into_keys()
-                    .filter(|index| *index > 5)
-                    .collect::<Vec<_>>()
-            ),
-            (None, vec![20])
-        );
+        assert_eq!(ledger.get(3, 10), None);
+        assert_eq!(ledger.first_traps().into_keys().collect::<Vec<_>>(), [20]);
     }
 }

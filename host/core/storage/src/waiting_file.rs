@@ -101,9 +101,10 @@ mod tests {
 
     impl Crowded {
         fn call(&self) -> io::Result<()> {
-            match self.0.fetch_xor(true, Ordering::Relaxed) {
-                true => Ok(()),
-                false => Err(io::ErrorKind::StorageFull.into()),
+            if self.0.fetch_xor(true, Ordering::Relaxed) {
+                Ok(())
+            } else {
+                Err(io::ErrorKind::StorageFull.into())
             }
         }
     }

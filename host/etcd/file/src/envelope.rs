@@ -54,13 +54,15 @@ pub(crate) fn backup(source: &dyn Source, meta: Meta) -> Result<Option<Range<u64
         return Err(cut_short(size, start));
     }
     let head = source.bytes(meta.bytes(), HEAD_BYTES as usize)?;
-    let length = head.strip_prefix(MARK).and_then(|it| it.try_into().ok());
+    let length = head
+        .strip_prefix(MARK)
+        .and_then(|rest| rest.try_into().ok());
     let length = length.ok_or_else(|| Error::damaged("it has neither a commit nor a backup"))?;
     let end = start.saturating_add(u64::from_le_bytes(length));
-    match end <= size {
-        true => Ok(Some(start..end)),
-        false => Err(cut_short(size, end)),
+    if size < end {
+        return Err(cut_short(size, end));
     }
+    Ok(Some(start..end))
 }
 
 /// Compares the file with its checksum. Returns false if it has none.
@@ -71,10 +73,10 @@ pub(crate) fn verify(source: &dyn Source, on_read: impl FnMut(u64)) -> Result<bo
         CHECKSUM_BYTES => {
             let end = size - CHECKSUM_BYTES;
             let expected = source.bytes(end, CHECKSUM_BYTES as usize)?;
-            match checksum(source, end, on_read)?[..] == expected {
-                true => Ok(true),
-                false => Err(Error::damaged("it does not match its checksum")),
+            if checksum(source, end, on_read)?[..] != expected {
+                return Err(Error::damaged("it does not match its checksum"));
             }
+            Ok(true)
         }
         _ => Err(Error::damaged(format!(
             "its size of {size} bytes is neither that of a snapshot nor that of a database"

@@ -110,9 +110,10 @@ impl Export {
             (Some(_), Some(Kind::Lease(stored))) => {
                 // etcd starts each lease again. Nobody renews the lease of a single key, so it gets only its remainder.
                 let left_ms = stored.deadline_ms.saturating_sub(self.now.steady_ms);
-                let ttl_seconds = match stored.is_of_key {
-                    true => left_ms.div_ceil(1_000).cast_signed(),
-                    false => stored.ttl_seconds,
+                let ttl_seconds = if stored.is_of_key {
+                    left_ms.div_ceil(1_000).cast_signed()
+                } else {
+                    stored.ttl_seconds
                 };
                 let lease = Lease {
                     id: stored.id,

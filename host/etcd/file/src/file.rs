@@ -154,7 +154,10 @@ impl Checked {
         self.file.walk().pairs(self.keys, |pair| {
             if let (revision, Some(kv)) = version_of(pair)? {
                 let version = (!revision.is_deletion).then(|| Sha256::digest(pair.value));
-                current.set(&Sha256::digest(kv.key), version.as_ref().map(|it| &it[..]))?;
+                current.set(
+                    &Sha256::digest(kv.key),
+                    version.as_ref().map(|hash| &hash[..]),
+                )?;
             }
             Ok(())
         })?;
@@ -220,8 +223,8 @@ pub(crate) fn lease_of(pair: Pair<'_>) -> Result<Lease> {
     let is_valid = lease.id != 0
         && pair.key == lease.id.to_be_bytes()
         && lease.ttl_seconds.max(lease.remaining_seconds) <= Refusal::MAX_TTL_SECONDS;
-    match is_valid {
-        true => Ok(lease),
-        false => Err(Error::damaged(format!("lease {:x} is invalid", lease.id))),
+    if !is_valid {
+        return Err(Error::damaged(format!("lease {:x} is invalid", lease.id)));
     }
+    Ok(lease)
 }

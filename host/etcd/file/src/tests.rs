@@ -15,20 +15,25 @@ const BACKUP: &[u8] = b"the backup";
 fn lines(items: &[Kind]) -> Vec<String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let value = |record: &Option<StoredRecord>, is_omitted, word: &str| match record {
-        Some(it) => format!("{}@{}+{}", text(&it.value), it.mod_revision, it.lease),
+        Some(record) => format!(
+            "{}@{}+{}",
+            text(&record.value),
+            record.mod_revision,
+            record.lease
+        ),
         None if is_omitted => word.to_owned(),
         None => "none".to_owned(),
     };
     let line = |item: &Kind| match item {
-        Kind::Header(it) => format!("revisions {} to {}", it.first, it.revision),
-        Kind::Key(it) => format!("{} = {}", text(&it.key), value(&it.record, false, "")),
-        Kind::Lease(it) => format!("lease {} until {}", it.id, it.deadline_ms),
-        Kind::Change(it) => format!(
+        Kind::Header(header) => format!("revisions {} to {}", header.first, header.revision),
+        Kind::Key(key) => format!("{} = {}", text(&key.key), value(&key.record, false, "")),
+        Kind::Lease(lease) => format!("lease {} until {}", lease.id, lease.deadline_ms),
+        Kind::Change(change) => format!(
             "{}: {} from {} to {}",
-            it.revision,
-            text(&it.key),
-            value(&it.before, it.follows, "previous"),
-            value(&it.after, it.is_current, "current"),
+            change.revision,
+            text(&change.key),
+            value(&change.before, change.follows, "previous"),
+            value(&change.after, change.is_current, "current"),
         ),
         Kind::End(_) => "end".to_owned(),
     };
@@ -114,7 +119,7 @@ fn random_histories_are_the_same_after_an_export() {
         let file = database(&writes, rng.u64(1..=last), &[], &Auth::default());
         let items = items_of(file).unwrap();
         let found = items.iter().filter_map(|item| match item {
-            Kind::Key(it) => Some((&it.key[..], it.record.as_ref()?.mod_revision)),
+            Kind::Key(key) => Some((&key.key[..], key.record.as_ref()?.mod_revision)),
             _ => None,
         });
         let expected = model
@@ -143,20 +148,12 @@ fn a_fingerprint_depends_on_the_current_keys_and_the_users_but_not_on_the_histor
         file.fingerprint(None).unwrap()
     };
     let put = |revision, key, value| (revision, key, Some((value, 0)));
-    let (writes, mut auth) = (
-        [put(2, "a", "1"), put(3, "b", "1")],
-        some_users(&format!("$2a$04${}", "a".repeat(53))),
-    );
+    let writes = [put(2, "a", "1"), put(3, "b", "1")];
+    let mut auth = some_users(&format!("$2a$04${}", "a".repeat(53)));
     let own = of(&writes, 1, &auth);
     assert_ne!(own, of(&[put(2, "a", "2"), writes[1]], 1, &auth));
-    assert_eq!(
-        own,
-        of(
-            &[writes[0], writes[1], put(4, "c", "1"), (5, "c", None)],
-            3,
-            &auth
-        )
-    );
+    let longer = [writes[0], writes[1], put(4, "c", "1"), (5, "c", None)];
+    assert_eq!(own, of(&longer, 3, &auth));
     assert_ne!(own, of(&writes, 1, &Auth::default()));
     auth.enabled = !auth.enabled;
     assert_ne!(own, of(&writes, 1, &auth));

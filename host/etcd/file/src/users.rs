@@ -135,9 +135,10 @@ impl Users {
     }
 
     fn note(&mut self, note: String) {
-        match self.notes.len() < MAX_NOTES {
-            true => self.notes.push(note),
-            false => self.further_notes += 1,
+        if self.notes.len() < MAX_NOTES {
+            self.notes.push(note);
+        } else {
+            self.further_notes += 1;
         }
     }
 }

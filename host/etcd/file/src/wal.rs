@@ -51,7 +51,7 @@ macro_rules! request {
 
         impl Request {
             fn is_write(&self) -> bool {
-                [$(&self.$field),+].iter().any(|it| it.is_some())
+                [$(&self.$field),+].iter().any(|field| field.is_some())
             }
         }
     };

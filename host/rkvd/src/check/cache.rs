@@ -21,9 +21,12 @@ pub(crate) fn engine() -> Result<Engine, EngineError> {
 fn is_private(folder: &Path, user: u32) -> bool {
     const OTHERS_WRITE: u32 = 0o002;
     const STICKY: u32 = 0o1000;
-    let mut existing = folder.ancestors().filter_map(|it| it.metadata().ok());
-    existing.all(|it| {
-        [0, user].contains(&it.uid()) && it.mode() & (OTHERS_WRITE | STICKY) != OTHERS_WRITE
+    let mut existing = folder
+        .ancestors()
+        .filter_map(|folder| folder.metadata().ok());
+    existing.all(|metadata| {
+        [0, user].contains(&metadata.uid())
+            && metadata.mode() & (OTHERS_WRITE | STICKY) != OTHERS_WRITE
     })
 }
 

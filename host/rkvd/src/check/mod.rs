@@ -5,6 +5,7 @@ pub(crate) mod cache;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use rkv_trial::check::{self, BadLine, Check, Style, Subject, parse_lines};
@@ -22,63 +23,41 @@ const MAX_ENTRIES_BYTES: usize = 8 << 20;
 
 /// Options of `rkvd fsm check`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// The module, a WebAssembly component or a core module
     #[arg(value_name = "FILE")]
-    pub module: PathBuf,
+    pub(crate) module: PathBuf,
 
     /// File with commands for the module, one per line. A line `hex:00ff` has the bytes 00 and ff
     #[arg(long, value_name = "FILE")]
-    pub entries: Option<PathBuf>,
+    pub(crate) entries: Option<PathBuf>,
 
     /// Number of commands to generate in addition: variations of those given, commands of rkv:kv@2
     /// if the module supports it, and random bytes
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(..=100_000))]
-    pub count: u32,
+    pub(crate) count: u32,
 
     /// Seed for the generated commands, the batches and all other random choices
     #[arg(long, value_name = "N", default_value_t = 1)]
-    pub seed: u64,
+    pub(crate) seed: u64,
 
     /// Only warn of a function of a service that throws a ReferenceError and never succeeds
     #[arg(long)]
-    pub allow_exceptions: bool,
-}
-
-/// Result of a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
-    /// No problem was found.
-    Good,
-    /// At least one problem was found and printed.
-    Bad,
+    pub(crate) allow_exceptions: bool,
 }
 
 /// Why the module could not be checked. It may be valid.
 #[derive(Debug, thiserror::Error)]
-pub enum CheckError {
+pub(crate) enum CheckError {
     /// A file cannot be read.
     #[error("cannot read {path}: {source}")]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// A line of the file with commands is invalid.
     #[error("{path}: {source}")]
-    Line {
-        /// The file.
-        path: PathBuf,
-        /// The line.
-        source: BadLine,
-    },
+    Line { path: PathBuf, source: BadLine },
     /// The file with commands is too large.
     #[error("{path} is larger than {MAX_ENTRIES_BYTES} bytes")]
-    TooManyEntries {
-        /// The file.
-        path: PathBuf,
-    },
+    TooManyEntries { path: PathBuf },
     /// The WebAssembly engine does not work on this machine.
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -93,11 +72,14 @@ pub enum CheckError {
     Print(#[from] io::Error),
 }
 
-/// Checks a module and prints the results.
+/// Checks a module and prints the results. The exit code tells whether a problem was found.
 ///
 /// # Errors
 /// If the module could not be checked.
-pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, CheckError> {
+pub(crate) fn run(
+    options: &Options,
+    out: &mut (impl Write + Send),
+) -> Result<ExitCode, CheckError> {
     let examples = match &options.entries {
         Some(path) => read_entries(path)?,
         None => Vec::new(),
@@ -107,7 +89,7 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
         Ok(module) => module,
         Err(error) => {
             writeln!(out, "FAILED  accepted as a module\n        {error}")?;
-            return Ok(Verdict::Bad);
+            return Ok(ExitCode::FAILURE);
         }
     };
     describe(&module, started.elapsed(), out)?;
@@ -132,9 +114,9 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<Verdict, 
         .map_err(CheckError::Thread)?;
     printed?;
     Ok(if checked.failures.is_empty() {
-        Verdict::Good
+        ExitCode::SUCCESS
     } else {
-        Verdict::Bad
+        ExitCode::FAILURE
     })
 }
 

@@ -4,17 +4,17 @@
 //! listed twice. The `figment` crate would not do here: it does not know the line that a value
 //! comes from.
 
-use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::builder::Resettable;
-use clap::{Arg, ArgAction, Command, CommandFactory, Id};
+use clap::{Arg, Command, CommandFactory, Id};
 use toml::{Spanned, Value};
 
 use super::Flags;
+use super::arg::ArgExt;
 
 /// Limit on the size of the file.
 const MAX_BYTES: u64 = 1 << 20;
@@ -37,19 +37,13 @@ struct FileSetting {
 
 /// Why a configuration file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub(crate) enum FileError {
     /// The file cannot be read.
     #[error("cannot read the configuration file {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// A line is wrong.
     #[error("{}:{line}: {reason}", path.display())]
     Line {
-        /// The file.
         path: PathBuf,
         /// The first line is 1.
         line: usize,
@@ -81,12 +75,9 @@ impl ConfigFile {
         // clap does not count a default as present.
         let has_name = self.settings.contains_key("name");
         command
-            .mut_args(|arg| match has_name && arg.get_id() == "id" {
-                true => optional(arg),
-                false => arg,
-            })
             .mut_args(|arg| match self.setting(&arg) {
                 Some(setting) => optional(arg).default_values(&setting.values),
+                None if has_name && arg.get_id() == "id" => optional(arg),
                 None => arg,
             })
             .mut_subcommands(|tool| self.apply(tool))
@@ -107,22 +98,6 @@ impl ConfigFile {
 fn optional(arg: Arg) -> Arg {
     arg.required(false)
         .required_unless_present(Resettable::<Id>::Reset)
-}
-
-/// Whether a flag takes a number, which TOML writes without quotes.
-pub(super) fn is_number(arg: &Arg) -> bool {
-    let value = arg.get_value_parser().type_id();
-    value == TypeId::of::<u64>() || value == TypeId::of::<usize>()
-}
-
-/// Whether a flag takes `true` or `false`, which TOML writes without quotes.
-pub(super) fn is_switch(arg: &Arg) -> bool {
-    arg.get_value_parser().type_id() == TypeId::of::<bool>()
-}
-
-/// Whether a flag can be repeated. In the file it is an array.
-pub(super) fn is_list(arg: &Arg) -> bool {
-    matches!(arg.get_action(), ArgAction::Append)
 }
 
 pub(super) fn read_text(path: &Path) -> io::Result<String> {
@@ -165,7 +140,7 @@ fn flag_values(key: &str, value: Value) -> Result<Vec<String>, String> {
             "there is no setting '{key}': `rkvd --help` lists them, with two dashes in front"
         ));
     };
-    let (is_list, is_number, is_switch) = (is_list(arg), is_number(arg), is_switch(arg));
+    let (is_list, is_number, is_switch) = (arg.is_list(), arg.is_number(), arg.is_switch());
     let values = match value {
         Value::Array(values) if is_list => values,
         value if is_list => return Err(wrong_type(key, "an array of strings", &value)),
@@ -224,19 +199,15 @@ mod tests {
     fn settings_are_read_as_flags_would_have_them() {
         let text = "# a comment\nid = 0x10\n\njoin = ['a:1', \"b:2\"]\nlog-format = 'json'\n";
         let settings = parse(text).unwrap();
-        let found: Vec<_> = settings
-            .iter()
-            .map(|(key, it)| (key.as_str(), it.line, it.values.join("|")))
-            .collect();
-        let expected = [
+        assert_eq!(settings.len(), 3);
+        for (key, line, values) in [
             ("id", 2, "16"),
             ("join", 4, "a:1|b:2"),
             ("log-format", 5, "json"),
-        ];
-        assert_eq!(
-            found,
-            expected.map(|(key, line, text)| (key, line, text.to_owned()))
-        );
+        ] {
+            let found = &settings[key];
+            assert_eq!((found.line, &*found.values.join("|")), (line, values));
+        }
         assert!(parse("join = []").unwrap()["join"].values.is_empty());
         assert!(parse("").unwrap().is_empty());
     }
@@ -279,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_is_named() {
+    fn the_error_names_a_file_that_cannot_be_read() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("rkvd.toml");
         let refused = || {

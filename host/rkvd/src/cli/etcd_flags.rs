@@ -18,7 +18,7 @@ pub(super) use table::help;
 /// Why a flag of etcd cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot honour --{flag} of etcd: {reason}")]
-pub struct EtcdFlagError {
+pub(crate) struct EtcdFlagError {
     flag: String,
     reason: String,
 }
@@ -66,7 +66,7 @@ impl Translation {
     /// A flag overrides its `RKV_*` variable. So drops the flag if it is only a default of etcd, and otherwise warns.
     fn settle_with(&mut self, variables: &[(String, String)]) {
         const DEFAULTS: &str = "--tls-clients=optional --keep-history=all --insecure=true";
-        for (variable, value) in variables.iter().filter(|it| !it.1.is_empty()) {
+        for (variable, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
             let Some(name) = variable.strip_prefix("RKV_") else {
                 continue;
             };

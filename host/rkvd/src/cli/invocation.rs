@@ -22,7 +22,7 @@ const CONFIG: &str = "config";
 
 /// A parsed command line.
 #[derive(Debug)]
-pub enum Invocation {
+pub(crate) enum Invocation {
     /// `rkvd --id 1`: run a node.
     Node(Box<Settings>),
     /// `rkvd config`: print the settings of a node.
@@ -68,7 +68,7 @@ enum Subcommands {
 
 /// The tools.
 #[derive(Debug, Subcommand)]
-pub enum Tool {
+pub(crate) enum Tool {
     /// Ask a node whether it is ready for requests
     ///
     /// Prints one line. Exits with 0 if the node is ready, and with 1 if it is not or does not
@@ -146,7 +146,7 @@ pub enum Tool {
 
 /// The tools for modules.
 #[derive(Debug, Subcommand)]
-pub enum FsmTool {
+pub(crate) enum FsmTool {
     /// Check whether a module is valid and deterministic
     ///
     /// Checks the module as an upload would. Then runs the same commands one at a time, in random
@@ -183,7 +183,7 @@ pub enum FsmTool {
 
 /// Why the command line could not be used.
 #[derive(Debug, thiserror::Error)]
-pub enum UsageError {
+pub(crate) enum UsageError {
     /// The arguments or environment variables are wrong, or ask for help.
     #[error(transparent)]
     CommandLine(#[from] clap::Error),
@@ -201,7 +201,7 @@ impl Invocation {
     ///
     /// # Errors
     /// [`UsageError`], also if the arguments ask for help.
-    pub fn read() -> Result<Self, UsageError> {
+    pub(crate) fn read() -> Result<Self, UsageError> {
         let mut invocation = Self::read_from(env::args_os().collect())?;
         if let Self::Node(settings) | Self::Config(settings) = &mut invocation {
             let misspelt = spelling::misspelt_variables(&command(), &variables());
@@ -260,12 +260,12 @@ impl Invocation {
 ///
 /// # Errors
 /// If the folder cannot be written.
-pub fn write_manual(folder: &Path) -> io::Result<()> {
+pub(crate) fn write_manual(folder: &Path) -> io::Result<()> {
     clap_mangen::generate_to(command(), folder)
 }
 
 fn variables() -> Vec<(String, String)> {
-    let text = |it: OsString| it.to_string_lossy().into_owned();
+    let text = |text: OsString| text.to_string_lossy().into_owned();
     let all = env::vars_os().map(|(name, value)| (text(name), text(value)));
     all.collect()
 }

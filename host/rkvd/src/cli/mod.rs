@@ -4,9 +4,9 @@
 //! [`Flags`] mirrors the flags. [`Config`](rkv_types::config::Config), which is validated, is what
 //! a node gets.
 
+mod arg;
 mod config_file;
 mod etcd_flags;
-mod etcd_switches;
 mod flags;
 mod invocation;
 mod name_flags;
@@ -15,8 +15,8 @@ mod spelling;
 mod store_flags;
 mod tls_flags;
 
-pub use config_file::FileError;
-pub use etcd_flags::EtcdFlagError;
-pub use flags::Flags;
-pub use invocation::{FsmTool, Invocation, Tool, UsageError, write_manual};
-pub use settings::{Settings, SettingsError};
+pub(crate) use flags::Flags;
+#[cfg(test)]
+pub(crate) use flags::tests::config_of;
+pub(crate) use invocation::{FsmTool, Invocation, Tool, UsageError, write_manual};
+pub(crate) use settings::Settings;

@@ -2,83 +2,55 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgAction, Args, ValueEnum};
+use clap::{Args, ValueEnum};
 use rkv_types::config::{AllowedNames, ConfigError, InitialCluster, JoinProof, TlsFiles};
+
+use super::arg::ArgExt;
 
 // Not a doc comment, which clap would use as the description of the program.
 #[derive(Debug, Clone, Args)]
 pub(super) struct NameFlags {
     /// Name of this node, instead of --id and --join. The node gets its id from the cluster
-    #[arg(long, env = "RKV_NAME")]
+    #[arg(long)]
     name: Option<String>,
 
     /// Names and Raft addresses of all nodes, separated by commas. An empty node joins the cluster of any of them. A new
     /// cluster is founded only when all of them are empty
-    #[arg(
-        long,
-        env = "RKV_INITIAL_CLUSTER",
-        value_name = "NAME=HOST:PORT",
-        value_delimiter = ','
-    )]
+    #[arg(long, value_name = "NAME=HOST:PORT", value_delimiter = ',')]
     initial_cluster: Vec<String>,
 
     /// Whether the nodes of --initial-cluster may found a cluster
-    #[arg(
-        long,
-        env = "RKV_INITIAL_CLUSTER_STATE",
-        value_name = "STATE",
-        value_enum,
-        default_value = "new"
-    )]
+    #[arg(long, value_name = "STATE", value_enum, default_value = "new")]
     initial_cluster_state: State,
 
     /// File with a random secret of at least 32 bytes, the same on all nodes with --name. Authenticates joins, and implies
     /// --secure
-    #[arg(long, env = "RKV_CLUSTER_SECRET_FILE", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     cluster_secret_file: Option<PathBuf>,
 
     /// File with a certificate for this node's Raft address, which authenticates joins instead of a secret. Nodes then use
     /// TLS between them and for clients, but a new cluster gets no users
-    #[arg(long, env = "RKV_JOIN_CERT", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     join_cert: Option<PathBuf>,
 
     /// File with the private key of --join-cert
-    #[arg(long, env = "RKV_JOIN_KEY", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     join_key: Option<PathBuf>,
 
     /// File with the CA certificates for verifying the --join-cert of other nodes
-    #[arg(long, env = "RKV_JOIN_CA", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     join_ca: Option<PathBuf>,
 
     /// Common names of which the --join-cert of another node needs one, separated by commas
-    #[arg(
-        long,
-        env = "RKV_JOIN_ALLOWED_CN",
-        value_name = "NAME",
-        value_delimiter = ','
-    )]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
     join_allowed_cn: Vec<String>,
 
     /// Host names or IP addresses, separated by commas. The --join-cert of another node must be valid for one of them
-    #[arg(
-        long,
-        env = "RKV_JOIN_ALLOWED_HOSTNAME",
-        value_name = "HOST",
-        value_delimiter = ','
-    )]
+    #[arg(long, value_name = "HOST", value_delimiter = ',')]
     join_allowed_hostname: Vec<String>,
 
     /// Without a secret or --join-cert, use TLS between nodes and for clients, but do not authenticate joins
-    #[arg(
-        long,
-        env = "RKV_JOIN_SELF_SIGNED",
-        value_name = "BOOL",
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_value = "false",
-        default_missing_value = "true"
-    )]
+    #[arg(long, switch())]
     join_self_signed: bool,
 }
 

@@ -7,26 +7,27 @@ use clap::{Arg, ArgMatches, CommandFactory};
 use toml::Value;
 
 use super::Flags;
-use super::config_file::{ConfigFile, is_list, is_number, is_switch};
+use super::arg::ArgExt;
+use super::config_file::ConfigFile;
 use crate::telemetry::LogFormat;
 use rkv_types::config::{Config, ConfigError};
 
 /// The settings of a node.
 #[derive(Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     flags: Flags,
     /// The parsed arguments from which `flags` was built.
     matches: ArgMatches,
     file: Option<ConfigFile>,
     /// The flags of `rkvd etcd` that have no effect.
-    pub ignored: Vec<String>,
+    pub(crate) ignored: Vec<String>,
     /// A sentence for each setting that is not understood, or that has another effect than in etcd.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Why a node cannot use its settings.
 #[derive(Debug, thiserror::Error)]
-pub enum SettingsError {
+pub(crate) enum SettingsError {
     /// The settings are invalid, or contradict each other.
     #[error("{error}{origins}")]
     Invalid {
@@ -37,10 +38,7 @@ pub enum SettingsError {
     },
     /// A path cannot be written to a configuration file.
     #[error("--{key} is not UTF-8, which a configuration file has to be")]
-    NotUtf8 {
-        /// The setting.
-        key: String,
-    },
+    NotUtf8 { key: String },
 }
 
 impl Settings {
@@ -55,7 +53,7 @@ impl Settings {
     }
 
     /// The log filter and the log format.
-    pub fn logging(&self) -> (&str, LogFormat) {
+    pub(crate) fn logging(&self) -> (&str, LogFormat) {
         (&self.flags.log, self.flags.log_format)
     }
 
@@ -63,7 +61,7 @@ impl Settings {
     ///
     /// # Errors
     /// [`SettingsError::Invalid`].
-    pub fn config(&self) -> Result<Config, SettingsError> {
+    pub(crate) fn config(&self) -> Result<Config, SettingsError> {
         let config = self.flags.clone().into_config();
         config.map_err(|error| SettingsError::Invalid {
             origins: self.origins(&error.to_string()),
@@ -75,7 +73,7 @@ impl Settings {
     ///
     /// # Errors
     /// If a node would not start with these settings, or a file cannot contain them.
-    pub fn describe(&self) -> Result<String, SettingsError> {
+    pub(crate) fn describe(&self) -> Result<String, SettingsError> {
         let config = self.config()?;
         let flags = Flags::command();
         flags
@@ -97,17 +95,17 @@ impl Settings {
             && let Some((value, source)) = derived_default(key, config)
         {
             values.push(value);
-            origin = source.map_or("default".to_owned(), |it| format!("default, from {it}"));
+            origin = source.map_or("default".to_owned(), |flag| format!("default, from {flag}"));
         }
         let values = values.into_iter().map(|value| match value.into_string() {
-            Ok(bare) if is_number(arg) || is_switch(arg) => Ok(bare),
+            Ok(bare) if arg.is_number() || arg.is_switch() => Ok(bare),
             Ok(text) => Ok(Value::from(text).to_string()),
             Err(_) => Err(SettingsError::NotUtf8 {
                 key: key.to_owned(),
             }),
         });
         let values = values.collect::<Result<Vec<String>, _>>()?.join(", ");
-        Ok(if is_list(arg) {
+        Ok(if arg.is_list() {
             format!("{key} = [{values}] # {origin}\n")
         } else if values.is_empty() {
             format!("# {key} is not set # {origin}\n")
@@ -150,20 +148,13 @@ fn derived_default(key: &str, config: &Config) -> Option<(OsString, Option<&'sta
         // If the system chooses the port, it is not known yet.
         None => (!bound.ends_with(":0")).then(|| (bound.into(), Some(flag))),
     };
+    let (raft, server) = (&config.raft_addr, &config.server_addr);
+    let id_or_name = list.map_or("id", |_| "name");
     match key {
-        "data-dir" => Some((
-            config.data_dir.clone().into(),
-            Some(list.map_or("id", |_| "name")),
-        )),
-        "raft-addr" => Some((config.raft_addr.clone().into(), list)),
-        "raft-advertise-addr" => {
-            advertised(&config.raft_advertise_addr, &config.raft_addr, "raft-addr")
-        }
-        "server-advertise-addr" => advertised(
-            &config.server_advertise_addr,
-            &config.server_addr,
-            "server-addr",
-        ),
+        "data-dir" => Some((config.data_dir.clone().into(), Some(id_or_name))),
+        "raft-addr" => Some((raft.into(), list)),
+        "raft-advertise-addr" => advertised(&config.raft_advertise_addr, raft, "raft-addr"),
+        "server-advertise-addr" => advertised(&config.server_advertise_addr, server, "server-addr"),
         _ => None,
     }
 }
@@ -186,15 +177,14 @@ mod tests {
         }
     }
 
-    fn describe(arguments: &[&str]) -> BTreeMap<String, (String, String)> {
+    /// Each `KEY = VALUE` that is printed, with its source.
+    fn describe(arguments: &[&str]) -> BTreeMap<String, String> {
         let text = settings(arguments).describe().unwrap();
         let lines = text.lines().filter(|line| !line.starts_with('#'));
-        let parts = lines.map(|line| {
-            let (setting, source) = line.rsplit_once(" # ").unwrap();
-            let (key, value) = setting.split_once(" = ").unwrap();
-            (key.to_owned(), (value.to_owned(), source.to_owned()))
-        });
-        parts.collect()
+        let parts = lines.map(|line| line.rsplit_once(" # ").unwrap());
+        parts
+            .map(|(setting, source)| (setting.into(), source.into()))
+            .collect()
     }
 
     fn file(text: &str) -> (tempfile::TempDir, String) {
@@ -210,57 +200,33 @@ mod tests {
         let (_folder, path) =
             file("id = 7\nraft-addr = 'a:1'\nheartbeat-ms = 50\njoin = ['b:2', 'c:3']\n");
         let described = describe(&["--config", &path, "--heartbeat-ms", "60", "--join", "d:4"]);
-        let is = |key: &str, value: &str, source: &str| {
-            let found = &described[key];
-            assert_eq!(
-                (found.0.as_str(), found.1.as_str()),
-                (value, source),
-                "{key}"
-            );
-        };
-        is("id", "7", &format!("file {path:?}, line 1"));
-        is("raft-addr", "\"a:1\"", &format!("file {path:?}, line 2"));
-        is("heartbeat-ms", "60", "flag");
-        is("join", "[\"d:4\"]", "flag");
-        is("snapshot-entries", "5000000", "default");
-        is("data-dir", "\"rkv-data/7\"", "default, from id");
-        is("raft-advertise-addr", "\"a:1\"", "default, from raft-addr");
-        is(
-            "server-advertise-addr",
-            "\"127.0.0.1:10002\"",
-            "default, from server-addr",
-        );
-        assert!(!described.contains_key("fsm"), "{described:?}");
+        for (setting, source) in [
+            ("id = 7", &*format!("file {path:?}, line 1")),
+            ("raft-addr = \"a:1\"", &*format!("file {path:?}, line 2")),
+            ("heartbeat-ms = 60", "flag"),
+            ("join = [\"d:4\"]", "flag"),
+            ("snapshot-entries = 5000000", "default"),
+            ("data-dir = \"rkv-data/7\"", "default, from id"),
+            ("raft-advertise-addr = \"a:1\"", "default, from raft-addr"),
+            (
+                "server-advertise-addr = \"127.0.0.1:10002\"",
+                "default, from server-addr",
+            ),
+        ] {
+            assert_eq!(described[setting], source, "{setting}");
+        }
+        assert!(!described.keys().any(|line| line.starts_with("fsm ")));
     }
 
     #[test]
-    fn what_is_printed_is_a_file_with_the_same_settings() {
+    fn the_output_is_a_file_with_the_same_settings() {
         let odd = "a \"quoted\" \\ folder = # x";
-        let arguments = [
-            "--id",
-            "3",
-            "--data-dir",
-            odd,
-            "--join",
-            "a:1,b:2",
-            "--log",
-            "debug",
-        ];
+        let arguments = ["--id=3", "--data-dir", odd, "--join=a:1,b:2", "--log=debug"];
         let first = describe(&arguments);
         let (_folder, path) = file(&settings(&arguments).describe().unwrap());
         let again = describe(&["--config", &path]);
-        let values = |described: &BTreeMap<String, (String, String)>| -> Vec<(String, String)> {
-            let pairs = described.iter();
-            pairs
-                .map(|(key, (value, _))| (key.clone(), value.clone()))
-                .collect()
-        };
-        assert_eq!(values(&again), values(&first));
-        assert!(
-            again
-                .values()
-                .all(|(_, source)| source.starts_with("file "))
-        );
+        assert!(again.keys().eq(first.keys()), "{again:?}");
+        assert!(again.values().all(|source| source.starts_with("file ")));
         let config = settings(&["--config", &path]).config().unwrap();
         assert_eq!(config.data_dir, Path::new(odd));
         assert_eq!(config.join, ["a:1", "b:2"]);

@@ -39,7 +39,10 @@ pub(super) fn misspelt_variables(command: &Command, variables: &[(String, String
 
 /// Adds the valid values to an error about a number, for which clap only says "invalid digit".
 pub(super) fn with_valid_numbers(mut error: clap::Error) -> clap::Error {
-    if error.source().is_some_and(|it| it.is::<ParseIntError>()) {
+    if error
+        .source()
+        .is_some_and(|source| source.is::<ParseIntError>())
+    {
         let tip = "use a whole number from 0, without a unit or separators, such as 1048576";
         let tips = ContextValue::StyledStrs(vec![tip.into()]);
         error.insert(ContextKind::Suggested, tips);
@@ -56,7 +59,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::cli::config_file::{is_number, is_switch};
+    use crate::cli::arg::ArgExt;
     use crate::cli::{Flags, Invocation};
 
     /// Flags for which almost any text is a valid value.
@@ -64,9 +67,10 @@ mod tests {
 
     /// The error or the warnings for a node with this flag.
     fn message(flag: &str) -> String {
-        let id = match flag.starts_with("--id=") {
-            true => "--no-console=false",
-            false => "--id=1",
+        let id = if flag.starts_with("--id=") {
+            "--no-console=false"
+        } else {
+            "--id=1"
         };
         match Invocation::read_from(["rkvd", id, flag].map(OsString::from).into()) {
             Ok(Invocation::Node(settings)) => match settings.config() {
@@ -91,10 +95,10 @@ mod tests {
             let mut valid: Vec<String> = Vec::new();
             let listed = arg.get_possible_values();
             valid.extend(listed.iter().map(|value| value.get_name().to_owned()));
-            if is_switch(arg) {
+            if arg.is_switch() {
                 valid.push("false".to_owned());
             }
-            if is_number(arg) {
+            if arg.is_number() {
                 valid.push("number".to_owned());
             }
             for word in valid {

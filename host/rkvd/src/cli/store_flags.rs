@@ -13,17 +13,17 @@ const MIN_QUOTA_BYTES: u64 = 16 << 10;
 pub(super) struct StoreArgs {
     /// Quota of the store, as far as the disks allow. The highest value among the nodes counts [default: what fits the
     /// smallest disk]
-    #[arg(long, env = "RKV_QUOTA_BYTES", value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES")]
     quota_bytes: Option<u64>,
 
     /// History that the store keeps, as far as its quota allows: a duration such as 8h, a number of revisions, or `all`.
     /// The longest value among the nodes counts [default: 100,000 changes]
-    #[arg(long, env = "RKV_KEEP_HISTORY", value_name = "AMOUNT")]
+    #[arg(long, value_name = "AMOUNT")]
     keep_history: Option<Retention>,
 
     /// Size limit of a request of etcd's API, up to 32 MiB. Also replaces the default of --max-value-bytes, and raises
     /// the default of --max-body-bytes
-    #[arg(long, env = "RKV_MAX_REQUEST_BYTES", value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES")]
     max_request_bytes: Option<usize>,
 }
 
@@ -53,40 +53,5 @@ impl StoreArgs {
         // Otherwise a node with little memory would accept a value, and refuse to read it.
         limits.max_answer_bytes = limits.max_answer_bytes.max(limits.max_grpc_bytes());
         limits
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use crate::cli::Flags;
-
-    #[test]
-    fn the_size_of_requests_moves_the_limits_that_have_no_flag_of_their_own() {
-        const KIB: usize = 1 << 10;
-        // In KiB: the limits of a value, of a body and of a gRPC message.
-        for (flags, expected) in [
-            ("", [1_536, 8_192, 2_048]),
-            ("--max-request-bytes=0", [1_536, 8_192, 2_048]),
-            ("--max-request-bytes=1024", [1, 8_192, 2_048]),
-            ("--max-request-bytes=9437184", [9_216, 12_800, 9_728]),
-            ("--max-request-bytes=33554432", [32_768, 32_768, 33_280]),
-            ("--max-request-bytes=999999999", [32_768, 32_768, 33_280]),
-            (
-                "--max-request-bytes=9437184 --max-value-bytes=2048",
-                [2, 12_800, 9_728],
-            ),
-        ] {
-            let arguments = ["rkvd", "--id=1"].into_iter();
-            let parsed = Flags::parse_from(arguments.chain(flags.split_whitespace()));
-            let limits = parsed.into_config().unwrap().limits;
-            let found = [
-                limits.max_value_bytes,
-                limits.max_body_bytes,
-                limits.max_grpc_bytes(),
-            ];
-            assert_eq!(found, expected.map(|kib: usize| kib * KIB), "{flags}");
-        }
     }
 }

@@ -112,7 +112,8 @@ pub(super) fn expect_protection(
 pub(super) async fn expect_agreement(
     config: &Config,
     consensus: &Consensus,
-    (credentials, root_password): (&Credentials, Option<&String>),
+    credentials: &Credentials,
+    root_password: Option<&str>,
 ) -> Result<(), StartError> {
     let found = Protection {
         has_data: consensus.main.handle.active().is_some(),
@@ -126,31 +127,23 @@ pub(super) async fn expect_agreement(
         .ok()
         .and_then(|json| serde_json::from_slice(&json).ok());
     let (last, is_compared) = (last.as_ref(), found.has_data && last.is_some());
-    let module = config
-        .fsm
-        .as_ref()
-        .and_then(|file| fs::read(file).ok())
-        .map(|bytes| rkv_storage::module_id(&bytes));
-    let invited_by = config
-        .invitation
-        .iter()
-        .map(|invitation| invitation.addr.clone());
-    let token_file = config
-        .join_token_file
-        .iter()
-        .map(|file| file.display().to_string());
+    let wasm = config.fsm.as_ref().and_then(|file| fs::read(file).ok());
+    let module = wasm.map(|bytes| rkv_storage::module_id(&bytes));
+    let mut join = config.join.clone();
+    join.extend(config.invitation.iter().map(|invited| invited.addr.clone()));
+    join.extend(
+        config
+            .join_token_file
+            .iter()
+            .map(|file| file.display().to_string()),
+    );
     let mut now = Recorded {
         module: module.map(|module| module.to_string()),
-        join: config
-            .join
-            .iter()
-            .cloned()
-            .chain(invited_by)
-            .chain(token_file)
-            .collect(),
+        join,
         root_password_hash: None,
         quota_bytes: config.store_flags.quota_bytes,
     };
+
     if is_compared && last.is_some_and(|last| last.quota_bytes != now.quota_bytes) {
         super::store_flags::expect_reachable_quota(consensus, now.quota_bytes)
             .map_err(StartError::Setting)?;
@@ -242,10 +235,8 @@ async fn expect_own_cluster(
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-    use crate::cli::Flags;
+    use crate::cli::config_of;
 
     #[test]
     fn other_hosts_are_served_only_with_authentication_on_both_ports() {
@@ -262,41 +253,24 @@ mod tests {
             has_authorities: true,
             ..with_users
         };
+        let wildcard = "--server-addr 0.0.0.0:2 --server-advertise-addr 127.0.0.1:2";
+        let both = "--raft-addr 10.0.0.1:1 --server-addr 10.0.0.1:2";
         for (flags, found, starts) in [
             ("", open, true),
             ("--server-addr 10.0.0.1:2", empty, false),
-            (
-                "--server-addr 0.0.0.0:2 --server-advertise-addr 127.0.0.1:2",
-                empty,
-                false,
-            ),
+            (wildcard, empty, false),
             ("--extra-server-addr 10.0.0.1:2", open, false),
             ("--server-addr 10.0.0.1:2", with_users, true),
             ("--raft-addr 10.0.0.1:1", with_users, false),
             ("--raft-addr 10.0.0.1:1", secure, true),
-            (
-                "--raft-addr 10.0.0.1:1 --server-addr 10.0.0.1:2 --secure",
-                empty,
-                true,
-            ),
-            (
-                "--raft-addr 10.0.0.1:1 --server-addr 10.0.0.1:2 --insecure",
-                open,
-                true,
-            ),
+            (&format!("{both} --secure"), empty, true),
+            (&format!("{both} --insecure"), open, true),
             ("--secure", open, false),
             ("--secure --root-password-file p", open, true),
             ("--tls-clients certified --insecure", open, false),
         ] {
-            let words = ["rkvd", "--id", "1"]
-                .into_iter()
-                .chain(flags.split_whitespace());
-            let config = Flags::parse_from(words).into_config().unwrap();
-            assert_eq!(
-                expect_protection(&config, false, found).is_ok(),
-                starts,
-                "{flags}"
-            );
+            let checked = expect_protection(&config_of(flags).unwrap(), false, found);
+            assert_eq!(checked.is_ok(), starts, "{flags}");
         }
     }
 }

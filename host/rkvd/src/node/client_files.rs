@@ -102,12 +102,8 @@ impl ClientFiles {
             [&certificate, &roots].map(|pem| Contents::all_of(pem).next().unwrap_or_default());
         let renewed = if written.generation != root.generation {
             // The certificate was revoked, so somebody else may have the key.
-            let new = issue(
-                &authorities.clients,
-                Purpose::User(root.generation),
-                ROOT,
-                &[],
-            )?;
+            let purpose = Purpose::User(root.generation);
+            let new = issue(&authorities.clients, purpose, ROOT, &[])?;
             self.write(KEY, &new.key())?;
             new
         } else if written.issuer != signer.subject || written.needs_renewal(now()) {
@@ -129,10 +125,7 @@ impl ClientFiles {
     fn write(&self, name: &str, text: &str) -> Result<(), SecureError> {
         let (path, new) = (self.folder.join(name), self.folder.join(".new"));
         let write = || {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&self.folder)?;
+            self.request()?;
             let mut options = OpenOptions::new();
             options.write(true).create(true).truncate(true).mode(0o600);
             let mut file = options.open(&new)?;

@@ -123,6 +123,7 @@ mod tests {
 
     #[test]
     fn each_start_has_its_plan() {
+        let again_by_name = || Some(Joining::AgainByName);
         let again_by_id = || Some(Joining::AgainById(vec!["b:1".into()]));
         for (words, stays_out, founds, joining) in [
             ("", None, false, None),
@@ -135,19 +136,9 @@ mod tests {
             ("new --join", None, false, Some(Joining::NewById)),
             ("new --name=a", None, false, Some(Joining::NewByName)),
             ("pending", None, false, again_by_id()),
-            ("pending --name=a", None, false, Some(Joining::AgainByName)),
-            (
-                "pending --name=a b lists-b",
-                None,
-                false,
-                Some(Joining::AgainByName),
-            ),
-            (
-                "pending --name=a b moved",
-                None,
-                false,
-                Some(Joining::AgainByName),
-            ),
+            ("pending --name=a", None, false, again_by_name()),
+            ("pending --name=a b lists-b", None, false, again_by_name()),
+            ("pending --name=a b moved", None, false, again_by_name()),
             ("set-back", Some(SetBack::Node), false, None),
             ("set-back recovered", None, false, None),
             ("etcd@1 log@2", None, false, None),

@@ -11,15 +11,12 @@ use rkv_wire::versions::{OLDEST_LOG, PREVIOUS_RELEASE};
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     /// An address is in use, or does not belong to this machine.
     #[error("cannot listen on {flag} {addr}: {source}: free that address, or choose another")]
     Bind {
-        /// The flag with the address.
         flag: &'static str,
-        /// The address.
         addr: String,
-        /// The cause.
         source: io::Error,
     },
     /// The data directory cannot be used.
@@ -36,49 +33,28 @@ pub enum StartError {
          (docs/operating/upgrades.md)"
     )]
     OldData {
-        /// The directory.
         dir: String,
         /// Its log version.
         found: u32,
     },
     /// The data directory belongs to another node.
     #[error("cannot use the data directory {dir}: {source}")]
-    Identity {
-        /// The directory.
-        dir: String,
-        /// The cause.
-        source: StorageError,
-    },
+    Identity { dir: String, source: StorageError },
     /// The WebAssembly engine cannot be set up.
     #[error("cannot set up the WebAssembly engine: {0}")]
     Engine(String),
     /// The file given with `--fsm` cannot be read or is not a valid module.
     #[error("cannot use --fsm {path}: {reason}")]
-    Module {
-        /// The file.
-        path: String,
-        /// The cause.
-        reason: String,
-    },
+    Module { path: String, reason: String },
     /// The files of the data directory do not belong together.
     #[error("cannot use the data directory {dir}: {source}: {remedy}", remedy = .source.remedy())]
-    Files {
-        /// The directory.
-        dir: String,
-        /// The cause.
-        source: Mismatch,
-    },
+    Files { dir: String, source: Mismatch },
     /// Raft cannot start with the data on disk.
     #[error("cannot start raft: {0}")]
     Raft(String),
     /// The audit log cannot be written.
     #[error("cannot write --audit-log {}: {source}", .path.display())]
-    Audit {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
+    Audit { path: PathBuf, source: io::Error },
     /// The certificate for clients cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -108,7 +84,6 @@ pub enum StartError {
     UnreadableEtcd {
         /// The file or folder of etcd.
         path: PathBuf,
-        /// The cause.
         reason: String,
     },
     /// A running member has this node's name.
@@ -131,7 +106,7 @@ pub enum StartError {
 
 /// Why this node cannot join a cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum JoinError {
+pub(crate) enum JoinError {
     /// The cluster does not accept this node.
     #[error("cannot join the cluster: {0}")]
     Refused(#[from] rkv_client::Error),
@@ -166,18 +141,15 @@ pub enum JoinError {
     /// A file with credentials or certificates cannot be read.
     #[error("cannot read {flag} {}: {source}", .path.display())]
     File {
-        /// The flag with the file.
         flag: &'static str,
-        /// The file.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
 }
 
 /// Why a running node cannot go on.
 #[derive(Debug, thiserror::Error)]
-pub enum Failed {
+pub(crate) enum Failed {
     /// The cluster refuses the node. Only possible for a member that restarted with other addresses
     /// or before it became a voter, because such a member has to join again.
     #[error(transparent)]
@@ -195,10 +167,9 @@ pub enum Failed {
 
 /// openraft passes on only the text of a storage error.
 fn full_disk_advice(reason: &str) -> &'static str {
-    match reason.contains("No space left on device") {
-        true => {
-            ". Its disk is full: enlarge the disk, or replace the node. Do not delete files in its data directory"
-        }
-        false => "",
+    if reason.contains("No space left on device") {
+        ". Its disk is full: enlarge the disk, or replace the node. Do not delete files in its data directory"
+    } else {
+        ""
     }
 }

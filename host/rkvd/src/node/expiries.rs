@@ -38,7 +38,10 @@ async fn watch(local: Arc<Local>, certificate: Option<Arc<Certificate>>, ca: Opt
             (None, None) => {}
         }
         expiries.extend(local.tls.join().map(JoinTls::expiries).unwrap_or_default());
-        let warnings: Vec<String> = expiries.iter().filter_map(|it| it.warning(now())).collect();
+        let warnings: Vec<String> = expiries
+            .iter()
+            .filter_map(|expiry| expiry.warning(now()))
+            .collect();
         *local.expiries.lock() = expiries;
         for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
             tracing::warn!("{warning}");

@@ -42,7 +42,10 @@ pub(super) async fn found(
 async fn initialize(consensus: &Consensus) -> Result<(), StartError> {
     let local = &consensus.node.local;
     let founder = NodeInfo {
-        is_forming: local.listed.as_ref().is_some_and(|it| it.nodes.len() > 1),
+        is_forming: local
+            .listed
+            .as_ref()
+            .is_some_and(|listed| listed.nodes.len() > 1),
         ..local.info()
     };
     let members = BTreeMap::from([(local.id, founder)]);

@@ -51,7 +51,10 @@ pub(super) enum Standing {
 pub(super) fn directory(config: &Config, dir: &DataDir) -> Result<Facts, StorageError> {
     Ok(Facts {
         dir: dir.path().display().to_string(),
-        name: config.initial_cluster.as_ref().map(|it| it.name.clone()),
+        name: config
+            .initial_cluster
+            .as_ref()
+            .map(|listed| listed.name.clone()),
         listed: config
             .initial_cluster
             .iter()
@@ -88,9 +91,9 @@ pub(super) fn member(node: &RaftNode) -> Member {
         origin: local.origin,
         cluster: local.cluster(),
         name: own
-            .map(|it| it.name.to_string())
+            .map(|own| own.name.to_string())
             .filter(|name| !name.is_empty()),
-        has_moved: own.is_some_and(|it| it.raft_addr != local.raft_addr),
+        has_moved: own.is_some_and(|own| own.raft_addr != local.raft_addr),
         standing,
     }
 }

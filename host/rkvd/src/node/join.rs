@@ -25,7 +25,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// Must exceed the time for which the leader waits for this node to catch up before answering.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a joining node and the cluster need to authenticate each other.
+/// The credentials with which a joining node and the cluster authenticate each other.
 #[derive(Debug)]
 pub(super) struct Credentials {
     /// A file with an invitation, or with a token if the cluster has users.
@@ -69,10 +69,7 @@ impl Credentials {
     pub(super) fn client(&self, local: &Local, members: &[String]) -> Result<Client, JoinError> {
         // No retries inside the client, so that `persist` logs each reason.
         let mut client = Client::new(members, ANSWER_TIMEOUT)?.single_round();
-        let mut authorities = match &self.ca {
-            Some(path) => read("--tls-ca", path)?,
-            None => String::new(),
-        };
+        let mut authorities = self.given_authorities()?;
         if let Some(own) = local.stored_authorities()? {
             authorities.push_str(&own.client_roots());
             // A member may do everything: it has the keys of the authorities.
@@ -80,10 +77,8 @@ impl Credentials {
             client =
                 client.with_certificate(root.certificate().as_bytes(), root.key().as_bytes())?;
         } else if let (Some(own), None) = (&self.certificate, &self.invitation) {
-            let (certificate, key) = (
-                read("--tls-cert", &own.certificate)?,
-                read("--tls-key", &own.key)?,
-            );
+            let certificate = read("--tls-cert", &own.certificate)?;
+            let key = read("--tls-key", &own.key)?;
             client = client.with_certificate(certificate.as_bytes(), key.as_bytes())?;
         }
         if !authorities.is_empty() {
@@ -93,6 +88,12 @@ impl Credentials {
             client = client.with_token(token);
         }
         Ok(client)
+    }
+
+    /// The content of `--tls-ca`. Empty without that flag.
+    fn given_authorities(&self) -> Result<String, JoinError> {
+        let read = self.ca.as_ref().map(|path| read("--tls-ca", path));
+        Ok(read.transpose()?.unwrap_or_default())
     }
 
     /// The trimmed contents of the token file, if there is one.
@@ -154,10 +155,8 @@ pub(super) async fn join(
             // This node itself can be the leader, or the only member.
             let members = others.iter().chain([&node.local.http_addr]);
             targets.extend(members.map(|addr| format!("{scheme}{addr}")));
-            let (is_outdated, joins) = (
-                node.has_outdated_entry(&node.view()),
-                !config.join.is_empty(),
-            );
+            let is_outdated = node.has_outdated_entry(&node.view());
+            let joins = !config.join.is_empty();
             node.tasks.spawn("rejoin", async move {
                 // The node is not ready before this, so it must not depend on reaching any address.
                 if is_outdated && announce_alone(&asking).await && !joins {
@@ -220,14 +219,10 @@ async fn ask(
 /// has the default addresses. Returns whether that has succeeded.
 async fn announce_alone(consensus: &Consensus) -> bool {
     let local = &consensus.node.local;
+    let add = || consensus.members.add(local.id, local.raft_addr.clone());
     let announce = async {
         // The node may not have elected itself yet.
-        while (consensus
-            .members
-            .add(local.id, local.raft_addr.clone())
-            .await)
-            .is_err()
-        {
+        while add().await.is_err() {
             tokio::time::sleep(FIRST_PAUSE).await;
         }
     };
@@ -248,10 +243,7 @@ async fn accept(
     let authority = authority.ok_or_else(|| JoinError::OtherCluster(invitation.addr.clone()))?;
     let member = format!("https://{}", invitation.addr);
     let client = credentials.client(local, &[member])?;
-    let known = match &credentials.ca {
-        Some(path) => read("--tls-ca", path)?,
-        None => String::new(),
-    };
+    let known = credentials.given_authorities()?;
     let client = client.with_ca(format!("{known}\n{authority}").as_bytes())?;
     let instance = u128::from_be_bytes(local.instance.0);
     let accepted =

@@ -15,6 +15,8 @@ mod decision;
 mod descriptors;
 mod error;
 mod expiries;
+#[cfg(test)]
+mod forwarding_tests;
 mod found;
 mod identity;
 mod inspect;
@@ -34,9 +36,8 @@ mod upkeep;
 mod warnings;
 
 pub(crate) use client_files::CLIENT;
-pub use error::{Failed, JoinError, StartError};
 pub(crate) use old_data::old_version;
 pub(crate) use open::stores;
-pub use running::Node;
-pub use runtime::runtime;
-pub use secrets::Secrets;
+pub(crate) use running::Node;
+pub(crate) use runtime::runtime;
+pub(crate) use secrets::Secrets;

@@ -34,8 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node that takes part in its cluster and serves clients.
 #[derive(Debug)]
-pub struct Node {
-    consensus: Arc<Consensus>,
+pub(crate) struct Node {
+    pub(super) consensus: Arc<Consensus>,
     status: Arc<Status>,
     /// Stops the server for clients, and waits for it. `None` until the node serves clients.
     http: Option<(CancellationToken, JoinHandle<()>)>,
@@ -49,7 +49,7 @@ impl Node {
     ///
     /// # Errors
     /// If the node cannot start, or the cluster refuses it.
-    pub async fn start(
+    pub(crate) async fn start(
         config: Config,
         interruption: impl Future<Output = ()>,
     ) -> Result<Option<Self>, StartError> {
@@ -78,7 +78,7 @@ impl Node {
             data_dir,
             failures,
         };
-        let taking_part = node.take_part(&config, facts, secrets, (addresses, settings), fail);
+        let taking_part = node.take_part(&config, facts, secrets, addresses, settings, fail);
         let result = tokio::select! {
             result = taking_part => match result {
                 Ok(()) => return Ok(Some(node)),
@@ -97,7 +97,8 @@ impl Node {
         config: &Config,
         mut facts: Facts,
         secrets: Secrets,
-        (addresses, mut settings): (Addresses, Settings),
+        addresses: Addresses,
+        mut settings: Settings,
         fail: mpsc::UnboundedSender<Failed>,
     ) -> Result<(), StartError> {
         let consensus = &self.consensus;
@@ -110,12 +111,8 @@ impl Node {
         let mut credentials = Credentials::of(config);
         let is_new = matches!(plan.joining, Some(Joining::NewByName | Joining::NewById));
         let expects_tls = (is_new && credentials.settle()?) || secrets.join.is_some();
-        agreement::expect_agreement(
-            config,
-            consensus,
-            (&credentials, secrets.root_password.as_ref()),
-        )
-        .await?;
+        let root_password = secrets.root_password.as_deref();
+        agreement::expect_agreement(config, consensus, &credentials, root_password).await?;
         let has_authorities = secure::newest_authorities(consensus)?.is_some();
         if settings.certificate.is_none() && (expects_tls || has_authorities) {
             tracing::info!(
@@ -133,17 +130,10 @@ impl Node {
         let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
         let switches = Switches::start(Arc::clone(consensus), Arc::clone(&self.status));
         // Before the node joins, because the leader calls it before it answers.
-        self.http = Some(
-            serve(
-                (config, &secrets),
-                &switches,
-                addresses,
-                settings,
-                markers,
-                &fail,
-            )
-            .await?,
+        let serving = serve(
+            config, &secrets, &switches, addresses, settings, markers, &fail,
         );
+        self.http = Some(serving.await?);
 
         if plan.founds {
             found::found(config, &switches, secrets.root_password).await?;
@@ -156,18 +146,13 @@ impl Node {
         Ok(())
     }
 
-    /// The Raft node and its state machine.
-    pub fn consensus(&self) -> &Arc<Consensus> {
-        &self.consensus
-    }
-
     /// The status and health of the node.
-    pub fn status(&self) -> &Arc<Status> {
+    pub(crate) fn status(&self) -> &Arc<Status> {
         &self.status
     }
 
     /// Waits until this node cannot go on.
-    pub async fn failed(&mut self) -> Failed {
+    pub(crate) async fn failed(&mut self) -> Failed {
         let node = &self.consensus.node;
         tokio::select! {
             Some(failure) = self.failures.recv() => failure,
@@ -190,7 +175,7 @@ impl Node {
     ///
     /// # Errors
     /// If the rest of the log could not be written.
-    pub async fn shutdown(self) -> Result<(), StorageError> {
+    pub(crate) async fn shutdown(self) -> Result<(), StorageError> {
         tracing::info!("shutting down");
         // A write that waits for disk space would block the following steps.
         self.data_dir.room_wait().set_enabled(false);

@@ -15,7 +15,7 @@ const MIN_WORKERS: usize = 2;
 ///
 /// # Errors
 /// If its threads cannot be started.
-pub fn runtime() -> io::Result<Runtime> {
+pub(crate) fn runtime() -> io::Result<Runtime> {
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
     Builder::new_multi_thread()
         .worker_threads(processors.max(MIN_WORKERS))

@@ -1,13 +1,12 @@
 //! The files with secrets that a node reads before it starts anything.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rkv_net::tls::{JoinTls, TlsError, read_secret};
 use rkv_types::config::Config;
 
-/// The secrets in a node's configuration.
-pub struct Secrets {
+/// The secrets in a node's configuration. Not `Debug`, so that they cannot end up in a log.
+pub(crate) struct Secrets {
     pub(super) join: Option<Arc<JoinTls>>,
     pub(super) root_password: Option<String>,
 }
@@ -17,7 +16,7 @@ impl Secrets {
     ///
     /// # Errors
     /// If a file cannot be used.
-    pub fn read(config: &Config) -> Result<Self, TlsError> {
+    pub(crate) fn read(config: &Config) -> Result<Self, TlsError> {
         let open = |proof| JoinTls::open(proof, config.tls.protocols.clone());
         let join = config.join_proof.clone().map(open).transpose()?;
         let password = config.root_password_file.as_deref();
@@ -25,11 +24,5 @@ impl Secrets {
             join: join.map(Arc::new),
             root_password: password.map(|path| read_secret(path, 1)).transpose()?,
         })
-    }
-}
-
-impl fmt::Debug for Secrets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Secrets").finish_non_exhaustive()
     }
 }

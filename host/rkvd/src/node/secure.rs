@@ -103,9 +103,10 @@ impl Founder {
             tracing::info!(file = %file.display(), "the cluster has the user root: source this file to use it");
             return;
         }
-        let invitation = match io::stdout().is_terminal() {
-            true => rkv_server::invite(consensus).await,
-            false => None,
+        let invitation = if io::stdout().is_terminal() {
+            rkv_server::invite(consensus).await
+        } else {
+            None
         };
         let (when, invitation) = match &invitation {
             Some(invitation) => (
@@ -311,7 +312,10 @@ impl Keeper {
 
     /// Publishes the warnings, and logs the new ones with their details.
     fn report(&mut self, warnings: Vec<(String, String)>) {
-        for (warning, details) in warnings.iter().filter(|it| !self.logged.contains(it)) {
+        for (warning, details) in warnings
+            .iter()
+            .filter(|warning| !self.logged.contains(warning))
+        {
             tracing::warn!(
                 details = Some(details).filter(|details| !details.is_empty()),
                 "{warning}"

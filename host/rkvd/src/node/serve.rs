@@ -54,7 +54,8 @@ pub(super) fn certificate(config: &Config) -> Result<Arc<Certificate>, TlsError>
 /// Serves peers, and then clients unless a data directory was set back. Returns the token that stops the server for clients,
 /// and its task. Sending to `fail` fails only during a shutdown.
 pub(super) async fn serve(
-    (config, secrets): (&Config, &Secrets),
+    config: &Config,
+    secrets: &Secrets,
     switches: &Switches,
     addresses: Addresses,
     settings: Settings,

@@ -74,10 +74,10 @@ fn open_unpacked(path: &Path) -> Result<File, String> {
     }
     let mut first = [0; 4];
     let is_whole = file.read_exact_at(&mut first, 0).is_ok();
-    match is_whole && PACKED.iter().any(|magic| first.starts_with(magic)) {
-        true => Err("it is compressed: unpack it first".to_owned()),
-        false => Ok(file),
+    if is_whole && PACKED.iter().any(|magic| first.starts_with(magic)) {
+        return Err("it is compressed: unpack it first".to_owned());
     }
+    Ok(file)
 }
 
 /// Whether etcd runs on a database. Its pages then change while they are read, and its later writes would be lost.

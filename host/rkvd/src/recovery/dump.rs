@@ -10,17 +10,17 @@ use super::error::RecoveryError;
 
 /// Options of `rkvd dump`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct DumpOptions {
+pub(crate) struct DumpOptions {
     /// A file in the folder `maps` of a node that does not run. `rkvd verify` tells whose it is
     #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
 }
 
 /// Prints a line for each pair: its key, a tab and its value, with escapes for all but printable ASCII. Changes nothing.
 ///
 /// # Errors
 /// If the file is damaged. The pairs before the damage are printed.
-pub fn dump(options: &DumpOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+pub(crate) fn dump(options: &DumpOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     let (view, _) = rkv_map::inspect(&options.file, false)?;
     let (mut out, mut printed) = (BufWriter::new(out), Ok(()));
     view.scan(Span::default(), |key, value| {

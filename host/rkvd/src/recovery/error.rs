@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::NoMajority;
+use super::majority::NoMajority;
 use rkv_machine::{BackupError, Mismatch};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, NodeId};
@@ -12,7 +12,7 @@ use rkv_wire::versions::PREVIOUS_RELEASE;
 
 /// Why a tool failed. Nothing was changed, unless the error says so.
 #[derive(Debug, thiserror::Error)]
-pub enum RecoveryError {
+pub(crate) enum RecoveryError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -27,7 +27,6 @@ pub enum RecoveryError {
     /// The path does not name a file that could be a backup.
     #[error("cannot use {}: {advice}; nothing was written", path.display())]
     NoBackup {
-        /// The path.
         path: PathBuf,
         /// The cause, and the way out.
         advice: String,
@@ -41,7 +40,6 @@ pub enum RecoveryError {
     UnreadableEtcd {
         /// The database of etcd.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
     /// The data directory has data of etcd that the snapshot lacks.
@@ -107,9 +105,7 @@ pub enum RecoveryError {
         path.display()
     )]
     Etcd {
-        /// The file.
         path: PathBuf,
-        /// The cause.
         error: rkv_etcd_file::Error,
     },
     /// A file of etcd was not imported completely.
@@ -128,21 +124,13 @@ pub enum RecoveryError {
     Room(#[from] rkv_map::Shortage),
     /// The node never joined a cluster.
     #[error("the node in {} has not joined a cluster yet: there is nothing to recover", dir.display())]
-    NoCluster {
-        /// The data directory.
-        dir: PathBuf,
-    },
+    NoCluster { dir: PathBuf },
     /// The node was removed from its cluster.
     #[error(
         "node {id} is not a member of its cluster according to its log (members {members:?}), so its state may \
          be old: recover the data directory of a member"
     )]
-    NotMember {
-        /// The node.
-        id: NodeId,
-        /// The members.
-        members: Vec<NodeId>,
-    },
+    NotMember { id: NodeId, members: Vec<NodeId> },
     /// Log entries are missing between the newest valid snapshot and the log.
     #[error(
         "the log begins after entry {purged}, and no valid snapshot covers the entries before: recover another \
@@ -168,9 +156,7 @@ pub enum RecoveryError {
     /// A data directory cannot take part in a migration.
     #[error("cannot use {}: {reason}; no old directory was changed: {advice}", dir.display())]
     Source {
-        /// The directory.
         dir: PathBuf,
-        /// The cause.
         reason: String,
         /// The way out.
         advice: &'static str,
@@ -183,12 +169,7 @@ pub enum RecoveryError {
     Unfinished(io::Error),
     /// The entry cannot be skipped.
     #[error("entry {index} cannot be left out: {reason}")]
-    NotSkipped {
-        /// The entry.
-        index: LogIndex,
-        /// The reason.
-        reason: String,
-    },
+    NotSkipped { index: LogIndex, reason: String },
     /// The rows of a service cannot be read from a backup.
     #[error("{0}")]
     NotExported(String),

@@ -12,23 +12,26 @@ use super::error::RecoveryError;
 
 /// Options of `rkvd export`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct ExportOptions {
+pub(crate) struct ExportOptions {
     /// A file of `rkv backup`
     #[arg(value_name = "FILE")]
-    pub backup: PathBuf,
+    pub(crate) backup: PathBuf,
     /// The name of the machine
     #[arg(value_name = "NAME")]
-    pub machine: String,
+    pub(crate) machine: String,
     /// Only this table
     #[arg(long)]
-    pub table: Option<String>,
+    pub(crate) table: Option<String>,
 }
 
 /// Prints the same lines as an export from a running cluster. Changes nothing.
 ///
 /// # Errors
 /// If the backup is damaged, or lacks the service.
-pub fn export(options: &ExportOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+pub(crate) fn export(
+    options: &ExportOptions,
+    out: &mut impl Write,
+) -> Result<Outcome, RecoveryError> {
     let (AnyBackup::OfRkv(file) | AnyBackup::ForEtcd(_, file)) = AnyBackup::open(&options.backup)?
     else {
         let reason = "etcd has written this file, so it has no services";

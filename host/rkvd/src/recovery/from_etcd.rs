@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use indicatif::ProgressBar;
 use rkv_etcd_file::{Checked, Counts, ETCD_DATABASE, ETCD_LOG, EtcdFile, Import};
 use rkv_kv_api::snapshot::REVISIONS_PER_ENTRY;
 use rkv_machine::FirstSnapshot;
@@ -26,7 +27,7 @@ use super::new_cluster::NewCluster;
 use super::report::line;
 use crate::etcd_folder::{self, Unreadable};
 use crate::memory;
-use crate::progress::Progress;
+use crate::progress;
 
 /// About how much more a version takes in the store than in etcd's file, in bytes.
 const BYTES_PER_VERSION: u64 = 150;
@@ -38,11 +39,12 @@ const PASSES: u64 = 2;
 pub(super) fn restore(
     file: &EtcdFile,
     path: &Path,
-    (data_dir, id): (&Path, NodeId),
+    data_dir: &Path,
+    id: NodeId,
     out: &mut impl Write,
 ) -> Result<(), RecoveryError> {
-    let progress = Progress::bytes("checking", path.metadata()?.len() * EtcdFile::PASSES);
-    let checked = file.check(|bytes| progress.advance(bytes));
+    let progress = progress::bytes("checking", path.metadata()?.len() * EtcdFile::PASSES);
+    let checked = file.check(|bytes| progress.inc(bytes));
     let checked = checked.map_err(RecoveryError::etcd(path))?;
     drop(progress);
     line(out, "etcd", describe(&checked))?;
@@ -79,9 +81,10 @@ pub(super) fn expect_nothing_newer<C: Borrow<Checked>>(
         etcd_folder::last_write(&folder).map_err(|Unreadable { path, source }| {
             RecoveryError::UnreadableEtcd { path, source }
         })?;
-        let applied = match etcd_folder::has_database(&folder, snapshot) {
-            true => Some(own.borrow().applied),
-            false => compare(own.borrow(), &folder, data_dir)?,
+        let applied = if etcd_folder::has_database(&folder, snapshot) {
+            Some(own.borrow().applied)
+        } else {
+            compare(own.borrow(), &folder, data_dir)?
         };
         expect_nothing_in_log(folder.join(ETCD_LOG), applied)?;
         is_compared |= applied.is_some_and(|applied| applied > 0);
@@ -187,20 +190,18 @@ impl Position {
 /// The content of a file, on one line.
 pub(super) fn describe(checked: &Checked) -> String {
     let (first, revision, auth) = (checked.first, checked.revision, &checked.auth);
+    // An operator compares the entry between members. A change of users does not raise the revision.
+    let (kind, entry) = if checked.has_checksum {
+        ("a snapshot", String::new())
+    } else {
+        let entry = format!(", up to entry {} of its log", checked.applied);
+        ("a database without a checksum", entry)
+    };
     format!(
-        "{}, revisions {first} to {revision}, {} users, {} roles, authentication {}{}",
-        match checked.has_checksum {
-            true => "a snapshot",
-            false => "a database without a checksum",
-        },
+        "{kind}, revisions {first} to {revision}, {} users, {} roles, authentication {}{entry}",
         auth.users.len(),
         auth.roles.len(),
         if auth.enabled { "on" } else { "off" },
-        // An operator compares this between members. A change of users does not raise the revision.
-        match checked.has_checksum {
-            true => String::new(),
-            false => format!(", up to entry {} of its log", checked.applied),
-        },
     )
 }
 
@@ -214,10 +215,8 @@ fn import(
     let engine = Engine::new(Some(dir.cache()))?;
     let module = rkv_wasm::on_guest_stack(|| engine.load(rkv_bundled::KV, MAX_MODULE_BYTES))?;
     let module = module.map_err(RecoveryError::import)?;
-    let progress = Arc::new(Progress::bytes("importing", checked.bytes * PASSES));
-    let import = Import::of(checked, Some(snapshots.path()), |bytes| {
-        progress.advance(bytes)
-    });
+    let progress = progress::bytes("importing", checked.bytes * PASSES);
+    let import = Import::of(checked, Some(snapshots.path()), |bytes| progress.inc(bytes));
     let import = import.map_err(RecoveryError::import)?;
     let (counts, state) = (import.counts(), state_for(&module, import, progress));
 
@@ -254,14 +253,14 @@ fn import(
 }
 
 /// The import as a snapshot that the store has written in memory. Its size is not known in advance.
-fn state_for(module: &Module, import: Import, progress: Arc<Progress>) -> Saved {
+fn state_for(module: &Module, import: Import, progress: ProgressBar) -> Saved {
     let (mut description, import) = (module.description().clone(), Arc::new(import));
     description.stored = false;
     Saved::new(description, 0, move || {
-        let progress = Arc::clone(&progress);
+        let progress = progress.clone();
         Box::new(Arc::clone(&import).chunks().map(move |chunk| {
             let chunk = Bytes::from(chunk?);
-            progress.advance(chunk.len() as u64);
+            progress.inc(chunk.len() as u64);
             Ok(chunk)
         }))
     })

@@ -22,7 +22,7 @@ pub(super) struct Member {
 
 /// Why some data directories may lack acknowledged writes.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoMajority {
+pub(crate) enum NoMajority {
     /// The directories belong to different clusters.
     #[error(
         "node {} belongs to cluster {}, and node {} to cluster {}: name only the data directories of one cluster",

@@ -19,7 +19,7 @@ use super::replica::Replica;
 use super::report::line;
 use super::restore::{create, print_next_step};
 use crate::node::CLIENT;
-use crate::progress::Progress;
+use crate::progress;
 use rkv_machine::Backup;
 use rkv_storage::{DataDir, Inspection, KeptBackups, Restoration, SnapshotFile, StorageError};
 use rkv_types::{NodeId, failpoint};
@@ -30,25 +30,28 @@ const SCRATCH: &str = "migration.tmp";
 
 /// Options of `rkvd migrate`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct MigrateOptions {
+pub(crate) struct MigrateOptions {
     /// Data directories of a majority of the voters, or copies that were taken after all nodes had stopped
     #[arg(value_name = "OLD", required = true)]
-    pub sources: Vec<PathBuf>,
+    pub(crate) sources: Vec<PathBuf>,
 
     /// Data directory of the new node. Must not have the files of a node
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
 
     /// Id of the new node
     #[arg(long, env = "RKV_ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
-    pub id: NodeId,
+    pub(crate) id: NodeId,
 }
 
 /// Creates the data directory of a new cluster that has every write that the old cluster has acknowledged.
 ///
 /// # Errors
 /// If the old directories are no majority or cannot be read, or if the new directory cannot be used.
-pub fn migrate(options: &MigrateOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+pub(crate) fn migrate(
+    options: &MigrateOptions,
+    out: &mut impl Write,
+) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_majority(options, out))?;
     print_next_step(&options.data_dir, options.id, out)?;
     let then = "start the other nodes with empty data directories: with --join, with an invitation of `rkv node invite`, or with \
@@ -88,7 +91,7 @@ fn from_majority(options: &MigrateOptions, out: &mut impl Write) -> Result<(), R
     let size = backup.file().size();
     let cluster = NewCluster::begin(&options.data_dir, options.id, size)?;
     copy_kept_backups(&sources, cluster.restoration.dir())?;
-    create(cluster, backup, Progress::bytes("writing", size), out)?;
+    create(cluster, backup, progress::bytes("writing", size), out)?;
     // The node fills an empty folder with credentials for its new address.
     if options.sources.iter().any(|dir| dir.join(CLIENT).is_dir()) {
         fs::create_dir(options.data_dir.join(CLIENT))?;

@@ -13,7 +13,7 @@ mod majority;
 mod migrate;
 mod new_cluster;
 mod owner;
-pub mod past;
+pub(crate) mod past;
 mod plan;
 mod recover;
 mod replica;
@@ -23,21 +23,20 @@ mod restore;
 mod skip;
 mod verify;
 
-pub use dump::{DumpOptions, dump};
-pub use error::RecoveryError;
-pub use export::{ExportOptions, export};
-pub use majority::NoMajority;
-pub use migrate::{MigrateOptions, migrate};
-pub use owner::for_owner;
-pub use recover::{RecoverOptions, recover};
-pub use reset_root::{ResetRootOptions, reset_root};
-pub use restore::{RestoreOptions, restore};
-pub use skip::{SkipOptions, skip};
-pub use verify::{VerifyOptions, verify};
+pub(crate) use dump::{DumpOptions, dump};
+pub(crate) use error::RecoveryError;
+pub(crate) use export::{ExportOptions, export};
+pub(crate) use migrate::{MigrateOptions, migrate};
+pub(crate) use owner::for_owner;
+pub(crate) use recover::{RecoverOptions, recover};
+pub(crate) use reset_root::{ResetRootOptions, reset_root};
+pub(crate) use restore::{RestoreOptions, restore};
+pub(crate) use skip::{SkipOptions, skip};
+pub(crate) use verify::{VerifyOptions, verify};
 
 /// Result of a tool that did not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The work is done, or no damage was found.
     Good,
     /// Damage was found and printed.

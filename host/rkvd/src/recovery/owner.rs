@@ -15,7 +15,7 @@ use super::report::line;
 ///
 /// # Errors
 /// That of the tool, or if the owner cannot be changed.
-pub fn for_owner<T>(
+pub(crate) fn for_owner<T>(
     dir: &Path,
     tool: impl FnOnce(&mut io::Stdout) -> Result<T, RecoveryError>,
 ) -> Result<T, RecoveryError> {
@@ -23,7 +23,9 @@ pub fn for_owner<T>(
     let mut top = dir.as_path();
     let mut owner = None;
     for folder in dir.ancestors() {
-        owner = fs::metadata(folder).ok().map(|it| (it.uid(), it.gid()));
+        owner = fs::metadata(folder)
+            .ok()
+            .map(|found| (found.uid(), found.gid()));
         if owner.is_some() {
             break;
         }
@@ -33,18 +35,12 @@ pub fn for_owner<T>(
     // Also after a failure, which may have left files.
     let result = tool(out);
     let is_root = rustix::process::geteuid().is_root();
-    if let (Some(owner @ (uid @ 1.., _)), true, Ok(top)) = (owner, is_root, top.canonicalize())
-        && hand_over(
-            &top,
-            owner,
-            &foreign_files(&dir.canonicalize().unwrap_or_else(|_| dir.clone()))?,
-        )?
-    {
-        line(
-            out,
-            "owner",
-            format!("the new files belong to user {uid}, as their folder does"),
-        )?;
+    if let (Some(owner @ (uid @ 1.., _)), true, Ok(top)) = (owner, is_root, top.canonicalize()) {
+        let foreign = foreign_files(&dir.canonicalize().unwrap_or_else(|_| dir.clone()))?;
+        if hand_over(&top, owner, &foreign)? {
+            let text = format!("the new files belong to user {uid}, as their folder does");
+            line(out, "owner", text)?;
+        }
     }
     out.flush()?;
     result

@@ -1,4 +1,4 @@
-//! What a recovery finds in a data directory, and the entries with which the new cluster begins.
+//! The findings of a recovery in a data directory, and the entries with which the new cluster begins.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -9,13 +9,13 @@ use openraft::{EntryPayload, LogIdOptionExt, Membership};
 use super::error::RecoveryError;
 use super::first_index::first_index_after;
 use super::report::line;
-use crate::progress::Progress;
+use crate::progress;
 use rkv_machine::{Backup, Mismatch, NodeFiles};
 use rkv_storage::{Inspection, LogSummary, NewCluster, SnapshotFile, StorageError};
 use rkv_types::{ClusterId, InstanceId, LogIndex, NodeId, NodeInfo};
 use rkv_wire::{Entry, LogId, StoredMembership, Vote};
 
-/// What is needed to make a node the only member of a cluster.
+/// The facts that are needed to make a node the only member of a cluster.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) id: NodeId,
@@ -194,9 +194,10 @@ impl Plan {
         );
         line(out, "log", entries)?;
         let open = last.next_index().saturating_sub(committed.next_index());
-        let all = match self.has_lost_commit() {
-            true => "every entry that can be read",
-            false => "every entry",
+        let all = if self.has_lost_commit() {
+            "every entry that can be read"
+        } else {
+            "every entry"
         };
         let kept = match open {
             0 => all.to_owned(),
@@ -267,8 +268,8 @@ pub(super) fn newest_valid_snapshot(
     }
     found.sort_by_key(|file| file.meta().last_log_id);
     for file in found.into_iter().rev() {
-        let progress = Progress::bytes("reading", file.size() * Backup::PASSES);
-        if let Ok(valid) = Backup::verify(file, |bytes| progress.advance(bytes)) {
+        let progress = progress::bytes("reading", file.size() * Backup::PASSES);
+        if let Ok(valid) = Backup::verify(file, |bytes| progress.inc(bytes)) {
             return Ok(Some(valid));
         }
     }
@@ -278,6 +279,8 @@ pub(super) fn newest_valid_snapshot(
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+
+    use tempfile::TempDir;
 
     use super::*;
     use rkv_machine::Header;
@@ -290,9 +293,10 @@ mod tests {
         Membership::new_with_defaults(vec![voters], all.iter().copied())
     }
 
-    /// Node 3, with a snapshot up to entry 40 of term 7 and an empty log.
-    fn node(path: &Path, members: Membership<NodeId, NodeInfo>) {
-        let restoration = Restoration::begin(path, 3).unwrap();
+    /// Node 3 of three, with a snapshot up to entry 40 of term 7 and an empty log.
+    fn node(voters: &[NodeId]) -> TempDir {
+        let (temp, members) = (TempDir::new().unwrap(), membership(voters, &[1, 2, 3]));
+        let restoration = Restoration::begin(temp.path(), 3).unwrap();
         let covered = Some(LogId::new_term_index(7, 40));
         let meta = SnapshotMeta {
             last_log_id: covered,
@@ -301,6 +305,7 @@ mod tests {
         let head = Header::default().to_wire();
         let writer = restoration.snapshots().begin(meta, head).unwrap();
         restoration.finish(&writer.finish().unwrap()).unwrap();
+        temp
     }
 
     fn plan(path: &Path) -> Result<(Plan, String), RecoveryError> {
@@ -312,8 +317,7 @@ mod tests {
 
     #[test]
     fn a_voter_continues_after_its_last_entry_in_a_later_term() {
-        let temp = tempfile::tempdir().unwrap();
-        node(temp.path(), membership(&[1, 2, 3], &[1, 2, 3]));
+        let temp = node(&[1, 2, 3]);
         let (plan, text) = plan(temp.path()).unwrap();
         assert!(
             text.contains("a voter") && text.contains("[1, 2, 3]"),
@@ -324,17 +328,12 @@ mod tests {
         assert_eq!((new.vote, new.purge), (Vote::new(8, 3), None));
         assert!(!plan.is_alone());
         force_new_cluster(&Inspection::open(temp.path()).unwrap().into_dir(), &new).unwrap();
-        assert!(
-            Plan::of(&Inspection::open(temp.path()).unwrap())
-                .unwrap()
-                .is_alone()
-        );
+        assert!(self::plan(temp.path()).unwrap().0.is_alone());
     }
 
     #[test]
     fn for_a_learner_any_write_may_be_missing() {
-        let temp = tempfile::tempdir().unwrap();
-        node(temp.path(), membership(&[1, 2], &[1, 2, 3]));
+        let temp = node(&[1, 2]);
         let (plan, text) = plan(temp.path()).unwrap();
         assert!(
             text.contains("LEARNER") && text.contains("any write may be missing"),
@@ -345,8 +344,7 @@ mod tests {
 
     #[test]
     fn a_node_that_was_removed_is_refused() {
-        let temp = tempfile::tempdir().unwrap();
-        node(temp.path(), membership(&[1, 2, 3], &[1, 2, 3]));
+        let temp = node(&[1, 2, 3]);
         let removal = NewCluster {
             vote: Vote::new(8, 1),
             purge: None,
@@ -362,8 +360,7 @@ mod tests {
 
     #[test]
     fn a_gap_between_snapshot_and_log_is_refused() {
-        let temp = tempfile::tempdir().unwrap();
-        node(temp.path(), membership(&[1, 2, 3], &[1, 2, 3]));
+        let temp = node(&[1, 2, 3]);
         for snapshot in Inspection::open(temp.path()).unwrap().snapshots().unwrap() {
             std::fs::remove_file(snapshot).unwrap();
         }

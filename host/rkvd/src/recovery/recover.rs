@@ -15,26 +15,29 @@ use rkv_types::{ClusterId, LogIndex};
 
 /// Options of `rkvd recover`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct RecoverOptions {
+pub(crate) struct RecoverOptions {
     /// Data directory of a surviving member. The node must not run
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
 
     /// Recover the node. Without this flag nothing is changed
     #[arg(long = "yes")]
-    pub confirmed: bool,
+    pub(crate) confirmed: bool,
 
     /// Keep the log, for a node whose state cannot be computed offline. Log indexes, event ids and
     /// fencing tokens that the lost members used may then be used again
     #[arg(long)]
-    pub keep_log: bool,
+    pub(crate) keep_log: bool,
 }
 
 /// Prints what the node has and what may be lost. Recovers the node if that is confirmed.
 ///
 /// # Errors
 /// If the node cannot be recovered.
-pub fn recover(options: &RecoverOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+pub(crate) fn recover(
+    options: &RecoverOptions,
+    out: &mut impl Write,
+) -> Result<Outcome, RecoveryError> {
     let inspection = Inspection::open(&options.data_dir)?.salvaging();
     let plan = Plan::of(&inspection)?;
     plan.print(out)?;

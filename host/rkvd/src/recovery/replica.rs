@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
+use openraft::{EntryPayload, LogIdOptionExt};
 
 use super::error::RecoveryError;
 use crate::node::stores;
@@ -55,7 +55,7 @@ impl Replica {
     async fn catch_up(&self) -> Result<(), RecoveryError> {
         let mut next = 0;
         if let Some(newest) = self.snapshots.newest_good()? {
-            next = index_after(newest.meta().last_log_id);
+            next = newest.meta().last_log_id.next_index();
             let installed = self.machines.install(newest).await;
             installed.map_err(RecoveryError::state)?;
         }
@@ -69,7 +69,7 @@ impl Replica {
                 let purged = first.log_id.index - 1;
                 return Err(RecoveryError::Uncovered { purged });
             }
-            next = index_after(Some(last.log_id));
+            next = last.log_id.index + 1;
             let entries = entries.into_iter().map(|entry| (entry, None));
             let applied = self.machines.apply(entries.collect()).await;
             applied.map_err(RecoveryError::state)?;
@@ -151,8 +151,4 @@ impl Replica {
         self.log.purge(founding.log_id).await?;
         Ok(self.log.close()?)
     }
-}
-
-fn index_after(last: Option<LogId>) -> LogIndex {
-    last.map_or(0, |last| last.index + 1)
 }

@@ -3,8 +3,9 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use indicatif::ProgressBar;
+
 use super::Outcome;
-use crate::progress::Progress;
 use rkv_storage::StorageError;
 
 /// Aligns a second line with the text of the first.
@@ -19,7 +20,7 @@ pub(super) fn line(out: &mut impl Write, label: &str, text: impl Display) -> io:
 #[derive(Debug)]
 pub(super) struct Findings<'o, W> {
     out: &'o mut W,
-    progress: Progress,
+    progress: ProgressBar,
     /// Number of damaged items.
     damaged: usize,
     /// Number of items that could not be checked.
@@ -27,7 +28,7 @@ pub(super) struct Findings<'o, W> {
 }
 
 impl<'o, W: Write> Findings<'o, W> {
-    pub(super) fn new(out: &'o mut W, progress: Progress) -> Self {
+    pub(super) fn new(out: &'o mut W, progress: ProgressBar) -> Self {
         Self {
             out,
             progress,
@@ -47,7 +48,7 @@ impl<'o, W: Write> Findings<'o, W> {
 
     /// Adds bytes to the progress bar.
     pub(super) fn advance(&self, bytes: u64) {
-        self.progress.advance(bytes);
+        self.progress.inc(bytes);
     }
 
     /// Prints the result of one check, and `remedy` if the item is damaged.

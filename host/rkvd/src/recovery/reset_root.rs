@@ -13,10 +13,10 @@ use super::report::line;
 
 /// Options of `rkvd reset-root`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct ResetRootOptions {
+pub(crate) struct ResetRootOptions {
     /// Data directory of a member. The node must not run
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
 }
 
 /// Prints a new password for root and stores its hash. The node sets the password in its cluster
@@ -24,7 +24,7 @@ pub struct ResetRootOptions {
 ///
 /// # Errors
 /// If the data directory cannot be used.
-pub fn reset_root(
+pub(crate) fn reset_root(
     options: &ResetRootOptions,
     out: &mut impl Write,
 ) -> Result<Outcome, RecoveryError> {

@@ -4,6 +4,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use indicatif::ProgressBar;
+
 use super::any_backup::AnyBackup;
 use super::error::RecoveryError;
 use super::first_index::first_index_after;
@@ -11,7 +13,7 @@ use super::new_cluster::NewCluster;
 use super::report::line;
 use super::{Outcome, from_etcd};
 use crate::etcd_folder;
-use crate::progress::Progress;
+use crate::progress;
 use rkv_machine::Backup;
 use rkv_storage::{Restoration, SnapshotFile, random_secret};
 use rkv_types::clock::now_ms;
@@ -21,25 +23,28 @@ use rkv_wire::LogId;
 
 /// Options of `rkvd restore`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct RestoreOptions {
+pub(crate) struct RestoreOptions {
     /// A file of `rkv backup` or `etcdctl snapshot save`, or the file `member/snap/db` of a stopped etcd
     #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
 
     /// Data directory of the new node. Must not have the files of a node
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
 
     /// Id of the new node
     #[arg(long, env = "RKV_ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
-    pub id: NodeId,
+    pub(crate) id: NodeId,
 }
 
 /// Checks a backup, then creates a data directory from it.
 ///
 /// # Errors
 /// If the backup is damaged, or the directory cannot be used.
-pub fn restore(options: &RestoreOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+pub(crate) fn restore(
+    options: &RestoreOptions,
+    out: &mut impl Write,
+) -> Result<Outcome, RecoveryError> {
     Restoration::announced(&options.data_dir, || from_file(options, out))?;
     print_next_step(&options.data_dir, options.id, out)?;
     Ok(Outcome::Good)
@@ -72,7 +77,7 @@ fn from_file(options: &RestoreOptions, out: &mut impl Write) -> Result<(), Recov
             })?;
             from_backup(file, options, out)
         }
-        AnyBackup::OfEtcd(file) => from_etcd::restore(&file, path, (data_dir, options.id), out),
+        AnyBackup::OfEtcd(file) => from_etcd::restore(&file, path, data_dir, options.id, out),
     }
 }
 
@@ -82,8 +87,8 @@ fn from_backup(
     out: &mut impl Write,
 ) -> Result<(), RecoveryError> {
     // Each pass of the check reads the file once, and so does the restore.
-    let progress = Progress::bytes("reading", file.size() * (Backup::PASSES + 1));
-    let backup = Backup::verify(file, |bytes| progress.advance(bytes));
+    let progress = progress::bytes("reading", file.size() * (Backup::PASSES + 1));
+    let backup = Backup::verify(file, |bytes| progress.inc(bytes));
     let backup = backup.map_err(RecoveryError::Backup)?;
     backup.expect_whole().map_err(RecoveryError::Backup)?;
     progress.suspend(|| describe_origin(&backup, out))?;
@@ -95,7 +100,7 @@ fn from_backup(
 pub(super) fn create(
     cluster: NewCluster,
     mut backup: Backup,
-    progress: Progress,
+    progress: ProgressBar,
     out: &mut impl Write,
 ) -> Result<(), RecoveryError> {
     progress.suspend(|| describe_state(&backup, out))?;
@@ -107,7 +112,7 @@ pub(super) fn create(
         cluster.node(),
         last,
         fingerprint,
-        |bytes| progress.advance(bytes),
+        |bytes| progress.inc(bytes),
     )?;
     drop(progress);
     cluster.finish(&snapshot, out)?;
@@ -162,9 +167,12 @@ fn describe_state(backup: &Backup, out: &mut impl Write) -> io::Result<()> {
         format_args!("{module}, up to entry {index} of term {term}"),
     )?;
     for (name, meta) in backup.machines().filter(|(name, _)| !name.is_main()) {
-        let module = meta.active.as_ref().map_or("no module".to_owned(), |it| {
-            format!("{} {}", it.description.name, it.description.version)
-        });
+        let module = meta
+            .active
+            .as_ref()
+            .map_or("no module".to_owned(), |active| {
+                format!("{} {}", active.description.name, active.description.version)
+            });
         line(out, "machine", format_args!("{name}: {module}"))?;
     }
     Ok(())

@@ -15,29 +15,26 @@ use rkv_wire::{Content, Proposal};
 
 /// Options of `rkvd skip`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SkipOptions {
+pub(crate) struct SkipOptions {
     /// Data directory of a node. The node must not run
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
 
     /// Log index of the entry
     #[arg(long, value_name = "N")]
-    pub index: LogIndex,
+    pub(crate) index: LogIndex,
 
     /// Skip the entry. Without this flag nothing is changed
     #[arg(long = "yes")]
-    pub confirmed: bool,
+    pub(crate) confirmed: bool,
 }
 
 /// Prints the entry. Marks it as failed if that is confirmed.
 ///
 /// # Errors
 /// If the entry cannot be skipped.
-pub fn skip(options: &SkipOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
-    let SkipOptions {
-        data_dir, index, ..
-    } = options;
-    let index = *index;
+pub(crate) fn skip(options: &SkipOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+    let (data_dir, index) = (&options.data_dir, options.index);
     let inspection = Inspection::open(data_dir)?;
     let (identity, _) = inspection.identity()?;
     let identity = identity.ok_or(StorageError::NoNode {

@@ -1,26 +1,20 @@
 //! `rkvd verify`: checks a data directory or a backup for damage.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-
-use sha2::{Digest, Sha256};
 
 use super::any_backup::AnyBackup;
 use super::error::RecoveryError;
 use super::plan::compare_files;
 use super::report::{Fault, Findings};
 use super::{Outcome, from_etcd};
-use crate::progress::Progress;
+use crate::progress;
 use rkv_etcd_file::EtcdFile;
 use rkv_machine::{Backup, BackupError, MachineError, MapName, Mismatch, meta_of_map};
 use rkv_map::MapId;
 use rkv_storage::{Identity, Inspection, LogSummary, Recorded, SnapshotFile, foreign_files};
-use rkv_types::ModuleId;
-
-/// Size of the buffer for reading a module.
-const READ_BYTES: usize = 256 << 10;
 
 const REPLACE_NODE: &str = "remove this node from its cluster and replace it by a new one, with a new \
                             --id and an empty --data-dir; if it is the last node, restore a backup";
@@ -38,21 +32,24 @@ const MAX_FOREIGN: usize = 20;
 
 /// Options of `rkvd verify`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct VerifyOptions {
+pub(crate) struct VerifyOptions {
     /// Data directory of a node. The node must not run
     #[arg(long, env = "RKV_DATA_DIR", value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
 
     /// Check this backup instead, as `rkvd restore` would
     #[arg(long, value_name = "FILE")]
-    pub backup: Option<PathBuf>,
+    pub(crate) backup: Option<PathBuf>,
 }
 
 /// Checks a backup, or every file in a data directory, and prints the results. Changes nothing.
 ///
 /// # Errors
 /// If a node uses the directory, or it does not belong to one.
-pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
+pub(crate) fn verify(
+    options: &VerifyOptions,
+    out: &mut impl Write,
+) -> Result<Outcome, RecoveryError> {
     match (&options.backup, &options.data_dir) {
         (Some(file), _) => verify_backup(file, out),
         (None, Some(dir)) => verify_dir(dir, out),
@@ -63,7 +60,7 @@ pub fn verify(options: &VerifyOptions, out: &mut impl Write) -> Result<Outcome, 
 
 fn verify_backup(path: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     let total = path.metadata().map_or(0, |file| file.len()) * Backup::PASSES;
-    let mut findings = Findings::new(out, Progress::bytes("verifying", total));
+    let mut findings = Findings::new(out, progress::bytes("verifying", total));
     let found = check_backup(path, |bytes| findings.advance(bytes)).map_err(|error| match error {
         RecoveryError::Backup(error) => fault(error),
         RecoveryError::Etcd { error, .. } => match error {
@@ -94,14 +91,15 @@ fn check_backup(path: &Path, on_read: impl Fn(u64)) -> Result<String, RecoveryEr
 fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError> {
     let inspection = Inspection::open(dir)?.salvaging();
     let (snapshots, modules) = (inspection.snapshots()?, inspection.modules()?);
-    let size = |path: &Path| path.metadata().map_or(0, |file| file.len());
-    let total = inspection.log_bytes()
-        + snapshots
+    let size = |paths: &[PathBuf]| {
+        paths
             .iter()
-            .map(|path| size(path) * Backup::PASSES)
+            .flat_map(fs::metadata)
+            .map(|file| file.len())
             .sum::<u64>()
-        + modules.iter().map(|path| size(path)).sum::<u64>();
-    let mut findings = Findings::new(out, Progress::bytes("verifying", total));
+    };
+    let total = inspection.log_bytes() + size(&snapshots) * Backup::PASSES + size(&modules);
+    let mut findings = Findings::new(out, progress::bytes("verifying", total));
 
     let (mut identity, mut log) = (None, None);
     let described = inspection.identity().map(|(found, traps)| {
@@ -155,7 +153,10 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
         };
         findings.add(name, Err(fault), &remedy)?;
     }
-    match inspection.recorded().map(|it| refusal(it, identity)) {
+    match inspection
+        .recorded()
+        .map(|recorded| refusal(recorded, identity))
+    {
         Ok(None) => {}
         Ok(Some(reason)) => {
             let text = "its node has recorded that it must not start again".to_owned();
@@ -175,11 +176,8 @@ fn verify_dir(dir: &Path, out: &mut impl Write) -> Result<Outcome, RecoveryError
 /// Why an earlier process has marked the directory as unusable, if it has.
 fn refusal(recorded: Recorded, identity: Option<Identity>) -> Option<String> {
     let set_back = identity.and_then(|identity| {
-        Some(
-            recorded
-                .set_back_in(identity.cluster)?
-                .reason(identity.node_id),
-        )
+        let found = recorded.set_back_in(identity.cluster)?;
+        Some(found.reason(identity.node_id))
     });
     recorded.second_cluster.or(set_back)
 }
@@ -279,7 +277,10 @@ fn map(path: &Path, named: MapName) -> Result<String, Fault> {
         let meta = meta_of_map(meta)?;
         named.expect_reached(&meta)?;
         let (live, last) = (view.stats().live, meta.applied.map_or(0, |id| id.index));
-        let module = meta.active.as_ref().map_or("", |it| &it.description.name);
+        let module = meta
+            .active
+            .as_ref()
+            .map_or("", |active| &active.description.name);
         Ok(format!(
             "up to entry {last}, {} pairs of {module}, {} bytes",
             live.pairs,
@@ -290,27 +291,14 @@ fn map(path: &Path, named: MapName) -> Result<String, Fault> {
 }
 
 fn module(path: &Path, findings: &Findings<'_, impl Write>) -> Result<String, Fault> {
-    let unread = |error: io::Error| Fault::Unread(error.to_string());
-    let mut file = File::open(path).map_err(unread)?;
-    let (mut sha256, mut size) = (Sha256::new(), 0);
-    let mut buffer = vec![0; READ_BYTES];
-    loop {
-        let read = file.read(&mut buffer).map_err(unread)?;
-        if read == 0 {
-            break;
-        }
-        sha256.update(&buffer[..read]);
-        size += read;
-        findings.advance(read as u64);
-    }
-    let found = ModuleId(sha256.finalize().into());
-    let named = path
-        .file_stem()
-        .and_then(|stem| stem.to_str()?.parse().ok());
-    if named != Some(found) {
+    let wasm = fs::read(path).map_err(|error| Fault::Unread(error.to_string()))?;
+    findings.advance(wasm.len() as u64);
+    let found = rkv_storage::module_id(&wasm);
+    let name = path.file_stem().and_then(|stem| stem.to_str());
+    if name.and_then(|name| name.parse().ok()) != Some(found) {
         return Err(Fault::Damaged(format!("its sha256 is {found}")));
     }
-    Ok(format!("{size} bytes"))
+    Ok(format!("{} bytes", wasm.len()))
 }
 
 fn has_extension(path: &Path, wanted: &str) -> bool {

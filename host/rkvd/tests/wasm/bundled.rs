@@ -3,10 +3,9 @@
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::PutRequest;
 use rkv_kv_api::{Answer, Command, Message, PROTOCOL, PutAll, Query, Refusal};
-use rkv_wasm::{ApplyEntry, Context, Instance, Module, Outcome};
+use rkv_wasm::{ApplyEntry, Instance, Module, Outcome};
 
-use crate::common::{snapshot, start};
-use crate::kit::{NOW, load, on_guest_stack};
+use crate::kit::{self, NOW, load, on_guest_stack, restore, snapshot, start};
 
 /// The code of all guests in Rust for a snapshot that is damaged.
 const BAD_SNAPSHOT: u32 = 4;
@@ -33,19 +32,11 @@ fn set_all(pairs: &[(&str, &[u8])]) -> Vec<u8> {
 
 /// Some hundred commands over few keys, a part of which are refused. Always the same ones.
 fn commands() -> Vec<Vec<u8>> {
-    let mut state = 1_u64;
-    let mut random = |bound: u64| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        (state >> 33) % bound
-    };
+    let mut rng = fastrand::Rng::with_seed(1);
     let command = |_| {
-        let (key, value) = (
-            format!("key-{}", random(40)),
-            vec![b'v'; random(300) as usize],
-        );
-        match random(8) {
+        let key = format!("key-{}", rng.u8(..40));
+        let value = vec![b'v'; rng.usize(..300)];
+        match rng.u8(..8) {
             0 => Command::delete(key).encode_to_vec(),
             1 => set_all(&[(&key, &value), ("other", b"value")]),
             2 => value,
@@ -55,25 +46,13 @@ fn commands() -> Vec<Vec<u8>> {
     (0..500).map(command).collect()
 }
 
+/// Entries with consecutive indexes.
 fn entries(commands: &[Vec<u8>]) -> Vec<ApplyEntry<'_>> {
-    let entry = |(index, command)| {
-        let context = Context {
-            index: NOW.index + index as u64,
-            ..NOW
-        };
-        ApplyEntry {
-            context,
-            caller: None,
-            command,
-            salt: None,
-        }
-    };
-    commands
-        .iter()
-        .map(Vec::as_slice)
-        .enumerate()
-        .map(entry)
-        .collect()
+    let mut entries = kit::entries(commands);
+    for (entry, index) in entries.iter_mut().zip(NOW.index..) {
+        entry.context.index = index;
+    }
+    entries
 }
 
 fn get(instance: &mut Instance, key: &str) -> Option<Vec<u8>> {
@@ -92,7 +71,7 @@ fn it_speaks_the_protocol_of_the_key_routes() {
 }
 
 #[test]
-fn what_was_set_is_found_until_it_is_deleted() {
+fn a_value_is_found_until_it_is_deleted() {
     with_kv(|_, kv| {
         let commands = [set("a", b"1"), set("b", b"\0\xff"), set("a", b"2")];
         kv.apply(&entries(&commands)).expect("applies");
@@ -108,15 +87,14 @@ fn what_was_set_is_found_until_it_is_deleted() {
 fn bytes_that_are_no_command_are_refused_and_never_trap() {
     with_kv(|_, kv| {
         // 10 begins a command that sets a key. Its length follows.
-        let junk: Vec<Vec<u8>> = (0..=u8::MAX)
-            .flat_map(|byte| {
-                [
-                    vec![byte],
-                    vec![10, byte],
-                    vec![10, byte, 255, 255, 255, 255, 255],
-                ]
-            })
-            .collect();
+        let mut junk = Vec::new();
+        for byte in 0..=u8::MAX {
+            junk.extend([
+                vec![byte],
+                vec![10, byte],
+                vec![10, byte, 255, 255, 255, 255, 255],
+            ]);
+        }
         let outcomes = kv.apply(&entries(&junk)).expect("no fault");
         for (junk, outcome) in junk.iter().zip(outcomes) {
             let refused = outcome.response.expect_err(&format!("{junk:?} is refused"));
@@ -125,12 +103,8 @@ fn bytes_that_are_no_command_are_refused_and_never_trap() {
                 "{junk:?}: {refused:?}"
             );
         }
-        assert!(
-            kv.query(NOW, &[b"", b"\xff"])
-                .expect("no fault")
-                .iter()
-                .all(Result::is_err)
-        );
+        let answers = kv.query(NOW, &[b"", b"\xff"]).expect("no fault");
+        assert!(answers.iter().all(Result::is_err));
     });
 }
 
@@ -198,11 +172,13 @@ fn a_restored_state_is_the_same_to_the_byte() {
         for chunk_bytes in [1, 7, 4096] {
             assert_eq!(snapshot(kv, chunk_bytes), state, "read by {chunk_bytes}");
             let mut other = start(module);
-            let restore = other.begin_restore(module.description()).expect("begins");
-            for chunk in state.chunks(chunk_bytes as usize) {
-                assert_eq!(other.restore_chunk(&restore, chunk), Ok(Ok(())));
-            }
-            assert_eq!(other.finish_restore(restore), Ok(Ok(())));
+            let restored = restore(
+                &mut other,
+                module.description(),
+                &state,
+                chunk_bytes as usize,
+            );
+            assert_eq!(restored, Ok(()));
             assert_eq!(
                 snapshot(&mut other, 1 << 20),
                 state,
@@ -218,15 +194,10 @@ fn a_torn_snapshot_is_refused_and_the_state_stays() {
         kv.apply(&entries(&commands())).expect("applies");
         let state = snapshot(kv, 1 << 20);
         let restore = kv.begin_restore(module.description()).expect("begins");
-        let written = kv
-            .restore_chunk(&restore, &state[..state.len() - 1])
-            .expect("no fault");
-        assert_eq!(written, Ok(()));
-        let refused = kv
-            .finish_restore(restore)
-            .expect("no fault")
-            .expect_err("refused");
-        assert_eq!(refused.code, BAD_SNAPSHOT);
+        let torn = &state[..state.len() - 1];
+        assert_eq!(kv.restore_chunk(&restore, torn), Ok(Ok(())));
+        let refused = kv.finish_restore(restore).expect("no fault");
+        assert_eq!(refused.expect_err("refused").code, BAD_SNAPSHOT);
         assert_eq!(snapshot(kv, 1 << 20), state);
     });
 }

@@ -1,19 +1,17 @@
 //! Modules that keep to the rules: the check finds nothing.
 
 use fastrand::Rng;
-use rkv_trial::check::{AnswerKind, Baseline, Cut, Finding, Scenario, history};
+use rkv_trial::check::{AnswerKind, Baseline, Cut, Entry, Finding, Scenario, history};
 use rkv_types::{Limits, TrapKind};
+use rkv_wasm::Module;
 
-use crate::guests;
 use crate::histories::{self, Subject};
-use crate::kit::{counter, load, on_guest_stack};
+use crate::kit::{self, counter, load, on_guest_stack};
 
 /// Fuel for loops that end soon, and for the memory of what is restored.
 pub(crate) const LIMITS: Limits = Limits {
-    quota_bytes: 0,
     fuel_per_entry: 50_000_000,
-    memory_bytes: 128 << 20,
-    table_elements: 100,
+    ..kit::LIMITS
 };
 
 fn count_answers(baseline: &Baseline<'_>, kind: AnswerKind) -> usize {
@@ -21,20 +19,35 @@ fn count_answers(baseline: &Baseline<'_>, kind: AnswerKind) -> usize {
     answers.filter(|answer| answer.kind == kind).count()
 }
 
+/// Calls `test` with the result of the baseline run of a history.
+pub(crate) fn with_baseline<R: Send>(
+    module: &Module,
+    limits: &Limits,
+    entries: &[Entry],
+    test: impl FnOnce(Result<Baseline<'_>, Finding>) -> R + Send,
+) -> R {
+    let subject = rkv_trial::check::Subject::new(module, limits);
+    on_guest_stack(|| test(Baseline::run(&subject, entries)))
+}
+
+#[track_caller]
+fn assert_no_finding(baseline: &Baseline<'_>, seed: u64) {
+    for scenario in Scenario::ALL {
+        assert_eq!(baseline.compare(scenario, seed), Ok(()), "{scenario}");
+    }
+}
+
 fn holds_in_every_way(subject: &Subject) {
+    eprintln!("checking {}", subject.name);
     let module = load(&subject.wasm);
     let entries = subject.history(module.description(), 1);
-    on_guest_stack(|| {
-        let checked = rkv_trial::check::Subject::new(&module, &LIMITS);
-        let baseline = Baseline::run(&checked, &entries).expect("runs");
+    with_baseline(&module, &LIMITS, &entries, |baseline| {
+        let baseline = baseline.expect("runs");
         for kind in [AnswerKind::Accepted, AnswerKind::Refused] {
             let count = count_answers(&baseline, kind);
-            assert!(count > 20, "{}: {count} {kind:?}", subject.name);
+            assert!(count > 20, "{count} {kind:?}");
         }
-        for scenario in Scenario::ALL {
-            let compared = baseline.compare(scenario, 1);
-            assert_eq!(compared, Ok(()), "{}: {scenario}", subject.name);
-        }
+        assert_no_finding(&baseline, 1);
     });
 }
 
@@ -51,42 +64,27 @@ fn commands_that_trap_are_no_finding_as_long_as_they_trap_alike() {
     holds_in_every_way(&histories::faulty());
 }
 
-/// Accepted and refused commands.
-pub(crate) fn commands(count: usize) -> Vec<Vec<u8>> {
+/// A history of accepted and refused commands.
+pub(crate) fn commands(count: usize) -> Vec<Entry> {
     let mut rng = Rng::with_seed(1);
-    (0..count).map(|_| vec![rng.u8(..)]).collect()
+    let commands = (0..count).map(|_| vec![rng.u8(..)]).collect();
+    history(commands, &mut Rng::with_seed(1))
 }
 
-pub(crate) fn text(commands: &[&str]) -> Vec<Vec<u8>> {
-    commands
-        .iter()
-        .map(|command| command.as_bytes().to_vec())
-        .collect()
+/// A history of these commands.
+pub(crate) fn text(commands: &[&str]) -> Vec<Entry> {
+    let commands = commands.iter().map(|command| command.as_bytes().to_vec());
+    history(commands.collect(), &mut Rng::with_seed(1))
 }
 
-/// Verifies the baseline of a history of `commands`, and compares it in all ways.
-fn check_history(
-    wasm: &[u8],
-    limits: &Limits,
-    commands: Vec<Vec<u8>>,
-    seed: u64,
-    verify: impl FnOnce(&Baseline<'_>) + Send,
-) {
-    let module = load(wasm);
-    let entries = history(commands, &mut Rng::with_seed(1));
-    on_guest_stack(|| {
-        let checked = rkv_trial::check::Subject::new(&module, limits);
-        let baseline = Baseline::run(&checked, &entries).expect("runs");
-        verify(&baseline);
-        for scenario in Scenario::ALL {
-            assert_eq!(baseline.compare(scenario, seed), Ok(()), "{scenario}");
-        }
-    });
-}
-
-/// Compares in all ways what is left of a history of 300 commands.
+/// Verifies the baseline of a history of 300 commands, and compares it in all ways.
 fn check(bodies: &[(&str, &str)], verify: impl FnOnce(&Baseline<'_>) + Send) {
-    check_history(&counter(bodies), &LIMITS, commands(300), 7, verify);
+    let module = load(&counter(bodies));
+    with_baseline(&module, &LIMITS, &commands(300), |baseline| {
+        let baseline = baseline.expect("runs");
+        verify(&baseline);
+        assert_no_finding(&baseline, 7);
+    });
 }
 
 #[test]
@@ -99,13 +97,10 @@ fn nothing_is_found_in_a_module_that_keeps_to_the_rules() {
 
 #[test]
 fn a_command_that_traps_only_in_company_is_applied_alone() {
-    check(
-        &[(
-            "each",
-            "(if (i32.gt_u (local.get $n) (i32.const 2)) (then unreachable))",
-        )],
-        |baseline| assert!(baseline.first_trap().is_none()),
-    );
+    let body = "(if (i32.gt_u (local.get $n) (i32.const 2)) (then unreachable))";
+    check(&[("each", body)], |baseline| {
+        assert!(baseline.first_trap().is_none())
+    });
 }
 
 #[test]
@@ -136,7 +131,12 @@ fn check_faulty(commands: &[&str], verify: impl FnOnce(&Baseline<'_>) + Send) {
         fuel_per_entry: 2_000_000_000,
         ..LIMITS
     };
-    check_history(&guests::faulty(), &limits, text(commands), 1, verify);
+    let module = load(&kit::faulty());
+    with_baseline(&module, &limits, &text(commands), |baseline| {
+        let baseline = baseline.expect("runs");
+        verify(&baseline);
+        assert_no_finding(&baseline, 1);
+    });
 }
 
 #[test]
@@ -164,14 +164,8 @@ fn memory_that_a_restart_gives_back_fails_no_command() {
 }
 
 #[test]
-fn a_history_of_nothing_is_compared_too() {
-    let module = load(&counter(&[]));
-    on_guest_stack(|| {
-        let checked = rkv_trial::check::Subject::new(&module, &LIMITS);
-        let baseline = Baseline::run(&checked, &[]).expect("runs");
-        let compared: Result<(), Finding> = Scenario::ALL
-            .into_iter()
-            .try_for_each(|scenario| baseline.compare(scenario, 1));
-        assert_eq!(compared, Ok(()));
+fn an_empty_history_is_compared_too() {
+    with_baseline(&load(&counter(&[])), &LIMITS, &[], |baseline| {
+        assert_no_finding(&baseline.expect("runs"), 1);
     });
 }

@@ -1,36 +1,40 @@
 //! Modules that break one rule each: the check names it.
 
-use fastrand::Rng;
-use rkv_trial::check::{Baseline, Finding, Scenario, history};
+use rkv_trial::check::{Entry, Finding, Scenario};
 use rkv_types::{Limits, TrapKind};
 use rkv_wasm::Fault;
 
-use crate::check::{LIMITS, commands, text};
-use crate::guests;
-use crate::kit::{counter, load, on_guest_stack};
+use crate::check::{LIMITS, commands, text, with_baseline};
+use crate::kit::{counter, faulty, load};
 
-/// What is found in `wasm`, by the baseline run or in the first scenario in which it is.
-fn find(wasm: &[u8], commands: Vec<Vec<u8>>) -> (Option<Scenario>, Finding) {
-    let module = load(wasm);
-    let entries = history(commands, &mut Rng::with_seed(1));
-    on_guest_stack(|| {
-        let checked = rkv_trial::check::Subject::new(&module, &LIMITS);
-        let baseline = match Baseline::run(&checked, &entries) {
-            Ok(baseline) => baseline,
-            Err(finding) => return (None, finding),
-        };
-        let found = Scenario::ALL.into_iter().find_map(|scenario| {
-            baseline
-                .compare(scenario, 1)
-                .err()
-                .map(|finding| (Some(scenario), finding))
-        });
-        found.expect("something is found")
+/// The finding of the baseline run.
+fn found_at_once(wasm: &[u8], limits: &Limits, entries: &[Entry]) -> Finding {
+    with_baseline(&load(wasm), limits, entries, |baseline| {
+        baseline.unwrap_err()
     })
 }
 
-fn find_in_counter(place: &str, body: &str) -> (Option<Scenario>, Finding) {
-    find(&counter(&[(place, body)]), commands(300))
+/// The first finding, with its scenario. `None` stands for the baseline run.
+fn find(wasm: &[u8], entries: &[Entry]) -> (Option<Scenario>, Finding) {
+    with_baseline(&load(wasm), &LIMITS, entries, |baseline| {
+        let baseline = match baseline {
+            Ok(baseline) => baseline,
+            Err(finding) => return (None, finding),
+        };
+        let compare = |scenario| Some((Some(scenario), baseline.compare(scenario, 1).err()?));
+        Scenario::ALL
+            .into_iter()
+            .find_map(compare)
+            .expect("something is found")
+    })
+}
+
+/// The finding in a counter with `body` at `place`. `expected` must be the first scenario that has one.
+#[track_caller]
+fn found_by(expected: Scenario, place: &str, body: &str) -> Finding {
+    let (scenario, finding) = find(&counter(&[(place, body)]), &commands(300));
+    assert_eq!(scenario, Some(expected), "{finding}");
+    finding
 }
 
 fn snapshot_of(finding: &Finding) -> &'static str {
@@ -44,24 +48,19 @@ fn snapshot_of(finding: &Finding) -> &'static str {
 #[test]
 fn a_timer_that_traps_is_found() {
     // An empty command is a tick.
-    let mut commands = vec![Vec::new(); 20];
-    commands.insert(0, b"panic-in 1".to_vec());
-    let (scenario, finding) = find(&guests::faulty(), commands);
-    assert_eq!(scenario, None);
-    let kind = TrapKind::Unreachable;
-    assert!(
-        matches!(finding, Finding::Timer { kind: found, .. } if found == kind),
-        "{finding}"
-    );
+    let mut commands = vec![""; 20];
+    commands.insert(0, "panic-in 1");
+    let finding = found_at_once(&faulty(), &LIMITS, &text(&commands));
+    let Finding::Timer { kind, .. } = finding else {
+        panic!("{finding}")
+    };
+    assert_eq!(kind, TrapKind::Unreachable);
 }
 
 #[test]
 fn an_outcome_that_depends_on_the_batch_is_found_with_its_entry() {
-    let (scenario, finding) = find_in_counter(
-        "each",
-        "(local.set $value (i64.extend_i32_u (local.get $n)))",
-    );
-    assert_eq!(scenario, Some(Scenario::Batches));
+    let body = "(local.set $value (i64.extend_i32_u (local.get $n)))";
+    let finding = found_by(Scenario::Batches, "each", body);
     let Finding::Outcome {
         entry,
         command,
@@ -80,14 +79,11 @@ fn an_outcome_that_depends_on_the_batch_is_found_with_its_entry() {
 
 #[test]
 fn a_command_that_traps_only_alone_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "each",
-        "(if (i32.and
-            (i32.eq (local.get $n) (i32.const 1))
-            (i64.eqz (i64.rem_u (i64.load (local.get $entry)) (i64.const 20))))
-          (then unreachable))",
-    );
-    assert_eq!(scenario, Some(Scenario::Batches));
+    let body = "(if (i32.and
+        (i32.eq (local.get $n) (i32.const 1))
+        (i64.eqz (i64.rem_u (i64.load (local.get $entry)) (i64.const 20))))
+      (then unreachable))";
+    let finding = found_by(Scenario::Batches, "each", body);
     let details = finding.details().join("\n");
     assert!(
         details.contains("trapped: the module panicked"),
@@ -97,12 +93,9 @@ fn a_command_that_traps_only_alone_is_found() {
 
 #[test]
 fn a_snapshot_of_more_than_the_state_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "freeze",
-        "(i64.store offset=8 (local.get $self)
-          (i64.or (global.get $count) (i64.shl (global.get $calls) (i64.const 32))))",
-    );
-    assert_eq!(scenario, Some(Scenario::Batches));
+    let body = "(i64.store offset=8 (local.get $self)
+      (i64.or (global.get $count) (i64.shl (global.get $calls) (i64.const 32))))";
+    let finding = found_by(Scenario::Batches, "freeze", body);
     assert_eq!(snapshot_of(&finding), "the snapshot at the end");
     assert!(
         matches!(finding, Finding::Snapshot { offset: 4, .. }),
@@ -112,23 +105,22 @@ fn a_snapshot_of_more_than_the_state_is_found() {
 
 #[test]
 fn state_that_is_not_in_the_snapshot_is_found() {
-    let (scenario, finding) = find_in_counter("each", "(local.set $value (global.get $unsaved))");
-    assert_eq!(scenario, Some(Scenario::Restarts));
+    let body = "(local.set $value (global.get $unsaved))";
+    let finding = found_by(Scenario::Restarts, "each", body);
     assert!(matches!(finding, Finding::Outcome { .. }), "{finding}");
 }
 
 #[test]
 fn a_restore_that_loses_something_is_found() {
-    let (scenario, finding) = find_in_counter("finish", "(global.set $count (i64.const 0))");
-    assert_eq!(scenario, Some(Scenario::Restarts));
+    let body = "(global.set $count (i64.const 0))";
+    let finding = found_by(Scenario::Restarts, "finish", body);
     assert_eq!(snapshot_of(&finding), "the snapshot of a restored state");
 }
 
 #[test]
 fn a_module_that_refuses_its_own_snapshot_is_found_with_its_reason() {
-    let (scenario, finding) =
-        find_in_counter("finish", "(call $fail (local.get $area) (i32.const 5))");
-    assert_eq!(scenario, Some(Scenario::Restarts));
+    let body = "(call $fail (local.get $area) (i32.const 5))";
+    let finding = found_by(Scenario::Restarts, "finish", body);
     let Finding::Restore { size: 8, failure } = finding else {
         panic!("{finding}")
     };
@@ -137,32 +129,23 @@ fn a_module_that_refuses_its_own_snapshot_is_found_with_its_reason() {
 
 #[test]
 fn a_snapshot_that_later_commands_change_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "read",
-        "(i64.store offset=8 (local.get $self) (global.get $count))",
-    );
-    assert_eq!(scenario, Some(Scenario::OpenSnapshots));
+    let body = "(i64.store offset=8 (local.get $self) (global.get $count))";
+    let finding = found_by(Scenario::OpenSnapshots, "read", body);
     let what = snapshot_of(&finding);
     assert_eq!(what, "a snapshot that was read while entries were applied");
 }
 
 #[test]
 fn a_refusal_that_has_an_effect_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "refuse",
-        "(global.set $count (i64.add (global.get $count) (i64.const 1)))",
-    );
-    assert_eq!(scenario, Some(Scenario::WithoutRefused));
+    let body = "(global.set $count (i64.add (global.get $count) (i64.const 1)))";
+    let finding = found_by(Scenario::WithoutRefused, "refuse", body);
     assert!(matches!(finding, Finding::Outcome { .. }), "{finding}");
 }
 
 #[test]
 fn a_restore_that_depends_on_its_chunks_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "write",
-        "(if (i32.eq (local.get $size) (i32.const 7)) (then unreachable))",
-    );
-    assert_eq!(scenario, Some(Scenario::Chunks));
+    let body = "(if (i32.eq (local.get $size) (i32.const 7)) (then unreachable))";
+    let finding = found_by(Scenario::Chunks, "write", body);
     let Finding::Fault { doing, fault, .. } = finding else {
         panic!("{finding}")
     };
@@ -172,18 +155,15 @@ fn a_restore_that_depends_on_its_chunks_is_found() {
 
 #[test]
 fn a_query_that_changes_the_state_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "query",
-        "(global.set $count (i64.add (global.get $count) (i64.const 1)))",
-    );
-    assert_eq!(scenario, Some(Scenario::Queries));
+    let body = "(global.set $count (i64.add (global.get $count) (i64.const 1)))";
+    let finding = found_by(Scenario::Queries, "query", body);
     assert_eq!(snapshot_of(&finding), "the snapshot after queries");
 }
 
 #[test]
 fn a_query_about_what_a_restored_state_has_lost_is_found() {
-    let (scenario, finding) = find_in_counter("query", "(local.set $value (global.get $unsaved))");
-    assert_eq!(scenario, Some(Scenario::Queries));
+    let body = "(local.set $value (global.get $unsaved))";
+    let finding = found_by(Scenario::Queries, "query", body);
     let Finding::Query { baseline, here, .. } = finding else {
         panic!("{finding}")
     };
@@ -193,11 +173,8 @@ fn a_query_about_what_a_restored_state_has_lost_is_found() {
 
 #[test]
 fn a_description_that_changes_is_found() {
-    let (scenario, finding) = find_in_counter(
-        "describe",
-        "(i32.store offset=16 (local.get $area) (i32.wrap_i64 (global.get $calls)))",
-    );
-    assert_eq!(scenario, Some(Scenario::Description));
+    let body = "(i32.store offset=16 (local.get $area) (i32.wrap_i64 (global.get $calls)))";
+    let finding = found_by(Scenario::Description, "describe", body);
     let when = "after it has applied entries";
     assert_eq!(finding, Finding::Description { when });
 }
@@ -205,13 +182,10 @@ fn a_description_that_changes_is_found() {
 #[test]
 fn a_snapshot_without_an_end_is_given_up() {
     // All of the memory again and again.
-    let (scenario, finding) = find_in_counter(
-        "read",
-        "(i32.store (i32.const 0) (i32.const 0))
-        (i32.store (i32.const 4) (local.get $max))
-        (return (i32.const 0))",
-    );
-    assert_eq!(scenario, None);
+    let body = "(i32.store (i32.const 0) (i32.const 0))
+    (i32.store (i32.const 4) (local.get $max))
+    (return (i32.const 0))";
+    let finding = found_at_once(&counter(&[("read", body)]), &LIMITS, &commands(300));
     assert!(
         matches!(finding, Finding::SnapshotTooLarge { .. }),
         "{finding}"
@@ -221,14 +195,11 @@ fn a_snapshot_without_an_end_is_given_up() {
 #[test]
 fn a_snapshot_that_goes_on_after_its_end_is_found() {
     // Behind the empty chunk comes the first byte again.
-    let (scenario, finding) = find_in_counter(
-        "read",
-        "(if (i32.eqz (local.get $size))
-          (then
-            (i32.store (local.get $self) (i32.const 7))
-            (return (call $list (i32.const 0) (i32.const 1)))))",
-    );
-    assert_eq!(scenario, None);
+    let body = "(if (i32.eqz (local.get $size))
+      (then
+        (i32.store (local.get $self) (i32.const 7))
+        (return (call $list (i32.const 0) (i32.const 1)))))";
+    let finding = found_at_once(&counter(&[("read", body)]), &LIMITS, &commands(300));
     assert_eq!(finding, Finding::SnapshotGoesOn);
 }
 
@@ -236,34 +207,27 @@ fn a_snapshot_that_goes_on_after_its_end_is_found() {
 fn a_check_gives_up_what_takes_too_long() {
     let spin = "(local.set $from (i32.const 1000000))
         (loop $l (br_if $l (local.tee $from (i32.sub (local.get $from) (i32.const 1)))))";
-    let module = load(&counter(&[("read", spin)]));
     let limits = Limits {
         fuel_per_entry: 10_000,
         ..LIMITS
     };
-    let entries = history(commands(3), &mut Rng::with_seed(1));
-    let checked = rkv_trial::check::Subject::new(&module, &limits);
-    let finding = on_guest_stack(|| Baseline::run(&checked, &entries).unwrap_err());
+    let finding = found_at_once(&counter(&[("read", spin)]), &limits, &commands(3));
     assert_eq!(finding, Finding::TooSlow { limit: 2_000_000 });
 }
 
 #[test]
 fn a_snapshot_that_traps_is_found() {
-    let (scenario, finding) = find(&guests::faulty(), text(&["add", "break-snapshot"]));
-    assert_eq!(scenario, None);
-    let Finding::Fault {
-        doing, applied: 2, ..
-    } = finding
-    else {
+    let finding = found_at_once(&faulty(), &LIMITS, &text(&["add", "break-snapshot"]));
+    let Finding::Fault { doing, applied, .. } = finding else {
         panic!("{finding}")
     };
-    assert_eq!(doing, "reading a snapshot");
+    assert_eq!((doing, applied), ("reading a snapshot", 2));
 }
 
 #[test]
 fn an_answer_that_depends_on_the_heap_is_found() {
     let mut commands = vec!["add"; 40];
     commands.extend(["keep 3", "address", "address"]);
-    let (_, finding) = find(&guests::faulty(), text(&commands));
+    let (_, finding) = find(&faulty(), &text(&commands));
     assert!(matches!(finding, Finding::Outcome { .. }), "{finding}");
 }

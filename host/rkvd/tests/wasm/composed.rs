@@ -2,12 +2,10 @@
 
 use std::fs;
 
-use rkv_wasm::{Engine, MAX_MODULE_BYTES, with_guest_stack};
 use wasm_compose::composer::ComponentComposer;
 use wasm_compose::config::{Config, Dependency};
 
-use crate::guests;
-use crate::kit::{LIMITS, entries};
+use crate::kit::{self, LIMITS, entries, load, on_guest_stack};
 
 /// Takes the place of the host's log. The text that it gets is copied from one memory to another.
 const LOGGER: &str = r#"
@@ -27,7 +25,7 @@ const LOGGER: &str = r#"
 fn a_component_of_several_components_runs() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name);
-    fs::write(path("machine.wasm"), guests::faulty()).expect("writes");
+    fs::write(path("machine.wasm"), kit::faulty()).expect("writes");
     let logger = wat::parse_str(LOGGER).expect("assembles");
     fs::write(path("logger.wasm"), logger).expect("writes");
     let mut config = Config {
@@ -42,13 +40,8 @@ fn a_component_of_several_components_runs() {
     let composed = ComponentComposer::new(&path("machine.wasm"), &config).compose();
     let composed = composed.expect("the components fit together");
 
-    let engine = Engine::new(None).expect("an engine");
-    let module = engine.load(&composed, MAX_MODULE_BYTES);
-    let module = module.expect("the module is accepted");
-    let applied = with_guest_stack(|| {
-        let mut instance = module.instantiate(&LIMITS)?;
-        instance.apply(&entries(&[b"add"]))
-    });
-    let outcomes = applied.expect("a thread").expect("applies");
+    let module = load(&composed);
+    let applied = on_guest_stack(|| module.instantiate(&LIMITS)?.apply(&entries(&[b"add"])));
+    let outcomes = applied.expect("applies");
     assert!(outcomes[0].response.is_ok(), "{outcomes:?}");
 }

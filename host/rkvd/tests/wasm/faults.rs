@@ -1,26 +1,29 @@
 //! Every way in which a guest can fail, and whose fault it is held to be.
 
-use rkv_types::TrapKind;
-use rkv_wasm::Fault;
+use rkv_types::Limits;
+use rkv_types::TrapKind::{self, *};
+use rkv_wasm::{Fault, Instance};
 
-use crate::kit::{LIMITS, MUCH_FUEL, NOW, entries, fault_of_apply, trap, with_instance};
+use crate::kit::{LIMITS, MUCH_FUEL, NOW, entries, trap, with_instance};
 
-#[test]
-fn a_panic_is_the_modules_fault() {
-    assert_eq!(fault_of_apply("unreachable"), trap(TrapKind::Unreachable));
+/// The fault of one entry, when `place` of the guest has this body.
+fn fault_of(place: &str, body: &str, limits: &Limits) -> Fault {
+    let apply = |instance: &mut Instance| instance.apply(&entries(&[b"command"]));
+    with_instance(&[(place, body)], limits, apply).expect_err("apply fails")
+}
+
+#[track_caller]
+fn assert_traps(kind: TrapKind, body: &str) {
+    assert_eq!(fault_of("apply", body, &LIMITS), trap(kind), "{body}");
 }
 
 #[test]
-fn a_wild_pointer_is_the_modules_fault() {
-    let body = "(drop (i32.load (i32.const -8)))";
-    assert_eq!(fault_of_apply(body), trap(TrapKind::MemoryOutOfBounds));
-}
-
-#[test]
-fn a_bad_indirect_call_is_the_modules_fault() {
+fn a_panic_a_wild_pointer_and_a_bad_indirect_call_are_the_modules_fault() {
+    assert_traps(Unreachable, "unreachable");
+    assert_traps(MemoryOutOfBounds, "(drop (i32.load (i32.const -8)))");
     for slot in ["0", "99"] {
         let body = format!("(call_indirect $table (type $nothing) (i32.const {slot}))");
-        assert_eq!(fault_of_apply(&body), trap(TrapKind::Table), "slot {slot}");
+        assert_traps(Table, &body);
     }
 }
 
@@ -31,22 +34,21 @@ fn impossible_arithmetic_is_the_modules_fault() {
         "(drop (i32.div_s (i32.const 0x80000000) (i32.const -1)))",
         "(drop (i32.trunc_f32_s (f32.const nan)))",
     ] {
-        assert_eq!(fault_of_apply(body), trap(TrapKind::Arithmetic), "{body}");
+        assert_traps(Arithmetic, body);
     }
 }
 
 #[test]
-fn an_endless_loop_runs_out_of_fuel() {
-    assert_eq!(
-        fault_of_apply("(loop $l (br $l))"),
-        trap(TrapKind::OutOfFuel)
-    );
+fn an_endless_loop_runs_out_of_fuel_and_bulk_operations_cost_fuel_by_the_byte() {
+    assert_traps(OutOfFuel, "(loop $l (br $l))");
+    let bulk = "(loop $l (memory.fill (i32.const 0) (i32.const 0) (i32.const 65536)) (br $l))";
+    assert_traps(OutOfFuel, bulk);
 }
 
 #[test]
-fn bulk_operations_cost_fuel_by_the_byte() {
-    let body = "(loop $l (memory.fill (i32.const 0) (i32.const 0) (i32.const 65536)) (br $l))";
-    assert_eq!(fault_of_apply(body), trap(TrapKind::OutOfFuel));
+fn endless_recursion_ends_at_the_guests_own_stack() {
+    let body = "(drop (call $recurse_on_shadow_stack (i32.const 0)))";
+    assert_traps(MemoryOutOfBounds, body);
 }
 
 #[test]
@@ -57,13 +59,13 @@ fn queries_and_snapshots_and_restores_are_bounded_like_applies() {
         ("write", "unreachable"),
     ];
     with_instance(&faulty, &LIMITS, |instance| {
-        assert_eq!(instance.query(NOW, &[b"q"]), Err(trap(TrapKind::OutOfFuel)));
+        assert_eq!(instance.query(NOW, &[b"q"]), Err(trap(OutOfFuel)));
     });
     with_instance(&faulty, &LIMITS, |instance| {
         let snapshot = instance.open_snapshot().expect("opens");
         assert_eq!(
             instance.read_snapshot(&snapshot, 100),
-            Err(trap(TrapKind::Unreachable))
+            Err(trap(Unreachable))
         );
     });
     with_instance(&faulty, &LIMITS, |instance| {
@@ -71,45 +73,33 @@ fn queries_and_snapshots_and_restores_are_bounded_like_applies() {
         let restore = instance.begin_restore(&saved).expect("begins");
         assert_eq!(
             instance.restore_chunk(&restore, b"x"),
-            Err(trap(TrapKind::Unreachable))
+            Err(trap(Unreachable))
         );
     });
 }
 
-#[test]
-fn endless_recursion_ends_at_the_guests_own_stack() {
-    let body = "(drop (call $recurse_on_shadow_stack (i32.const 0)))";
-    assert_eq!(fault_of_apply(body), trap(TrapKind::MemoryOutOfBounds));
-}
-
-/// As when a long linked list is dropped. Once, this took every node out of service.
+/// As when a long linked list is dropped.
 #[test]
 fn recursion_without_a_shadow_stack_is_a_trap() {
     let body = "(drop (call $recurse (i32.const 0)))";
-    let fault = with_instance(&[("apply", body)], &MUCH_FUEL, |instance| {
-        instance.apply(&entries(&[b""])).expect_err("apply fails")
-    });
-    assert_eq!(fault, trap(TrapKind::MemoryOutOfBounds));
+    let fault = fault_of("apply", body, &MUCH_FUEL);
+    assert_eq!(fault, trap(MemoryOutOfBounds));
 }
 
 #[test]
 fn another_number_of_results_than_entries_breaks_the_interface() {
     for n in [0, 1, 3] {
-        let fault = with_instance(
-            &[(
-                "apply",
-                &format!("(return (call $list (i32.const {n}) (i32.const 24)))"),
-            )],
-            &LIMITS,
-            |instance| instance.apply(&entries(&[b"a", b"b"])),
-        );
-        assert_eq!(fault, Err(trap(TrapKind::ResultCount)), "{n} results");
+        let body = format!("(return (call $list (i32.const {n}) (i32.const 24)))");
+        let fault = with_instance(&[("apply", &body)], &LIMITS, |instance| {
+            instance.apply(&entries(&[b"a", b"b"]))
+        });
+        assert_eq!(fault, Err(trap(ResultCount)), "{n} results");
     }
     let body = "(return (call $list (i32.const 2) (i32.const 16)))";
     let fault = with_instance(&[("query", body)], &LIMITS, |instance| {
         instance.query(NOW, &[b""])
     });
-    assert_eq!(fault, Err(trap(TrapKind::ResultCount)));
+    assert_eq!(fault, Err(trap(ResultCount)));
 }
 
 #[test]
@@ -117,10 +107,7 @@ fn a_chunk_that_is_longer_than_asked_breaks_the_interface() {
     let body = "(return (call $list (i32.const 101) (i32.const 1)))";
     with_instance(&[("read", body)], &LIMITS, |instance| {
         let snapshot = instance.open_snapshot().expect("opens");
-        assert_eq!(
-            instance.read_snapshot(&snapshot, 100),
-            Err(trap(TrapKind::Interface))
-        );
+        assert_eq!(instance.read_snapshot(&snapshot, 100), Err(trap(Interface)));
     });
 }
 
@@ -138,62 +125,35 @@ fn values_that_the_canonical_abi_forbids_break_the_interface() {
              (return (local.get $area))"
         )
     };
-    let cases = [
-        (
-            "return area out of bounds",
-            "(return (i32.const -8))".to_owned(),
-        ),
-        (
-            "return area not aligned",
-            "(return (i32.const 1023))".to_owned(),
-        ),
-        (
-            "list out of bounds",
-            result("(i32.store offset=4 (local.get $area) (i32.const 1000000))"),
-        ),
-        (
-            "list not aligned",
-            result("(i32.store (local.get $area) (i32.const 1025))"),
-        ),
-        (
-            "neither ok nor error",
-            result("(i32.store8 (i32.const 1024) (i32.const 2))"),
-        ),
-        (
-            "response out of bounds",
-            result("(i32.store offset=8 (i32.const 1024) (i32.const -1))"),
-        ),
-        (
-            "events out of bounds",
-            result("(i32.store offset=20 (i32.const 1024) (i32.const -1))"),
-        ),
-        (
-            "neither a time to wake nor none",
-            result("(i32.store8 offset=8 (local.get $area) (i32.const 2))"),
-        ),
-        (
-            "message not UTF-8",
-            result(
-                "(i32.store8 (i32.const 1024) (i32.const 1))
-                 (i32.store offset=8 (i32.const 1024) (i32.const 192))
-                 (i32.store offset=12 (i32.const 1024) (i32.const 2))",
-            ),
-        ),
-        (
-            "message out of bounds",
-            result(
-                "(i32.store8 (i32.const 1024) (i32.const 1))
-                 (i32.store offset=8 (i32.const 1024) (i32.const 192))
-                 (i32.store offset=12 (i32.const 1024) (i32.const -200))",
-            ),
-        ),
-        (
-            "unknown handle",
-            "(call $restore_drop (i32.const 77))".to_owned(),
-        ),
+    let message_of_length = |length: i32| {
+        result(&format!(
+            "(i32.store8 (i32.const 1024) (i32.const 1))
+             (i32.store offset=8 (i32.const 1024) (i32.const 192))
+             (i32.store offset=12 (i32.const 1024) (i32.const {length}))"
+        ))
+    };
+    let bodies = [
+        // The return area is out of bounds, or not aligned.
+        "(return (i32.const -8))".to_owned(),
+        "(return (i32.const 1023))".to_owned(),
+        // The list is out of bounds, or not aligned.
+        result("(i32.store offset=4 (local.get $area) (i32.const 1000000))"),
+        result("(i32.store (local.get $area) (i32.const 1025))"),
+        // The result is neither ok nor an error.
+        result("(i32.store8 (i32.const 1024) (i32.const 2))"),
+        // The response is out of bounds, or the events are.
+        result("(i32.store offset=8 (i32.const 1024) (i32.const -1))"),
+        result("(i32.store offset=20 (i32.const 1024) (i32.const -1))"),
+        // There is neither a time to wake nor none.
+        result("(i32.store8 offset=8 (local.get $area) (i32.const 2))"),
+        // The message is not UTF-8, or is out of bounds.
+        message_of_length(2),
+        message_of_length(-200),
+        // The handle is unknown.
+        "(call $restore_drop (i32.const 77))".to_owned(),
     ];
-    for (what, body) in cases {
-        assert_eq!(fault_of_apply(&body), trap(TrapKind::Interface), "{what}");
+    for body in bodies {
+        assert_traps(Interface, &body);
     }
 }
 
@@ -206,12 +166,8 @@ fn an_allocator_that_breaks_the_canonical_abi_breaks_the_interface() {
         // Calls out of the allocator are forbidden.
         "(call $log (i32.const 0) (i32.const 64) (i32.const 5))",
     ] {
-        let fault = with_instance(&[("realloc", body)], &LIMITS, |instance| {
-            instance
-                .apply(&entries(&[b"command"]))
-                .expect_err("apply fails")
-        });
-        assert_eq!(fault, trap(TrapKind::Interface), "{body}");
+        let fault = fault_of("realloc", body, &LIMITS);
+        assert_eq!(fault, trap(Interface), "{body}");
     }
 }
 
@@ -225,7 +181,7 @@ fn more_output_than_the_host_takes_breaks_the_interface() {
     let fault = with_instance(&[("query", body)], &LIMITS, |instance| {
         instance.query(NOW, &[b""])
     });
-    assert_eq!(fault, Err(trap(TrapKind::AnswerTooLarge)));
+    assert_eq!(fault, Err(trap(AnswerTooLarge)));
 }
 
 const GROW_TOO_FAR: &str = "(drop (memory.grow (i32.const 10000)))";
@@ -256,9 +212,7 @@ fn a_guest_that_copes_with_refused_memory_is_reported_all_the_same() {
 #[test]
 fn a_guest_that_leaks_handles_is_not_the_commands_fault() {
     let body = "(loop $l (drop (call $snapshot_new (i32.const 1))) (br $l))";
-    with_instance(&[("apply", body)], &MUCH_FUEL, |instance| {
-        assert_eq!(instance.apply(&entries(&[b""])), Err(Fault::Memory));
-    });
+    assert_eq!(fault_of("apply", body, &MUCH_FUEL), Fault::Memory);
 }
 
 #[test]
@@ -267,10 +221,7 @@ fn a_faulty_instance_answers_nothing_any_more() {
         let snapshot = instance.open_snapshot().expect("opens");
         let saved = instance.describe().expect("describes itself");
         let restore = instance.begin_restore(&saved).expect("begins");
-        assert_eq!(
-            instance.apply(&entries(&[b""])),
-            Err(trap(TrapKind::Unreachable))
-        );
+        assert_eq!(instance.apply(&entries(&[b""])), Err(trap(Unreachable)));
         assert_eq!(instance.apply(&entries(&[b""])), Err(Fault::Poisoned));
         assert_eq!(instance.query(NOW, &[b""]), Err(Fault::Poisoned));
         assert_eq!(instance.describe(), Err(Fault::Poisoned));

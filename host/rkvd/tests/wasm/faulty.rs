@@ -6,8 +6,7 @@ use std::sync::OnceLock;
 use rkv_types::{Limits, TrapKind};
 use rkv_wasm::{Fault, Instance, Module};
 
-use crate::guests;
-use crate::kit::{self, NOW, entries, load, on_guest_stack, trap};
+use crate::kit::{self, NOW, entries, load, on_guest_stack, snapshot, trap, try_snapshot};
 
 /// Fuel enough to fill the memory: each byte costs one.
 const LIMITS: Limits = Limits {
@@ -17,7 +16,7 @@ const LIMITS: Limits = Limits {
 
 fn module() -> &'static Module {
     static MODULE: OnceLock<Module> = OnceLock::new();
-    MODULE.get_or_init(|| load(&guests::faulty()))
+    MODULE.get_or_init(|| load(&kit::faulty()))
 }
 
 fn with_faulty<R: Send>(test: impl FnOnce(&mut Instance) -> R + Send) -> R {
@@ -26,20 +25,9 @@ fn with_faulty<R: Send>(test: impl FnOnce(&mut Instance) -> R + Send) -> R {
 }
 
 fn apply(instance: &mut Instance, command: &str) -> Result<Vec<u8>, Fault> {
-    let mut outcomes = instance.apply(&entries(&[command.as_bytes()]))?;
+    let mut outcomes = instance.apply(&entries(&[command]))?;
     let response = outcomes.remove(0).response;
     Ok(response.expect("the command is accepted"))
-}
-
-fn snapshot(instance: &mut Instance, chunk_bytes: u32) -> Result<Vec<u8>, Fault> {
-    let snapshot = instance.open_snapshot()?;
-    let mut bytes = Vec::new();
-    loop {
-        match instance.read_snapshot(&snapshot, chunk_bytes)? {
-            chunk if chunk.is_empty() => return Ok(bytes),
-            chunk => bytes.extend(chunk),
-        }
-    }
 }
 
 #[test]
@@ -79,7 +67,7 @@ fn memory_that_a_rust_guest_keeps_is_counted() {
 fn a_snapshot_that_breaks_half_way_is_a_trap() {
     with_faulty(|instance| {
         apply(instance, "break-snapshot").expect("applies");
-        assert_eq!(snapshot(instance, 4), Err(trap(TrapKind::Unreachable)));
+        assert_eq!(try_snapshot(instance, 4), Err(trap(TrapKind::Unreachable)));
     });
 }
 
@@ -89,7 +77,7 @@ fn a_restore_can_be_refused_or_trap() {
         with_faulty(|instance| {
             apply(instance, "add").expect("applies");
             apply(instance, command).expect("applies");
-            let bytes = snapshot(instance, 100).expect("a snapshot");
+            let bytes = snapshot(instance, 100);
             let restore = instance
                 .begin_restore(module().description())
                 .expect("begins");

@@ -4,7 +4,7 @@ use fastrand::Rng;
 use rkv_trial::check::{Entry, commands_for, history, random_bytes};
 use rkv_types::Description;
 
-use crate::guests;
+use crate::kit;
 
 const COMMANDS: usize = 1000;
 
@@ -26,16 +26,16 @@ impl Subject {
 
 /// The bundled store and examples of memory machines. None of them ever traps.
 pub(crate) fn examples() -> Vec<Subject> {
-    let subject = |name, wasm, commands| Subject {
+    let subject = |name, commands| Subject {
         name,
-        wasm,
+        wasm: rkv_guest_tools::guest(name),
         commands,
     };
     vec![
-        subject("kv", rkv_guest_tools::guest("rkv-kv"), kv),
-        subject("quota", guests::quota(), kv),
-        subject("lock", guests::lock(), lock),
-        subject("rate-limiter", guests::rate_limiter(), rate_limiter),
+        subject("rkv-kv", kv),
+        subject("rkv-quota-memory", kv),
+        subject("rkv-example-lock", lock),
+        subject("rkv-rate-limiter", rate_limiter),
     ]
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn examples() -> Vec<Subject> {
 pub(crate) fn faulty() -> Subject {
     Subject {
         name: "faulty",
-        wasm: guests::faulty(),
+        wasm: kit::faulty(),
         commands: faults,
     }
 }
@@ -69,10 +69,8 @@ fn name(rng: &mut Rng) -> &'static str {
 fn lock(_: &Description, rng: &mut Rng) -> Vec<Vec<u8>> {
     lines(rng, |number, rng| {
         let (lock, owner) = (name(rng), name(rng));
-        let (token, ttl) = (
-            number.saturating_sub(rng.usize(..6) as u64),
-            rng.usize(..3000),
-        );
+        let token = number.saturating_sub(rng.usize(..6) as u64);
+        let ttl = rng.usize(..3000);
         match rng.usize(..10) {
             0..5 => {
                 format!(r#"{{"acquire":{{"lock":"{lock}","owner":"{owner}","ttl_ms":{ttl}}}}}"#)

@@ -1,9 +1,15 @@
 //! Instances of modules that keep to the rules.
 
 use rkv_types::{Description, Failure, Limits};
-use rkv_wasm::{Event, Fault, Outcome};
+use rkv_wasm::{Event, Fault, Instance, Outcome};
 
 use crate::kit::{LIMITS, MUCH_FUEL, NOW, entries, guest, load, on_guest_stack, with_instance};
+
+/// The outcomes of a batch, when `apply` has this body.
+fn outcomes_of(body: &str, commands: &[&[u8]]) -> Vec<Outcome> {
+    let apply = |instance: &mut Instance| instance.apply(&entries(commands));
+    with_instance(&[("apply", body)], &LIMITS, apply).expect("applies")
+}
 
 #[test]
 fn an_instance_can_move_to_another_thread() {
@@ -22,9 +28,7 @@ fn each_entry_has_its_result_in_order() {
         (i32.store offset=32 (i32.load (local.get $area)) (i32.const 64))
         (i32.store offset=36 (i32.load (local.get $area)) (i32.const 5))
         (return (local.get $area))";
-    let results = with_instance(&[("apply", body)], &LIMITS, |i| {
-        i.apply(&entries(&[b"a", b"b", b"c"]))
-    });
+    let results = outcomes_of(body, &[b"a", b"b", b"c"]);
     let outcome = |response| Outcome {
         response,
         events: Vec::new(),
@@ -34,7 +38,7 @@ fn each_entry_has_its_result_in_order() {
         message: "probe".to_owned(),
     });
     let outcomes = [Ok(Vec::new()), refused, Ok(Vec::new())].map(outcome);
-    assert_eq!(results, Ok(outcomes.into()));
+    assert_eq!(results, outcomes);
 }
 
 #[test]
@@ -44,8 +48,7 @@ fn a_command_comes_with_its_context() {
         (i32.store offset=4 (i32.load (local.get $area)) (local.get $batch))
         (i32.store offset=8 (i32.load (local.get $area)) (i32.const 48))
         (return (local.get $area))";
-    let outcomes = with_instance(&[("apply", body)], &LIMITS, |i| i.apply(&entries(&[b"a"])));
-    let response = outcomes.expect("applies").remove(0).response;
+    let response = outcomes_of(body, &[b"a"]).remove(0).response;
     let time = NOW.time;
     let numbers = [
         NOW.index,
@@ -69,12 +72,12 @@ fn events_have_the_key_and_data_that_the_module_gives_them() {
         (i32.store (i32.const 1032) (i32.const 64))
         (i32.store (i32.const 1036) (i32.const 5))
         (return (local.get $area))";
-    let outcomes = with_instance(&[("apply", body)], &LIMITS, |i| i.apply(&entries(&[b"a"])));
+    let outcomes = outcomes_of(body, &[b"a"]);
     let event = Event {
         key: b"\xff\xfe".to_vec(),
         data: b"probe".to_vec(),
     };
-    assert_eq!(outcomes.expect("applies")[0].events, [event]);
+    assert_eq!(outcomes[0].events, [event]);
 }
 
 #[test]
@@ -116,11 +119,11 @@ fn nan_has_the_same_bits_everywhere() {
         (i32.store offset=4 (i32.load (local.get $area)) (i32.const 1024))
         (i32.store offset=8 (i32.load (local.get $area)) (i32.const 4))
         (return (local.get $area))";
-    let answers = with_instance(&[("query", body)], &LIMITS, |i| i.query(NOW, &[b""]));
-    assert_eq!(
-        answers,
-        Ok(vec![Ok(0x7fc0_0000_u32.to_le_bytes().to_vec())])
-    );
+    let answers = with_instance(&[("query", body)], &LIMITS, |instance| {
+        instance.query(NOW, &[b""])
+    });
+    let positive_nan = 0x7fc0_0000_u32.to_le_bytes().to_vec();
+    assert_eq!(answers, Ok(vec![Ok(positive_nan)]));
 }
 
 #[test]
@@ -139,19 +142,14 @@ fn logging_never_fails() {
 
 #[test]
 fn fuel_and_memory_are_counted() {
-    with_instance(
-        &[("apply", "(drop (memory.grow (i32.const 16)))")],
-        &LIMITS,
-        |instance| {
-            assert_eq!(
-                (instance.fuel_burnt(), instance.memory_bytes()),
-                (0, 1 << 20)
-            );
-            instance.apply(&entries(&[b""])).expect("applies");
-            assert!(instance.fuel_burnt() > 0);
-            assert_eq!(instance.memory_bytes(), 2 << 20);
-        },
-    );
+    let grow = [("apply", "(drop (memory.grow (i32.const 16)))")];
+    with_instance(&grow, &LIMITS, |instance| {
+        assert_eq!(instance.fuel_burnt(), 0);
+        assert_eq!(instance.memory_bytes(), 1 << 20);
+        instance.apply(&entries(&[b""])).expect("applies");
+        assert!(instance.fuel_burnt() > 0);
+        assert_eq!(instance.memory_bytes(), 2 << 20);
+    });
 }
 
 #[test]
@@ -241,11 +239,7 @@ fn the_memory_of_a_dropped_instance_is_free_at_once() {
 }
 
 /// Resident memory of this process, in bytes. Other tests run in it, with far less memory each.
-fn resident_bytes() -> usize {
-    let statm = std::fs::read_to_string("/proc/self/statm").expect("statm");
-    let pages = statm
-        .split_whitespace()
-        .nth(1)
-        .and_then(|pages| pages.parse::<usize>().ok());
-    pages.expect("a number of pages") * 4096
+fn resident_bytes() -> u64 {
+    let process = procfs::process::Process::myself().expect("/proc is mounted");
+    process.statm().expect("statm").resident * procfs::page_size()
 }

@@ -5,12 +5,10 @@ mod bundled;
 mod cache;
 mod check;
 mod check_findings;
-#[path = "../common/mod.rs"]
-mod common;
 mod composed;
+mod counters;
 mod faults;
 mod faulty;
-mod guests;
 mod histories;
 mod instances;
 mod interpreter;

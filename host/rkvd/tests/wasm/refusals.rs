@@ -14,22 +14,23 @@ fn refusal(wasm: &[u8]) -> ModuleError {
     try_load(wasm).expect_err("the module is refused")
 }
 
-fn assemble(text: &str) -> Vec<u8> {
-    wat::parse_str(text).expect("assembles")
+/// The refusal of a module in the text format.
+fn refusal_of_text(text: &str) -> ModuleError {
+    refusal(&wat::parse_str(text).expect("assembles"))
+}
+
+#[track_caller]
+fn assert_says(error: &ModuleError, words: &str) {
+    assert!(error.to_string().contains(words), "{error}");
 }
 
 #[test]
 fn a_module_over_the_size_limit_is_refused() {
     let engine = Engine::new(None).expect("an engine");
-    let error = engine.load(&[0; 11], 10).expect_err("refused");
-    assert_eq!(
-        error,
-        ModuleError::TooLarge {
-            size: 11,
-            limit: 10
-        }
-    );
-    assert!(error.to_string().contains("11 bytes"), "{error}");
+    let (size, limit) = (11, 10);
+    let error = engine.load(&vec![0; size], limit).expect_err("refused");
+    assert_eq!(error, ModuleError::TooLarge { size, limit });
+    assert_says(&error, "11 bytes");
 }
 
 #[test]
@@ -46,12 +47,9 @@ fn bytes_that_are_no_wasm_are_refused() {
 
 #[test]
 fn the_author_of_a_core_module_is_told_how_to_wrap_it() {
-    let error = refusal(&assemble("(module)"));
+    let error = refusal_of_text("(module)");
     assert_eq!(error, ModuleError::CoreModule);
-    assert!(
-        error.to_string().contains("wasm-tools component new"),
-        "{error}"
-    );
+    assert_says(&error, "wasm-tools component new");
 }
 
 /// A module could have its author, and the log, told of each of its imports by its whole name.
@@ -60,7 +58,7 @@ fn a_refusal_is_short_however_much_there_is_to_refuse() {
     let imports: String = (0..900)
         .map(|n| format!(r#"(import "{}:a/i{n}" (instance))"#, "x".repeat(200)))
         .collect();
-    let text = refusal(&assemble(&format!("(component {imports})"))).to_string();
+    let text = refusal_of_text(&format!("(component {imports})")).to_string();
     assert!(text.len() < 4 << 10, "{} bytes", text.len());
     assert!(text.contains("and 884 more"), "{text}");
 }
@@ -84,8 +82,7 @@ fn features_that_are_not_deterministic_are_refused() {
         ("exceptions", "(tag)"),
         ("memory64", "(memory i64 1)"),
     ] {
-        let component = assemble(&format!("(component (core module {module}))"));
-        let error = refusal(&component);
+        let error = refusal_of_text(&format!("(component (core module {module}))"));
         assert!(
             matches!(error, ModuleError::Invalid(_)),
             "{feature}: {error}"
@@ -95,58 +92,50 @@ fn features_that_are_not_deterministic_are_refused() {
 
 #[test]
 fn async_exports_are_refused() {
-    let component = assemble(
+    let error = refusal_of_text(
         r#"(component
             (core module $m (func (export "f") unreachable))
             (core instance $i (instantiate $m))
             (func (export "f") async (canon lift (core func $i "f") async)))"#,
     );
-    let error = refusal(&component);
     assert!(matches!(error, ModuleError::Invalid(_)), "{error}");
-    assert!(error.to_string().contains("async"), "{error}");
+    assert_says(&error, "async");
 }
 
 #[test]
 fn foreign_imports_are_listed() {
-    let component = assemble(
+    let error = refusal_of_text(
         r#"(component
             (import "acme:mail/send" (instance))
             (import "wasi:clocks/wall-clock@0.2.0" (instance))
             (import "acme:store/blobs" (instance)))"#,
     );
-    let text = refusal(&component).to_string();
-    assert!(
-        text.contains(": acme:mail/send, acme:store/blobs. It may import"),
-        "{text}"
-    );
+    assert_says(&error, ": acme:mail/send, acme:store/blobs. It may import");
 }
 
 #[test]
 fn a_function_of_wasi_with_other_types_is_refused() {
-    let error = refusal(&assemble(
+    let error = refusal_of_text(
         r#"(component
             (import "wasi:random/random@0.2.0" (instance (export "get-random-u64" (func (result u8))))))"#,
-    ));
+    );
     assert!(
-        matches!(&error, ModuleError::WrongWasi(it) if it.contains("get-random-u64")),
+        matches!(&error, ModuleError::WrongWasi(reason) if reason.contains("get-random-u64")),
         "{error}"
     );
 }
 
 #[test]
 fn missing_exports_are_listed() {
-    let error = refusal(&assemble("(component)"));
-    assert!(
-        error.to_string().contains("rkv:fsm/state-machine"),
-        "{error}"
-    );
-    let error = refusal(&assemble(
+    let error = refusal_of_text("(component)");
+    assert_says(&error, "rkv:fsm/state-machine");
+    let error = refusal_of_text(
         r#"(component
             (core module $m (func (export "f")))
             (core instance $i (instantiate $m))
             (func $f (canon lift (core func $i "f")))
             (instance (export "rkv:fsm/state-machine@0.2.0") (export "apply" (func $f))))"#,
-    ));
+    );
     let ModuleError::MissingExports(missing) = &error else {
         panic!("{error}")
     };
@@ -160,10 +149,7 @@ fn exports_of_another_type_are_refused() {
     assert_ne!(WIT, other);
     let error = refusal(&guest_of(&other, "0.2.0", &[]));
     assert!(matches!(error, ModuleError::WrongTypes(_)), "{error}");
-    assert!(
-        error.to_string().contains("expected `u32` found `s32`"),
-        "{error}"
-    );
+    assert_says(&error, "expected `u32` found `s32`");
 }
 
 #[test]
@@ -171,71 +157,47 @@ fn a_point_release_of_the_interface_is_accepted_and_another_release_refused() {
     try_load(&guest_of(WIT, "0.2.9", &[])).expect("a good module");
     let error = refusal(&guest_of(WIT, "0.3.0", &[]));
     assert!(matches!(error, ModuleError::WrongTypes(_)), "{error}");
-    assert!(error.to_string().contains("rkv:fsm@0.2.0"), "{error}");
+    assert_says(&error, "rkv:fsm@0.2.0");
 }
 
 #[test]
 fn a_module_of_too_many_memories_is_refused() {
     let instances = "(core instance (instantiate $m))".repeat(17);
     let module = "(core module $m (memory 1))";
-    let component = assemble(&format!("(component {module} {instances})"));
-    let error = refusal(&component);
-    assert_eq!(
-        error,
-        ModuleError::TooManyResources {
-            memories: 17,
-            tables: 0
-        }
-    );
+    let error = refusal_of_text(&format!("(component {module} {instances})"));
+    let (memories, tables) = (17, 0);
+    assert_eq!(error, ModuleError::TooManyResources { memories, tables });
 }
 
 #[test]
 fn a_module_with_too_large_a_table_is_refused() {
-    let component = assemble(
-        "(component (core module $m (table 100001 funcref)) (core instance (instantiate $m)))",
-    );
-    assert_eq!(refusal(&component), ModuleError::TableTooLarge(100_001));
+    let text =
+        "(component (core module $m (table 100001 funcref)) (core instance (instantiate $m)))";
+    assert_eq!(refusal_of_text(text), ModuleError::TableTooLarge(100_001));
 }
 
 #[test]
 fn a_module_that_fails_to_describe_itself_is_refused() {
-    let error = refusal(&guest(&[("describe", "unreachable")]));
-    assert_eq!(
-        error,
-        ModuleError::Describe(Fault::Trap(TrapKind::Unreachable))
-    );
-    let error = refusal(&guest(&[("describe", "(loop $l (br $l))")]));
-    assert_eq!(
-        error,
-        ModuleError::Describe(Fault::Trap(TrapKind::OutOfFuel))
-    );
+    for (body, kind) in [
+        ("unreachable", TrapKind::Unreachable),
+        ("(loop $l (br $l))", TrapKind::OutOfFuel),
+    ] {
+        let error = refusal(&guest(&[("describe", body)]));
+        assert_eq!(error, ModuleError::Describe(Fault::Trap(kind)));
+    }
 }
 
 #[test]
 fn a_description_that_nobody_can_use_is_refused() {
-    for (what, body) in [
-        (
-            "no name",
-            "(i32.store offset=4 (local.get $area) (i32.const 0))",
-        ),
-        (
-            "a long name",
-            "(i32.store offset=4 (local.get $area) (i32.const 65))",
-        ),
-        (
-            "control characters",
-            "(i32.store (local.get $area) (i32.const 0))",
-        ),
-        (
-            "many schemas",
-            "(i32.store offset=24 (local.get $area) (i32.const 65))",
-        ),
-        (
-            "an empty protocol",
-            "(i32.store offset=32 (local.get $area) (i32.const 1))",
-        ),
+    for (what, offset, value) in [
+        ("no name", 4, 0),
+        ("a long name", 4, 65),
+        ("control characters", 0, 0),
+        ("many schemas", 24, 65),
+        ("an empty protocol", 32, 1),
     ] {
-        let error = refusal(&guest(&[("describe", body)]));
+        let body = format!("(i32.store offset={offset} (local.get $area) (i32.const {value}))");
+        let error = refusal(&guest(&[("describe", &body)]));
         assert!(
             matches!(error, ModuleError::BadDescription(_)),
             "{what}: {error}"

@@ -1,10 +1,11 @@
-//! What WASI gives a module. The golden log of the simulation pins the random bytes.
+//! The results of WASI's functions in a module. The golden log of the simulation pins the random bytes.
 
 use rkv_guest_tools::guest;
 use rkv_state::{
     Command, DiskPressure, Failed, Opening, Response, Rules, Setup, State, StateError,
 };
-use rkv_types::{Limits, Secret, TrapKind};
+use rkv_types::TrapKind::{Denied, Exit, OutOfFuel, OutOfMemory, Unreachable};
+use rkv_types::{Limits, Secret};
 use rkv_wasm::{Context, Engine, MAX_MODULE_BYTES, Messages};
 
 use crate::kit::{LIMITS, NOW, on_guest_stack};
@@ -85,7 +86,10 @@ impl Machine {
 
     fn query(&mut self, index: u64, words: &[&[u8]]) -> Vec<String> {
         let answers = self.state.query(at(index), None, words).expect("answers");
-        (answers.into_iter().map(|it| text(it).expect("an answer"))).collect()
+        (answers
+            .into_iter()
+            .map(|answer| text(answer).expect("an answer")))
+        .collect()
     }
 
     fn logged(&self) -> Vec<String> {
@@ -234,20 +238,20 @@ fn a_trap_fails_one_command_and_leaves_its_cause_and_backtrace_in_the_log() {
             (
                 "throw",
                 1 << 20,
-                TrapKind::Unreachable,
+                Unreachable,
                 "error: Traceback:\n  KeyError",
             ),
-            ("exit", 1 << 20, TrapKind::Exit, "wasi:cli/exit#exit"),
+            ("exit", 1 << 20, Exit, "wasi:cli/exit#exit"),
             (
                 "http",
                 1 << 20,
-                TrapKind::Denied,
+                Denied,
                 "wasi:http/types#[constructor]fields. ",
             ),
-            ("greed", 1 << 20, TrapKind::Denied, "random bytes at once"),
-            ("wait", 1 << 20, TrapKind::OutOfFuel, "out of fuel"),
-            ("sleep", 1 << 24, TrapKind::OutOfFuel, "because it sleeps"),
-            ("leak", 1 << 30, TrapKind::OutOfMemory, "handles of WASI"),
+            ("greed", 1 << 20, Denied, "random bytes at once"),
+            ("wait", 1 << 20, OutOfFuel, "out of fuel"),
+            ("sleep", 1 << 24, OutOfFuel, "because it sleeps"),
+            ("leak", 1 << 30, OutOfMemory, "handles of WASI"),
         ] {
             let mut machine = Machine::start(package, fuel);
             assert_eq!(machine.apply(&[2], word), [Err(Failed::Trapped(kind))]);

@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use super::turns::{Previous, Turn};
 use super::{MapFile, Writing};
 use crate::MapError;
-use crate::rollback::end_of;
-use crate::stats::{ROLLBACK, rollback_key};
+use crate::stats::{ROLLBACK, end_of, rollback_key};
 use crate::walk::Walk;
 
 /// The maximum number of pairs of discarded rollback states that one commit deletes.

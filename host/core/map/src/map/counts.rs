@@ -161,7 +161,7 @@ impl Counts {
             return;
         }
         let mut before = self.blocks.range_mut::<[u8], _>((Unbounded, Included(key)));
-        if let Some((_, block)) = before.next_back().filter(|(_, it)| *key < it.end[..]) {
+        if let Some((_, block)) = before.next_back().filter(|(_, block)| *key < block.end[..]) {
             block.count.pairs = block.count.pairs + new.pairs - old.pairs;
             block.count.bytes = block.count.bytes + new.bytes - old.bytes;
             if !USEFUL_PAIRS.contains(&block.count.pairs) {

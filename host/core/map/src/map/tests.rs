@@ -8,17 +8,13 @@ use fastrand::Rng;
 use tempfile::TempDir;
 
 use super::*;
-use crate::{Flushing, Maps, OsFolder};
+use crate::testing::{flush, keep_state, maps_in};
+use crate::{Flushing, Maps};
 
 const MIB: usize = 1 << 20;
 
 fn key(number: u32) -> [u8; 4] {
     number.to_be_bytes()
-}
-
-fn flush(map: &mut Map) {
-    map.add_flush_point(None).unwrap();
-    map.last_flush_point().unwrap().flushed().unwrap();
 }
 
 /// A map whose file has the keys from 0 to before `count`.
@@ -130,9 +126,10 @@ fn gaps_never_hide_a_pair() {
                 let longest = if rng.bool() { 3 } else { 60 };
                 for number in first..first + rng.u32(1..longest) {
                     map.set(&key(number), exists.then_some(&b""[..])).unwrap();
-                    match exists {
-                        true => model.insert(number),
-                        false => model.remove(&number),
+                    if exists {
+                        model.insert(number)
+                    } else {
+                        model.remove(&number)
                     };
                 }
                 let (start, backwards) = (rng.u32(..KEYS), rng.bool());
@@ -168,11 +165,7 @@ fn a_bounded_map_gives_up_a_rollback_state_of_too_many_keys() {
     for is_bounded in [false, true] {
         let mut map = Map::default();
         map.set_bounded(is_bounded);
-        map.keep_rollback_state(crate::RollbackState::new(
-            1,
-            false,
-            crate::MAX_ROLLBACK_BYTES,
-        ));
+        keep_state(&mut map, 1);
         map.stats.rollbacks[0].tally.pairs = crate::rollback::MAX_ROLLBACK_PAIRS - 1;
         map.set(b"last", Some(b"")).unwrap();
         assert!(!map.stats().rollbacks.is_empty());
@@ -184,7 +177,7 @@ fn a_bounded_map_gives_up_a_rollback_state_of_too_many_keys() {
 #[test]
 fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
     let folder = TempDir::new().unwrap();
-    let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
+    let maps = maps_in(&folder, Flushing::Threads);
     let mut map = maps.create().unwrap();
     let file = Arc::clone(map.file().unwrap());
     for is_first in [true, false] {
@@ -210,7 +203,7 @@ fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
 #[test]
 fn a_snapshot_leaves_its_flush_to_the_flush_thread() {
     let folder = TempDir::new().unwrap();
-    let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
+    let maps = maps_in(&folder, Flushing::Threads);
     let mut map = maps.create().unwrap();
     maps.turn().set(2);
     let (flushes, threads) = mpsc::channel();
@@ -232,7 +225,7 @@ fn a_snapshot_leaves_its_flush_to_the_flush_thread() {
 #[test]
 fn a_writer_that_waits_for_a_stuck_flush_is_reported() {
     let folder = TempDir::new().unwrap();
-    let maps = Maps::new(Arc::new(OsFolder(folder.path().into())), Flushing::Threads);
+    let maps = maps_in(&folder, Flushing::Threads);
     let mut map = maps.create().unwrap();
     let file = Arc::clone(map.file().unwrap());
     map.add_flush_point(None).unwrap();

@@ -52,54 +52,22 @@ impl Written {
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use redb::StorageBackend;
-    use redb::backends::InMemoryBackend;
+    use std::sync::atomic::Ordering;
 
     use super::*;
+    use crate::testing::faulty_file;
     use crate::tree::Tree;
-
-    /// A file that counts the written bytes.
-    #[derive(Debug)]
-    struct Counted(InMemoryBackend, Arc<AtomicUsize>);
-
-    impl StorageBackend for Counted {
-        fn len(&self) -> io::Result<u64> {
-            self.0.len()
-        }
-
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-            self.0.read(offset, out)
-        }
-
-        fn set_len(&self, len: u64) -> io::Result<()> {
-            self.0.set_len(len)
-        }
-
-        fn sync_data(&self) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-            self.1.fetch_add(data.len(), Ordering::Relaxed);
-            self.0.write(offset, data)
-        }
-    }
 
     #[test]
     fn a_commit_that_exceeds_the_cache_writes_its_values_once() {
-        let (written, value) = (Arc::new(AtomicUsize::new(0)), vec![7; (256 << 10) - 100]);
-        let file = Counted(InMemoryBackend::new(), Arc::clone(&written));
+        let ((file, faults), value) = (faulty_file(), vec![7; (256 << 10) - 100]);
         let tree = Tree::create(file, None).unwrap();
-        written.store(0, Ordering::Relaxed);
+        faults.written.store(0, Ordering::Relaxed);
         tree.commit(|writer| {
             (0..40).try_for_each(|key| writer.write_all([(&[key][..], Some(&value[..]))]))
         })
         .unwrap();
-        let written = written.load(Ordering::Relaxed);
+        let written = faults.written.load(Ordering::Relaxed);
         assert!(written < 50 * value.len(), "{written}");
         let reader = tree.read().unwrap();
         assert!((0..40).all(|key| reader.get(&[key]).unwrap().as_deref() == Some(&value[..])));

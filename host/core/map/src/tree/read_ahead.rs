@@ -45,9 +45,10 @@ impl Window {
 
     /// Empty if `start` is outside of the window.
     fn pairs_from(&self, start: &Key) -> &[(Key, Data)] {
-        match self.start <= *start {
-            true => &self.pairs[self.pairs.partition_point(|(key, _)| key < start)..],
-            false => &[],
+        if self.start <= *start {
+            &self.pairs[self.pairs.partition_point(|(key, _)| key < start)..]
+        } else {
+            &[]
         }
     }
 }
@@ -103,7 +104,7 @@ impl ReadAhead {
         end: Bound<&[u8]>,
     ) -> Result<Option<Arc<Window>>, MapError> {
         let mut recent = self.0.lock();
-        let left = (recent.window.as_ref()).map_or(0, |it| it.pairs_from(start).len());
+        let left = (recent.window.as_ref()).map_or(0, |window| window.pairs_from(start).len());
         if left > SHORT_PAIRS {
             return Ok(recent.window.clone());
         }
@@ -142,7 +143,9 @@ mod tests {
         let pair = |number: u32| (key(2 * number), vec![number as u8; size(number)]);
         let pairs: Vec<_> = (0..3_000).map(pair).collect();
         let tree = Tree::create(InMemoryBackend::new(), None).unwrap();
-        let writes = pairs.iter().map(|(key, it)| (&key[..], Some(&it[..])));
+        let writes = pairs
+            .iter()
+            .map(|(key, value)| (&key[..], Some(&value[..])));
         tree.commit(|writer| writer.write_all(writes)).unwrap();
 
         let (reader, mut in_window) = (tree.read().unwrap(), 0);
@@ -158,12 +161,12 @@ mod tests {
                 found.push((key.try_into().unwrap(), value.to_vec()));
                 found.len() < wanted
             });
-            let rest = &pairs[pairs.partition_point(|it| it.0 < start)..];
-            let expected = rest.iter().take_while(|it| it.0 < end).take(wanted);
+            let rest = &pairs[pairs.partition_point(|pair| pair.0 < start)..];
+            let expected = rest.iter().take_while(|pair| pair.0 < end).take(wanted);
             assert!(found.iter().eq(expected), "from {start:?}");
             assert_eq!(scanned.unwrap(), found.len() < wanted);
             let window = reader.read_ahead.0.lock().window.clone();
-            let has_start = |it: Arc<Window>| !it.pairs_from(&start[..].into()).is_empty();
+            let has_start = |window: Arc<Window>| !window.pairs_from(&start[..].into()).is_empty();
             in_window += usize::from(window.is_some_and(has_start));
         }
         assert!(in_window > 5_000, "{in_window}");

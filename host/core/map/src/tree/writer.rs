@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use redb::{ReadableTable, Table};
 
 use super::{Bytes, checksum};
-use crate::view::Write;
+use crate::key::Write;
 use crate::{MapError, Stats};
 
 /// Just below a power of two, because redb rounds a large value up to the next one.

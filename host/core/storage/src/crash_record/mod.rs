@@ -297,12 +297,12 @@ mod tests {
     const BOOT: [u8; 16] = [7; 16];
 
     /// A node that is killed and restarted.
-    struct Node {
+    struct CrashingNode {
         temp: tempfile::TempDir,
         last: LogIndex,
     }
 
-    impl Node {
+    impl CrashingNode {
         fn new() -> Self {
             let temp = tempfile::tempdir().unwrap();
             drop(CrashRecord::open(&DataDir::open(temp.path()).unwrap(), None).unwrap());
@@ -341,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_second_crash_identifies_the_entry() {
-        let node = Node::new();
+        let node = CrashingNode::new();
         // The first process dies at entry 6, which was not in its log when it started.
         {
             let dir = DataDir::open(node.temp.path()).unwrap();
@@ -368,7 +368,7 @@ mod tests {
 
     #[test]
     fn the_record_tells_whether_the_entry_was_applied_before() {
-        let node = Node::new();
+        let node = CrashingNode::new();
         node.run(0, LogIndex::MAX);
         for _ in 0..2 {
             assert_eq!(node.run(0, 4), None);
@@ -382,7 +382,7 @@ mod tests {
 
     #[test]
     fn a_node_killed_between_two_entries_suspects_no_entry() {
-        let node = Node::new();
+        let node = CrashingNode::new();
         for _ in 0..4 {
             assert_eq!(node.run(0, LogIndex::MAX), None);
             assert!(node.start().suspects().is_empty());

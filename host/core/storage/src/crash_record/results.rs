@@ -1,4 +1,4 @@
-//! What a crash record knows about the results of a memory machine. Each part has its own checksum, and stays true after a reboot.
+//! The parts of a crash record with the results of a memory machine. Each part has its own checksum, and stays true after a reboot.
 //!
 //! ```text
 //! digest   4 bytes crc32; 8 bytes each: term and index; 32 bytes digest

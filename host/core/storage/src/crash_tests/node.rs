@@ -1,32 +1,18 @@
 //! The stores of a node, and what they have acknowledged.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use fastrand::Rng;
-use sha2::{Digest, Sha256};
 
 use super::IMAGES;
-use crate::files::{Files, publish};
-use crate::testing::{Fault, TestFiles, seeds};
+use crate::testing::{Fault, TestFiles, meta, seeds};
 use crate::*;
-use rkv_types::{LogIndex, ModuleId};
-use rkv_wire::{LogId, SnapshotMeta};
+use rkv_types::LogIndex;
 
 /// The content of the snapshot at `index`.
 fn state(origin: &str, index: LogIndex) -> Vec<u8> {
     // Longer than a sector, so that it can be written in part.
     format!("{origin} {index} ").repeat(200).into_bytes()
-}
-
-fn meta(index: LogIndex) -> SnapshotMeta {
-    SnapshotMeta {
-        last_log_id: Some(LogId::new_term_index(1, index)),
-        ..Default::default()
-    }
-}
-
-fn module_id(bytes: &[u8]) -> ModuleId {
-    ModuleId(Sha256::digest(bytes).into())
 }
 
 fn write(mut writer: SnapshotWriter, state: &[u8]) -> Result<SnapshotFile, StorageError> {
@@ -64,16 +50,7 @@ struct Stores {
 
 impl Stores {
     fn open(files: &TestFiles) -> Result<Self, StorageError> {
-        let path = files.root().join("nodes/1");
-        let dir = DataDir::open_in(Arc::new(files.clone()), &path)?;
-        if !dir.database().exists() {
-            // An empty file instead of a database, because redb does not write through `Files`.
-            let temp = dir.database().with_extension("tmp");
-            let file = files
-                .append(&temp)
-                .map_err(StorageError::io("create", &temp))?;
-            publish(files, &file, &temp, &dir.database())?;
-        }
+        let dir = files.data_dir("nodes/1")?;
         Ok(Self {
             snapshots: SnapshotStore::open(&dir)?,
             modules: ModuleStore::open(&dir)?,
@@ -82,15 +59,16 @@ impl Stores {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Repair {
+    #[default]
     No,
     Begun,
     Done,
 }
 
 /// The acknowledged state, which must survive every fault.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Known {
     newest: Option<LogIndex>,
     /// The last purged log entry, and whether two snapshots cover it.
@@ -130,18 +108,11 @@ const STEPS: &[(&str, Step)] = &[
 
 impl Node {
     pub(super) fn new(fault: String) -> Self {
-        let files = TestFiles::new();
         Self {
             fault,
-            files,
+            files: TestFiles::new(),
             stores: None,
-            known: Known {
-                newest: None,
-                purged: None,
-                two: false,
-                modules: Vec::new(),
-                repair: Repair::No,
-            },
+            known: Known::default(),
             failed: false,
         }
     }
@@ -387,13 +358,8 @@ impl Node {
         let file = write(writer, &state("later", 90))?;
         drop(stores);
         let stores = Stores::open(files)?;
-        let newest = stores.snapshots.newest_good()?;
-        assert_eq!(
-            newest.map(|found| found.id()),
-            Some(file.id()),
-            "{}",
-            self.fault
-        );
+        let newest = stores.snapshots.newest_good()?.map(|found| found.id());
+        assert_eq!(newest, Some(file.id()), "{}", self.fault);
         Ok(())
     }
 }

@@ -38,16 +38,8 @@ fn a_database_of_another_node_is_refused_with_both_ids() {
         database.identity_of(8).unwrap_err(),
         database.create_identity(8, Origin::Join).unwrap_err(),
     ] {
-        assert!(
-            matches!(
-                error,
-                StorageError::OtherNode {
-                    found: 7,
-                    wanted: 8
-                }
-            ),
-            "{error}"
-        );
+        let error = error.to_string();
+        assert!(error.contains("to node 7, not to node 8"), "{error}");
     }
     assert!(matches!(
         database.create_identity(7, Origin::Join),
@@ -112,26 +104,13 @@ fn a_database_of_an_earlier_format_stays_as_it_is_until_it_is_marked() {
 #[test]
 fn a_database_of_a_newer_release_is_refused() {
     let (temp, database) = database();
-    let transaction = database.begin_write().unwrap();
     let version = (SCHEMA_VERSION + 1).to_le_bytes();
-    open_meta(&transaction)
-        .unwrap()
-        .insert(SCHEMA, version.as_slice())
-        .unwrap();
-    transaction.commit().unwrap();
+    let changed = database.change_meta("commit", |meta| put_bytes(meta, SCHEMA, &version));
+    changed.unwrap();
     drop(database);
     let error = Database::open(temp.path().join("node.redb")).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            StorageError::NewerFormat {
-                found: 10,
-                known: 9,
-                ..
-            }
-        ),
-        "{error}"
-    );
+    let expected = "has format 10, and this rkvd reads formats up to 9";
+    assert!(error.to_string().contains(expected), "{error}");
 }
 
 #[test]

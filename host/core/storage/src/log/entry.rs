@@ -85,18 +85,12 @@ pub(crate) fn last_entry(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use openraft::entry::RaftEntry;
-
     use super::*;
-    use rkv_wire::{Command, LogId, Proposal};
+    use crate::testing::command;
+    use rkv_wire::LogId;
 
     fn stored() -> Vec<u8> {
-        let command = Proposal::Command(Command {
-            bytes: Bytes::from_static(b"put"),
-            ..Command::default()
-        });
-        let entry = Entry::new_normal(LogId::new_term_index(3, 9), command.into());
+        let entry = command(LogId::new_term_index(3, 9), 0, b"put".to_vec());
         let mut buffer = Vec::new();
         encode_entry(&entry, 1234, &mut buffer);
         buffer

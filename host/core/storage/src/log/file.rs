@@ -74,9 +74,10 @@ impl LogFile {
     }
 
     pub(crate) fn into_wal(self) -> Result<Wal, StorageError> {
-        Ok(match self.may_lose_commit {
-            true => Wal::salvage(self.storage, self.path)?,
-            false => Wal::open(self.storage, self.path)?,
+        Ok(if self.may_lose_commit {
+            Wal::salvage(self.storage, self.path)?
+        } else {
+            Wal::open(self.storage, self.path)?
         })
     }
 

@@ -155,7 +155,7 @@ impl Pages {
             return Ok(entry);
         }
         let stored = self.first_from(entry.log_id.index).await?;
-        let stored = stored.filter(|it| it.log_id == entry.log_id);
+        let stored = stored.filter(|stored| stored.log_id == entry.log_id);
         stored.ok_or_else(|| StorageError::damaged("log.wal", "a committed entry is missing"))
     }
 

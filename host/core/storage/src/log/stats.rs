@@ -32,7 +32,7 @@ pub(super) struct Counters {
     started: AtomicU64,
 }
 
-/// What a commit has written.
+/// The amounts that a commit has written.
 #[derive(Debug, Default)]
 pub(super) struct Written {
     pub(super) entries: u64,

@@ -43,12 +43,6 @@ impl LogLimits {
     };
 }
 
-impl Default for LogLimits {
-    fn default() -> Self {
-        Self::DEFAULT
-    }
-}
-
 /// The Raft log of this node, and its vote. Clones share one log.
 ///
 /// Appended entries can be read at once, and are reported when they are durable. A thread writes

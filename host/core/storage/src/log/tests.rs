@@ -1,6 +1,5 @@
 use std::io;
 
-use bytes::Bytes;
 use futures::TryStreamExt;
 use openraft::RaftLogReader;
 use openraft::entry::RaftEntry;
@@ -10,14 +9,15 @@ use openraft::type_config::TypeConfigExt;
 use super::reader::read_consistent;
 use super::*;
 use crate::StorageError;
-use crate::testing::TestBackend;
+use crate::testing::{TestBackend, command};
 use rkv_wal::{Storage, new_file};
-use rkv_wire::{Command, Entry, LogId, Proposal, TypeConfig, Vote};
+use rkv_wire::{Entry, LogId, TypeConfig, Vote};
 
 mod crash;
 mod flips;
 mod flush;
 mod purge;
+mod suite;
 
 /// The payload of the entries in these tests, in bytes.
 const PAYLOAD: usize = 30;
@@ -29,17 +29,8 @@ fn id(term: u64, index: u64) -> LogId {
 }
 
 fn entry(term: u64, index: u64) -> Entry {
-    let command = Bytes::from(vec![b'x'; PAYLOAD]);
-    Entry::new_normal(
-        id(term, index),
-        Proposal::Command(Command {
-            // Always one byte.
-            wall_ms: 1 + index % 100,
-            bytes: command,
-            ..Command::default()
-        })
-        .into(),
-    )
+    // The time always takes one byte.
+    command(id(term, index), 1 + index % 100, vec![b'x'; PAYLOAD])
 }
 
 fn entries(term: u64, range: std::ops::Range<u64>) -> Vec<Entry> {
@@ -61,6 +52,31 @@ fn open(backend: &TestBackend) -> LogStore {
 
 fn open_with(backend: &TestBackend, limits: LogLimits) -> LogStore {
     LogStore::open(LogFile::with_storage(backend.clone()), limits).unwrap()
+}
+
+/// Limits under which only `tail_bytes` of the durable entries stay in memory.
+fn with_tail(tail_bytes: u64) -> LogLimits {
+    LogLimits {
+        tail_bytes,
+        ..LogLimits::DEFAULT
+    }
+}
+
+/// A disk with a closed log of `count` commits.
+async fn closed_log(count: u64) -> TestBackend {
+    let backend = disk();
+    let mut log = open(&backend);
+    append_singly(&mut log, 0..count).await;
+    log.close().unwrap();
+    backend
+}
+
+/// The error of opening a log that must count as damaged.
+#[track_caller]
+fn damage_of(backend: TestBackend) -> String {
+    let error = LogStore::open(LogFile::with_storage(backend), LogLimits::DEFAULT).unwrap_err();
+    assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+    error.to_string()
 }
 
 fn reopen(log: LogStore, backend: &TestBackend) -> LogStore {
@@ -93,6 +109,15 @@ async fn ids(log: &mut LogStore) -> Vec<LogId> {
     entries.iter().map(|entry| entry.log_id).collect()
 }
 
+/// Tries an append, without waiting for the disk.
+async fn try_append(log: &mut LogStore, index: u64) -> Result<(), io::Error> {
+    log.append([entry(1, index)], IOFlushed::noop()).await
+}
+
+async fn assert_ends(log: &mut LogStore, purged: LogId, last: LogId) {
+    assert_eq!(purged_and_last(log).await, (Some(purged), Some(last)));
+}
+
 async fn purged_and_last(log: &mut LogStore) -> (Option<LogId>, Option<LogId>) {
     let state = log.get_log_state().await.unwrap();
     (state.last_purged_log_id, state.last_log_id)
@@ -112,10 +137,7 @@ async fn the_log_is_the_same_after_a_restart() {
     let mut log = reopen(log, &backend);
     assert_eq!(ids(&mut log).await, before);
     assert_eq!(before, [id(1, 4), id(1, 5), id(1, 6), id(2, 7), id(2, 8)]);
-    assert_eq!(
-        purged_and_last(&mut log).await,
-        (Some(id(1, 3)), Some(id(2, 8)))
-    );
+    assert_ends(&mut log, id(1, 3), id(2, 8)).await;
     assert_eq!(log.read_vote().await.unwrap(), Some(vote(2)));
     assert_eq!(log.read_committed().await.unwrap(), Some(id(2, 7)));
     assert_eq!(log.bytes_after(Some(6)).unwrap(), 2 * WEIGHT);
@@ -173,6 +195,7 @@ async fn a_committed_id_causes_no_commit_and_is_saved_at_the_end() {
 
 #[tokio::test]
 async fn a_failed_commit_fails_all_queued_operations_and_closes_the_log() {
+    const LATCHED: &str = "the log is closed since a write failed";
     let backend = disk();
     let mut log = open(&backend);
     log.blocking_append(entries(1, 0..1)).await.unwrap();
@@ -185,20 +208,12 @@ async fn a_failed_commit_fails_all_queued_operations_and_closes_the_log() {
     let mut errors = vec![first.await.unwrap_err(), second.await.unwrap_err()];
     errors.push(log.save_vote(&vote(2)).await.unwrap_err());
     errors.push(log.truncate_after(None).await.unwrap_err());
-    errors.push(
-        log.append(entries(1, 0..1), IOFlushed::noop())
-            .await
-            .unwrap_err(),
-    );
+    errors.push(try_append(&mut log, 0).await.unwrap_err());
     errors.push(log.save_committed(Some(id(1, 0))).await.unwrap_err());
     errors.push(log.close().unwrap_err().into());
     for error in errors {
-        assert!(
-            error
-                .to_string()
-                .starts_with("the log is closed since a write failed"),
-            "{error}"
-        );
+        let error = error.to_string();
+        assert!(error.starts_with(LATCHED), "{error}");
     }
     assert_eq!(
         log.read_vote().await.unwrap(),
@@ -248,16 +263,8 @@ async fn an_append_waits_while_the_queue_is_full() {
 async fn a_gap_or_a_truncation_of_purged_entries_is_refused() {
     let mut log = open(&disk());
     log.blocking_append(entries(1, 0..5)).await.unwrap();
-    assert!(
-        log.append(entries(1, 6..7), IOFlushed::noop())
-            .await
-            .is_err()
-    );
-    assert!(
-        log.append(entries(1, 4..5), IOFlushed::noop())
-            .await
-            .is_err()
-    );
+    assert!(try_append(&mut log, 6).await.is_err());
+    assert!(try_append(&mut log, 4).await.is_err());
     log.purge(id(1, 3)).await.unwrap();
     assert!(log.truncate_after(Some(id(1, 2))).await.is_err());
     assert_eq!(ids(&mut log).await, [id(1, 4)]);
@@ -267,28 +274,20 @@ async fn a_gap_or_a_truncation_of_purged_entries_is_refused() {
 #[tokio::test]
 async fn reads_cross_from_disk_to_memory_and_are_bounded() {
     let limits = LogLimits {
-        tail_bytes: 4 * WEIGHT,
         read_bytes: 3 * WEIGHT,
-        ..LogLimits::DEFAULT
+        ..with_tail(4 * WEIGHT)
     };
     let mut log = open_with(&disk(), limits);
     append_singly(&mut log, 0..20).await;
     // The writer drops entries from memory after it has reported the append, so wait for one more
     // commit.
     log.save_vote(&vote(1)).await.unwrap();
-    assert_eq!(
-        log.bytes_after(Some(17)).unwrap(),
-        2 * WEIGHT,
-        "from memory"
-    );
-    assert_eq!(log.bytes_after(Some(3)).unwrap(), 16 * WEIGHT, "from disk");
-    assert_eq!(log.bytes_after(None).unwrap(), 20 * WEIGHT);
-    assert_eq!(log.bytes_after(Some(19)).unwrap(), 0);
-    assert_eq!(log.bytes_after(Some(u64::MAX)).unwrap(), 0);
-    {
-        let tail = log.inner.tail.lock();
-        assert_eq!(tail.slice(0, 20).disk, 0..16);
+    assert_eq!(log.inner.tail.lock().slice(0, 20).disk, 0..16);
+    // The position after 17 is known in memory, and that after 3 is read from the disk.
+    for (index, count) in [(17, 2), (3, 16), (19, 0), (u64::MAX, 0)] {
+        assert_eq!(log.bytes_after(Some(index)).unwrap(), count * WEIGHT);
     }
+    assert_eq!(log.bytes_after(None).unwrap(), 20 * WEIGHT);
     assert_eq!(ids(&mut log).await.len(), 20);
     let some = log.try_get_log_entries(14..=17).await.unwrap();
     assert_eq!(some, entries(1, 14..18));
@@ -319,11 +318,7 @@ async fn reads_cross_from_disk_to_memory_and_are_bounded() {
 
 #[tokio::test]
 async fn the_size_after_an_entry_on_disk_follows_appends_and_truncations() {
-    let limits = LogLimits {
-        tail_bytes: 0,
-        ..LogLimits::DEFAULT
-    };
-    let mut log = open_with(&disk(), limits);
+    let mut log = open_with(&disk(), with_tail(0));
     for (term, range, expected) in [(1, 0..9, 5), (1, 9..12, 8), (2, 2..6, 2)] {
         let before = u64::checked_sub(range.start, 1).map(|index| id(1, index));
         log.truncate_after(before).await.unwrap();
@@ -337,11 +332,7 @@ async fn the_size_after_an_entry_on_disk_follows_appends_and_truncations() {
 /// Without the retry, there would be a gap between the entries on disk and those from memory.
 #[tokio::test]
 async fn a_read_starts_again_after_a_concurrent_truncation() {
-    let limits = LogLimits {
-        tail_bytes: 2 * WEIGHT,
-        ..LogLimits::DEFAULT
-    };
-    let mut log = open_with(&disk(), limits);
+    let mut log = open_with(&disk(), with_tail(2 * WEIGHT));
     log.blocking_append(entries(1, 0..9)).await.unwrap();
     log.save_vote(&vote(1)).await.unwrap();
     let take = || log.inner.tail.lock().slice(0, 9);
@@ -355,18 +346,12 @@ async fn a_read_starts_again_after_a_concurrent_truncation() {
 
 #[tokio::test]
 async fn an_entry_larger_than_a_read_is_read_alone() {
-    let limits = LogLimits {
-        read_bytes: WEIGHT / 2,
-        ..LogLimits::DEFAULT
-    };
     for tail_bytes in [0, u64::MAX] {
-        let mut log = open_with(
-            &disk(),
-            LogLimits {
-                tail_bytes,
-                ..limits
-            },
-        );
+        let limits = LogLimits {
+            read_bytes: WEIGHT / 2,
+            ..with_tail(tail_bytes)
+        };
+        let mut log = open_with(&disk(), limits);
         log.blocking_append(entries(1, 0..3)).await.unwrap();
         log.save_vote(&vote(1)).await.unwrap();
         assert_eq!(
@@ -378,12 +363,8 @@ async fn an_entry_larger_than_a_read_is_read_alone() {
 
 #[tokio::test]
 async fn a_damaged_entry_is_an_error() {
-    let limits = LogLimits {
-        tail_bytes: 0,
-        ..LogLimits::DEFAULT
-    };
     let backend = disk();
-    let mut log = open_with(&backend, limits);
+    let mut log = open_with(&backend, with_tail(0));
     append_singly(&mut log, 0..3).await;
     log.save_vote(&vote(1)).await.unwrap();
     let at = backend.find(&[b'x'; PAYLOAD]);
@@ -401,17 +382,11 @@ async fn a_damaged_entry_is_an_error() {
 #[tokio::test]
 async fn damage_is_not_taken_for_the_end_of_the_log() {
     for damaged in 0..5 {
-        let backend = disk();
-        let mut log = open(&backend);
-        append_singly(&mut log, 0..6).await;
-        log.close().unwrap();
-        drop(log);
+        let backend = closed_log(6).await;
         let at = backend.find(&[b'x'; PAYLOAD]);
         backend.write(at[damaged] as u64, b"y").unwrap();
-        let error = LogStore::open(LogFile::with_storage(backend), LogLimits::DEFAULT);
-        let error = error.unwrap_err();
-        assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
-        assert!(error.to_string().contains("does not read back"), "{error}");
+        let error = damage_of(backend);
+        assert!(error.contains("does not read back"), "{error}");
     }
 }
 
@@ -419,20 +394,10 @@ async fn damage_is_not_taken_for_the_end_of_the_log() {
 #[tokio::test]
 async fn an_extent_with_a_damaged_header_is_an_error() {
     for damaged in 0..4 {
-        let backend = disk();
-        let mut log = open(&backend);
-        append_singly(&mut log, 0..700).await;
-        log.close().unwrap();
-        drop(log);
+        let (backend, header) = (closed_log(700).await, 4096 + damaged * (16 << 10));
         assert!(backend.size().unwrap() > 4096 + 3 * (16 << 10));
-        backend
-            .write(4096 + damaged * (16 << 10) + 9, b"rot")
-            .unwrap();
-        let error = LogStore::open(LogFile::with_storage(backend), LogLimits::DEFAULT);
-        assert!(
-            matches!(error, Err(StorageError::Damaged { .. })),
-            "extent {damaged}: {error:?}"
-        );
+        backend.write(header + 9, b"rot").unwrap();
+        damage_of(backend);
     }
 }
 

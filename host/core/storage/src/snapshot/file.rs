@@ -13,11 +13,12 @@ use sha2::{Digest, Sha256};
 use super::format::{
     CHUNK_HEAD_BYTES, Header, PREFIX_BYTES, TRAILER_BYTES, Trailer, check_chunk, chunk_length,
 };
-use super::store::SNAPSHOT_EXTENSION;
 use crate::StorageError;
 use rkv_map::blocking;
 use rkv_types::StateDigest;
 use rkv_wire::{LogId, SnapshotMeta};
+
+pub(super) const SNAPSHOT_EXTENSION: &str = "snap";
 
 /// The buffer for hashing a file, in bytes.
 const HASH_BYTES: usize = 256 << 10;
@@ -197,13 +198,16 @@ impl SnapshotFile {
     pub(super) fn verify(&self) -> Result<(), StorageError> {
         if !self.inner.verified.load(Ordering::Relaxed) {
             self.chunks().try_for_each(|chunk| chunk.map(drop))?;
-            self.mark_verified();
+            self.inner.verified.store(true, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    pub(super) fn mark_verified(&self) {
-        self.inner.verified.store(true, Ordering::Relaxed);
+    /// Opens a file whose chunks this process has written or checked.
+    pub(super) fn open_verified(path: &Path) -> Result<Self, StorageError> {
+        let file = Self::open(path)?;
+        file.inner.verified.store(true, Ordering::Relaxed);
+        Ok(file)
     }
 
     /// Checks the sha256 of the file, which takes seconds for a gigabyte. Calls `on_read` with the
@@ -281,12 +285,8 @@ impl Chunks {
             return Err(StorageError::damaged(what, "its chunks do not fit in it"));
         }
         let mut content = vec![0; only.map_or(length, |only| only.min(length))];
-        read_exact_at(
-            file,
-            path,
-            &mut content,
-            start + self.offset + CHUNK_HEAD_BYTES as u64,
-        )?;
+        let content_at = start + self.offset + CHUNK_HEAD_BYTES as u64;
+        read_exact_at(file, path, &mut content, content_at)?;
         if only.is_none() {
             check_chunk(&what, self.number, &head, &content)?;
         }

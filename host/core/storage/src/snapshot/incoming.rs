@@ -2,11 +2,11 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::store::{Folder, PARTIAL_EXTENSION, RECEIVED_EXTENSION};
+use super::folder::{Folder, PARTIAL_EXTENSION, RECEIVED_EXTENSION};
 use super::writer::SYNC_BYTES;
 use super::{SnapshotFile, SnapshotId};
 use crate::StorageError;
-use crate::files::{publish, remove};
+use crate::files::{create, publish, remove};
 
 /// Receives a snapshot file from a peer. Received bytes stay on disk when the value is dropped or
 /// the process dies, and the next transfer of the same file continues after them.
@@ -27,10 +27,7 @@ impl IncomingSnapshot {
         let partial = folder.path(&id.to_string(), PARTIAL_EXTENSION);
         let mut current = folder.transfer.lock();
         folder.remove_partials_except(&partial)?;
-        let file = folder
-            .files
-            .append(&partial)
-            .map_err(StorageError::io("create", &partial))?;
+        let file = create(&*folder.files, &partial)?;
         let mut offset = file
             .metadata()
             .map_err(StorageError::io("inspect", &partial))?
@@ -77,8 +74,7 @@ impl IncomingSnapshot {
         // Keep the lock while writing, so that two transfers never append to one file.
         let current = self.folder.transfer.lock();
         self.check_current(*current)?;
-        let written = self.folder.files.write(&self.file, bytes);
-        if let Err(error) = written {
+        if let Err(error) = self.folder.files.write(&self.file, bytes) {
             // Some bytes may have been written. Remove them, so that the offset stays correct.
             self.folder
                 .files
@@ -89,8 +85,7 @@ impl IncomingSnapshot {
         self.offset = end;
         self.unsynced += bytes.len() as u64;
         if self.unsynced >= SYNC_BYTES {
-            let synced = self.folder.files.sync(&self.file);
-            if let Err(error) = synced {
+            if let Err(error) = self.folder.files.sync(&self.file) {
                 self.delete_unsynced();
                 return Err(StorageError::io("sync", &self.partial)(error));
             }
@@ -127,14 +122,9 @@ impl IncomingSnapshot {
         }
         // Renamed, because the next transfer deletes partial files.
         let received = self.folder.path(&self.id.to_string(), RECEIVED_EXTENSION);
-        let published = publish(&*self.folder.files, &self.file, &self.partial, &received);
-        if published.is_err() {
-            self.delete_unsynced();
-        }
-        published?;
-        let snapshot = SnapshotFile::open(&received)?;
-        snapshot.mark_verified();
-        Ok(snapshot)
+        publish(&*self.folder.files, &self.file, &self.partial, &received)
+            .inspect_err(|_| self.delete_unsynced())?;
+        SnapshotFile::open_verified(&received)
     }
 
     fn verify(&self) -> Result<(), StorageError> {

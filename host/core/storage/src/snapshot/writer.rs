@@ -5,10 +5,10 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::SnapshotFile;
+use super::folder::{Folder, TEMP_EXTENSION};
 use super::format::{Header, Trailer, encode_chunk};
-use super::store::{Folder, TEMP_EXTENSION};
 use crate::StorageError;
-use crate::files::{publish, remove};
+use crate::files::{create, publish, remove};
 use rkv_types::failpoint;
 use rkv_wire::SnapshotMeta;
 
@@ -16,7 +16,7 @@ use rkv_wire::SnapshotMeta;
 /// commits of the log would wait for it. Small in tests, so that they reach such a sync.
 pub(super) const SYNC_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 
-/// What a finished file is used for.
+/// The use of a finished file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A snapshot of the store.
@@ -62,23 +62,19 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Starts the file `dest`, under a temporary name.
+    /// Starts the file, under a temporary name.
     pub(super) fn begin(
         folder: &Arc<Folder>,
         kind: Kind,
-        dest: PathBuf,
         meta: SnapshotMeta,
         head: Vec<u8>,
     ) -> Result<Self, StorageError> {
-        let folder = Arc::clone(folder);
+        let (dest, folder) = (folder.snapshot_path(meta.last_log_id), Arc::clone(folder));
         let temp = dest.with_extension(format!("{}.{TEMP_EXTENSION}", folder.next_write()));
         let head = head.into();
         let header = Header { meta, head }.encode()?;
         let generation = *folder.generation.lock();
-        let file = folder
-            .files
-            .append(&temp)
-            .map_err(StorageError::io("create", &temp))?;
+        let file = create(&*folder.files, &temp)?;
         let mut writer = Self {
             folder,
             temp,
@@ -155,14 +151,11 @@ impl SnapshotWriter {
             return Err(StorageError::Superseded);
         }
         if self.kind == Kind::Temporary {
-            let file = SnapshotFile::open(&self.temp)?;
-            file.mark_verified();
-            return Ok(file);
+            return SnapshotFile::open_verified(&self.temp);
         }
         publish(&*self.folder.files, &self.file, &self.temp, &self.dest)?;
         failpoint::crash_at("snapshot-after-publish");
-        let snapshot = SnapshotFile::open(&self.dest)?;
-        snapshot.mark_verified();
+        let snapshot = SnapshotFile::open_verified(&self.dest)?;
         self.folder.add(snapshot.clone());
         Ok(snapshot)
     }

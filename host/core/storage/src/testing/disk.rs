@@ -5,7 +5,6 @@ use std::sync::Arc;
 use fastrand::Rng;
 
 use super::{Fault, TestBackend, TestFiles, TestFolder};
-use crate::files::{Files, publish};
 use crate::{DataDir, Database, LogFile, StorageError};
 
 /// The log's file grows by this many bytes. Small, because each simulated power failure copies the whole file.
@@ -38,16 +37,7 @@ impl TestDisk {
     /// # Errors
     /// If they are damaged, or still open.
     pub fn open(&self) -> Result<(DataDir, Database, LogFile), StorageError> {
-        let path = self.files.root().join("node");
-        let dir = DataDir::open_in(Arc::new(self.files.clone()), &path)?;
-        if !dir.database().exists() {
-            // `DataDir` checks that the database file exists, but redb does not write through
-            // `Files`. So create an empty file.
-            let temp = dir.unfinished_database();
-            let file = self.files.append(&temp);
-            let file = file.map_err(StorageError::io("create", &temp))?;
-            publish(&self.files, &file, &temp, &dir.database())?;
-        }
+        let dir = self.files.data_dir("node")?;
         let database = Database::with_backend(self.database.clone())?;
         Ok((dir, database, LogFile::with_storage(self.log.clone())))
     }

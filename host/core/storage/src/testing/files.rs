@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::{EIO, ENOSPC, Fault, SECTOR};
-use crate::files::{Files, OsFiles};
+use crate::files::{Files, OsFiles, create, publish};
+use crate::{DataDir, StorageError};
 
 /// The file system as one process uses it: a temporary folder, and a record of what would survive a
 /// power failure.
@@ -29,8 +30,8 @@ pub(crate) struct TestFiles {
 struct Disk {
     root: TempDir,
     /// All files and directories that were ever created. Other fields refer to them by index.
-    nodes: Vec<Node>,
-    /// The index in `nodes` for each inode number.
+    inodes: Vec<Inode>,
+    /// The index in `inodes` for each inode number.
     numbers: HashMap<u64, usize>,
     /// The names that survive a power failure.
     names: BTreeMap<PathBuf, usize>,
@@ -44,7 +45,7 @@ struct Disk {
 }
 
 #[derive(Debug)]
-enum Node {
+enum Inode {
     Dir,
     File {
         /// Open, so that it can be read after it was deleted.
@@ -68,7 +69,7 @@ impl TestFiles {
     pub(crate) fn new() -> Self {
         let disk = Disk {
             root: folder(),
-            nodes: Vec::new(),
+            inodes: Vec::new(),
             numbers: HashMap::new(),
             names: BTreeMap::new(),
             pending: Vec::new(),
@@ -86,6 +87,17 @@ impl TestFiles {
     /// The root directory.
     pub(crate) fn root(&self) -> PathBuf {
         self.disk.lock().root.path().to_path_buf()
+    }
+
+    /// Opens the data directory `name`. `DataDir` checks that the database exists, but redb does not write through
+    /// `Files`, so an empty file takes its place.
+    pub(crate) fn data_dir(&self, name: &str) -> Result<DataDir, StorageError> {
+        let dir = DataDir::open_in(Arc::new(self.clone()), &self.root().join(name))?;
+        if !dir.database().exists() {
+            let temp = dir.unfinished_database();
+            publish(self, &create(self, &temp)?, &temp, &dir.database())?;
+        }
+        Ok(dir)
     }
 
     /// Lets `fault` happen after `operations` operations.
@@ -142,11 +154,11 @@ impl TestFiles {
             if !path.parent().is_some_and(Path::is_dir) {
                 continue;
             }
-            match &disk.nodes[*number] {
-                Node::Dir => next.create_dir(&path).unwrap(),
-                node @ Node::File { .. } => {
+            match &disk.inodes[*number] {
+                Inode::Dir => next.create_dir(&path).unwrap(),
+                inode @ Inode::File { .. } => {
                     let file = next.append(&path).unwrap();
-                    next.write(&file, &node.survivor(share, rng)).unwrap();
+                    next.write(&file, &inode.survivor(share, rng)).unwrap();
                     next.sync(&file).unwrap();
                 }
             }
@@ -186,7 +198,7 @@ fn folder() -> TempDir {
     in_memory.or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-impl Node {
+impl Inode {
     fn live(mut file: &File) -> Vec<u8> {
         let mut content = Vec::new();
         file.seek(SeekFrom::Start(0)).unwrap();
@@ -236,9 +248,9 @@ impl Change {
 }
 
 impl Disk {
-    fn node(&mut self, file: &File) -> &mut Node {
+    fn inode(&mut self, file: &File) -> &mut Inode {
         let number = self.numbers[&file.metadata().unwrap().ino()];
-        &mut self.nodes[number]
+        &mut self.inodes[number]
     }
 }
 
@@ -249,9 +261,9 @@ impl Files for TestFiles {
         self.step(&mut disk, !exists)?;
         let file = OsFiles.append(path)?;
         if !exists {
-            let number = disk.nodes.len();
+            let number = disk.inodes.len();
             disk.numbers.insert(file.metadata()?.ino(), number);
-            disk.nodes.push(Node::File {
+            disk.inodes.push(Inode::File {
                 file: File::open(path)?,
                 durable: Vec::new(),
                 lost: Vec::new(),
@@ -280,7 +292,7 @@ impl Files for TestFiles {
         let mut disk = self.disk.lock();
         self.step(&mut disk, false)?;
         OsFiles.truncate(file, length)?;
-        if let Node::File { lost, .. } = disk.node(file) {
+        if let Inode::File { lost, .. } = disk.inode(file) {
             let length = usize::try_from(length).unwrap();
             lost.iter_mut()
                 .for_each(|range| range.end = range.end.min(length));
@@ -295,8 +307,8 @@ impl Files for TestFiles {
         if disk.lies {
             return failed;
         }
-        let live = Node::live(file);
-        if let Node::File { durable, lost, .. } = disk.node(file) {
+        let live = Inode::live(file);
+        if let Inode::File { durable, lost, .. } = disk.inode(file) {
             if failed.is_err() {
                 lost.push(durable.len()..live.len());
             } else {
@@ -331,8 +343,8 @@ impl Files for TestFiles {
         let mut disk = self.disk.lock();
         self.step(&mut disk, true)?;
         OsFiles.create_dir(path)?;
-        let number = disk.nodes.len();
-        disk.nodes.push(Node::Dir);
+        let number = disk.inodes.len();
+        disk.inodes.push(Inode::Dir);
         disk.pending
             .push(Change::Created(path.to_path_buf(), number));
         Ok(())

@@ -11,6 +11,8 @@ mod disk;
 mod files;
 mod maps;
 #[cfg(test)]
+mod samples;
+#[cfg(test)]
 mod seeds;
 
 pub(super) use backend::{Fault, TestBackend};
@@ -19,7 +21,7 @@ pub use disk::TestDisk;
 pub(super) use files::TestFiles;
 pub(super) use maps::TestFolder;
 #[cfg(test)]
-pub(super) use seeds::seeds;
+pub(super) use {samples::command, samples::meta, seeds::seeds};
 
 /// Bytes that a disk writes completely or not at all.
 const SECTOR: usize = 512;

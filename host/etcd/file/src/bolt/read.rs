@@ -88,9 +88,11 @@ impl<'a> Walk<'a> {
         bucket: Bucket,
         mut visit: impl FnMut(Pair<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.tree(bucket, &mut |pair| match pair.is_bucket {
-            true => Err(Error::Foreign("it has nested buckets".to_owned())),
-            false => visit(pair),
+        self.tree(bucket, &mut |pair| {
+            if pair.is_bucket {
+                return Err(Error::Foreign("it has nested buckets".to_owned()));
+            }
+            visit(pair)
         })
     }
 

@@ -1,11 +1,10 @@
 //! Translates the URLs of etcd and its settings for TLS.
 
-use std::net::SocketAddr;
-
 use rkv_types::config::{is_host_port, is_loopback};
 
 use super::given::Given;
 use super::{EtcdFlagError, Translation};
+use crate::probe::instead_of_wildcard;
 
 const LISTEN_PEERS: &str = "listen-peer-urls";
 const ADVERTISE_PEERS: &str = "initial-advertise-peer-urls";
@@ -54,7 +53,9 @@ pub(super) fn translate(
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|it| !it.is_empty())
+    list.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 fn urls<'a>(given: &'a Given, flag: &str, default: &'a str) -> Result<Vec<Url<'a>>, EtcdFlagError> {
@@ -72,15 +73,6 @@ fn urls<'a>(given: &'a Given, flag: &str, default: &'a str) -> Result<Vec<Url<'a
         urls.push(Url { addr, has_tls });
     }
     Ok(urls)
-}
-
-/// The address that a program reaches if it connects to `addr`, if that is 0.0.0.0 or `[::]`.
-fn instead_of_wildcard(addr: &str) -> Option<String> {
-    let addr = addr.parse::<SocketAddr>().ok()?;
-    let host = if addr.is_ipv4() { "127.0.0.1" } else { "[::1]" };
-    addr.ip()
-        .is_unspecified()
-        .then(|| format!("{host}:{}", addr.port()))
 }
 
 /// Whether other hosts cannot connect to an address.
@@ -242,9 +234,10 @@ fn add_clients(
     let has_tls = listen.iter().any(|url| url.has_tls);
     let (mut main, mut plain): (Vec<&str>, Vec<&str>) = (Vec::new(), Vec::new());
     for url in &listen {
-        let addrs = match url.has_tls == has_tls {
-            true => &mut main,
-            false => &mut plain,
+        let addrs = if url.has_tls == has_tls {
+            &mut main
+        } else {
+            &mut plain
         };
         if !addrs.contains(&url.addr) {
             addrs.push(url.addr);

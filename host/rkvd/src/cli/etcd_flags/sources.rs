@@ -71,9 +71,10 @@ pub(super) fn of_arguments(arguments: &[String]) -> Result<Vec<Setting>, EtcdFla
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         let Some(flag) = argument.strip_prefix("--").or(argument.strip_prefix('-')) else {
-            let reason = match has("gateway grpc-proxy", argument) {
-                true => "rkv has no proxy mode. Give clients the addresses of the nodes",
-                false => "it does not begin with a dash. Write switches as --FLAG=true",
+            let reason = if has("gateway grpc-proxy", argument) {
+                "rkv has no proxy mode. Give clients the addresses of the nodes"
+            } else {
+                "it does not begin with a dash. Write switches as --FLAG=true"
             };
             return refuse(argument, reason);
         };
@@ -122,7 +123,9 @@ pub(super) fn merge(
     out: &mut Translation,
 ) -> Result<Settings, EtcdFlagError> {
     let all = variables.iter().filter_map(of_variable).chain(flags);
-    let mut outside: Settings = all.map(|it| (it.flag().to_owned(), it)).collect();
+    let mut outside: Settings = all
+        .map(|setting| (setting.flag().to_owned(), setting))
+        .collect();
     // Files that were written for etcd 3.3 or earlier often name the CA twice.
     for prefix in ["", "peer-"] {
         let old = format!("{prefix}ca-file");
@@ -193,9 +196,10 @@ fn flag_of(keys: &[String]) -> String {
     let [section, key] = keys else {
         return keys.join(".");
     };
-    let infix = match key.starts_with("allowed-") {
-        true => "cert-",
-        false => "",
+    let infix = if key.starts_with("allowed-") {
+        "cert-"
+    } else {
+        ""
     };
     match section.as_str() {
         "client-transport-security" if !infix.is_empty() => format!("client-{infix}{key}"),

@@ -130,18 +130,21 @@ pub(super) fn is_for_security(name: &str) -> bool {
 /// The end of `rkvd etcd --help`.
 pub(in crate::cli) fn help() -> String {
     let list = |title: &str, is_listed: fn(Effect) -> bool| {
-        let listed = |name: &&str| *name != "h" && rule(name).is_some_and(|it| is_listed(it.1));
+        let listed =
+            |name: &&str| *name != "h" && rule(name).is_some_and(|(_, effect)| is_listed(effect));
         let flags: Vec<&str> = names().filter(listed).collect();
         let lines: Vec<String> = flags.chunks(3).map(|line| line.join(", --")).collect();
         format!("{title}:\n--{}", lines.join(",\n--"))
     };
     [
-        list("Flags of etcd that rkv translates or checks", |it| {
-            matches!(it, Honoured | Tuning)
+        list("Flags of etcd that rkv translates or checks", |effect| {
+            matches!(effect, Honoured | Tuning)
         }),
-        list("Harmless, and without effect", |it| it == Harmless),
-        list("Accepted with a warning", |it| matches!(it, Differs(..))),
-        list("Refused unless off", |it| matches!(it, Refused(..))),
+        list("Harmless, and without effect", |effect| effect == Harmless),
+        list("Accepted with a warning", |effect| {
+            matches!(effect, Differs(..))
+        }),
+        list("Refused unless off", |effect| matches!(effect, Refused(..))),
     ]
     .join("\n\n")
 }

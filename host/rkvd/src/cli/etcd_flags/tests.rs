@@ -42,9 +42,10 @@ fn config(translation: &Translation) -> Result<Config, String> {
 fn published(name: &str) -> Translation {
     let text = fs::read_to_string(format!("{CONFIGS}/{name}")).unwrap();
     let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let translation = match name.ends_with(".yml") {
-        true => with_file(&text, ""),
-        false => translated(&lines.join(" ")),
+    let translation = if name.ends_with(".yml") {
+        with_file(&text, "")
+    } else {
+        translated(&lines.join(" "))
     };
     translation.unwrap_or_else(|error| panic!("{name}: {error}"))
 }
@@ -192,7 +193,11 @@ fn a_setting_with_another_effect_gets_a_warning() {
 #[test]
 fn each_flag_is_listed_once_and_answers_nonsense_with_its_valid_values() {
     for name in table::names() {
-        assert_eq!(table::names().filter(|it| *it == name).count(), 1, "{name}");
+        assert_eq!(
+            table::names().filter(|other| *other == name).count(),
+            1,
+            "{name}"
+        );
         let (kind, _) = table::rule(name).unwrap();
         if kind != Kind::Text {
             let message = match translated(&format!("--{name}=bananas")) {
@@ -312,7 +317,10 @@ fn a_damaged_file_is_read_or_refused_at_one_of_its_lines() {
         }
         let text = String::from_utf8(bytes).unwrap();
         match yaml::entries(&text) {
-            Ok(entries) => assert!(entries.iter().all(|it| !it.keys.is_empty()), "seed {seed}"),
+            Ok(entries) => assert!(
+                entries.iter().all(|entry| !entry.keys.is_empty()),
+                "seed {seed}"
+            ),
             Err((line, _)) => assert!(line <= text.lines().count() + 2, "seed {seed}"),
         }
     }
@@ -323,7 +331,11 @@ fn a_default_of_etcd_gives_way_to_a_variable_of_rkv() {
     let defaults = ["--keep-history=all", "--tls-clients=optional"];
     assert_flags(&translated("").unwrap(), &defaults.join(" "));
     let own = translated("RKV_KEEP_HISTORY=8h RKV_TLS_CLIENTS=certified").unwrap();
-    assert!(!own.flags.iter().any(|it| defaults.contains(&it.as_str())));
+    assert!(
+        !own.flags
+            .iter()
+            .any(|flag| defaults.contains(&flag.as_str()))
+    );
 }
 
 #[test]

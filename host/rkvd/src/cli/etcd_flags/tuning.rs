@@ -46,7 +46,10 @@ fn add_limits(given: &Given, out: &mut Translation) {
     }
     // The store checks this limit when it applies a command, so the limit must be the same on all nodes.
     let most = Refusal::MAX_TXN_OPS as u64;
-    if given.number("max-txn-ops").is_some_and(|it| it != most) {
+    if given
+        .number("max-txn-ops")
+        .is_some_and(|limit| limit != most)
+    {
         let warning = format!("rkv has a fixed limit of {most} operations in a transaction");
         given.warn("max-txn-ops", &warning, out);
     }

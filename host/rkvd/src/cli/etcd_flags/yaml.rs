@@ -78,10 +78,10 @@ impl<'a> Reader<'a> {
             let keys: usize = entry.keys.iter().map(String::len).sum();
             self.bytes += ENTRY_BYTES + keys + entry.value.len();
         }
-        match self.bytes > MAX_BYTES {
-            true => self.fault("there are too many settings or aliases. Keep only those of etcd"),
-            false => Ok(()),
+        if self.bytes > MAX_BYTES {
+            return self.fault("there are too many settings or aliases. Keep only those of etcd");
         }
+        Ok(())
     }
 
     fn stream(&mut self) -> Result<Vec<Entry>, Fault> {
@@ -116,10 +116,8 @@ impl<'a> Reader<'a> {
         let (anchor, entries) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 let is_null = style == ScalarStyle::Plain && super::has("~ null Null NULL", &text);
-                match is_null {
-                    true => (anchor, alone(String::new())),
-                    false => (anchor, alone(text.trim_end_matches('\n').to_owned())),
-                }
+                let text = if is_null { "" } else { &text };
+                (anchor, alone(text.trim_end_matches('\n').to_owned()))
             }
             Event::SequenceStart(anchor, _) => (anchor, alone(self.list(depth)?)),
             Event::MappingStart(anchor, _) => (anchor, self.section(depth)?),

@@ -16,7 +16,7 @@ impl Flags {
     ///
     /// # Errors
     /// If settings are invalid or contradict each other.
-    pub fn into_config(self) -> Result<Config, ConfigError> {
+    pub(crate) fn into_config(self) -> Result<Config, ConfigError> {
         let ms = Duration::from_millis;
         let files = match (self.tls_cert, self.tls_key) {
             (Some(certificate), Some(key)) => Some(TlsFiles { certificate, key }),
@@ -68,8 +68,8 @@ impl Flags {
             server_advertise_addr: self.server_advertise_addr.or(listed_server_addr),
             allowed_hosts: self.allowed_hosts,
             has_console: !self.no_console,
-            has_etcd_health: self.etcd.etcd_health,
-            is_member_list_public: self.etcd.public_member_list,
+            has_etcd_health: self.etcd_health,
+            is_member_list_public: self.public_member_list,
             join: join
                 .iter()
                 .map(|addr| {

@@ -70,7 +70,9 @@ pub(super) fn is_managed(seen: &Seen) -> bool {
 fn earlier(limits: HistoryLimits) -> HistoryLimits {
     let of = |limit: u64| {
         let earlier = limit.checked_sub(LIFTED);
-        earlier.filter(|it| *it < MAX_MINIMUM).unwrap_or(limit)
+        earlier
+            .filter(|earlier| *earlier < MAX_MINIMUM)
+            .unwrap_or(limit)
     };
     HistoryLimits {
         changes: of(limits.changes),
@@ -156,7 +158,9 @@ impl History {
                 last.map(|(_, revision)| oldest_within(*revision, count))
             }
         };
-        let kept = retentions.iter().map(|it| of(it).unwrap_or_default());
+        let kept = retentions
+            .iter()
+            .map(|retention| of(retention).unwrap_or_default());
         let minimum = oldest_within(seen.revision, earlier(seen.limits).changes);
         kept.fold(minimum, i64::min)
     }

@@ -93,7 +93,10 @@ pub(super) async fn apply(switches: Switches, started_ms: u64) {
                 .extend(reported.map(|status| (status.id, status.store_flags.unwrap_or_default())));
         }
         round += 1;
-        let retentions: Vec<_> = known.values().filter_map(|it| it.keep_history).collect();
+        let retentions: Vec<_> = known
+            .values()
+            .filter_map(|flags| flags.keep_history)
+            .collect();
         if let Some(seen) = &seen {
             history.sample(seen, &retentions);
         }

@@ -88,7 +88,9 @@ pub(super) async fn apply(
     let consensus = &switches.consensus;
     let count = answers.len();
     let members: Vec<NodeStatus> = answers.into_iter().flatten().collect();
-    let flags = members.iter().filter_map(|it| it.store_flags?.quota_bytes);
+    let flags = members
+        .iter()
+        .filter_map(|member| member.store_flags?.quota_bytes);
     let flags: Vec<u64> = flags.collect();
     let view = consensus.main.handle.view();
     let (Some(wanted), Some(active)) = (flags.iter().copied().max(), view.active.as_deref()) else {
@@ -117,13 +119,13 @@ pub(super) async fn apply(
     }
     let Some(target) = decide(quotas) else {
         if quotas.is_from_all && wanted != present && wanted <= quotas.largest.max(present) {
-            let advice = match is_tight(view.room().0, wanted) {
-                true => "The data and its history need more than the flag allows: raise the flag"
-                    .to_owned(),
-                false => format!(
+            let advice = if is_tight(view.room().0, wanted) {
+                "The data and its history need more than the flag allows: raise the flag".to_owned()
+            } else {
+                format!(
                     "To change the quota, run `rkv machine activate main {module} --quota-mb {}`",
                     wanted.div_ceil(1 << 20)
-                ),
+                )
             };
             warnings.log(format!(
                 "{FLAG} is {wanted}, but the store keeps its quota of {present} bytes, which the flag has not set. {advice}"
@@ -144,7 +146,9 @@ pub(super) async fn apply(
         to = target,
         "--quota-bytes has changed the quota"
     );
-    let memories = members.iter().map(|it| it.fsm.memory_available_bytes);
+    let memories = members
+        .iter()
+        .map(|member| member.fsm.memory_available_bytes);
     let safe = memories.filter_map(quota_for_memory).min();
     if let Some(safe) = safe.filter(|safe| *safe < target) {
         tracing::warn!(

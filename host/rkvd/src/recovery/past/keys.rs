@@ -21,7 +21,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 
 /// Options of `rkvd keys`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct KeysOptions {
+pub(crate) struct KeysOptions {
     /// A file of `rkv backup`
     backup: PathBuf,
     /// An empty folder for the state
@@ -34,7 +34,7 @@ pub struct KeysOptions {
 ///
 /// # Errors
 /// If the backup is damaged, or has no store.
-pub fn keys(options: &KeysOptions) -> Result<Outcome, RecoveryError> {
+pub(crate) fn keys(options: &KeysOptions) -> Result<Outcome, RecoveryError> {
     let (AnyBackup::OfRkv(file) | AnyBackup::ForEtcd(_, file)) = AnyBackup::open(&options.backup)?
     else {
         let reason = "etcd has written this file: start a node from it with `rkvd restore`, and export from that node";

@@ -36,7 +36,7 @@ impl LogInput {
         self.bytes += io::stdin().take(length).read_to_end(&mut page)? as u64;
         let entries = read_page(page.into()).map_err(|error| self.broken(&error.to_string()))?;
         let mut entries = with_times(entries, &times);
-        entries.retain(|it| it.0.log_id.index > self.last);
+        entries.retain(|(entry, _)| entry.log_id.index > self.last);
         for (entry, _) in &entries {
             if entry.log_id.index != self.last + 1 {
                 return Err(self.broken("an entry is missing"));
@@ -100,7 +100,10 @@ mod tests {
             &(0..=50),
         );
         assert_eq!(
-            timed.iter().map(|it| it.1).collect::<Vec<_>>(),
+            timed
+                .iter()
+                .map(|(_, time_ms)| *time_ms)
+                .collect::<Vec<_>>(),
             [10, 30, 30, 50]
         );
     }

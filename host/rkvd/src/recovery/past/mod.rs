@@ -12,8 +12,8 @@ mod replay;
 
 use rkv_trial::past::{Host, PastError, failed};
 
-pub use keys::{KeysOptions, keys};
-pub use replay::{ReplayOptions, replay};
+pub(crate) use keys::{KeysOptions, keys};
+pub(crate) use replay::{ReplayOptions, replay};
 
 use super::RecoveryError;
 

@@ -6,6 +6,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use indicatif::ProgressBar;
 use openraft::EntryPayload;
 use rkv_machine::{Backup, MachineHandle, Provenance, Purpose};
 use rkv_schema::Service;
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::log_input::{LogInput, Timed};
 use super::{failed, host};
-use crate::progress::Progress;
+use crate::progress;
 use crate::recovery::{Outcome, RecoveryError};
 
 /// The most entries that are applied at once.
@@ -28,7 +29,7 @@ const PURGE_BYTES: u64 = 4 << 20;
 
 /// Options of `rkvd replay`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct ReplayOptions {
+pub(crate) struct ReplayOptions {
     /// A folder with the file `base`. The log comes twice on standard input
     folder: PathBuf,
     /// Stop after this entry
@@ -72,7 +73,7 @@ impl ReplayOptions {
     }
 }
 
-/// What a first pass over the log has found.
+/// The findings of a first pass over the log.
 #[derive(Debug, Default)]
 struct Survey {
     /// The last entry of the moment, and the newest time up to there.
@@ -89,7 +90,7 @@ struct Survey {
 ///
 /// # Errors
 /// If the moment cannot be computed, or differs from what the cluster had.
-pub fn replay(options: &ReplayOptions) -> Result<Outcome, RecoveryError> {
+pub(crate) fn replay(options: &ReplayOptions) -> Result<Outcome, RecoveryError> {
     let mut out = BufWriter::new(io::stdout());
     crate::allocator::return_freed_memory()?;
     let runtime = crate::node::runtime()?;
@@ -113,7 +114,11 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
     let (first, survey) = (base.covered().index, Survey::of(options, &base)?);
     let activated =
         (options.instead.as_deref()).and_then(|bad| Correction::first_activation(&base, bad));
-    let needed = survey.snapshots.first().copied().filter(|it| *it < first);
+    let needed = survey
+        .snapshots
+        .first()
+        .copied()
+        .filter(|index| *index < first);
     let needed = needed
         .into_iter()
         .chain(activated.map(|index| index.saturating_sub(1)))
@@ -142,7 +147,7 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
         None => None,
     };
     survey
-        .apply(options, first, (&real, correction.as_mut()), out)
+        .apply(options, first, &real, correction.as_mut(), out)
         .await?;
     let (index, time_ms) = survey.last;
     let mut result = json!({ "index": index, "time_ms": time_ms, "digests": survey.digests });
@@ -167,7 +172,7 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
             super::keys::print(scratch.machines.main(), prefix.as_bytes(), out).await?
         }
         (None, Some(machine)) => {
-            print_rows(scratch, (machine, options.table.as_deref()), out).await?
+            print_rows(scratch, machine, options.table.as_deref(), out).await?
         }
         (_, None) => {}
     }
@@ -186,26 +191,21 @@ async fn run(options: &ReplayOptions, out: &mut impl Write) -> Result<Value, Rec
 
 async fn print_rows(
     scratch: &Scratch,
-    (name, table): (&str, Option<&str>),
+    name: &str,
+    table: Option<&str>,
     out: &mut impl Write,
 ) -> Result<(), RecoveryError> {
     let mut services = scratch.machines.all();
     services.retain(|machine| machine.view().has_tables());
-    let Some(machine) = services
-        .iter()
-        .find(|machine| machine.name().as_str() == name)
-    else {
-        let names: Vec<&str> = services
-            .iter()
-            .map(|machine| machine.name().as_str())
-            .collect();
+    let names: Vec<&str> = services.iter().map(|one| one.name().as_str()).collect();
+    let Some(found) = names.iter().position(|other| *other == name) else {
         let reason = format!(
             "at that time there was no service `{name}`. The services: [{}]",
             names.join(", ")
         );
         return Err(RecoveryError::NotExported(reason));
     };
-    let view = machine.map_view().await.map_err(failed)?;
+    let view = services[found].map_view().await.map_err(failed)?;
     let view = view.ok_or_else(|| failed("the service has no map"))?;
     match Service::open(view).and_then(|service| service.export(table, out)) {
         Err(rkv_schema::Error::Io(error)) => Err(error.into()),
@@ -234,13 +234,17 @@ impl Survey {
         &self,
         options: &ReplayOptions,
         first: LogIndex,
-        (real, mut correction): (&Scratch, Option<&mut Correction>),
+        real: &Scratch,
+        mut correction: Option<&mut Correction>,
         out: &mut impl Write,
     ) -> Result<(), RecoveryError> {
         let since = (options.list_since_ms, options.list_since_index);
         let only = options.exported().filter(|_| correction.is_none());
         let wanted = correction.is_some() || since != (None, None);
-        let progress = Progress::entries("replaying", self.last.0 - first, since == (None, None));
+        let progress = match since {
+            (None, None) => progress::entries("replaying", self.last.0 - first),
+            _ => ProgressBar::hidden(),
+        };
         let (mut log, mut purged_at) = (LogInput::after(first), 0);
         while let Some(mut entries) = log.next()? {
             entries.retain(|(entry, _)| entry.log_id.index <= self.last.0);
@@ -268,7 +272,7 @@ impl Survey {
                     correction.apply(plain(), &replies).await?;
                     self.take_snapshot(&correction.scratch, last).await?;
                 }
-                progress.advance(batch.len() as u64);
+                progress.inc(batch.len() as u64);
             }
             if only.is_some() && self.snapshots.is_empty() && log.bytes - purged_at > PURGE_BYTES {
                 real.purge_log().await?;
@@ -282,7 +286,7 @@ impl Survey {
         let (first, mut has_ended) = (base.covered().index, false);
         let base_ms = base
             .provenance()
-            .map_or(0, |it| it.time_ms)
+            .map_or(0, |origin| origin.time_ms)
             .min(options.until_ms);
         let mut survey = Self {
             last: (first, base.written_ms().max(base_ms)),
@@ -301,8 +305,8 @@ impl Survey {
                             survey.snapshots.insert(at);
                         }
                     }
-                    Some(Proposal::Checkpoint(it)) => {
-                        survey.digests += u64::from(it.outcomes.is_some())
+                    Some(Proposal::Checkpoint(checkpoint)) => {
+                        survey.digests += u64::from(checkpoint.outcomes.is_some());
                     }
                     _ => {}
                 }
@@ -316,9 +320,9 @@ impl Survey {
 
     /// Commands share a batch. Any other entry is alone, so that each batch has the same machines and modules throughout.
     fn batches<'a>(&self, entries: &'a [Timed]) -> impl Iterator<Item = &'a [Timed]> {
-        let is_command = |it: &Timed| {
-            matches!(it.0.payload, EntryPayload::Blank)
-                || proposal_of(&it.0)
+        let is_command = |timed: &Timed| {
+            matches!(timed.0.payload, EntryPayload::Blank)
+                || proposal_of(&timed.0)
                     .is_some_and(|proposal| proposal.addressed().1.command().is_some())
         };
         let runs = entries.chunk_by(move |left, right| {

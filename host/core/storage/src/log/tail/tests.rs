@@ -1,8 +1,5 @@
-use bytes::Bytes;
-use openraft::entry::RaftEntry;
-
 use super::*;
-use rkv_wire::{Command, Proposal};
+use crate::testing::command;
 
 /// The weight of each entry in these tests.
 const WEIGHT: u64 = 100;
@@ -12,13 +9,8 @@ fn id(term: u64, index: u64) -> LogId {
 }
 
 fn entries(term: u64, range: Range<u64>) -> Vec<Entry> {
-    let command = Proposal::Command(Command {
-        bytes: Bytes::from(vec![0; 32]),
-        ..Command::default()
-    });
-    range
-        .map(|index| Entry::new_normal(id(term, index), command.clone().into()))
-        .collect()
+    let entry = |index| command(id(term, index), 0, vec![0; 32]);
+    range.map(entry).collect()
 }
 
 /// A tail with room for `kept` entries that are on disk, after one append of `range`.

@@ -411,13 +411,8 @@ impl Trial {
         for index in first..first + count {
             self.serial += 1;
             let length = [10, 300, 9_000][self.rng.usize(..3)];
-            let command = Bytes::from(vec![self.rng.u8(..); length]);
-            let command = Proposal::Command(Command {
-                wall_ms: self.serial,
-                bytes: command,
-                ..Command::default()
-            });
-            new.push(Entry::new_normal(id(self.term, index), command.into()));
+            let bytes = vec![self.rng.u8(..); length];
+            new.push(command(id(self.term, index), self.serial, bytes));
         }
         new
     }

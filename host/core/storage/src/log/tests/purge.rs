@@ -7,19 +7,13 @@ async fn a_purge_stops_at_the_floor() {
     log.set_purge_floor(PurgeFloor::Nothing).unwrap();
     log.blocking_append(entries(1, 0..10)).await.unwrap();
     log.purge(id(1, 8)).await.unwrap();
-    assert_eq!(
-        purged_and_last(&mut log).await,
-        (Some(id(1, 8)), Some(id(1, 9)))
-    );
+    assert_ends(&mut log, id(1, 8), id(1, 9)).await;
     assert_eq!(ids(&mut log).await.len(), 10, "nothing may go yet");
 
     log.set_purge_floor(PurgeFloor::Upto(id(1, 4))).unwrap();
     assert_eq!(ids(&mut log).await[0], id(1, 5));
     let mut log = reopen(log, &backend);
-    assert_eq!(
-        purged_and_last(&mut log).await,
-        (Some(id(1, 4)), Some(id(1, 9)))
-    );
+    assert_ends(&mut log, id(1, 4), id(1, 9)).await;
     assert_eq!(
         ids(&mut log).await,
         (5..10).map(|index| id(1, index)).collect::<Vec<_>>()
@@ -43,10 +37,7 @@ async fn a_purge_beyond_the_end_empties_the_log_despite_the_floor() {
     log.purge(id(2, 5000)).await.unwrap();
     log.blocking_append(entries(2, 5001..5003)).await.unwrap();
     let mut log = reopen(log, &backend);
-    assert_eq!(
-        purged_and_last(&mut log).await,
-        (Some(id(2, 5000)), Some(id(2, 5002)))
-    );
+    assert_ends(&mut log, id(2, 5000), id(2, 5002)).await;
     assert_eq!(ids(&mut log).await, [id(2, 5001), id(2, 5002)]);
     assert_eq!(log.bytes_after(None).unwrap(), 2 * WEIGHT);
 }
@@ -72,19 +63,10 @@ async fn the_space_of_purged_entries_is_reused() {
 async fn large_entries_can_be_written_and_purged() {
     let backend = disk();
     let mut log = open(&backend);
-    let large = |index| {
-        let command = Bytes::from(vec![b'y'; 40_000]);
-        let proposal = Proposal::Command(Command {
-            wall_ms: index,
-            bytes: command,
-            ..Command::default()
-        });
-        Entry::new_normal(id(1, index), proposal.into())
-    };
     let mut most = 0;
     for index in 0..60 {
         let entry = match index % 3 {
-            0 => large(index),
+            0 => command(id(1, index), index, vec![b'y'; 40_000]),
             _ => entry(1, index),
         };
         log.blocking_append([entry]).await.unwrap();

@@ -1,11 +1,11 @@
 mod incoming;
 
+use std::fmt::Debug;
 use std::fs;
-use std::io;
 
 use super::super::format::{PREFIX_BYTES, TRAILER_BYTES};
 use super::*;
-use crate::testing::{Fault, TestFiles};
+use crate::testing::{Fault, TestFiles, meta};
 
 struct Fixture {
     dir: DataDir,
@@ -29,22 +29,9 @@ impl Fixture {
         self.store = SnapshotStore::open(&self.dir).unwrap();
     }
 
-    /// The files with this extension.
-    fn names(&self, extension: &str) -> Vec<String> {
-        let paths = self.store.folder.with_extension(extension).unwrap();
-        let names = paths
-            .iter()
-            .map(|path| path.file_name().unwrap().to_str().unwrap().into());
-        let mut names: Vec<String> = names.collect();
-        names.sort();
-        names
-    }
-}
-
-fn meta(index: u64) -> SnapshotMeta {
-    SnapshotMeta {
-        last_log_id: Some(LogId::new_term_index(1, index)),
-        ..Default::default()
+    /// The number of files with this extension.
+    fn count(&self, extension: &str) -> usize {
+        self.store.folder.with_extension(extension).unwrap().len()
     }
 }
 
@@ -58,11 +45,15 @@ fn write(store: &SnapshotStore, index: u64, chunks: &[&[u8]]) -> SnapshotFile {
 }
 
 fn content(snapshot: &SnapshotFile) -> Vec<u8> {
-    snapshot
-        .chunks()
-        .map(Result::unwrap)
-        .collect::<Vec<_>>()
-        .concat()
+    snapshot.chunks().flat_map(Result::unwrap).collect()
+}
+
+#[track_caller]
+fn assert_refused<T: Debug>(result: Result<T, StorageError>) {
+    assert!(
+        matches!(result, Err(StorageError::Refused(_))),
+        "{result:?}"
+    );
 }
 
 fn newest_index(store: &SnapshotStore) -> Option<u64> {
@@ -104,11 +95,11 @@ fn two_snapshots_are_kept_and_the_log_after_the_older_one() {
     let first = write(&fixture.store, 3, &[b"3"]);
     let floor = PurgeFloor::Upto(LogId::new_term_index(1, 2));
     assert_eq!(fixture.store.purge_floor(), floor);
-    assert_eq!(fixture.names("snap").len(), 2);
+    assert_eq!(fixture.count("snap"), 2);
 
     let second = write(&fixture.store, 3, &[b"three"]);
     assert_eq!(
-        fixture.names("snap").len(),
+        fixture.count("snap"),
         2,
         "the later of two equals replaces the earlier"
     );
@@ -182,7 +173,7 @@ fn a_damaged_snapshot_is_renamed_and_the_older_one_used() {
 
         fixture.reopen();
         assert_eq!(newest_index(&fixture.store), Some(1));
-        assert_eq!(fixture.names("bad").len(), 1);
+        assert_eq!(fixture.count("bad"), 1);
         assert_eq!(fixture.store.purge_floor(), PurgeFloor::Nothing);
         write(&fixture.store, 3, &[b"newer"]);
         assert_eq!(newest_index(&fixture.store), Some(3));
@@ -196,19 +187,10 @@ fn a_snapshot_of_a_newer_release_is_refused_and_not_changed() {
     let mut bytes = fs::read(snapshot.path()).unwrap();
     bytes[8] += 1;
     fs::write(snapshot.path(), bytes).unwrap();
-    let error = SnapshotStore::open(&fixture.dir).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            StorageError::NewerFormat {
-                found: 4,
-                known: 3,
-                ..
-            }
-        ),
-        "{error}"
-    );
-    assert_eq!(fixture.names("snap").len(), 1);
+    let error = SnapshotStore::open(&fixture.dir).unwrap_err().to_string();
+    let expected = "has format 4, and this rkvd reads formats up to 3";
+    assert!(error.contains(expected), "{error}");
+    assert_eq!(fixture.count("snap"), 1);
 }
 
 #[test]
@@ -216,20 +198,20 @@ fn an_unfinished_snapshot_is_deleted() {
     let mut fixture = Fixture::new();
     let mut writer = fixture.store.begin(meta(1), Vec::new()).unwrap();
     writer.write_chunk(b"half").unwrap();
-    assert_eq!(fixture.names("tmp").len(), 1);
+    assert_eq!(fixture.count("tmp"), 1);
     drop(writer);
-    assert!(fixture.names("tmp").is_empty());
+    assert_eq!(fixture.count("tmp"), 0);
 
-    fs::write(
-        fixture
-            .dir
-            .snapshots()
-            .join(format!("{0:020}-{0:020}.7.tmp", 1)),
-        b"unfinished",
-    )
-    .unwrap();
+    // A start also deletes the file of a previous state, which formats 1 and 2 have.
+    for name in [
+        format!("{0:020}-{0:020}.7.tmp", 1),
+        format!("{:020}.previous", 5),
+    ] {
+        fs::write(fixture.store.path().join(name), "left").unwrap();
+    }
+    assert_eq!((fixture.count("tmp"), fixture.count("previous")), (1, 1));
     fixture.reopen();
-    assert!(fixture.names("tmp").is_empty());
+    assert_eq!((fixture.count("tmp"), fixture.count("previous")), (0, 0));
     assert!(fixture.store.newest_good().unwrap().is_none());
 }
 
@@ -248,10 +230,7 @@ fn a_full_disk_does_not_affect_the_older_snapshot() {
         });
         files.repair();
         let error = written.unwrap_err();
-        let StorageError::Io { source, .. } = &error else {
-            panic!("{error}")
-        };
-        assert_eq!(source.kind(), io::ErrorKind::StorageFull);
+        assert!(error.is_out_of_space(), "{error}");
         assert_eq!(newest_index(&store), Some(1), "after {calls} calls");
         assert!(store.folder.with_extension("tmp").unwrap().is_empty());
     }
@@ -261,15 +240,9 @@ fn a_full_disk_does_not_affect_the_older_snapshot() {
 fn an_empty_or_too_large_chunk_is_refused() {
     let fixture = Fixture::new();
     let mut writer = fixture.store.begin(meta(1), Vec::new()).unwrap();
-    assert!(matches!(
-        writer.write_chunk(b""),
-        Err(StorageError::Refused(_))
-    ));
+    assert_refused(writer.write_chunk(b""));
     let long = vec![0; crate::MAX_CHUNK_BYTES + 1];
-    assert!(matches!(
-        writer.write_chunk(&long),
-        Err(StorageError::Refused(_))
-    ));
+    assert_refused(writer.write_chunk(&long));
     writer.write_chunk(&long[1..]).unwrap();
     assert_eq!(content(&writer.finish().unwrap()), &long[1..]);
 }
@@ -277,7 +250,7 @@ fn an_empty_or_too_large_chunk_is_refused() {
 #[test]
 fn a_writer_can_go_back_to_an_earlier_chunk() {
     let (fixture, other) = (Fixture::new(), Fixture::new());
-    let mut writer = fixture.store.begin(meta(9), Vec::new()).unwrap();
+    let mut writer = fixture.store.begin(meta(9), b"head".to_vec()).unwrap();
     writer.write_chunk(b"kept").unwrap();
     let position = writer.position();
     writer.write_chunk(&[7; 5_000]).unwrap();
@@ -285,21 +258,6 @@ fn a_writer_can_go_back_to_an_earlier_chunk() {
     writer.write_chunk(b" too").unwrap();
     let file = writer.finish().unwrap();
     file.verify_checksum(drop).unwrap();
-    let mut straight = other.store.begin(meta(9), Vec::new()).unwrap();
-    straight.write_chunk(b"kept").unwrap();
-    straight.write_chunk(b" too").unwrap();
-    assert_eq!(file.id(), straight.finish().unwrap().id());
-}
-
-#[test]
-fn the_file_of_a_previous_state_is_deleted_at_the_start() {
-    let mut fixture = Fixture::new();
-    fs::write(
-        fixture.store.path().join("00000000000000000005.previous"),
-        "state",
-    )
-    .unwrap();
-    assert_eq!(fixture.names("previous").len(), 1);
-    fixture.reopen();
-    assert!(fixture.names("previous").is_empty());
+    let straight = write(&other.store, 9, &[b"kept", b" too"]);
+    assert_eq!(file.id(), straight.id());
 }

@@ -41,8 +41,8 @@ fn a_transfer_resumes_after_a_restart_of_the_receiver() {
     receiver.store.discard(&received).unwrap();
     assert_eq!(content(&kept), content(&sent));
     assert_eq!(newest_index(&receiver.store), Some(9));
-    assert!(receiver.names("partial").is_empty());
-    assert!(receiver.names("received").is_empty());
+    assert_eq!(receiver.count("partial"), 0);
+    assert_eq!(receiver.count("received"), 0);
 }
 
 #[test]
@@ -53,16 +53,13 @@ fn an_incomplete_or_wrong_transfer_is_refused() {
 
     let mut incoming = receiver.store.incoming(sent.id()).unwrap();
     send(&sent, &mut incoming, 100, 500);
-    assert!(matches!(incoming.finish(), Err(StorageError::Refused(_))));
+    assert_refused(incoming.finish());
 
     let mut incoming = receiver.store.incoming(sent.id()).unwrap();
     assert_eq!(incoming.offset(), 500, "what arrived stays");
     incoming.write_at_end(&[7; 100]).unwrap();
     send(&sent, &mut incoming, 100, 10_000);
-    assert!(matches!(
-        incoming.write_at_end(b"x"),
-        Err(StorageError::Refused(_))
-    ));
+    assert_refused(incoming.write_at_end(b"x"));
     assert!(matches!(
         incoming.finish(),
         Err(StorageError::Damaged { .. })
@@ -79,18 +76,13 @@ fn an_incomplete_or_wrong_transfer_is_refused() {
 fn a_later_transfer_takes_over() {
     let sender = Fixture::new();
     let receiver = Fixture::new();
-    let (old, new) = (
-        write(&sender.store, 1, &[b"1"]),
-        write(&sender.store, 2, &[b"2"]),
-    );
+    let old = write(&sender.store, 1, &[b"1"]);
+    let new = write(&sender.store, 2, &[b"2"]);
     let mut first = receiver.store.incoming(old.id()).unwrap();
     send(&old, &mut first, 10, 10);
     let mut second = receiver.store.incoming(new.id()).unwrap();
-    assert_eq!(receiver.names("partial").len(), 1);
-    assert!(matches!(
-        first.write_at_end(b"x"),
-        Err(StorageError::Refused(_))
-    ));
+    assert_eq!(receiver.count("partial"), 1);
+    assert_refused(first.write_at_end(b"x"));
     send(&new, &mut second, 10, 10_000);
     receiver.store.keep(second.finish().unwrap()).unwrap();
     assert_eq!(newest_index(&receiver.store), Some(2));
@@ -117,7 +109,7 @@ fn a_repair_can_install_an_older_snapshot() {
             let newest = fixture.store.newest_good().unwrap().unwrap();
             assert_eq!(newest.id(), good.id(), "{index}");
             assert_eq!(fixture.store.indexes(), [index]);
-            assert_eq!(fixture.names("snap").len(), 1);
+            assert_eq!(fixture.count("snap"), 1);
             fixture.reopen();
         }
     }
@@ -153,6 +145,6 @@ fn a_snapshot_that_was_started_before_a_repair_fails() {
     let error = begun.finish().unwrap_err();
     assert!(matches!(error, StorageError::Superseded), "{error}");
     assert_eq!(fixture.store.indexes(), [5]);
-    assert!(fixture.names("tmp").is_empty());
+    assert_eq!(fixture.count("tmp"), 0);
     write(&fixture.store, 9, &[b"repaired"]);
 }

@@ -9,8 +9,9 @@ use clap::Parser;
 use rkv_kv_api::answer::Kind;
 use rkv_kv_api::{Answer, Command, Message, PROTOCOL, Query};
 use rkv_raft::{ClientCommand, ProposeError};
-use rkvd::cli::Flags;
-use rkvd::node::Node;
+
+use super::Node;
+use crate::cli::Flags;
 
 const LOOPBACK: &str = "127.0.0.1:0";
 
@@ -39,7 +40,7 @@ async fn propose(
         protocol: protocol.map(str::to_owned),
         ..ClientCommand::default()
     };
-    node.consensus().main.commands.propose(command).await
+    node.consensus.main.commands.propose(command).await
 }
 
 async fn set(node: &Node, key: &str) -> Result<Bytes, ProposeError> {
@@ -48,7 +49,7 @@ async fn set(node: &Node, key: &str) -> Result<Bytes, ProposeError> {
 
 async fn exists(node: &Node, key: &str) -> bool {
     let query = Query::get(key).encode_to_vec().into();
-    let answer = node.consensus().main.reads.linearizable(None, query).await;
+    let answer = node.consensus.main.reads.linearizable(None, query).await;
     let answer = answer.expect("a quorum answers");
     match Answer::decode(answer).expect("an answer of the store").kind {
         Some(Kind::Range(range)) => range.kvs.iter().any(|kv| kv.value == b"x"),
@@ -76,10 +77,10 @@ async fn write_until(
 async fn a_follower_forwards_a_write_once_and_its_outcome_is_exact() {
     let dir = tempfile::tempdir().expect("a folder");
     let first = start(1, dir.path(), Vec::new()).await;
-    let addr = first.consensus().node.local.http_addr.clone();
+    let addr = first.consensus.node.local.http_addr.clone();
     let second = start(2, dir.path(), vec![addr]).await;
 
-    let leader = second.consensus().node.expect_leader();
+    let leader = second.consensus.node.expect_leader();
     assert!(
         matches!(leader, Err(ProposeError::NotLeader { id: 1, .. })),
         "{leader:?}"
@@ -105,7 +106,7 @@ async fn a_follower_forwards_a_write_once_and_its_outcome_is_exact() {
     let transfer = async {
         for (leader, target) in [(&first, 2), (&second, 1), (&first, 2)] {
             tokio::time::sleep(Duration::from_millis(300)).await;
-            let transferred = leader.consensus().leadership.transfer_to(target).await;
+            let transferred = leader.consensus.leadership.transfer_to(target).await;
             transferred.expect("the other node can lead");
         }
         tokio::time::sleep(Duration::from_millis(300)).await;

@@ -1,11 +1,10 @@
 //! Snapshots: one form, for both languages.
 
-use rkv_guest_tools::Language;
+use rkv_guest_tools::{Language, counter};
 use rkv_types::Description;
 
-use crate::subject::{
-    apply, ask, for_each_counter, load, on_guest_stack, restore, snapshot, start,
-};
+use super::{apply, ask, for_each_counter};
+use crate::kit::{load, on_guest_stack, restore, snapshot, start};
 
 const SOME: [&str; 4] = ["add b -2", "add a 1", "add c 30", "add a 9"];
 const SAVED: &[u8] = b"3\na 10\nb -2\nc 30\n";
@@ -13,11 +12,10 @@ const SAVED: &[u8] = b"3\na 10\nb -2\nc 30\n";
 #[test]
 #[ignore = "needs the tools for C and Python"]
 fn a_snapshot_is_the_same_however_it_is_cut_and_restores_however_it_is_cut() {
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        apply(&mut instance, &SOME);
+    for_each_counter(|module, instance| {
+        apply(instance, &SOME);
         for chunk_bytes in [0, 1, 3, 1 << 20] {
-            assert_eq!(snapshot(&mut instance, chunk_bytes), SAVED);
+            assert_eq!(snapshot(instance, chunk_bytes), SAVED);
         }
         for chunk_bytes in [1, 2, 7, 1 << 20] {
             let mut other = start(module);
@@ -32,12 +30,11 @@ fn a_snapshot_is_the_same_however_it_is_cut_and_restores_however_it_is_cut() {
 #[test]
 #[ignore = "needs the tools for C and Python"]
 fn a_snapshot_is_of_the_moment_in_which_it_was_opened() {
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        apply(&mut instance, &SOME);
+    for_each_counter(|_, instance| {
+        apply(instance, &SOME);
         let frozen = instance.open_snapshot().expect("opens");
         let mut bytes = instance.read_snapshot(&frozen, 4).expect("reads");
-        apply(&mut instance, &["remove c", "add a 1", "add d 1"]);
+        apply(instance, &["remove c", "add a 1", "add d 1"]);
         for _ in 0..SAVED.len() {
             bytes.extend(instance.read_snapshot(&frozen, 4).expect("reads"));
         }
@@ -48,7 +45,7 @@ fn a_snapshot_is_of_the_moment_in_which_it_was_opened() {
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn what_is_no_snapshot_is_refused_and_the_state_stays() {
+fn a_malformed_snapshot_is_refused_and_the_state_stays() {
     let long = [b"1\n", "x".repeat(10_000).as_bytes()].concat();
     let mut cases: Vec<&[u8]> = vec![
         b"",
@@ -74,13 +71,12 @@ fn what_is_no_snapshot_is_refused_and_the_state_stays() {
         b"1 1\n",
     ];
     cases.push(&long);
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        apply(&mut instance, &SOME);
+    for_each_counter(|module, instance| {
+        apply(instance, &SOME);
         let own = module.description();
         for bytes in &cases {
             for chunk_bytes in [1, 1 << 20] {
-                let refused = restore(&mut instance, own, bytes, chunk_bytes);
+                let refused = restore(instance, own, bytes, chunk_bytes);
                 assert_eq!(refused, Err(4), "{:?}", String::from_utf8_lossy(bytes));
             }
         }
@@ -93,17 +89,17 @@ fn what_is_no_snapshot_is_refused_and_the_state_stays() {
             ..own.clone()
         };
         for foreign in [other_name, other_schema] {
-            assert_eq!(restore(&mut instance, &foreign, SAVED, 5), Err(5));
-            assert_eq!(restore(&mut instance, &foreign, b"", 5), Err(5));
+            assert_eq!(restore(instance, &foreign, SAVED, 5), Err(5));
+            assert_eq!(restore(instance, &foreign, b"", 5), Err(5));
         }
-        assert_eq!(snapshot(&mut instance, 1 << 20), SAVED);
+        assert_eq!(snapshot(instance, 1 << 20), SAVED);
     });
 }
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
 fn one_language_takes_over_the_state_of_the_other() {
-    let (c, python) = (load(Language::C), load(Language::Python));
+    let [c, python] = [Language::C, Language::Python].map(|language| load(&counter(language)));
     for (from, to) in [(&c, &python), (&python, &c)] {
         on_guest_stack(|| {
             let mut old = start(from);

@@ -1,25 +1,41 @@
 //! Commands and queries.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
-use rkv_guest_tools::Language;
+use rkv_guest_tools::{Language, counter};
 use rkv_wasm::Outcome;
 
-use crate::model::{Expected, Model};
-use crate::subject::{
-    apply, ask, for_each_counter, load, on_guest_stack, restore, snapshot, start,
-};
+use super::{apply, ask, for_each_counter};
+use crate::kit::{load, on_guest_stack, restore, snapshot, start};
 
-/// Always the same numbers.
-struct Numbers(u64);
+/// The result of a command: the response and the event's key and data, or the code of its refusal.
+type Expected = Result<(String, String, String), u32>;
 
-impl Numbers {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
+/// The documented behaviour of the counters.
+#[derive(Debug, Default)]
+struct Model(BTreeMap<String, i64>);
+
+impl Model {
+    fn add(&mut self, name: &str, amount: i64) -> Expected {
+        let before = self.0.get(name).copied().unwrap_or(0);
+        let value = before.checked_add(amount).ok_or(11_u32)?;
+        self.0.insert(name.to_owned(), value);
+        Ok((value.to_string(), name.to_owned(), value.to_string()))
+    }
+
+    fn remove(&mut self, name: &str) -> Expected {
+        let value = self.0.remove(name).ok_or(10_u32)?;
+        Ok((value.to_string(), name.to_owned(), String::new()))
+    }
+
+    fn list(&self) -> String {
+        let line = |(name, value)| format!("{name} {value}\n");
+        self.0.iter().map(line).collect()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        format!("{}\n{}", self.0.len(), self.list()).into_bytes()
     }
 }
 
@@ -40,21 +56,20 @@ fn seen(outcome: Outcome) -> Expected {
 #[test]
 #[ignore = "needs the tools for C and Python"]
 fn random_histories_in_batches_of_any_size_do_what_the_model_does() {
-    for_each_counter(|module| {
-        let mut numbers = Numbers(1);
-        let mut instance = start(module);
+    for_each_counter(|_, instance| {
+        let mut rng = fastrand::Rng::with_seed(1);
         let mut model = Model::default();
         for _ in 0..60 {
             let mut batch = Vec::new();
             let mut expected = Vec::new();
-            for _ in 0..numbers.below(20) {
-                let name = format!("counter-{}", numbers.below(30));
-                let amount = match numbers.below(10) {
+            for _ in 0..rng.u8(..20) {
+                let name = format!("counter-{}", rng.u8(..30));
+                let amount = match rng.u8(..10) {
                     0 => i64::MAX,
                     1 => i64::MIN,
-                    _ => i64::try_from(numbers.below(2_000)).expect("small") - 1_000,
+                    _ => rng.i64(-1_000..1_000),
                 };
-                if numbers.below(5) == 0 {
+                if rng.u8(..5) == 0 {
                     batch.push(format!("remove {name}"));
                     expected.push(model.remove(&name));
                 } else {
@@ -62,70 +77,68 @@ fn random_histories_in_batches_of_any_size_do_what_the_model_does() {
                     expected.push(model.add(&name, amount));
                 }
             }
-            let got: Vec<_> = apply(&mut instance, &batch).into_iter().map(seen).collect();
+            let got: Vec<_> = apply(instance, &batch).into_iter().map(seen).collect();
             assert_eq!(got, expected, "{batch:?}");
         }
-        assert_eq!(ask(&mut instance, "list"), Ok(model.list()));
-        assert_eq!(snapshot(&mut instance, 1 << 20), model.snapshot());
+        assert_eq!(ask(instance, "list"), Ok(model.list()));
+        assert_eq!(snapshot(instance, 1 << 20), model.snapshot());
     });
 }
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
-fn what_is_no_command_is_refused_and_changes_nothing() {
+fn a_malformed_command_is_refused_and_changes_nothing() {
     let long = format!("add {} 1", "n".repeat(65));
-    let cases: [(&[u8], u32); 25] = [
-        (b"\n", 1),
-        (b" ", 1),
-        (b"add", 1),
-        (b"add a", 1),
-        (b"add a 1 ", 1),
-        (b"add  a 1", 1),
-        (b" add a 1", 1),
-        (b"add a 1\n\n", 1),
-        (b"ADD a 1", 1),
-        (b"add a b 1", 1),
-        (b"add a +1", 1),
-        (b"add a 1.0", 1),
-        (b"add a 1_0", 1),
-        (b"add a -", 1),
-        (b"add a --1", 1),
-        (b"add a 9223372036854775808", 1),
-        (b"add a -9223372036854775809", 1),
-        (b"add a 00000000000000000001", 1),
-        (b"add a\0 1", 1),
-        (b"add \xc3\xa9 1", 1),
-        (b"add \xff\xfe 1", 1),
-        (long.as_bytes(), 1),
-        (b"remove", 1),
-        (b"remove a b", 1),
-        (b"remove a", 10),
+    let malformed: [&[u8]; 24] = [
+        b"\n",
+        b" ",
+        b"add",
+        b"add a",
+        b"add a 1 ",
+        b"add  a 1",
+        b" add a 1",
+        b"add a 1\n\n",
+        b"ADD a 1",
+        b"add a b 1",
+        b"add a +1",
+        b"add a 1.0",
+        b"add a 1_0",
+        b"add a -",
+        b"add a --1",
+        b"add a 9223372036854775808",
+        b"add a -9223372036854775809",
+        b"add a 00000000000000000001",
+        b"add a\0 1",
+        b"add \xc3\xa9 1",
+        b"add \xff\xfe 1",
+        long.as_bytes(),
+        b"remove",
+        b"remove a b",
     ];
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        for (command, code) in cases {
-            let outcome = apply(&mut instance, &[command]).remove(0);
+    for_each_counter(|_, instance| {
+        let cases = malformed.map(|command| (command, 1)).into_iter();
+        for (command, code) in cases.chain([(&b"remove a"[..], 10)]) {
+            let outcome = apply(instance, &[command]).remove(0);
             let failure = outcome.response.expect_err("is refused");
             assert_eq!(failure.code, code, "{command:?}: {}", failure.message);
         }
-        assert_eq!(ask(&mut instance, "list"), Ok(String::new()));
-        assert!(apply::<&[u8]>(&mut instance, &[]).is_empty());
+        assert_eq!(ask(instance, "list"), Ok(String::new()));
+        assert!(apply::<&[u8]>(instance, &[]).is_empty());
     });
 }
 
 #[test]
 #[ignore = "needs the tools for C and Python"]
 fn a_tick_is_accepted_and_changes_nothing() {
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        apply(&mut instance, &["add a 1"]);
-        let before = snapshot(&mut instance, 1 << 20);
+    for_each_counter(|_, instance| {
+        apply(instance, &["add a 1"]);
+        let before = snapshot(instance, 1 << 20);
         let nothing = Outcome {
             response: Ok(Vec::new()),
             events: Vec::new(),
         };
-        assert_eq!(apply(&mut instance, &[""]), [nothing]);
-        assert_eq!(snapshot(&mut instance, 1 << 20), before);
+        assert_eq!(apply(instance, &[""]), [nothing]);
+        assert_eq!(snapshot(instance, 1 << 20), before);
         assert_eq!(instance.wake_ms(), None);
     });
 }
@@ -133,8 +146,8 @@ fn a_tick_is_accepted_and_changes_nothing() {
 #[test]
 #[ignore = "needs the tools for C and Python"]
 fn values_go_to_the_ends_of_64_bits_and_not_beyond() {
-    let longest = "n".repeat(64);
-    let mut cases: Vec<(String, Result<&str, u32>)> = [
+    let longest = format!("add {} 5", "n".repeat(64));
+    let cases = [
         ("add up 9223372036854775807", Ok("9223372036854775807")),
         ("add up 0", Ok("9223372036854775807")),
         ("add up 1", Err(11)),
@@ -144,23 +157,16 @@ fn values_go_to_the_ends_of_64_bits_and_not_beyond() {
         ("add down 9223372036854775807", Ok("-1")),
         ("add down 0001\n", Ok("0")),
         ("add !~ -0", Ok("0")),
-    ]
-    .map(|(command, expected)| (command.to_owned(), expected))
-    .into();
-    cases.push((format!("add {longest} 5"), Ok("5")));
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        for (command, expected) in &cases {
-            let applied = seen(apply(&mut instance, &[command]).remove(0));
+        (&*longest, Ok("5")),
+    ];
+    for_each_counter(|_, instance| {
+        for (command, expected) in cases {
+            let applied = seen(apply(instance, &[command]).remove(0));
             let response = applied.map(|(response, ..)| response);
-            assert_eq!(
-                response.as_deref().map_err(|code| *code),
-                *expected,
-                "{command}"
-            );
+            assert_eq!(response, expected.map(str::to_owned), "{command}");
         }
         assert_eq!(
-            ask(&mut instance, "get up").as_deref(),
+            ask(instance, "get up").as_deref(),
             Ok("9223372036854775806")
         );
     });
@@ -170,25 +176,21 @@ fn values_go_to_the_ends_of_64_bits_and_not_beyond() {
 #[ignore = "needs the tools for C and Python"]
 fn lists_come_in_pages_of_a_thousand() {
     let commands: Vec<_> = (0..1_500).map(|n| format!("add c{n:04} {n}")).collect();
-    for_each_counter(|module| {
-        let mut instance = start(module);
-        apply(&mut instance, &commands);
-        let first = ask(&mut instance, "list").expect("a page");
+    for_each_counter(|_, instance| {
+        apply(instance, &commands);
+        let first = ask(instance, "list").expect("a page");
         assert_eq!(first.lines().count(), 1_000);
         assert!(first.ends_with("c0999 999\n"), "{first}");
-        let second = ask(&mut instance, "list c0999").expect("a page");
+        let second = ask(instance, "list c0999").expect("a page");
         assert_eq!(second.lines().next(), Some("c1000 1000"));
         assert_eq!(second.lines().count(), 500);
-        assert_eq!(
-            ask(&mut instance, "list c1498x").as_deref(),
-            Ok("c1499 1499\n")
-        );
-        assert_eq!(ask(&mut instance, "list z").as_deref(), Ok(""));
+        assert_eq!(ask(instance, "list c1498x").as_deref(), Ok("c1499 1499\n"));
+        assert_eq!(ask(instance, "list z").as_deref(), Ok(""));
 
-        assert_eq!(ask(&mut instance, "get c1499\n").as_deref(), Ok("1499"));
-        assert_eq!(ask(&mut instance, "get missing"), Err(10));
+        assert_eq!(ask(instance, "get c1499\n").as_deref(), Ok("1499"));
+        assert_eq!(ask(instance, "get missing"), Err(10));
         for malformed in ["", "get", "get ", "get a b", "list a b", "LIST"] {
-            assert_eq!(ask(&mut instance, malformed), Err(1), "{malformed:?}");
+            assert_eq!(ask(instance, malformed), Err(1), "{malformed:?}");
         }
     });
 }
@@ -201,7 +203,7 @@ fn is_accepted(outcome: &Outcome) -> bool {
 #[ignore = "needs the tools for C and Python"]
 fn there_is_a_bound_to_the_number_of_counters() {
     // In C alone: that it takes Python some seconds teaches nothing.
-    let module = load(Language::C);
+    let module = load(&counter(Language::C));
     on_guest_stack(|| {
         let mut instance = start(&module);
         for thousands in 0..65 {
@@ -216,10 +218,8 @@ fn there_is_a_bound_to_the_number_of_counters() {
         let last = outcomes.pop().expect("a result");
         assert!(outcomes.iter().all(is_accepted));
         assert_eq!(seen(last), Err(12));
-        assert_eq!(
-            seen(apply(&mut instance, &["add c0 1"]).remove(0)).map(|seen| seen.0),
-            Ok("2".to_owned())
-        );
+        let existing = apply(&mut instance, &["add c0 1"]).remove(0);
+        assert_eq!(seen(existing).expect("is accepted").0, "2");
     });
 }
 
@@ -227,7 +227,7 @@ fn there_is_a_bound_to_the_number_of_counters() {
 #[ignore = "needs the tools for C and Python"]
 fn memory_stays_as_it_is_over_a_hundred_thousand_commands() {
     for (language, rounds) in [(Language::C, 100), (Language::Python, 20)] {
-        let module = load(language);
+        let module = load(&counter(language));
         on_guest_stack(|| {
             let mut instance = start(&module);
             // Changes, removals and refusals, of all sizes; and no counters at the end of a round.

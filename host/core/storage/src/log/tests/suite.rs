@@ -11,8 +11,10 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftSnapshotBuilder};
-use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore};
 use rkv_wire::{LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig};
+
+use super::with_tail;
+use crate::{DataDir, Database, LogFile, LogLimits, LogStore};
 
 type SuiteError = openraft::StorageError<TypeConfig>;
 type Snapshot = SnapshotOf<TypeConfig, ()>;
@@ -78,11 +80,6 @@ impl RaftStateMachine<TypeConfig> for LastApplied {
     }
 }
 
-fn open(dir: &DataDir, limits: LogLimits) -> LogStore {
-    let database = Database::open(dir.database()).unwrap();
-    LogStore::open(LogFile::open(dir, &database).unwrap(), limits).unwrap()
-}
-
 /// Makes logs with the given memory limits, each in a directory of its own.
 struct Builder(LogLimits);
 
@@ -92,7 +89,8 @@ impl StoreBuilder<TypeConfig, LogStore, LastApplied, (tempfile::TempDir, DataDir
     ) -> Result<((tempfile::TempDir, DataDir), LogStore, LastApplied), SuiteError> {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::open(temp.path()).unwrap();
-        let log = open(&dir, self.0);
+        let database = Database::open(dir.database()).unwrap();
+        let log = LogStore::open(LogFile::open(&dir, &database).unwrap(), self.0).unwrap();
         Ok(((temp, dir), log, LastApplied::default()))
     }
 }
@@ -105,9 +103,5 @@ async fn the_log_store_passes_the_suite_from_memory() {
 /// With no entries cached in memory, every durable entry is read back from the file.
 #[tokio::test]
 async fn the_log_store_passes_the_suite_from_disk() {
-    let limits = LogLimits {
-        tail_bytes: 0,
-        ..LogLimits::DEFAULT
-    };
-    Suite::test_all(Builder(limits)).await.unwrap();
+    Suite::test_all(Builder(with_tail(0))).await.unwrap();
 }
