@@ -17,6 +17,9 @@ source hack/lib/containers.sh
 source hack/lib/tested.sh
 
 readonly WAIT_SECONDS=60
+# Optimising the first two takes a quarter of the first build, and a cluster for trying things out does not need it. The others
+# depend on rkv-raft, so the tests, which do need it, compile them again anyway.
+readonly SLOW_TO_OPTIMISE=(rkv-raft rkv-server rkv-backup rkv-status rkv-switch)
 started=()
 declare -A pids
 
@@ -73,7 +76,11 @@ EOF
 # build [OPTION OF CARGO...]
 build() {
     hack/setup.sh
-    cargo build "${without_tests[@]}" --bin rkvd "$@"
+    local crate unoptimised=()
+    for crate in "${SLOW_TO_OPTIMISE[@]}"; do
+        unoptimised+=(--config "profile.dev.package.$crate.opt-level=0")
+    done
+    cargo build "${without_tests[@]}" "${unoptimised[@]}" --bin rkvd "$@"
     rkvd=$target/debug/rkvd
 }
 
