@@ -34,6 +34,7 @@ impl Peers {
     pub(super) fn admit(&self, member: Option<NodeId>) -> Result<PeerSlot, usize> {
         let limit = member.map_or(MAX_OF_UNKNOWN, |_| MAX_OF_MEMBER);
         let mut slots = self.slots.lock();
+        slots.retain(|_, free| Arc::strong_count(free) > 1);
         let free = slots
             .entry(member)
             .or_insert_with(|| Semaphore::new(limit).into());

@@ -26,9 +26,13 @@ impl FromStr for Network {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const FORM: &str = "write an IP address, or a network such as 10.0.0.0/8";
-        let one_address = text.parse::<IpAddr>().map(IpNet::from);
-        let network = one_address.or_else(|_| text.parse());
-        network.map(Self).map_err(|_| FORM)
+        // ipnet's own parser accepts leading zeros, which other programs read as octal.
+        let (address, prefix) = text.split_once('/').unzip();
+        let address: IpAddr = address.unwrap_or(text).parse().map_err(|_| FORM)?;
+        let network = prefix.map_or(Some(address.into()), |prefix| {
+            IpNet::new(address, prefix.parse().ok()?).ok()
+        });
+        network.map(Self).ok_or(FORM)
     }
 }
 
@@ -52,7 +56,7 @@ mod tests {
             let found = parsed.contains(address.parse().unwrap());
             assert_eq!(found, is_inside, "{address} in {network}");
         }
-        for wrong in ["", "proxy", "10.0.0.0/", "10.0.0.0/33"] {
+        for wrong in ["", "proxy", "10.0.0.0/", "10.0.0.0/33", "010.0.0.0/8"] {
             assert!(wrong.parse::<Network>().is_err(), "{wrong}");
         }
     }

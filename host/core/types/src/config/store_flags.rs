@@ -37,7 +37,7 @@ impl FromStr for Retention {
             Ok(0) => Ok(Self::All),
             Ok(count) => Ok(Self::Revisions(count)),
             Err(_) if text == "all" => Ok(Self::All),
-            Err(_) => match milliseconds(text).ok_or(VALID)? {
+            Err(_) => match rounded_up(text).ok_or(VALID)? {
                 0 => Ok(Self::All),
                 ms => Ok(Self::Millis(ms)),
             },
@@ -45,10 +45,36 @@ impl FromStr for Retention {
     }
 }
 
-/// Reads a duration such as `1m30s`, and rounds it up.
-pub fn milliseconds(duration: &str) -> Option<u64> {
+fn rounded_up(duration: &str) -> Option<u64> {
     let nanoseconds = humantime::parse_duration(duration).ok()?.as_nanos();
     nanoseconds.div_ceil(1_000_000).try_into().ok()
+}
+
+/// Reads a duration in Go's syntax, such as `1m30s`, and rounds it up. humantime refuses etcd's `.5s`, and reads `30M` as months.
+pub fn milliseconds(mut text: &str) -> Option<u64> {
+    if text == "0" {
+        return Some(0);
+    }
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let mut sum = 0.0_f64;
+    loop {
+        let (number, rest) = text.split_at(text.find(|c| !is_numeric(c))?);
+        let (unit, rest) = rest.split_at(rest.find(is_numeric).unwrap_or(rest.len()));
+        let factor = match unit {
+            "ns" => 1e-6,
+            "us" | "µs" => 1e-3,
+            "ms" => 1.0,
+            "s" => 1e3,
+            "m" => 60e3,
+            "h" => 3_600e3,
+            _ => return None,
+        };
+        sum += number.parse::<f64>().ok()? * factor;
+        if rest.is_empty() {
+            return Some(sum.ceil() as u64);
+        }
+        text = rest;
+    }
 }
 
 #[cfg(test)]
