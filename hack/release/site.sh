@@ -31,7 +31,7 @@ MDBOOK_LOG=warn mdbook build "$work" --dest-dir "$out"
 export CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-${CARGO_TARGET_DIR:-target}}
 doc=(cargo doc --quiet --locked --no-deps --lib --all-features --target-dir "$work/target")
 "${doc[@]}" -p rkv-fsm-sdk
-"${doc[@]}" -p rkv-tables -p rkv-client
+"${doc[@]}" -p rkv-tables -p rkv-api -p rkv-client
 cp -r "$work/target/doc"/* "$out/api"
 # rustdoc copies comments of std and of tracing, with links that work only in the documentation of those crates.
 find "$out/api" -name '*.html' -exec sed -i -E \

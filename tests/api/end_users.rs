@@ -326,7 +326,7 @@ async fn an_allowed_origin_opens_only_functions_and_goes_with_its_machine() {
 async fn an_idle_stream_ends_with_its_origin_or_its_key() {
     let (cluster, issuer) = start(1).await;
     let (node, addr) = (cluster.client(1), cluster.http_addr(1));
-    let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
+    let http = rkv_tests::http_builder().timeout(TIMEOUT);
     let http = http.build().expect("a client");
     let open = async |name: &str, value: &str| {
         let url = format!("http://{addr}/machines/notes/queries/me?watch=true");

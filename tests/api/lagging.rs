@@ -124,7 +124,7 @@ async fn a_stream_begins_with_its_right_and_ends_with_its_token() {
     let role = "/users/alice/roles/root";
     root.send(Method::DELETE, role, "").await.expect(200);
     alice.get("/keys").await.expect(403);
-    let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
+    let http = rkv_tests::http_builder().timeout(TIMEOUT);
     let http = http.build().expect("a client");
     let open = async |path| {
         let request = http.get(format!("{}{path}", late.base()));

@@ -5,6 +5,8 @@ use std::process::Command;
 
 use rkv_tests::{Cluster, require_program, run_program};
 
+use crate::users::{log_in, secured};
+
 #[tokio::test]
 #[ignore = "needs schemathesis"]
 async fn schemathesis_finds_no_difference_from_the_description() {
@@ -16,4 +18,16 @@ async fn schemathesis_finds_no_difference_from_the_description() {
         .arg(cluster.node(1).spec().http_addr.to_string())
         .args(["--max-examples", "10", "--seed", "1"]);
     run_program(schemathesis).await;
+}
+
+#[tokio::test]
+#[ignore = "needs generators of clients from PyPI and npm"]
+async fn generated_clients_in_python_and_typescript_use_the_store_with_a_token() {
+    let cluster = secured().await;
+    let node = cluster.client(2);
+    let root = log_in(&node, "root").await;
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/api/generated.sh"));
+    script.arg(cluster.node(2).spec().http_addr.to_string());
+    script.arg(root.header.trim_start_matches("Bearer "));
+    run_program(script).await;
 }

@@ -106,6 +106,6 @@ async fn other_errors_have_no_remedy_and_the_field_is_documented() {
     assert_eq!(conflict.get("remedy"), None);
 
     let document: Value = client.get_json("/openapi.json").await;
-    let remedy = &document["components"]["schemas"]["Problem"]["properties"]["remedy"];
+    let remedy = &document["components"]["schemas"]["Remedy"];
     assert_eq!(remedy["required"], json!(["reason", "actions"]));
 }

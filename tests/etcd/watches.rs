@@ -65,10 +65,7 @@ impl Watches {
 async fn write(node: &Client, prefixes: usize, count: usize) {
     const WRITERS: usize = 64;
     // With connections that stay: a new one for each write costs more than the write.
-    let http = reqwest::Client::builder()
-        .no_proxy()
-        .timeout(TIMEOUT)
-        .build();
+    let http = rkv_tests::http_builder().timeout(TIMEOUT).build();
     let http = http.expect("a client");
     let writers = (0..WRITERS).map(async |writer| {
         for number in 0..count {

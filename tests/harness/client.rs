@@ -40,6 +40,14 @@ pub fn key_path(key: &str) -> String {
     format!("/keys/{}", utf8_percent_encode(key, NON_ALPHANUMERIC))
 }
 
+/// Begins a client of reqwest that uses no proxy, and does not spend time on loading the system's CAs.
+pub fn http_builder() -> reqwest::ClientBuilder {
+    // reqwest needs a provider even without TLS. This fails only if one is installed already.
+    #[allow(deprecated, reason = "the workspace builds rustls with ring only")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    reqwest::Client::builder().no_proxy().tls_certs_only([])
+}
+
 impl Client {
     /// A client of the node with this HTTP address.
     ///
@@ -47,7 +55,7 @@ impl Client {
     ///
     /// If the HTTP client cannot be created.
     pub fn new(address: SocketAddr) -> Self {
-        Self::build(&address.to_string(), reqwest::Client::builder())
+        Self::build(&address.to_string(), http_builder())
     }
 
     /// A client of the node at `host:port`. Host names, also those in redirects, are resolved by
@@ -57,7 +65,7 @@ impl Client {
     ///
     /// If the HTTP client cannot be created.
     pub fn named(host_port: &str, names: Names) -> Self {
-        let builder = reqwest::Client::builder()
+        let builder = http_builder()
             .dns_resolver(names)
             .connect_timeout(CONNECT_TIMEOUT);
         Self::build(host_port, builder)
@@ -70,7 +78,6 @@ impl Client {
             // No connection pool: a pooled connection breaks when its node is killed. Without a
             // pool, "no connection" means that nothing was sent.
             .pool_max_idle_per_host(0)
-            .no_proxy()
             .build()
             .expect("a client without TLS needs nothing that can be missing");
         Self {

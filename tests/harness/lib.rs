@@ -69,7 +69,7 @@ pub use binary::rkvd;
 pub use cable::Cable;
 pub use capture::Capture;
 pub use certificates::{Ca, node_files};
-pub use client::{Client, key_path};
+pub use client::{Client, http_builder, key_path};
 pub use cluster::Cluster;
 pub use connection::{Connection, Ended};
 pub use credentials::{Connector, Credentials};

@@ -1,4 +1,4 @@
-//! State machines in C and Python in a cluster. `host/rkvd/tests/counters` checks their results for
+//! State machines in C and Python in a cluster. `host/rkvd/tests/wasm/counters` checks their results for
 //! each command.
 
 use std::time::{Duration, Instant};

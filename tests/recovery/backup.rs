@@ -81,10 +81,7 @@ async fn overlapping_backups_wait_for_each_other_in_a_bounded_queue() {
     }
     let address = cluster.http_addr(1);
     // Its headers have arrived, and nobody reads its body.
-    let http = reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .expect("a client");
+    let http = rkv_tests::http_builder().build().expect("a client");
     let slow = http.get(format!("http://{address}/backup")).send().await;
     let slow = slow.expect("an answer");
     assert_eq!(slow.status(), 200);

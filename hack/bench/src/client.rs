@@ -48,9 +48,8 @@ impl Response {
 impl Connection {
     /// Connects with the first request.
     pub(crate) fn open(peer: SocketAddr) -> Result<Self> {
-        let http = reqwest::Client::builder()
+        let http = rkv_tests::http_builder()
             .redirect(redirect::Policy::none())
-            .no_proxy()
             .build()?;
         Ok(Self {
             http,

@@ -50,6 +50,14 @@ pub(crate) fn nothing_within(time: Duration) -> String {
     format!("nothing within {rounded:?}")
 }
 
+/// Reads JSON that a node has sent.
+pub(crate) fn parse<T: DeserializeOwned>(node: &Node, json: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(json).map_err(|error| Error::Answer {
+        node: node.to_string(),
+        reason: error.to_string(),
+    })
+}
+
 /// A complete response, or the beginning of a streamed one.
 #[derive(Debug)]
 pub(crate) struct Answer {
@@ -103,10 +111,7 @@ impl Answer {
 
     /// Reads the body, or a part of the stream, as JSON.
     pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, Error> {
-        serde_json::from_slice(json).map_err(|error| Error::Answer {
-            node: self.node.to_string(),
-            reason: error.to_string(),
-        })
+        parse(&self.node, json)
     }
 
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {

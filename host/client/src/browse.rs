@@ -2,12 +2,12 @@
 //!
 //! Folders and searches leave out the keys that the user may not read.
 
+use rkv_api::store::{KeyCount, KeyPage, StoreHistory};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::call::Repeat;
-use crate::json::{KeyValue, RawKey};
-use crate::keys::{Condition, Step, Txn, encoded_bytes, to_json};
+use crate::json::KeyValue;
+use crate::keys::{Condition, Step, Txn, encoded_bytes};
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -133,28 +133,15 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn browse(&self, query: &Query, cursor: Option<&[u8]>) -> Result<Page, Error> {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Raw {
-            folders: Vec<RawKey>,
-            items: Vec<KeyValue>,
-            scanned: u64,
-            more: bool,
-            cursor: Option<RawKey>,
-        }
         let Query(query) = query.clone().with("after", cursor.unwrap_or_default());
-        let raw: Raw = self.get_json(&format!("/keys?{query}")).await?;
-        let last = || {
-            raw.items
-                .last()
-                .filter(|_| raw.more)
-                .map(|kv| kv.key.clone())
-        };
+        let page: KeyPage = self.get_json(&format!("/keys?{query}")).await?;
+        let last = page.items.last().filter(|_| page.more);
+        let cursor = page.cursor.or_else(|| Some(last?.key.clone()));
         Ok(Page {
-            cursor: raw.cursor.map(Into::into).or_else(last),
-            folders: raw.folders.into_iter().map(Into::into).collect(),
-            items: raw.items,
-            scanned: raw.scanned,
+            cursor: cursor.map(Into::into),
+            folders: page.folders.into_iter().flatten().map(Into::into).collect(),
+            items: page.items.into_iter().map(Into::into).collect(),
+            scanned: page.scanned.unwrap_or_default(),
         })
     }
 
@@ -163,12 +150,8 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn count(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
-        #[derive(Deserialize)]
-        struct Counted {
-            count: u64,
-        }
         let target = format!("/keys?count=true&prefix={}", encoded_bytes(prefix.as_ref()));
-        Ok(self.get_json::<Counted>(&target).await?.count)
+        Ok(self.get_json::<KeyCount>(&target).await?.count)
     }
 
     /// The newest versions and deletions of a key, or those before a revision.
@@ -193,16 +176,15 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A revision that the store has not reached is refused.
     pub async fn compact(&self, revision: Option<i64>) -> Result<i64, Error> {
-        #[derive(Deserialize)]
-        struct Status {
-            oldest_revision: i64,
-        }
         let target = format!("/history/compact?revision={}", revision.unwrap_or(0));
         match self.call(Call::post(target, "").once(), Repeat::Safe).await {
             Err(error) if error.code() != Some("compacted") => return Err(error),
             _ => {}
         }
-        Ok(self.get_json::<Status>("/history").await?.oldest_revision)
+        Ok(self
+            .get_json::<StoreHistory>("/history")
+            .await?
+            .oldest_revision)
     }
 
     /// Creates up to 100 keys with their values and leases, and skips keys that exist. Returns the number of keys
@@ -211,25 +193,13 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn create_missing(&self, keys: &[KeyValue]) -> Result<usize, Error> {
-        let unless_there = |kv: &KeyValue| {
-            let txn = Txn {
-                conditions: vec![Condition::exists(&kv.key, false)],
-                then: vec![Step::put_with(&kv.key, &kv.value, kv.lease)],
-                otherwise: Vec::new(),
-            };
-            json!({ "txn": txn })
+        let unless_there = |kv: &KeyValue| Txn {
+            conditions: vec![Condition::exists(&kv.key, false)],
+            then: vec![Step::put_with(&kv.key, &kv.value, kv.lease)],
+            otherwise: Vec::new(),
         };
-        #[derive(Deserialize)]
-        struct Inner {
-            succeeded: bool,
-        }
-        #[derive(Deserialize)]
-        struct Outer {
-            results: Vec<Inner>,
-        }
-        let then: Vec<Value> = keys.iter().map(unless_there).collect();
-        let call = Call::post("/txn", to_json(&json!({ "then": then }))).once();
-        let done: Outer = self.call(call, Repeat::Safe).await?.json()?;
-        Ok(done.results.iter().filter(|it| it.succeeded).count())
+        let txns: Vec<Txn> = keys.iter().map(unless_there).collect();
+        let created = self.txn_each(&txns).await?;
+        Ok(created.into_iter().filter(|is_created| *is_created).count())
     }
 }

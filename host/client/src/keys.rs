@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 
 use http::header;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use rkv_api::store::{KeyPage, Ttl, TxnResult};
+use rkv_api::text::{Key, encode_printable};
 use serde::{Deserialize, Serialize};
 
 pub use listing::Listing;
+pub use rkv_api::store::{Add, Condition, Put};
 
 use crate::call::Repeat;
-use crate::json::{KeyValue, RawKey, RawValue};
+use crate::json::KeyValue;
 use crate::transport::Call;
 use crate::{Client, Error};
 
@@ -34,54 +37,6 @@ pub(crate) fn encoded_bytes(bytes: &[u8]) -> String {
     percent_encode(bytes, PATH).to_string()
 }
 
-/// A condition of a transaction.
-#[derive(Debug, Clone, Serialize)]
-pub struct Condition {
-    #[serde(flatten)]
-    key: RawKey,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    exists: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<i64>,
-    #[serde(flatten, skip_serializing_if = "Option::is_none")]
-    value: Option<RawValue>,
-}
-
-impl Condition {
-    fn of(key: &[u8]) -> Self {
-        Self {
-            key: key.into(),
-            exists: None,
-            revision: None,
-            value: None,
-        }
-    }
-
-    /// The key exists, or does not.
-    pub fn exists(key: impl AsRef<[u8]>, exists: bool) -> Self {
-        Self {
-            exists: Some(exists),
-            ..Self::of(key.as_ref())
-        }
-    }
-
-    /// The key was last changed in this revision.
-    pub fn revision(key: impl AsRef<[u8]>, revision: i64) -> Self {
-        Self {
-            revision: Some(revision),
-            ..Self::of(key.as_ref())
-        }
-    }
-
-    /// The key has this value.
-    pub fn value(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        Self {
-            value: Some(value.as_ref().into()),
-            ..Self::of(key.as_ref())
-        }
-    }
-}
-
 /// A step of a transaction.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -96,61 +51,34 @@ pub enum Step {
     Add(Add),
 }
 
-/// See [`Step::Put`].
-#[derive(Debug, Clone, Serialize)]
-pub struct Put {
-    #[serde(flatten)]
-    key: RawKey,
-    #[serde(flatten)]
-    value: RawValue,
-    /// Seconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ttl: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease: Option<String>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    keep_lease: bool,
-}
-
-impl Put {
-    fn new(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        Self {
-            key: key.as_ref().into(),
-            value: value.as_ref().into(),
-            ttl: None,
-            lease: None,
-            keep_lease: false,
-        }
-    }
-}
-
 /// A key.
 #[derive(Debug, Clone, Serialize)]
-pub struct Named {
-    #[serde(flatten)]
-    key: RawKey,
-}
+pub struct Named(Key);
 
-/// See [`Step::Add`].
-#[derive(Debug, Clone, Serialize)]
-pub struct Add {
-    #[serde(flatten)]
-    key: RawKey,
-    by: i64,
+fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Put {
+    let (key, key_base64) = encode_printable(key.as_ref());
+    let (value, value_base64) = encode_printable(value.as_ref());
+    Put {
+        key,
+        key_base64,
+        value,
+        value_base64,
+        ..Put::default()
+    }
 }
 
 impl Step {
     /// Sets a key.
     pub fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        Self::Put(Put::new(key, value))
+        Self::Put(put(key, value))
     }
 
     /// Sets a key that is deleted after `ttl` unless it is written again. Whole seconds, rounded up.
     pub fn put_for(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Self {
         let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         Self::Put(Put {
-            ttl: Some(seconds.max(1)),
-            ..Put::new(key, value)
+            ttl: Some(Ttl::Seconds(seconds.max(1))),
+            ..put(key, value)
         })
     }
 
@@ -158,7 +86,7 @@ impl Step {
     pub fn put_with(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, lease: i64) -> Self {
         Self::Put(Put {
             lease: Some(lease.to_string()),
-            ..Put::new(key, value)
+            ..put(key, value)
         })
     }
 
@@ -166,28 +94,26 @@ impl Step {
     pub fn put_keeping_lease(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         Self::Put(Put {
             keep_lease: true,
-            ..Put::new(key, value)
+            ..put(key, value)
         })
     }
 
     /// Deletes a key.
     pub fn delete(key: impl AsRef<[u8]>) -> Self {
-        Self::Delete(Named {
-            key: key.as_ref().into(),
-        })
+        Self::Delete(Named(Key::printable(key.as_ref())))
     }
 
     /// Reads a key.
     pub fn get(key: impl AsRef<[u8]>) -> Self {
-        Self::Get(Named {
-            key: key.as_ref().into(),
-        })
+        Self::Get(Named(Key::printable(key.as_ref())))
     }
 
     /// Adds to the integer value of a key.
     pub fn add(key: impl AsRef<[u8]>, by: i64) -> Self {
+        let (key, key_base64) = encode_printable(key.as_ref());
         Self::Add(Add {
-            key: key.as_ref().into(),
+            key,
+            key_base64,
             by,
         })
     }
@@ -235,18 +161,17 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
-        #[derive(Deserialize)]
-        struct Page {
-            items: Vec<KeyValue>,
-        }
         let key = key.as_ref();
         if let Ok(text) = std::str::from_utf8(key) {
             // Read by prefix, because `/keys/{key}` returns only the last revision. If the key exists, it is the first
             // result.
             let target = format!("/keys?values=true&limit=1&prefix={}", encoded(text));
-            match self.get_json::<Page>(&target).await {
+            match self.get_json::<KeyPage>(&target).await {
                 Err(error) if error.code() == Some("permission_denied") => {}
-                page => return Ok(page?.items.into_iter().find(|item| item.key == key)),
+                page => {
+                    let first = page?.items.pop().map(KeyValue::from);
+                    return Ok(first.filter(|kv| kv.key == key));
+                }
             }
         }
         // Fall back to a transaction, which can carry any bytes and needs the right for this key only, but costs a log
@@ -313,21 +238,17 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn txn_each(&self, txns: &[Txn]) -> Result<Vec<bool>, Error> {
-        #[derive(Deserialize)]
-        struct Inner {
-            succeeded: bool,
-        }
-        #[derive(Deserialize)]
-        struct Outer {
-            results: Vec<Inner>,
-        }
         let steps: Vec<_> = txns
             .iter()
             .map(|txn| serde_json::json!({ "txn": txn }))
             .collect();
         let call = Call::post("/txn", to_json(&serde_json::json!({ "then": steps }))).once();
-        let done: Outer = self.call(call, Repeat::Safe).await?.json()?;
-        Ok(done.results.iter().map(|result| result.succeeded).collect())
+        let done: TxnResult = self.call(call, Repeat::Safe).await?.json()?;
+        Ok(done
+            .results
+            .iter()
+            .map(|result| result.succeeded == Some(true))
+            .collect())
     }
 
     /// All keys with a prefix, in order and of one revision.

@@ -7,12 +7,13 @@
 use std::time::{Duration, Instant};
 
 use http::Method;
-use serde::{Deserialize, Deserializer, Serialize};
+use rkv_api::store::LeasePage;
+pub use rkv_api::store::LeaseSummary as Listed;
+use serde::{Deserialize, Deserializer};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::call::Repeat;
-use crate::json::{as_text, from_text};
 pub use crate::lock::Lock;
 use crate::renewal::Renewal;
 use crate::transport::Call;
@@ -22,26 +23,11 @@ use crate::{Client, Error};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct Granted {
     /// Its id, for [`Step::put_with`](crate::keys::Step::put_with).
-    #[serde(deserialize_with = "from_text")]
+    #[serde(with = "rkv_api::text::number")]
     pub id: i64,
     /// How long it lasts after each renewal. The store rounds up to whole seconds.
     #[serde(deserialize_with = "seconds")]
     pub ttl: Duration,
-}
-
-/// A lease in the list of all.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Listed {
-    /// Its id.
-    #[serde(serialize_with = "as_text", deserialize_with = "from_text")]
-    pub id: i64,
-    /// The remaining seconds.
-    pub ttl: i64,
-    /// The time to live, in seconds.
-    pub granted_ttl: i64,
-    /// The number of its keys.
-    pub keys: u64,
 }
 
 fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
@@ -172,15 +158,11 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn leases(&self, after: Option<i64>) -> Result<Vec<Listed>, Error> {
-        #[derive(Deserialize)]
-        struct Page {
-            items: Vec<Listed>,
-        }
         let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
-        Ok(self
-            .get_json::<Page>(&format!("/leases?details=true{after}"))
-            .await?
-            .items)
+        let page: LeasePage = self
+            .get_json(&format!("/leases?details=true{after}"))
+            .await?;
+        Ok(page.items)
     }
 
     /// Resets the remaining time of a lease to its TTL.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
+use rkv_api::store::LeaseDetails;
 use tokio::time::sleep;
 
 use crate::keys::{Condition, HOLD, Step, Txn};
@@ -138,18 +138,18 @@ impl Client {
     /// Waits until the previous owner has stopped working. If a third party deleted the key, the owner either notices
     /// and revokes its lease, or its tenure expires after one TTL.
     async fn outlast(&self, lease: i64) -> Result<(), Error> {
-        #[derive(Deserialize)]
-        struct Details {
-            granted_ttl: u64,
-        }
         if lease == 0 {
             return Ok(());
         }
         let began = Instant::now();
         loop {
-            let details = self.get_json::<Details>(&format!("/leases/{lease}")).await;
+            let details = self
+                .get_json::<LeaseDetails>(&format!("/leases/{lease}"))
+                .await;
             match details {
-                Ok(it) if began.elapsed().as_secs() < it.granted_ttl => sleep(PAUSE).await,
+                Ok(details) if began.elapsed().as_secs() < details.granted_ttl.unsigned_abs() => {
+                    sleep(PAUSE).await
+                }
                 // `permission_denied` means that the lease has other keys, so it is not a lock's lease.
                 Err(error)
                     if !matches!(error.code(), Some("no_such_lease" | "permission_denied")) =>

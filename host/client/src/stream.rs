@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
+use crate::answer::parse;
 use crate::call::Repeat;
 use crate::keys::encoded;
 use crate::sse::{self, Events};
@@ -68,7 +69,7 @@ impl Stream {
     /// Moves on to the next node. The current node might accept a new request and still deliver nothing.
     async fn leave(&mut self) {
         if let Some(events) = self.open.take() {
-            self.client.shared.nodes.skip(&events.answer.node);
+            self.client.shared.nodes.skip(&events.node);
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -76,7 +77,7 @@ impl Stream {
     /// Parses the data of the last event. Invalid data is an error, because skipping it would leave a gap.
     pub(crate) fn parse<T: DeserializeOwned>(&self, event: &sse::Event) -> Result<T, Error> {
         let events = self.open.as_ref().expect("the stream that had the event");
-        events.answer.parse(event.data.as_bytes())
+        parse(&events.node, event.data.as_bytes())
     }
 
     /// Connects to a node. Returns whether the stream starts over instead of resuming.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
-pub use rkv_api::machines::{Activation, Compiled, Kept, KeptBackup};
+pub use rkv_api::machines::{Activation, Compiled, Kept, KeptBackup, ModuleLimits};
 use rkv_api::switch::KeptState;
 pub use rkv_api::switch::RollbackPlan;
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use rkv_api::store;
+use rkv_api::text::{Key, decode};
 use serde::Deserialize;
 
-use crate::json::{KeyValue, RawKey};
+use crate::json::KeyValue;
 use crate::keys::encoded;
 use crate::stream::{Item, Stream};
 use crate::transport::Call;
@@ -33,23 +35,11 @@ pub enum News {
     Changed(Vec<Change>),
 }
 
-#[derive(Deserialize)]
-struct Changes {
-    changes: Vec<RawChange>,
-}
-
-#[derive(Deserialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-enum RawChange {
-    Put(KeyValue),
-    Delete(RawKey),
-}
-
-impl From<RawChange> for Change {
-    fn from(raw: RawChange) -> Self {
-        match raw {
-            RawChange::Put(kv) => Self::Put(kv),
-            RawChange::Delete(key) => Self::Delete(key.into()),
+impl From<store::Change> for Change {
+    fn from(change: store::Change) -> Self {
+        match change {
+            store::Change::Put(item) => Self::Put(item.into()),
+            store::Change::Delete { key, .. } => Self::Delete(key.into()),
         }
     }
 }
@@ -77,7 +67,7 @@ impl Watch {
                     "put" => Some(News::Present(self.stream.parse(&event)?)),
                     "synced" => Some(News::Complete),
                     "change" => {
-                        let Changes { changes } = self.stream.parse(&event)?;
+                        let store::Changes { changes, .. } = self.stream.parse(&event)?;
                         Some(News::Changed(
                             changes.into_iter().map(Change::from).collect(),
                         ))
@@ -182,7 +172,7 @@ impl Listener {
         #[derive(Deserialize)]
         struct Message {
             #[serde(flatten)]
-            key: RawKey,
+            key: Key,
             #[serde(default)]
             text: Option<String>,
             #[serde(default)]
@@ -205,7 +195,7 @@ impl Listener {
             return Ok(Heard::Event(Event {
                 id: event.id.unwrap_or_default(),
                 key: message.key.into(),
-                data: crate::json::decode(message.text, message.base64),
+                data: decode(message.text, message.base64),
             }));
         }
     }

@@ -6,8 +6,9 @@ use axum::http::StatusCode;
 use rkv_switch::{Objected, SwitchError};
 
 use crate::access::{AccessError, Refused};
-use crate::request::{Action, DryRunView, Problem, Remedy};
+use crate::request::{Problem, remedy};
 use crate::{admin, kv, machines};
+use rkv_api::problem::{Action, Remedy};
 use rkv_auth::AuthError;
 use rkv_backup::BackupError;
 use rkv_kv_api::Refusal;
@@ -321,9 +322,9 @@ impl From<SwitchError> for Problem {
                 let title = "Not every voter has the module ready";
                 Self::new(StatusCode::CONFLICT, "not_ready", title, detail).retryable()
             }
-            SwitchError::Conflict(cause) => conflict(detail).explain(Remedy::of_conflict(&cause)),
+            SwitchError::Conflict(cause) => conflict(detail).explain(remedy::of_conflict(&cause)),
             SwitchError::Refused(cause) => {
-                let remedy = Remedy::of_refusal(&cause);
+                let remedy = remedy::of_refusal(&cause);
                 refused(detail, cause.failure).explain(remedy)
             }
             SwitchError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
@@ -343,7 +344,7 @@ pub(crate) enum Asked {
 
 /// The response to a switch that its trial has stopped. A module that refuses the state gets the same code as without a trial.
 pub(crate) fn objected(findings: Objected, asked: Asked) -> Problem {
-    let (detail, remedy) = (findings.to_string(), Remedy::of_objection(&findings));
+    let (detail, remedy) = (findings.to_string(), remedy::of_objection(&findings));
     let failure = findings.report.failure.clone();
     let problem = match (asked, failure) {
         (Asked::Rollback, _) => Problem::new(
@@ -360,7 +361,7 @@ pub(crate) fn objected(findings: Objected, asked: Asked) -> Problem {
             detail,
         ),
     };
-    let report = DryRunView::new(*findings.report, findings.relation);
+    let report = remedy::report_of(*findings.report, findings.relation);
     problem
         .explain(remedy)
         .dry_run(serde_json::json!(report))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use rkv_auth::PublicKey;
-use rkv_raft::{Consensus, MachineHandle};
+use rkv_raft::{Consensus, MachineHandle, ReadError};
 use rkv_types::{LogIndex, clock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -130,9 +130,18 @@ impl Streams {
         changes
     }
 
-    /// Whether a new stream would end at once.
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.stop.is_cancelled()
+    /// Fails if a new stream of any kind would end at once.
+    pub(crate) fn expect_fit(
+        &self,
+        admin: &admin::Service,
+        machine: &MachineHandle,
+    ) -> Result<(), admin::Error> {
+        if self.stop.is_cancelled() {
+            let reason = admin.switches.consensus.node.stopped();
+            let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
+            return Err(ReadError::Stopped(reason).into());
+        }
+        admin.health_of(machine)
     }
 
     /// Yields `items` until this node stops.

@@ -15,16 +15,16 @@ const SWITCHES: usize = 4;
 const SINCE_MONTHS: u64 = 3;
 
 #[derive(Default)]
-struct Progress {
+struct Tally {
     rounds: Cell<u64>,
     is_over: Cell<bool>,
 }
 
 /// Sells a seat, subscribes and records usage. Returns the number of rounds, all of which were acknowledged.
-async fn work(cluster: &rkv_client::Client, number: u64, since: &str, progress: &Progress) -> u64 {
+async fn work(cluster: &rkv_client::Client, number: u64, since: &str, tally: &Tally) -> u64 {
     let (seats, billing) = (cluster.machine("seats"), cluster.machine("billing"));
     let mut round = 0;
-    while !progress.is_over.get() {
+    while !tally.is_over.get() {
         let (seat, ticket) = (round.to_string(), format!("{number}-{round}"));
         seats
             .command::<()>("hold", &json!({"show": number, "seats": [seat]}))
@@ -51,7 +51,7 @@ async fn work(cluster: &rkv_client::Client, number: u64, since: &str, progress: 
             .await
             .unwrap();
         round += 1;
-        progress.rounds.set(progress.rounds.get() + 1);
+        tally.rounds.set(tally.rounds.get() + 1);
     }
     round
 }
@@ -97,11 +97,11 @@ async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
         rkv_tuple::time::to_date(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
     let months = year * 12 + i64::from(month) - 1 - SINCE_MONTHS as i64;
     let since = format!("{}-{:02}-15", months / 12, months % 12 + 1);
-    let progress = Progress::default();
+    let tally = Tally::default();
     let more_rounds = async || {
-        let wanted = progress.rounds.get() + 2 * CLIENTS;
+        let wanted = tally.rounds.get() + 2 * CLIENTS;
         eventually("the clients go on", async || {
-            check(progress.rounds.get() >= wanted, String::new)
+            check(tally.rounds.get() >= wanted, String::new)
         })
         .await;
     };
@@ -115,9 +115,9 @@ async fn nothing_is_lost_and_each_language_fires_the_timers_of_the_other() {
             more_rounds().await;
             cluster.restart(leader).await;
         }
-        progress.is_over.set(true);
+        tally.is_over.set(true);
     };
-    let clients = join_all((0..CLIENTS).map(|number| work(&library, number, &since, &progress)));
+    let clients = join_all((0..CLIENTS).map(|number| work(&library, number, &since, &tally)));
     let rounds: u64 = tokio::join!(events, clients).1.into_iter().sum();
 
     let count = async |machine: &str, table: &str, filter: &[&str]| -> u64 {

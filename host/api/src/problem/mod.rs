@@ -28,6 +28,7 @@ pub struct Problem {
     pub retryable: bool,
     /// For a write: `not_applied`, `applied`, or `unknown` if it may have been applied or may be applied later.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["not_applied", "unknown", "applied"]))]
     pub outcome: Option<Cow<'static, str>>,
     /// The HTTP address of the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,6 +47,7 @@ pub struct Problem {
     pub data: Option<Value>,
     /// The report of the dry run that has stopped an activation.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("type" = "object"))]
     pub dry_run: Option<Value>,
     /// The ways out.
     #[serde(skip_serializing_if = "Option::is_none")]

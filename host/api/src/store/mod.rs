@@ -51,7 +51,6 @@ pub enum KeyName {
 
 /// One page of a list, a folder or a search. A page of a search can be empty even if more pages follow.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
 pub struct KeyPage {
     /// The revision that was read.
     pub revision: i64,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rkv_api::store::EndOfList;
 use serde::Deserialize;
 
 use crate::Error;
@@ -15,11 +16,6 @@ pub struct Listing {
     timeout: Duration,
     received: Vec<u8>,
     revision: Option<i64>,
-}
-
-#[derive(Deserialize)]
-struct End {
-    revision: i64,
 }
 
 impl Listing {
@@ -59,7 +55,7 @@ impl Listing {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.received.drain(..=end).collect();
                 if line.starts_with(b"{\"complete\"") {
-                    self.revision = Some(self.answer.parse::<End>(&line)?.revision);
+                    self.revision = Some(self.answer.parse::<EndOfList>(&line)?.revision);
                     break;
                 }
                 return self.answer.parse(&line).map(Some);

@@ -91,7 +91,7 @@ async fn the_next_node_is_asked_if_a_body_stalls() {
 async fn watching(first: &String) -> crate::watch::Watch {
     let good = node(|_, request| match request.uri().query() {
         Some(query) if query.ends_with("after=4") => {
-            "event: change\nid: 5\ndata: {\"changes\":[]}\n\n".into_response()
+            "event: change\nid: 5\ndata: {\"revision\":5,\"changes\":[]}\n\n".into_response()
         }
         _ => StatusCode::NOT_FOUND.into_response(),
     });

@@ -71,7 +71,7 @@ mod serve;
 pub use base::{
     ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
     Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Receiving,
-    Role, Security, ServerStatus, Serving, SetBack, serve_in_rounds,
+    Role, Security, Serving, SetBack, serve_in_rounds,
 };
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};

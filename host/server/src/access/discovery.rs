@@ -3,6 +3,7 @@
 //! This uses hyper, because reqwest would add more than 20 packages to the build of a node.
 
 use std::error::Error;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,7 +56,8 @@ fn is_plain(uri: &Uri) -> bool {
 }
 
 fn is_loopback(uri: &Uri) -> bool {
-    matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"))
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn checked(url: &str, may_be_plain: bool) -> Result<Uri, String> {

@@ -202,14 +202,10 @@ fn new_secret<const BYTES: usize>() -> Result<String, ProposeError> {
     // Fails only if the kernel has no random numbers.
     let drawn = getrandom::fill(&mut secret);
     drawn.map_err(|error| ProposeError::Stopped(error.to_string()))?;
-    Ok(hex(&secret))
+    Ok(hex::encode(secret))
 }
 
 /// The sha256 of a token. The replicated state stores only this digest.
 fn digest(token: &str) -> String {
-    hex(&Sha256::digest(token))
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    hex::encode(bytes)
+    hex::encode(Sha256::digest(token))
 }

@@ -73,16 +73,6 @@ impl Service {
         self.subscribe(caller, machine, None, None).await
     }
 
-    /// Fails if a new stream of any kind would end at once.
-    pub(crate) fn expect_fit(&self, machine: &RaftMachine) -> Result<(), Problem> {
-        if self.streams.is_stopping() {
-            let reason = self.consensus.node.stopped();
-            let reason = reason.unwrap_or_else(|| "it is shutting down".to_owned());
-            return Err(ReadError::Stopped(reason).into());
-        }
-        Ok(self.admin.health_of(&machine.handle)?)
-    }
-
     async fn subscribe(
         self: &Arc<Self>,
         caller: &Caller,
@@ -90,7 +80,7 @@ impl Service {
         query: Option<Watched>,
         sealer: Option<Sealer>,
     ) -> Result<(Subscription, LiveResult), Problem> {
-        self.expect_fit(machine)?;
+        self.streams.expect_fit(&self.admin, &machine.handle)?;
         let mut subscription = Subscription {
             held: self.access.limits.hold(caller)?,
             results: self.machines.watch(caller, machine, query).await?,

@@ -41,10 +41,15 @@ impl Handlers {
 
 pub(super) fn routes() -> (Handlers, RouteTable) {
     let mut routes = Routes::default();
-    store::routes::add(&mut routes);
-    machines::routes::add(&mut routes);
-    services::routes::add(&mut routes);
-    cluster::routes::add(&mut routes);
+    for (tag, add) in [
+        ("store", store::routes::add as fn(&mut Routes)),
+        ("machines", machines::routes::add),
+        ("services", services::routes::add),
+        ("cluster", cluster::routes::add),
+    ] {
+        routes.tag = tag;
+        add(&mut routes);
+    }
     routes! { routes:
         describe_api: GET "/openapi.json" NOTHING, &[] => openapi::describe, returns::<serde_json::Value>: "Returns this description of the API";
     }

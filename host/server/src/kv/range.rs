@@ -32,15 +32,6 @@ pub(crate) struct Page {
 }
 
 impl Range {
-    /// One key.
-    pub(crate) fn of_key(key: &[u8]) -> Self {
-        Self {
-            prefix: key.to_vec(),
-            is_key: true,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn request(&self) -> RangeRequest {
         let behind = |after: &Vec<u8>| [&after[..], &[0]].concat();
         let first = self.after.as_ref().map(behind).unwrap_or_default();
@@ -48,9 +39,10 @@ impl Range {
         RangeRequest {
             // A key has at least one byte.
             key: if first.is_empty() { vec![0] } else { first },
-            range_end: match self.is_key {
-                true => Vec::new(),
-                false => prefix_end(&self.prefix),
+            range_end: if self.is_key {
+                Vec::new()
+            } else {
+                prefix_end(&self.prefix)
             },
             limit: self.limit.map_or(PIECE_KEYS, i64::from).min(PIECE_KEYS),
             revision: self.revision.unwrap_or_default(),

@@ -10,7 +10,7 @@ mod listeners;
 mod method;
 mod origin;
 mod problem;
-mod remedy;
+pub(crate) mod remedy;
 pub(crate) mod tls;
 
 pub(crate) use address::client_address;
@@ -20,7 +20,6 @@ pub(crate) use listeners::{Listeners, TooManyListeners};
 pub(crate) use method::wrong_method;
 pub(crate) use origin::{Monitoring, Relayed, RequestId, client_command};
 pub(crate) use problem::Problem;
-pub(crate) use remedy::{Action, DryRunView, Remedy};
 
 /// A response that is not ready yet.
 pub(crate) type Answer = futures::future::BoxFuture<'static, axum::response::Response>;

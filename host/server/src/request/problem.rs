@@ -5,70 +5,17 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
+use rkv_api::problem::{Problem as Document, Remedy};
 use serde_json::{Value, json};
 
 use rkv_types::{Failure, NodeInfo};
 
-use super::Remedy;
-
 /// The `Retry-After` of retryable errors that name no other, in seconds.
 const RETRY_AFTER: u64 = 1;
-
-/// What is known of a write that was not acknowledged.
-#[derive(Debug, Clone, Copy, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum WriteOutcome {
-    /// It had no effect, and never will.
-    NotApplied,
-    /// It may have been applied, or may be applied later.
-    Unknown,
-    /// It was applied.
-    Applied,
-}
 
 /// An error response. It is stored in the response's extensions until the middleware calls [`Problem::write`].
 #[derive(Debug, Clone)]
 pub(crate) struct Problem(Box<Document>);
-
-#[derive(Debug, Clone, Serialize)]
-struct Document {
-    r#type: String,
-    title: &'static str,
-    status: u16,
-    detail: String,
-    /// A stable name of the kind of problem.
-    code: &'static str,
-    /// Whether the same request can succeed later, without the risk of taking effect twice.
-    retryable: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    outcome: Option<WriteOutcome>,
-    /// The HTTP address of the leader.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leader: Option<String>,
-    /// The limit that was exceeded.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<u64>,
-    /// The present revision of the key, 0 if it does not exist.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<i64>,
-    /// The module's own reason.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<Failure>,
-    /// What the author of a service has added to a refusal.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Value>,
-    /// The report of the dry run that has stopped an activation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    dry_run: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    remedy: Option<Remedy>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    request_id: Option<String>,
-    /// The seconds to wait before a retry.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retry_after: Option<u64>,
-}
 
 impl Problem {
     pub(crate) fn new(
@@ -79,21 +26,11 @@ impl Problem {
     ) -> Self {
         Self(Box::new(Document {
             r#type: format!("urn:rkv:problem:{code}"),
-            title,
+            title: title.into(),
             status: status.as_u16(),
             detail: detail.into(),
-            code,
-            retryable: false,
-            outcome: None,
-            leader: None,
-            limit: None,
-            revision: None,
-            failure: None,
-            data: None,
-            dry_run: None,
-            remedy: None,
-            request_id: None,
-            retry_after: None,
+            code: code.into(),
+            ..Document::default()
         }))
     }
 
@@ -194,19 +131,19 @@ impl Problem {
 
     /// The write had no effect.
     pub(crate) fn not_applied(mut self) -> Self {
-        self.0.outcome = Some(WriteOutcome::NotApplied);
+        self.0.outcome = Some("not_applied".into());
         self
     }
 
     /// The write may or may not be applied.
     pub(crate) fn outcome_unknown(mut self) -> Self {
-        self.0.outcome = Some(WriteOutcome::Unknown);
+        self.0.outcome = Some("unknown".into());
         self
     }
 
     /// The write was applied.
     pub(crate) fn applied(mut self) -> Self {
-        self.0.outcome = Some(WriteOutcome::Applied);
+        self.0.outcome = Some("applied".into());
         self
     }
 
@@ -220,8 +157,8 @@ impl Problem {
         self
     }
 
-    pub(crate) fn failure(mut self, failure: Failure) -> Self {
-        self.0.failure = Some(failure);
+    pub(crate) fn failure(mut self, Failure { code, message }: Failure) -> Self {
+        self.0.failure = Some(rkv_api::problem::Failure { code, message });
         self
     }
 
@@ -275,7 +212,7 @@ impl Problem {
         if is_shown {
             return self;
         }
-        let (code, detail) = (document.code, &document.detail);
+        let (code, detail) = (&*document.code, &document.detail);
         tracing::info!(
             request_id,
             code,

@@ -9,7 +9,7 @@ use anyhow::{Context, anyhow, bail};
 use rkv_api::cluster::{ClusterStats, MemberStats};
 use rkv_client::machines::MAIN;
 use rkv_client::switch::Options;
-use rkv_client::tables::{Retries, Retry, Schema};
+use rkv_client::tables::{Retries, Retry};
 use rkv_client::{Client, Error};
 use serde::Deserialize;
 
@@ -165,11 +165,15 @@ impl Guard {
     /// The timers that have failed, or `None` if the machine is no service. A service catches their exceptions itself, so the
     /// nodes do not count them.
     async fn service_retries(&self) -> anyhow::Result<Option<Retries>> {
+        #[derive(serde::Deserialize)]
+        struct Schema {
+            retries: Retries,
+        }
         let client = self.brief();
         if client.service().await?.is_none() {
             return Ok(None);
         }
-        let Schema { retries, .. } = client.schema().await?;
+        let Schema { retries } = client.schema().await?;
         Ok(Some(retries))
     }
 

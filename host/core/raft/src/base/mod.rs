@@ -20,7 +20,7 @@ pub use local::{Local, Security};
 pub use member_change::{ChangeError, Declined, MemberChange, Newcomer};
 pub use membership_error::MembershipError;
 pub use node_status::Receiving;
-pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, ServerStatus, Serving};
+pub use node_status::{ClusterStatus, Leadership, NodeStatus, Role, Serving};
 pub use propose_error::ProposeError;
 pub use rkv_storage::SetBack;
 pub use rounds::{Pace, serve_in_rounds};

@@ -38,7 +38,7 @@ impl Role {
 }
 
 /// The leader and its term.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leadership {
     /// The leader.
     pub leader: NodeId,
@@ -206,26 +206,4 @@ pub struct ClusterStatus {
     pub reachable: bool,
     /// The node's status, if it answered.
     pub stats: Option<NodeStatus>,
-}
-
-/// A member and its connection to the node that reports it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServerStatus {
-    /// The member.
-    pub id: NodeId,
-    /// The member's `--name`, if it has one.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub name: String,
-    /// The member's Raft address.
-    pub addr: String,
-    /// The member's address for clients.
-    pub http_addr: String,
-    /// `voter` or `learner`.
-    pub role: String,
-    /// Whether the member leads, as far as the reporting node knows.
-    pub leader: bool,
-    /// Whether the member answers the reporting node.
-    pub reachable: bool,
-    /// Milliseconds since the member last answered; `None` if it never has.
-    pub last_contact_ms: Option<u64>,
 }

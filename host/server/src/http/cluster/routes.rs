@@ -67,8 +67,8 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         get_log: GET "/log" ROOT, &["after", "archived", "faults"] => backup::log, returns_bytes: "Returns committed log entries, for an archive";
         welcome: GET "/" NOTHING, &[] => console::welcome, returns_text, see_other: "Tells what this is, and leads a browser to the console";
         redirect_to_console: GET "/console" NOTHING, &[] => console::add_slash, see_other: "Leads to the console";
-        get_console: GET "/console/" NOTHING, &[] => console::page, returns_html: "Returns the page of the console";
-        get_console_file: GET "/console/{file}" NOTHING, &[] => console::file, returns_asset: "Returns a file of the console";
+        get_console: GET "/console/" NOTHING, &[] => console::page, returns_html, not_modified: "Returns the page of the console";
+        get_console_file: GET "/console/{file}" NOTHING, &[] => console::file, returns_asset, not_modified: "Returns a file of the console";
     }
 }
 

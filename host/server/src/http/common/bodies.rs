@@ -1,4 +1,4 @@
-//! The options of a route that declare the bodies of its request and responses, for the OpenAPI document.
+//! The options of a route that declare the bodies and headers of its request and responses, for the OpenAPI document.
 
 use axum::http::StatusCode;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -39,9 +39,9 @@ impl Route {
         self.reading(Content::binary("application/octet-stream"))
     }
 
-    /// The handler reads text.
+    /// The handler reads text. It is declared as bytes, because generators drop an operation that takes `text/plain`.
     pub(crate) fn text(self) -> Self {
-        self.reading(Content::of::<String>("text/plain"))
+        self.bytes()
     }
 
     fn reading(mut self, content: Content) -> Self {
@@ -84,9 +84,26 @@ impl Route {
         self.responding(StatusCode::OK, None)
     }
 
-    /// 204.
-    pub(crate) fn no_content(self) -> Self {
-        self.responding(StatusCode::NO_CONTENT, None)
+    /// 200 with a module.
+    pub(crate) fn returns_module(self) -> Self {
+        self.responding(StatusCode::OK, Content::binary("application/wasm"))
+    }
+
+    /// 304, if the client has the present `ETag`.
+    pub(crate) fn not_modified(self) -> Self {
+        self.responding(StatusCode::NOT_MODIFIED, None)
+    }
+
+    /// The response has the key's revision as its `ETag`.
+    pub(crate) fn etag(mut self) -> Self {
+        self.has_etag = true;
+        self
+    }
+
+    /// A follower redirects the client, unless the client asks for forwarding.
+    pub(crate) fn redirects(mut self) -> Self {
+        self.is_redirected = true;
+        self
     }
 
     fn responding(mut self, status: StatusCode, content: impl Into<Option<Content>>) -> Self {

@@ -1,8 +1,9 @@
-//! Keys and values as JSON: text where they are UTF-8, else base64.
+//! Converts the store's keys and events to the types of the API.
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rkv_api::store::{Change, Item};
+use rkv_api::text::Value;
 use rkv_kv_api::etcd::{Event, EventType, KeyValue};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 /// How much of each value a client wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,66 +12,6 @@ pub(crate) enum Values {
     /// At most this many bytes.
     Preview(usize),
     Whole,
-}
-
-/// A key with its value and revisions.
-#[derive(Debug, Serialize)]
-pub(crate) struct Item<'a> {
-    #[serde(flatten)]
-    pub(crate) key: Key<'a>,
-    #[serde(flatten)]
-    pub(crate) value: Option<Value<'a>>,
-    /// The size of the whole value in bytes. Only sent with a preview.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) size: Option<usize>,
-    pub(crate) revision: i64,
-    pub(crate) create_revision: i64,
-    pub(crate) version: i64,
-    /// Serialized as a string, because JavaScript numbers have only 53 bits.
-    #[serde(skip_serializing_if = "is_none", serialize_with = "as_text")]
-    pub(crate) lease: i64,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) enum Key<'a> {
-    #[serde(rename = "key")]
-    Text(&'a str),
-    #[serde(rename = "key_base64")]
-    Base64(String),
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) enum Value<'a> {
-    #[serde(rename = "value")]
-    Text(&'a str),
-    #[serde(rename = "value_base64")]
-    Base64(String),
-}
-
-fn is_none(lease: &i64) -> bool {
-    *lease == 0
-}
-
-fn as_text<S: Serializer>(number: &i64, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(number)
-}
-
-impl<'a> From<&'a [u8]> for Key<'a> {
-    fn from(key: &'a [u8]) -> Self {
-        match std::str::from_utf8(key) {
-            Ok(text) => Self::Text(text),
-            Err(_) => Self::Base64(BASE64_STANDARD.encode(key)),
-        }
-    }
-}
-
-impl<'a> From<&'a [u8]> for Value<'a> {
-    fn from(value: &'a [u8]) -> Self {
-        match std::str::from_utf8(value) {
-            Ok(text) => Self::Text(text),
-            Err(_) => Self::Base64(BASE64_STANDARD.encode(value)),
-        }
-    }
 }
 
 /// The first bytes of a value. UTF-8 text is cut at a character boundary, so that it stays valid.
@@ -84,48 +25,39 @@ pub(crate) fn preview(value: &[u8], bytes: usize) -> &[u8] {
     }
 }
 
-impl<'a> Item<'a> {
-    pub(crate) fn of(kv: &'a KeyValue, values: Values) -> Self {
-        let (value, size) = match values {
-            Values::None => (None, None),
-            Values::Preview(bytes) => (Some(preview(&kv.value, bytes)), Some(kv.value.len())),
-            Values::Whole => (Some(&kv.value[..]), None),
-        };
-        Self {
-            key: kv.key.as_slice().into(),
-            value: value.map(Into::into),
-            size,
-            revision: kv.mod_revision,
-            create_revision: kv.create_revision,
-            version: kv.version,
-            lease: kv.lease,
+/// Takes the key and the value without a copy.
+pub(crate) fn item(kv: KeyValue, values: Values) -> Item {
+    let (value, size) = match values {
+        Values::None => (Value::default(), None),
+        Values::Preview(bytes) => (preview(&kv.value, bytes).into(), Some(kv.value.len())),
+        Values::Whole => (kv.value.into(), None),
+    };
+    Item {
+        key: kv.key.into(),
+        value,
+        size,
+        revision: kv.mod_revision,
+        create_revision: kv.create_revision,
+        version: kv.version,
+        lease: kv.lease,
+    }
+}
+
+pub(crate) fn items(kvs: Vec<KeyValue>, values: Values) -> Vec<Item> {
+    kvs.into_iter().map(|kv| item(kv, values)).collect()
+}
+
+/// `dates_deletions` gives a deletion its revision.
+pub(crate) fn change(event: Event, values: Values, dates_deletions: bool) -> Option<Change> {
+    let kv = event.kv?;
+    Some(if event.r#type == i32::from(EventType::Delete) {
+        Change::Delete {
+            key: kv.key.into(),
+            revision: dates_deletions.then_some(kv.mod_revision),
         }
-    }
-}
-
-impl<'a> From<&'a KeyValue> for Item<'a> {
-    fn from(kv: &'a KeyValue) -> Self {
-        Self::of(kv, Values::Whole)
-    }
-}
-
-/// A change of one key.
-#[derive(Debug, Serialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-pub(crate) enum Change<'a> {
-    Put(Item<'a>),
-    Delete(Key<'a>),
-}
-
-impl<'a> Change<'a> {
-    pub(crate) fn of(event: &'a Event, values: Values) -> Option<Self> {
-        let kv = event.kv.as_ref()?;
-        Some(if event.r#type == i32::from(EventType::Delete) {
-            Self::Delete(kv.key.as_slice().into())
-        } else {
-            Self::Put(Item::of(kv, values))
-        })
-    }
+    } else {
+        Change::Put(item(kv, values))
+    })
 }
 
 /// One line of JSON.
@@ -149,13 +81,13 @@ mod tests {
             lease: i64::MAX,
         };
         assert_eq!(
-            line(&Item::from(&kv)),
+            line(&item(kv.clone(), Values::Whole)),
             "{\"key\":\"a\",\"value\":\"1\",\"revision\":3,\"create_revision\":2,\"version\":2,\
              \"lease\":\"9223372036854775807\"}\n"
         );
         (kv.key, kv.value, kv.lease) = (vec![0xff], vec![0xff, 0], 0);
         assert_eq!(
-            line(&Item::from(&kv)),
+            line(&item(kv.clone(), Values::Whole)),
             "{\"key_base64\":\"/w==\",\"value_base64\":\"/wA=\",\"revision\":3,\
              \"create_revision\":2,\"version\":2}\n"
         );
@@ -179,7 +111,7 @@ mod tests {
             }),
             prev_kv: None,
         };
-        let json = line(&Change::of(&event, Values::Whole).unwrap());
+        let json = line(&change(event, Values::Whole, false).unwrap());
         assert_eq!(json, "{\"type\":\"delete\",\"key\":\"a\"}\n");
     }
 }

@@ -63,7 +63,8 @@ pub(crate) fn nothing_at(path: &str) -> Problem {
 pub(crate) struct Route {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
-    /// The operation id and the summary in the OpenAPI document.
+    /// The group, the operation id and the summary in the OpenAPI document.
+    pub(crate) tag: &'static str,
     pub(crate) id: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) parameters: Names,
@@ -75,6 +76,8 @@ pub(crate) struct Route {
     pub(crate) body: Option<Content>,
     /// The possible responses to a request that succeeds.
     pub(crate) responses: Vec<(StatusCode, Option<Content>)>,
+    pub(crate) has_etag: bool,
+    pub(crate) is_redirected: bool,
     /// Whether only the leader can handle the route. Followers forward the request.
     pub(crate) is_by_leader: bool,
     /// Whether the route responds from this node's view of the cluster, even without a leader. A removed node refuses
@@ -89,6 +92,7 @@ impl Route {
         Self {
             method,
             path,
+            tag: "",
             id: "",
             summary: "",
             parameters,
@@ -96,6 +100,8 @@ impl Route {
             preconditions: Vec::new(),
             body: None,
             responses: Vec::new(),
+            has_etag: false,
+            is_redirected: false,
             is_by_leader: false,
             is_by_member: false,
             is_socket: false,
@@ -188,7 +194,7 @@ impl Route {
     }
 
     /// Whether the handler reads all values of a repeated parameter.
-    fn takes_list(&self, name: &str) -> bool {
+    pub(crate) fn takes_list(&self, name: &str) -> bool {
         matches!(name, "where" | "only" | "exclude")
             || name == "table" && self.path.contains("/import")
     }

@@ -33,6 +33,8 @@ pub(crate) struct Routes {
     /// Each handler with the router's path and its method.
     pub(crate) handlers: Vec<(&'static str, MethodFilter, Erased)>,
     pub(crate) table: RouteTable,
+    /// The group of the routes that are added next.
+    pub(crate) tag: &'static str,
 }
 
 impl Routes {
@@ -40,7 +42,10 @@ impl Routes {
         let filter = MethodFilter::try_from(route.method.clone()).expect("a standard method");
         self.handlers
             .push((routed(route.path), filter, erase(handler)));
-        self.table.add(route);
+        self.table.add(Route {
+            tag: self.tag,
+            ..route
+        });
     }
 }
 

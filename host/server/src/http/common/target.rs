@@ -11,7 +11,8 @@ use rkv_types::{MAIN_MACHINE, MachineName};
 
 use super::Api;
 use crate::access::{Caller, Outsider, Refused};
-use crate::request::{Action, Problem, Remedy};
+use crate::request::Problem;
+use rkv_api::problem::{Action, Remedy};
 
 /// How long a status request waits for machines to catch up with the log.
 pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{Id, Target};
 use crate::problems::{Asked, objected};
-use crate::request::{DryRunView, Problem};
+use crate::request::{Problem, remedy};
 
 /// The maximum number of commands that a dry run replays.
 pub(crate) const MAX_REPLAYED_COMMANDS: u32 = 100_000;
@@ -54,13 +54,13 @@ pub(crate) async fn dry_run(
     Target(machine): Target,
     Id(id): Id,
     parameters: Parameters,
-) -> Result<Json<DryRunView>, Problem> {
+) -> Result<Json<rkv_api::switch::DryRunReport>, Problem> {
     machine.wait_loaded().await?;
     let module = find_uploaded(&api, &id).await?;
     let request = request_of(&api, Switch::Activate(module), &parameters)?;
     let report = api.admin.dry_run(&machine, module, &request).await?;
     let relation = Relation::of(module, &machine.handle);
-    Ok(Json(DryRunView::new(report, relation)))
+    Ok(Json(remedy::report_of(report, relation)))
 }
 
 pub(crate) async fn carry_out(

@@ -26,7 +26,7 @@ pub(crate) async fn listen(
 ) -> Result<Response, Problem> {
     let range = key_range(&parameters)?;
     let after = starting_point(&parameters, &headers)?;
-    api.functions.expect_fit(&machine)?;
+    api.streams.expect_fit(&api.admin, &machine.handle)?;
     let listening = api.machines.listen(api.caller(), &machine, range, after);
     let (reader, permit, grant) = listening.await?;
     let listener = (Feed::new(reader, permit), grant);

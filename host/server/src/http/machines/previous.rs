@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::state;
 use crate::access::Needs;
-use crate::http::common::json::line;
+use crate::http::common::json::{Values, item, line};
 use crate::http::common::parameters::Parameters;
 use crate::http::common::target::{CATCH_UP_TIMEOUT, Target};
 use crate::http::common::{Api, export};
@@ -154,15 +154,7 @@ pub(crate) async fn keys_of(
         loop {
             for kv in page.kvs.drain(..) {
                 let ttl = leases.get(&kv.lease).copied();
-                let item = Item {
-                    key: kv.key.into(),
-                    value: kv.value.into(),
-                    size: None,
-                    revision: kv.mod_revision,
-                    create_revision: kv.create_revision,
-                    version: kv.version,
-                    lease: kv.lease,
-                };
+                let item = item(kv, Values::Whole);
                 out.write_all(line(&Line { item, ttl }).as_bytes())?;
             }
             let Some(rest) = &page.next else {

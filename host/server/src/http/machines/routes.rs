@@ -61,7 +61,7 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         list_modules: GET "/fsm/modules" MODULES, &[] => modules::list, by_member, returns::<Vec<UploadedModule>>: "Lists the modules";
         upload_module: POST "/fsm/modules" MODULES, &[] => modules::upload, by_leader, bytes, creates::<UploadedModule>, returns::<UploadedModule>: "Uploads a module";
         upload_bundled_module: POST "/fsm/bundled" MODULES, &[] => modules::upload_bundled, by_leader, creates::<UploadedModule>, returns::<UploadedModule>: "Uploads the key-value store that comes with the leader's rkvd";
-        get_module: GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect, by_member, returns::<UploadedModule>: "Describes a module, or returns its bytes";
+        get_module: GET "/fsm/modules/{id}" MODULES, &[] => modules::inspect, by_member, returns::<UploadedModule>, returns_module: "Describes a module, or returns its bytes";
         delete_module: DELETE "/fsm/modules/{id}" MODULES, &[] => modules::remove, by_leader, returns_nothing: "Removes a module";
         dry_run_main: POST "/fsm/modules/{id}/dry-run" MODULES, DRY_RUN => activation::dry_run, returns::<DryRunReport>: "Tries whether a module can take over the state";
         plan_main_rollback: GET "/fsm/previous" MODULES, &[] => previous::plan, returns::<RollbackPlan>: "Tells what a return to the rollback state would discard";

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::rows::with_service;
 use super::tables::JSON;
-use crate::access::{Part, hex};
+use crate::access::Part;
 use crate::functions::{catch_up, expect_tables};
 use crate::http::common::Api;
 use crate::http::common::options::Forwarded;
@@ -128,7 +128,7 @@ pub(crate) async fn delete(
     let key = with_service(&api, &machine, &parameters, move |service, _| {
         service.key(&name, &text)
     });
-    let key = hex(&key.await.map_err(Problem::not_applied)?);
+    let key = hex::encode(key.await.map_err(Problem::not_applied)?);
     let command =
         json!({ "delete": { "table": table, "key": key, "tag": parameters.text("tag")? } });
     send_small(&api, &machine, command, client).await.map(drop)

@@ -2,11 +2,10 @@
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use serde_json::json;
+use rkv_api::store::{KeyCount, KeyPage};
 
 use crate::http::common::Api;
-use crate::http::common::json::{Item, Key, Values};
+use crate::http::common::json::{Values, items};
 use crate::http::common::parameters::Parameters;
 use crate::kv::{Needle, Range, Within};
 use crate::machines::Consistency;
@@ -67,20 +66,6 @@ impl Form {
     }
 }
 
-#[derive(Serialize)]
-struct Page<'a> {
-    revision: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    folders: Option<Vec<Key<'a>>>,
-    items: Vec<Item<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    scanned: Option<u64>,
-    more: bool,
-    /// The `after` of the next request.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cursor: Option<Key<'a>>,
-}
-
 pub(crate) async fn answer(
     api: &Api,
     form: Form,
@@ -93,23 +78,19 @@ pub(crate) async fn answer(
         Form::Search(needle) => api.kv.search(range, needle, consistency).await?,
         Form::Count => {
             let (revision, count) = api.kv.count(range, consistency).await?;
-            return Ok(Json(json!({ "revision": revision, "count": count })).into_response());
+            let count = count.unsigned_abs();
+            return Ok(Json(KeyCount { count, revision }).into_response());
         }
     };
     let is_search = matches!(form, Form::Search(_));
-    let page = Page {
+    let folders = found.folders.into_iter().map(Into::into);
+    let page = KeyPage {
         revision: found.revision,
-        folders: (!is_search).then(|| {
-            found
-                .folders
-                .iter()
-                .map(|folder| folder.as_slice().into())
-                .collect()
-        }),
-        items: found.kvs.iter().map(|kv| Item::of(kv, values)).collect(),
+        folders: (!is_search).then(|| folders.collect()),
+        items: items(found.kvs, values),
         scanned: is_search.then_some(found.scanned),
         more: found.cursor.is_some(),
-        cursor: found.cursor.as_deref().map(Into::into),
+        cursor: found.cursor.map(Into::into),
     };
     Ok(Json(page).into_response())
 }

@@ -1,13 +1,11 @@
 //! `/history`: the revisions that watches and reads of older states can use.
 
 use axum::Json;
-use axum::response::{IntoResponse, Response};
+use rkv_api::store::{KeyHistory, StoreHistory};
 use rkv_kv_api::HistoryLimits;
-use rkv_kv_api::etcd::{Event, EventType};
-use serde::Serialize;
 
 use crate::http::common::Api;
-use crate::http::common::json::{Item, Key, Values};
+use crate::http::common::json::{Values, change};
 use crate::http::common::options::Forwarded;
 use crate::http::common::parameters::Parameters;
 use crate::machines::Consistency;
@@ -17,23 +15,10 @@ use crate::request::Problem;
 const CHANGES: u32 = 100;
 const MAX_CHANGES: u32 = 10_000;
 
-/// The revisions and sizes of the store.
-#[derive(Debug, Serialize)]
-pub(crate) struct History {
-    revision: i64,
-    oldest_revision: i64,
-    keys: u64,
-    leases: u64,
-    changes: u64,
-    bytes: u64,
-    max_changes: u64,
-    max_bytes: u64,
-}
-
-pub(crate) async fn status(api: Api) -> Result<Json<History>, Problem> {
+pub(crate) async fn status(api: Api) -> Result<Json<StoreHistory>, Problem> {
     let (revision, status) = api.kv.status(Consistency::Linearizable).await?;
     let limits = status.history_limits.unwrap_or_default();
-    Ok(Json(History {
+    Ok(Json(StoreHistory {
         revision,
         oldest_revision: status.compacted_revision,
         keys: status.keys,
@@ -45,38 +30,7 @@ pub(crate) async fn status(api: Api) -> Result<Json<History>, Problem> {
     }))
 }
 
-#[derive(Serialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-enum Version<'a> {
-    Put(Item<'a>),
-    Delete {
-        #[serde(flatten)]
-        key: Key<'a>,
-        revision: i64,
-    },
-}
-
-impl<'a> Version<'a> {
-    fn of(event: &'a Event, values: Values) -> Option<Self> {
-        let item = Item::of(event.kv.as_ref()?, values);
-        Some(match event.r#type == i32::from(EventType::Delete) {
-            true => Self::Delete {
-                key: item.key,
-                revision: item.revision,
-            },
-            false => Self::Put(item),
-        })
-    }
-}
-
-pub(crate) async fn changes(api: Api, parameters: Parameters) -> Result<Response, Problem> {
-    #[derive(Serialize)]
-    struct Page<'a> {
-        revision: i64,
-        oldest_revision: i64,
-        changes: Vec<Version<'a>>,
-        more: bool,
-    }
+pub(crate) async fn changes(api: Api, parameters: Parameters) -> Result<Json<KeyHistory>, Problem> {
     let key = parameters.bytes("key");
     let key = key.ok_or_else(|| Problem::bad_request("the parameter key is missing"))?;
     let before = parameters.number("before")?.unwrap_or(i64::MAX);
@@ -86,17 +40,15 @@ pub(crate) async fn changes(api: Api, parameters: Parameters) -> Result<Response
         parameters.consistency()?,
     );
     let found = api.kv.versions(&key, before, limit, consistency).await?;
-    let page = Page {
+    let events = found.events.into_iter();
+    Ok(Json(KeyHistory {
         revision: found.revision,
         oldest_revision: found.oldest_revision,
-        changes: found
-            .events
-            .iter()
-            .filter_map(|event| Version::of(event, values))
+        changes: events
+            .filter_map(|event| change(event, values, true))
             .collect(),
         more: found.has_more,
-    };
-    Ok(Json(page).into_response())
+    }))
 }
 
 pub(crate) async fn limit(

@@ -73,7 +73,7 @@ pub(crate) async fn read(
             tokio::select! {
                 found = changed => found?,
                 _ = unavailable => {
-                    api.functions.expect_fit(&api.consensus.main)?;
+                    api.streams.expect_fit(&api.admin, &api.consensus.main.handle)?;
                     return Err(ReadError::NoLeader.into());
                 }
             }

@@ -3,13 +3,12 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
+use rkv_api::store::{Lease, LeaseDetails, LeasePage, LeaseSummary};
 use rkv_kv_api::Refusal;
 use rkv_kv_api::etcd::LeaseTimeToLiveRequest;
-use serde::Serialize;
 
 use super::txn::lease_id;
 use crate::http::common::Api;
-use crate::http::common::json::Key;
 use crate::http::common::options::Forwarded;
 use crate::http::common::parameters::Parameters;
 use crate::kv;
@@ -19,14 +18,6 @@ use crate::request::Problem;
 /// The default and the maximum number of leases in a list with details. Each costs one call into the module.
 const DETAILS: usize = 100;
 const MAX_DETAILS: usize = 1_000;
-
-/// A lease. The id is a string, because JavaScript numbers have only 53 bits.
-#[derive(Debug, Serialize)]
-pub(crate) struct Lease {
-    id: String,
-    /// Seconds until the lease expires.
-    ttl: i64,
-}
 
 pub(crate) async fn grant(
     api: Api,
@@ -38,10 +29,8 @@ pub(crate) async fn grant(
             "the parameter ttl is missing, for example ttl=30s",
         ));
     };
-    let id = match parameters.text("id")? {
-        Some(id) => Some(lease_id(&id)?),
-        None => None,
-    };
+    let id = parameters.text("id")?;
+    let id = id.as_deref().map(lease_id).transpose()?;
     let (id, _) = api.kv.grant(ttl, id, command).await?;
     let id = id.to_string();
     Ok(Json(Lease { id, ttl }))
@@ -75,14 +64,10 @@ pub(crate) async fn revoke(
     Ok(())
 }
 
-pub(crate) async fn inspect(api: Api, Path(id): Path<String>) -> Result<Response, Problem> {
-    #[derive(Serialize)]
-    struct Details<'a> {
-        id: String,
-        ttl: i64,
-        granted_ttl: i64,
-        keys: Vec<Key<'a>>,
-    }
+pub(crate) async fn inspect(
+    api: Api,
+    Path(id): Path<String>,
+) -> Result<Json<LeaseDetails>, Problem> {
     let request = LeaseTimeToLiveRequest {
         id: lease_id(&id)?,
         keys: true,
@@ -91,35 +76,22 @@ pub(crate) async fn inspect(api: Api, Path(id): Path<String>) -> Result<Response
     if lease.ttl < 0 {
         return Err(kv::Error::RefusedRead(Refusal::LeaseNotFound).into());
     }
-    let details = Details {
+    Ok(Json(LeaseDetails {
         id,
         ttl: lease.ttl,
         granted_ttl: lease.granted_ttl,
-        keys: lease.keys.iter().map(|key| key.as_slice().into()).collect(),
-    };
-    Ok(Json(details).into_response())
+        keys: lease.keys.into_iter().map(Into::into).collect(),
+    }))
 }
 
 pub(crate) async fn list(api: Api, parameters: Parameters) -> Result<Response, Problem> {
-    #[derive(Serialize)]
-    struct Summary {
-        id: String,
-        ttl: i64,
-        granted_ttl: i64,
-        keys: usize,
-    }
-    #[derive(Serialize)]
-    struct Page {
-        items: Vec<Summary>,
-        more: bool,
-    }
     let after = parameters
         .text("after")?
         .as_deref()
         .map(lease_id)
         .transpose()?;
     let (limit, has_details) = (
-        parameters.limit()?.map(|it| it as usize),
+        parameters.limit()?.map(|limit| limit as usize),
         parameters.flag("details")?,
     );
     let (_, mut ids) = api.kv.leases(Consistency::Linearizable).await?;
@@ -139,17 +111,17 @@ pub(crate) async fn list(api: Api, parameters: Parameters) -> Result<Response, P
         let request = LeaseTimeToLiveRequest { id, keys: true };
         let (_, lease) = api.kv.lease(request, Consistency::Stale).await?;
         // Skip a lease that has expired since it was listed.
-        items.extend((lease.ttl >= 0).then(|| Summary {
-            id: id.to_string(),
+        items.extend((lease.ttl >= 0).then_some(LeaseSummary {
+            id,
             ttl: lease.ttl,
             granted_ttl: lease.granted_ttl,
-            keys: lease.keys.len(),
+            keys: lease.keys.len() as u64,
         }));
         if items.len() >= limit.unwrap_or(DETAILS).min(MAX_DETAILS) {
             break;
         }
     }
-    Ok(Json(Page {
+    Ok(Json(LeasePage {
         items,
         more: ids.next().is_some(),
     })

@@ -4,11 +4,12 @@ use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{self, Stream, StreamExt};
-use serde::Serialize;
+use rkv_api::store::{EndOfList, KeyName, KeyPage};
+use rkv_api::text::Key;
 
 use super::{browse, watch};
 use crate::http::common::Api;
-use crate::http::common::json::{Item, Key, Values, line};
+use crate::http::common::json::{Values, item, items, line};
 use crate::http::common::parameters::Parameters;
 use crate::kv::{self, Page, Range};
 use crate::machines::Consistency;
@@ -49,7 +50,7 @@ pub(crate) async fn list(
     Ok(match (values, wants_lines) {
         (Values::None, _) => names(api, first),
         (_, true) => lines(api, first, values),
-        (_, false) => page(&first, values),
+        (_, false) => page(first, values),
     })
 }
 
@@ -59,10 +60,10 @@ fn subject(parameters: &Parameters) -> Result<(Vec<u8>, bool), Problem> {
         return Ok((parameters.bytes("prefix").unwrap_or_default(), false));
     };
     parameters.exclude(&["prefix", "delimiter", "search"], "key")?;
-    match key.is_empty() {
-        true => Err(kv::Error::EmptyKey.into()),
-        false => Ok((key, true)),
+    if key.is_empty() {
+        return Err(kv::Error::EmptyKey.into());
     }
+    Ok((key, true))
 }
 
 pub(crate) fn range(parameters: &Parameters) -> Result<Range, Problem> {
@@ -102,13 +103,13 @@ fn pages(api: Api, first: Page) -> impl Stream<Item = Result<Page, kv::Error>> {
 fn names(api: Api, first: Page) -> Response {
     let content_type = [(header::CONTENT_TYPE, "application/json")];
     if first.next.is_none() {
-        return (content_type, format!("[{}]", json_items(&first))).into_response();
+        return (content_type, format!("[{}]", json_items(first))).into_response();
     }
     let items = pages(api, first).enumerate().map(|(number, page)| {
         page.map(|page| match (number, page.kvs.is_empty()) {
-            (0, _) => format!("[{}", json_items(&page)),
+            (0, _) => format!("[{}", json_items(page)),
             (_, true) => String::new(),
-            (_, false) => format!(",{}", json_items(&page)),
+            (_, false) => format!(",{}", json_items(page)),
         })
     });
     let closing = stream::once(async { Ok("]".to_owned()) });
@@ -116,29 +117,25 @@ fn names(api: Api, first: Page) -> Response {
 }
 
 /// The keys of a page as JSON array items, without the brackets. A key that is not UTF-8 becomes an object.
-fn json_items(page: &Page) -> String {
-    let names = page.kvs.iter().map(|kv| match Key::from(&kv.key[..]) {
-        Key::Text(text) => serde_json::Value::from(text),
-        Key::Base64(text) => serde_json::json!({ "key_base64": text }),
+fn json_items(page: Page) -> String {
+    let names = page.kvs.into_iter().map(|kv| match Key::from(kv.key) {
+        Key {
+            key: Some(text), ..
+        } => KeyName::Text(text),
+        key => KeyName::Binary(key),
     });
-    let array = serde_json::Value::from_iter(names).to_string();
-    array[1..array.len() - 1].to_owned()
+    let array = line(&names.collect::<Vec<_>>());
+    array[1..array.len() - "]\n".len()].to_owned()
 }
 
 /// Keys and values as one JSON object per line. The last line marks the response as complete.
 fn lines(api: Api, first: Page, values: Values) -> Response {
-    #[derive(Serialize)]
-    struct End {
-        complete: bool,
-        revision: i64,
-    }
-    let end = End {
+    let end = EndOfList {
         complete: true,
         revision: first.revision,
     };
     let items = pages(api, first).map(move |page| {
-        let page = page?;
-        let lines = page.kvs.iter().map(|kv| line(&Item::of(kv, values)));
+        let lines = page?.kvs.into_iter().map(|kv| line(&item(kv, values)));
         Ok::<_, kv::Error>(lines.collect::<String>())
     });
     let body = Body::from_stream(items.chain(stream::once(async move { Ok(line(&end)) })));
@@ -146,18 +143,12 @@ fn lines(api: Api, first: Page, values: Values) -> Response {
 }
 
 /// One page of keys and values.
-fn page(page: &Page, values: Values) -> Response {
-    #[derive(Serialize)]
-    struct JsonPage<'a> {
-        revision: i64,
-        items: Vec<Item<'a>>,
-        /// Whether more keys follow the last one.
-        more: bool,
-    }
-    let json = JsonPage {
+fn page(page: Page, values: Values) -> Response {
+    let json = KeyPage {
         revision: page.revision,
-        items: page.kvs.iter().map(|kv| Item::of(kv, values)).collect(),
+        items: items(page.kvs, values),
         more: page.has_more,
+        ..KeyPage::default()
     };
     ([(header::CONTENT_TYPE, "application/json")], line(&json)).into_response()
 }

@@ -7,10 +7,11 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures::stream;
+use rkv_api::store::Changes;
 use serde::Serialize;
 
 use crate::http::common::Api;
-use crate::http::common::json::{Change, Item, Values};
+use crate::http::common::json::{self, Values};
 use crate::http::common::parameters::Parameters;
 use crate::http::common::route::Names;
 use crate::http::common::sse::{KEEP_ALIVE, LAST_EVENT_ID, failed, serve};
@@ -98,10 +99,12 @@ pub(crate) async fn stream(
     after: Option<Position>,
     values: Values,
 ) -> Result<Response, Problem> {
-    api.functions.expect_fit(&api.consensus.main)?;
-    let watch = match is_prefix {
-        true => api.kv.watch_prefix(key).await?,
-        false => api.kv.watch(key.to_vec(), Vec::new(), false).await?,
+    api.streams
+        .expect_fit(&api.admin, &api.consensus.main.handle)?;
+    let watch = if is_prefix {
+        api.kv.watch_prefix(key).await?
+    } else {
+        api.kv.watch(key.to_vec(), Vec::new(), false).await?
     };
     // A node of 0.4.0 could not resume at a longer id.
     let id_suffix = if api.consensus.node.log_version() >= 13 {
@@ -149,16 +152,11 @@ struct Feed {
 impl Feed {
     /// Reads the first page of the initial state. The watch continues from that page's revision.
     async fn begin_with_state(&mut self, key: &[u8], is_prefix: bool) -> Result<(), kv::Error> {
-        let range = match is_prefix {
-            true => Range {
-                prefix: key.to_vec(),
-                ..Range::default()
-            },
-            false => Range::of_key(key),
-        };
         let range = Range {
+            prefix: key.to_vec(),
+            is_key: !is_prefix,
             keys_only: self.values == Values::None,
-            ..range
+            ..Range::default()
         };
         self.read_state(range, Consistency::Linearizable).await
     }
@@ -169,9 +167,9 @@ impl Feed {
         consistency: Consistency,
     ) -> Result<(), kv::Error> {
         let page = self.api.kv.list(&range, consistency).await?;
-        self.ready.extend(page.kvs.iter().map(|kv| {
+        self.ready.extend(page.kvs.into_iter().map(|kv| {
             let event = Event::default().event("put");
-            with_json(event, &Item::of(kv, self.values))
+            with_json(event, &json::item(kv, self.values))
         }));
         self.state = page.next;
         if self.state.is_none() {
@@ -221,28 +219,18 @@ impl Feed {
 }
 
 fn synced(revision: i64, id: String) -> Event {
-    #[derive(Serialize)]
-    struct Synced {
-        revision: i64,
-    }
     let event = Event::default().event("synced").id(id);
-    with_json(event, &Synced { revision })
+    with_json(event, &serde_json::json!({ "revision": revision }))
 }
 
 /// All changes of a revision, in one event. `None` if a change is malformed.
 fn change(changes: &Revision, values: Values, id: String) -> Option<Event> {
-    #[derive(Serialize)]
-    struct Changes<'a> {
-        revision: i64,
-        changes: Vec<Change<'a>>,
-    }
     let revision = changes.revision;
     let event = Event::default().event("change").id(id);
     let decoded: Option<Vec<_>> = changes.events.iter().map(|event| event.decode()).collect();
-    let decoded = decoded?;
-    let changes = decoded
-        .iter()
-        .filter_map(|event| Change::of(event, values))
+    let changes = decoded?
+        .into_iter()
+        .filter_map(|event| json::change(event, values, false))
         .collect();
     Some(with_json(event, &Changes { revision, changes }))
 }
