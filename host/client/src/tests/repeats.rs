@@ -74,11 +74,13 @@ async fn a_write_whose_response_is_gone_is_not_refused() {
 
 #[tokio::test]
 async fn a_lock_is_held_although_the_responses_are_gone() {
-    let node = node(|number, _| match number {
-        0 => r#"{"items":[]}"#.into_response(),
+    let node = node(|number, _| {
+        match number {
+        0 => r#"{"revision":7,"items":[],"more":false}"#.into_response(),
         1 | 3 => applied(),
         2 => r#"{"id":"5","ttl":600}"#.into_response(),
-        _ => r#"{"items":[{"key":"l","value":"me","revision":8,"lease":"5"}]}"#.into_response(),
+        _ => r#"{"revision":8,"items":[{"key":"l","value":"me","revision":8,"lease":"5"}],"more":false}"#.into_response(),
+    }
     });
     let client = client(&[&node.await]);
     let lock = client.try_lock("l", "me", Duration::from_secs(600)).await;
