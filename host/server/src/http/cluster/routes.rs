@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use rkv_api::access::{
     AuthStatus, CaRotation, Login, Me, NewToken, Role, Token, User, UserCertificate,
 };
-use rkv_api::cluster::{ClusterStats, Health, Invitation, Leadership, Member, NodeStats, Upgrade};
+use rkv_api::cluster::{ClusterStats, Invitation, Leadership, Member, NodeStats, Upgrade};
 use schemars::SchemaGenerator;
 
 use super::{
@@ -54,7 +54,7 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         leave: DELETE "/join/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader, returns_nothing: "Removes a node";
         transfer_leadership: POST "/leader" MEMBERS, &["id"] => members::transfer_leadership, by_leader, returns::<Leadership>: "Transfers leadership";
         finish_upgrade: POST "/upgrade" ROOT, &[] => members::finish_upgrade, by_leader, returns::<Upgrade>: "Finishes an upgrade: older versions cannot be members any more";
-        get_health: GET "/health" NOTHING, &["serializable", "exclude"] => status::health, returns_text, returns::<Health>: "Tells whether the node works";
+        get_health: GET "/health" NOTHING, &["serializable", "exclude"] => status::health, returns_text, returns_any: "Tells whether the node works: as text, or as etcd's JSON if the request has a parameter";
         list_servers: GET "/servers" USER, &[] => status::servers, by_member, returns::<Vec<Member>>: "Lists the members";
         get_stats: GET "/stats" USER, &["scope"] => status::stats, returns::<ClusterStats>, returns::<NodeStats>: "Returns figures of the node or of all members";
         get_role: GET "/state" NOTHING, &[] => status::state, returns_text: "Returns the role of the node";
@@ -80,6 +80,11 @@ impl Route {
 
     fn returns_protobuf(self) -> Self {
         self.returns_media("application/x-protobuf").returns_bytes()
+    }
+
+    /// Generators would prefer JSON to the usual text.
+    fn returns_any(self) -> Self {
+        self.returns_media("*/*")
     }
 
     fn returns_html(self) -> Self {

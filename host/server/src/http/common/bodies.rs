@@ -69,9 +69,10 @@ impl Route {
         self.responding(StatusCode::OK, Content::of::<String>("text/plain"))
     }
 
-    /// 200 with one JSON value on each line.
+    /// 200 with one JSON value on each line. Also declared as bytes, because generators do not know NDJSON.
     pub(crate) fn returns_lines(self) -> Self {
         self.responding(StatusCode::OK, Content::binary("application/x-ndjson"))
+            .returns_bytes()
     }
 
     /// 200 with server-sent events.
