@@ -113,7 +113,7 @@ pub enum TryError {
 }
 
 /// Tries `candidate` on copies of this node's state of `machine`, which need not have a module. The reasons not to switch are
-/// in [`DryRun::stops`].
+/// in `stops`.
 ///
 /// When the deadline passes or the future is dropped, the work ends after the module's present call, which its fuel bounds.
 ///
