@@ -17,7 +17,7 @@ source hack/lib/containers.sh
 source hack/lib/tested.sh
 
 readonly WAIT_SECONDS=60
-# Optimising the first two takes a quarter of the first build, and a cluster for trying things out does not need it. The others
+# Optimising the first two takes much of the first build, and a cluster for trying things out does not need it. The others
 # depend on rkv-raft, so the tests, which do need it, compile them again anyway.
 readonly SLOW_TO_OPTIMISE=(rkv-raft rkv-server rkv-backup rkv-status rkv-switch)
 started=()
