@@ -62,7 +62,8 @@ fn is_loopback(uri: &Uri) -> bool {
 
 fn checked(url: &str, may_be_plain: bool) -> Result<Uri, String> {
     let is_fit = |uri: &Uri| {
-        uri.scheme_str() == Some("https") || may_be_plain && is_plain(uri) && is_loopback(uri)
+        let is_local = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        uri.scheme_str() == Some("https") || may_be_plain && is_plain(uri) && is_local
     };
     let uri = url.parse::<Uri>().ok().filter(is_fit);
     uri.ok_or_else(|| format!("{url:.300} is not a URL with https, or with http on loopback"))
@@ -140,6 +141,7 @@ mod tests {
             ("https://login.example/keys", false, true),
             ("http://127.0.0.1:7/keys", true, true),
             ("http://127.0.0.1:7/keys", false, false),
+            ("http://127.0.0.2:7/keys", true, false),
             ("http://login.example/keys", true, false),
             ("http://localhost@login.example/keys", true, false),
             ("/keys", true, false),
