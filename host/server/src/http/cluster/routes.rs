@@ -5,12 +5,10 @@ use rkv_api::access::{
     AuthStatus, CaRotation, Login, Me, NewToken, Role, Token, User, UserCertificate,
 };
 use rkv_api::cluster::{ClusterStats, Invitation, Leadership, Member, NodeStats, Upgrade};
-use schemars::SchemaGenerator;
 
 use super::{
     backup, certificates, console, health, join, members, metrics, status, tokens, users, whoami,
 };
-use crate::http::common::bodies::Content;
 use crate::http::common::route::{Names, Route};
 use crate::http::common::routing::{MEMBERS, NOTHING, ROOT, Routes, USER, routes};
 
@@ -23,8 +21,8 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         get_auth: GET "/auth" NOTHING, &[] => users::status, by_member, returns::<AuthStatus>: "Tells whether requests need rights";
         set_auth: PUT "/auth" ROOT, &["enabled"] => users::enable, if_match, returns_nothing: "Turns authentication on or off";
         list_users: GET "/users" ROOT, &[] => users::list, by_member, returns::<Vec<User>>: "Lists the users";
-        add_user: POST "/users/{name}" ROOT, &[] => users::add, text, if_match, returns_nothing: "Adds a user with a password";
-        set_password: PUT "/users/{name}" ROOT, &[] => users::set_password, text, if_match, returns_nothing: "Sets the password of a user";
+        add_user: POST "/users/{name}" ROOT, &[] => users::add, bytes, if_match, returns_nothing: "Adds a user with a password";
+        set_password: PUT "/users/{name}" ROOT, &[] => users::set_password, bytes, if_match, returns_nothing: "Sets the password of a user";
         delete_user: DELETE "/users/{name}" ROOT, &[] => users::delete, if_match, returns_nothing: "Deletes a user";
         add_certificate: POST "/users/{name}/certificate" ROOT, &[] => certificates::certify, returns::<UserCertificate>: "Makes a certificate for a user";
         revoke_certificates: DELETE "/users/{name}/certificate" ROOT, &[] => certificates::revoke, if_match, returns_nothing: "Revokes all certificates that the cluster has made for a user";
@@ -46,7 +44,7 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         switch_ca: POST "/ca/switch" ROOT, &[] => certificates::switch, by_leader, returns::<CaRotation>: "Lets the new authorities sign";
         finish_ca: POST "/ca/finish" ROOT, &[] => certificates::finish, by_leader, returns::<CaRotation>: "Ends the trust in the old authorities";
         invite: POST "/invitations" MEMBERS, &[] => join::invite, returns::<Invitation>: "Invites a node into a cluster with certificates";
-        join: POST "/join" NOTHING, &[] => join::accept, text, returns_protobuf: "Gives a node that was invited what it needs to join";
+        join: POST "/join" NOTHING, &[] => join::accept, bytes, returns_protobuf: "Gives a node that was invited what it needs to join";
         add_node: POST "/nodes/{id}" MEMBERS, &["addr"] => members::add, by_leader, returns_nothing: "Adds a node, or makes it a voter";
         remove_node: DELETE "/nodes/{id}" MEMBERS, &["addr", "force"] => members::remove, by_leader, returns_nothing: "Removes a node";
         add_node_singular: POST "/node/{id}" MEMBERS, &["addr"] => members::add, by_leader, returns_nothing: "Adds a node, or makes it a voter";
@@ -94,13 +92,6 @@ impl Route {
     fn returns_asset(self) -> Self {
         let types = ["text/html", "text/css", "text/javascript", "image/svg+xml"];
         types.into_iter().fold(self, Self::returns_media)
-    }
-
-    fn returns_media(mut self, media_type: &'static str) -> Self {
-        let schema = SchemaGenerator::subschema_for::<String>;
-        self.responses
-            .push((StatusCode::OK, Some(Content { media_type, schema })));
-        self
     }
 
     fn see_other(mut self) -> Self {

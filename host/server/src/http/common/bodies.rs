@@ -34,14 +34,9 @@ impl Route {
         self.reading(Content::json::<T>())
     }
 
-    /// The handler reads any bytes.
+    /// The handler reads any bytes. Also for text, because generators drop an operation that takes `text/plain`.
     pub(crate) fn bytes(self) -> Self {
         self.reading(Content::binary("application/octet-stream"))
-    }
-
-    /// The handler reads text. It is declared as bytes, because generators drop an operation that takes `text/plain`.
-    pub(crate) fn text(self) -> Self {
-        self.bytes()
     }
 
     fn reading(mut self, content: Content) -> Self {
@@ -64,9 +59,14 @@ impl Route {
         self.responding(StatusCode::OK, Content::binary("application/octet-stream"))
     }
 
-    /// 200 with text.
+    /// 200 with text of this media type.
+    pub(crate) fn returns_media(self, media_type: &'static str) -> Self {
+        self.responding(StatusCode::OK, Content::of::<String>(media_type))
+    }
+
+    /// 200 with plain text.
     pub(crate) fn returns_text(self) -> Self {
-        self.responding(StatusCode::OK, Content::of::<String>("text/plain"))
+        self.returns_media("text/plain")
     }
 
     /// 200 with one JSON value on each line. Also declared as bytes, because generators do not know NDJSON.
@@ -77,7 +77,7 @@ impl Route {
 
     /// 200 with server-sent events.
     pub(crate) fn returns_events(self) -> Self {
-        self.responding(StatusCode::OK, Content::of::<String>("text/event-stream"))
+        self.returns_media("text/event-stream")
     }
 
     /// 200 without a body.
