@@ -73,9 +73,9 @@ async fn a_cluster_changes_over_to_tls_without_an_outage() {
         let answer = node.send(method, path, "").await;
         assert_eq!(answer.problem(400).code, "tls_required", "{path}");
     }
-    let stranger = Client::connect(&format!("https://{}", cluster.http_addr(1)));
-    let stranger = stranger.expect("an address").single_round();
-    let refused = stranger.get("writes").await;
+    let without_ca = Client::connect(&format!("https://{}", cluster.http_addr(1)));
+    let without_ca = without_ca.expect("an address").single_round();
+    let refused = without_ca.get("writes").await;
     assert!(
         matches!(&refused, Err(Error::Unavailable { reason, .. }) if reason.contains("UnknownIssuer")),
         "{refused:?}"

@@ -17,7 +17,7 @@ fn against(trap: TrapKind) -> Option<Action> {
     }
 }
 
-/// What remains if a module cannot take over the state.
+/// The fallback action if a module cannot take over the state.
 fn instead(relation: Relation) -> Option<Action> {
     match relation {
         Relation::OwnsRollbackState => Some(Action::RestoreRollbackState),
@@ -27,7 +27,7 @@ fn instead(relation: Relation) -> Option<Action> {
     }
 }
 
-/// What lets a module take over the state, if the dry run has shown that it cannot.
+/// The action to suggest if the dry run has shown that the module cannot take over the state.
 fn for_takeover(report: &DryRun, relation: Relation) -> Option<Action> {
     // No parameter helps a module that cannot read its own snapshot.
     report

@@ -17,7 +17,7 @@ pub(crate) type KeptData = BTreeMap<LogIndex, Data>;
 /// The data of one saved state, or of all states in one retired map.
 #[derive(Debug, Clone)]
 pub(crate) enum Data {
-    /// What a module has saved, or the pairs of a retired map in a snapshot file.
+    /// The snapshot bytes of a module, or the pairs of a retired map in a snapshot file.
     Saved(Saved),
     Map(Retired),
 }

@@ -12,7 +12,7 @@ pub(crate) enum Need {
 }
 
 impl Need {
-    /// What an import with this name needs. `None` if the import is no interface of WASI 0.2.
+    /// Classifies an import by its name. `None` if the import is not an interface of WASI 0.2.
     pub(crate) fn of(import: &str) -> Option<Self> {
         Some(match interface_of(import)? {
             "clocks/wall-clock" | "clocks/monotonic-clock" => Self::Inputs,
