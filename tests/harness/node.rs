@@ -110,14 +110,14 @@ impl NodeSpec {
     }
 
     /// Fills the node's cache with precompiled modules, which saves seconds at startup. Does
-    /// nothing if the cache has entries, or if the folder is not a data directory.
+    /// nothing if the cache has a file `cold`, or if the folder is not a data directory.
     fn link_compiled(&self) {
         let is_empty =
             |folder| fs::read_dir(folder).map_or(true, |mut files| files.next().is_none());
         let is_ours = is_empty(&self.data_dir) || self.data_dir.join("node.redb").exists();
         let cache = self.data_dir.join("cache");
         // Some tests give the node a folder that cannot be made.
-        if is_ours && is_empty(&cache) && fs::create_dir_all(&cache).is_ok() {
+        if is_ours && !cache.join("cold").exists() && fs::create_dir_all(&cache).is_ok() {
             rkv_guest_tools::link_compiled(&cache);
         }
     }

@@ -57,7 +57,7 @@ async fn restart_cold(cluster: &mut Cluster) {
             .or_else(|_| fs::remove_dir_all(&path))
             .unwrap();
     }
-    // The harness fills an empty one.
+    // Keeps the harness from filling the cache.
     fs::write(cache.join("cold"), "").unwrap();
     cluster.node_mut(1).start();
     let client = cluster.client(1);

@@ -99,6 +99,9 @@ fn read(name: &str, command: &str) -> Vec<u8> {
 pub fn link_compiled(cache: &Path) {
     // Without them, the engine compiles.
     for entry in fs::read_dir(compiled()).into_iter().flatten().flatten() {
-        symlink(entry.path(), cache.join(entry.file_name())).expect("a link in the cache");
+        let link = cache.join(entry.file_name());
+        if link.symlink_metadata().is_err() {
+            symlink(entry.path(), link).expect("a link in the cache");
+        }
     }
 }
