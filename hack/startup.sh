@@ -17,9 +17,9 @@ source hack/lib/containers.sh
 source hack/lib/tested.sh
 
 readonly WAIT_SECONDS=60
-# Optimising the first two takes much of the first build, and a cluster for trying things out does not need it. The others
-# depend on rkv-raft, so the tests, which do need it, compile them again anyway.
-readonly SLOW_TO_OPTIMISE=(rkv-raft rkv-server rkv-backup rkv-status rkv-switch)
+# A cluster for trying things out needs neither optimisation nor incremental compilation of these crates, which would take a
+# fifth of the first build. The list has all crates between rkv-storage and rkvd. The tests compile them again.
+readonly QUICKLY_BUILT=(rkv-storage rkv-machine rkv-trial rkv-raft rkv-backup rkv-status rkv-switch rkv-server rkvd)
 started=()
 declare -A pids
 
@@ -77,8 +77,8 @@ EOF
 build() {
     hack/setup.sh
     local crate unoptimised=()
-    for crate in "${SLOW_TO_OPTIMISE[@]}"; do
-        unoptimised+=(--config "profile.dev.package.$crate.opt-level=0")
+    for crate in "${QUICKLY_BUILT[@]}"; do
+        unoptimised+=(--config "profile.dev.package.$crate.opt-level=0" --config "profile.dev.package.$crate.incremental=false")
     done
     cargo build "${without_tests[@]}" "${unoptimised[@]}" --bin rkvd "$@"
     rkvd=$target/debug/rkvd

@@ -32,6 +32,9 @@ pub struct ModuleInfo {
 /// Manages the uploaded modules.
 #[derive(Debug, Clone)]
 pub struct Modules {
+    /// The store that is bundled with this node. It is passed in, so that cargo can build it while it builds the server.
+    pub bundled: Bytes,
+    pub(crate) bundled_id: ModuleId,
     node: Arc<RaftNode>,
     /// The machine `main`.
     handle: MachineHandle,
@@ -43,8 +46,10 @@ pub struct Modules {
 }
 
 impl Modules {
-    pub(crate) fn new(node: &Arc<RaftNode>) -> Self {
+    pub(crate) fn new(node: &Arc<RaftNode>, bundled: Bytes) -> Self {
         Self {
+            bundled_id: rkv_storage::module_id(&bundled),
+            bundled,
             node: Arc::clone(node),
             handle: node.machines.main().clone(),
             uploads: Arc::default(),

@@ -81,9 +81,9 @@ impl Target<'_> {
 
 impl Switches {
     /// Starts the task that ends kept states. A node needs exactly one instance.
-    pub fn start(consensus: Arc<Consensus>, status: Arc<Status>) -> Self {
+    pub fn start(consensus: Arc<Consensus>, status: Arc<Status>, bundled: &'static [u8]) -> Self {
         let switches = Self {
-            modules: Modules::new(&consensus.node),
+            modules: Modules::new(&consensus.node, bundled.into()),
             consensus,
             status,
             trials: Arc::new(Semaphore::new(MAX_TRIALS)),

@@ -171,6 +171,9 @@ impl Target<'_> {
             .map(|machine| machine.view().usage.memory_bytes)
             .sum();
         options.caller.clone_from(&request.user);
+        if module == self.switches.modules.bundled_id {
+            options.check = None;
+        }
         let candidate = Candidate {
             module,
             limits,

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use rkv_machine::{MachineError, MachineHandle, Registry};
 use rkv_state::{Rules, Setup};
 use rkv_types::{Limits, ModuleId, Secret, TrapKind};
-use sha2::{Digest, Sha256};
 use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
@@ -53,7 +52,7 @@ pub struct Options {
     pub starts_empty: bool,
     /// How far the dry run goes.
     pub extent: Extent,
-    /// The check, if it is to run. The bundled store is never checked.
+    /// The check, if it is to run.
     pub check: Option<Check>,
     /// The user who sends the commands that are made up for a store.
     pub caller: Option<String>,
@@ -178,11 +177,8 @@ async fn try_now(
 }
 
 fn run(mut trial: Trial, options: &Options, registry: &Registry) -> Result<DryRun, MachineError> {
-    static BUNDLED: LazyLock<ModuleId> =
-        LazyLock::new(|| ModuleId(Sha256::digest(rkv_bundled::KV).into()));
     let mut tried = trial.run(options)?;
-    let is_due = tried.accepted && trial.new.module.id() != *BUNDLED;
-    let Some(mut check) = options.check.clone().filter(|_| is_due) else {
+    let Some(mut check) = options.check.clone().filter(|_| tried.accepted) else {
         return Ok(tried);
     };
     check.examples = trial.examples(check.examples);

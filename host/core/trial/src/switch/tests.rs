@@ -212,21 +212,22 @@ async fn a_module_that_traps_in_all_examples_stops_a_reset() {
 async fn a_fuel_limit_at_which_every_put_fails_stops_the_store() {
     let mut node = Node::start().await;
     let mut store = node.activate(rkv_bundled::KV).await;
-    let tried = node.tried(&store, checking(&[])).await;
-    assert_eq!(
-        (grounds(&tried), tried.coverage, tried.report.check),
-        (vec![], Coverage::Empty, None)
-    );
+    let unchecked = || Options {
+        check: None,
+        ..checking(&[])
+    };
+    let tried = node.tried(&store, unchecked()).await;
+    assert_eq!((grounds(&tried), tried.coverage), (vec![], Coverage::Empty));
     for (fuel, expected) in [(100_000_000, &[][..]), (1_000, &[Ground::Limits])] {
         store.limits.fuel_per_entry = fuel;
         let limits = Options {
             extent: Extent::Limits,
-            ..checking(&[])
+            ..unchecked()
         };
         assert_eq!(grounds(&node.tried(&store, limits).await), expected);
     }
     store.limits.fuel_per_entry = 1;
-    let tried = node.tried(&store, checking(&[])).await;
+    let tried = node.tried(&store, unchecked()).await;
     assert_eq!(tried.trap(), Some(TrapKind::OutOfFuel), "{tried:?}");
 }
 

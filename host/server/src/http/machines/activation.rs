@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Json;
-use bytes::Bytes;
 use rkv_api::switch::Outcome;
 use rkv_raft::RaftMachine;
 use rkv_switch::{Checks, REPLAYED_COMMANDS, Relation, Request, Switch, SwitchError, WantedLimits};
@@ -43,7 +42,7 @@ pub(crate) async fn upgrade_store(
     parameters: Parameters,
 ) -> Result<Json<Outcome>, Problem> {
     let modules = api.admin.switches.modules.clone();
-    let work = async move { modules.upload(Bytes::from_static(rkv_bundled::KV)).await };
+    let work = async move { modules.upload(modules.bundled.clone()).await };
     let (bundled, _) = api.admin.finish("upload", work).await?;
     let switch = Switch::UpgradeStore(bundled.module);
     carry_out(&api, Arc::clone(&api.consensus.main), switch, &parameters).await

@@ -102,7 +102,7 @@ pub(crate) async fn upload(api: Api, body: Body) -> Result<Response, Problem> {
 }
 
 pub(crate) async fn upload_bundled(api: Api) -> Result<Response, Problem> {
-    distribute(&api, Bytes::from_static(rkv_bundled::KV)).await
+    distribute(&api, api.admin.switches.modules.bundled.clone()).await
 }
 
 async fn distribute(api: &Api, bytes: Bytes) -> Result<Response, Problem> {
