@@ -4,6 +4,7 @@
 //! types of responses ignore unknown fields.
 
 pub mod access;
+pub mod batch;
 pub mod cluster;
 pub mod machines;
 pub mod problem;
