@@ -71,8 +71,9 @@ async fn only_allowed_functions_answer_end_users_and_visitors() {
             if !is_public {
                 let path = path.replace("/machines/main", "/machines/notes");
                 let answer = node.send_with(method.clone(), &path, headers, "").await;
-                // The socket takes its credentials in a message.
-                let status = if path.ends_with("/live") { 400 } else { status };
+                // The socket takes its credentials in a message, and a batch names its functions in the body.
+                let is_open = path.ends_with("/live") || path.ends_with("/batch");
+                let status = if is_open { 400 } else { status };
                 assert_eq!(answer.status, status, "{method} {path}: {answer:?}");
             }
         }

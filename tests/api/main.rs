@@ -12,6 +12,7 @@ mod events;
 mod idempotency;
 mod issuer;
 mod keys;
+mod keys_at_once;
 mod lagging;
 mod large;
 mod leases;

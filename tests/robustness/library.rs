@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures::future::join_all;
 use rkv_client::watch::{Change, News};
 use rkv_client::{Client, Error};
 use rkv_tests::Outcome;
@@ -45,14 +46,37 @@ impl User {
         kind: &'static str,
         call: impl AsyncFnOnce(&Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        let [result] = self
+            .call_all(kind, async |client| [call(client).await])
+            .await;
+        result
+    }
+
+    /// Like [`Self::call`], for concurrent calls.
+    async fn call_all<T, R: AsRef<[Result<T, Error>]>>(
+        &mut self,
+        kind: &'static str,
+        calls: impl AsyncFnOnce(&Client) -> R,
+    ) -> R {
         let run = Arc::clone(&self.run);
         let _request = run.request_gate.read().await;
         if self.restores != run.restores() {
             (self.client, self.restores) = (connect(&run), run.restores());
         }
         let sent = run.now();
-        let result = call(&self.client).await;
-        let outcome = match &result {
+        let results = calls(&self.client).await;
+        for result in results.as_ref() {
+            self.history.count(Request {
+                sent,
+                outcome: self.outcome_of(kind, result),
+                kind,
+            });
+        }
+        results
+    }
+
+    fn outcome_of<T>(&self, kind: &str, result: &Result<T, Error>) -> Outcome {
+        match result {
             Ok(_) => Outcome::Acknowledged,
             Err(Error::Unknown { .. }) => Outcome::Unknown,
             Err(Error::Unavailable { .. }) => Outcome::Refused,
@@ -61,16 +85,11 @@ impl User {
             // One node has a small disk, which limits the writes while the majority needs that node.
             Err(error) if error.code() == Some("full") => Outcome::Refused,
             Err(error) => {
-                run.violation(format!("{kind} by the library: {error}"));
+                self.run
+                    .violation(format!("{kind} by the library: {error}"));
                 Outcome::Refused
             }
-        };
-        self.history.count(Request {
-            sent,
-            outcome,
-            kind,
-        });
-        result
+        }
     }
 }
 
@@ -84,29 +103,45 @@ fn connect(run: &Run) -> Client {
     client.expect("a certificate")
 }
 
-/// Repeatedly adds 1 to the client's own counter. Each addition must take effect once, unless its
-/// outcome is unknown.
+/// A counter that only one client changes.
+#[derive(Clone, Copy, Default)]
+struct Counter {
+    sum: i64,
+    /// The additions without an answer that may still take effect.
+    unknown: i64,
+}
+
+/// Repeatedly adds 1 to the client's own counters: to one alone, or to several at once, which the library sends as a batch.
+/// Each addition must take effect once, unless its outcome is unknown.
 pub(crate) async fn count(run: Arc<Run>, history: Arc<History>, number: u32) {
     let mut user = User::new(&run, &history);
-    let key = format!("{PREFIX}{number}");
-    let (mut sum, mut unknown) = (0, 0);
-    while !run.is_over() {
-        match user
-            .call("library add", async |client| client.add(&key, 1).await)
-            .await
+    let keys = [1, 2, 3].map(|counter| format!("{PREFIX}{number}-{counter}"));
+    let mut counters = [Counter::default(); 3];
+    for width in [1, keys.len()].into_iter().cycle() {
+        if run.is_over() {
+            return;
+        }
+        let add_all = async |client: &Client| {
+            let additions: Vec<_> = keys[..width].iter().map(|key| client.add(key, 1)).collect();
+            join_all(additions).await
+        };
+        let results = user.call_all("library add", add_all).await;
+        for ((key, Counter { sum, unknown }), result) in keys.iter().zip(&mut counters).zip(results)
         {
-            Ok(now) => {
-                if !(sum + 1..=sum + 1 + unknown).contains(&now) {
-                    let was = format!("{sum}, and {unknown} additions with an unknown outcome");
-                    run.violation(format!(
-                        "the library has counted {now} in {key} after {was}"
-                    ));
+            match result {
+                Ok(now) => {
+                    if !(*sum + 1..=*sum + 1 + *unknown).contains(&now) {
+                        let was = format!("{sum}, and {unknown} additions with an unknown outcome");
+                        run.violation(format!(
+                            "the library has counted {now} in {key} after {was}"
+                        ));
+                    }
+                    // An addition without an answer can still take effect after this one.
+                    (*sum, *unknown) = (now, *unknown - (now - *sum - 1));
                 }
-                // An addition without an answer can still take effect after this one.
-                (sum, unknown) = (now, unknown - (now - sum - 1));
+                Err(Error::Unknown { .. }) => *unknown += 1,
+                Err(_) => {}
             }
-            Err(Error::Unknown { .. }) => unknown += 1,
-            Err(_) => {}
         }
         sleep(PAUSE).await;
     }

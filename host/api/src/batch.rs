@@ -19,10 +19,10 @@ pub const MAX_CALLS: usize = 1_000;
 #[schemars(rename = "Batch")]
 pub struct Batch<C = BatchCall> {
     /// Commands, which are applied in this order. Each is a transaction of its own.
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    #[serde(default = "Vec::<C>::new", skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<C>,
     /// Queries, which all see the same state.
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    #[serde(default = "Vec::<C>::new", skip_serializing_if = "Vec::is_empty")]
     pub queries: Vec<C>,
 }
 

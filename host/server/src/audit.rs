@@ -53,6 +53,16 @@ pub(crate) struct Notes {
     revision: Option<i64>,
     #[serde(skip)]
     must_be_logged: bool,
+    /// The calls of a batch, which are logged instead of their request.
+    #[serde(skip)]
+    calls: Vec<BatchCall>,
+}
+
+#[derive(Debug)]
+struct BatchCall {
+    name: String,
+    notes: Notes,
+    status: u16,
 }
 
 /// A key range that a request accessed.
@@ -107,6 +117,25 @@ impl Notes {
     pub(crate) fn keys<'a>(&mut self, keys: impl IntoIterator<Item = &'a Need>) {
         self.must_be_logged = true;
         self.keys = keys.into_iter().take(MAX_RANGES).map(Range::from).collect();
+    }
+
+    /// Adds a line for a call of a batch. Returns the notes of that line.
+    pub(crate) fn batch_call(&mut self, name: &str, status: u16) -> &mut Self {
+        let notes = Self {
+            user: self.user.clone(),
+            by: self.by,
+            acts_as: self.acts_as.clone(),
+            ..Self::default()
+        };
+        let name = format!("{name:.200}");
+        &mut self
+            .calls
+            .push_mut(BatchCall {
+                name,
+                notes,
+                status,
+            })
+            .notes
     }
 
     /// The revision of the store after a change.
@@ -282,16 +311,22 @@ pub(crate) async fn record(
     let (response, notes) = NOTES.scope(notes, answered).await;
     let status = response.status();
     let is_refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
-    if notes.must_be_logged || is_refused {
+    let write = |notes: &Notes, call: &str, status: u16| {
         audit.write(&Line {
             time_ms: clock::now_ms(),
-            notes: &notes,
+            notes,
             from,
-            call: &call,
+            call,
             request_id: text_of(response.headers(), "x-request-id"),
-            status: Some(status.as_u16()),
+            status: Some(status),
             grpc_status: text_of(response.headers(), "grpc-status"),
         });
+    };
+    for part in &notes.calls {
+        write(&part.notes, &format!("{call} {}", part.name), part.status);
+    }
+    if notes.calls.is_empty() && (notes.must_be_logged || is_refused) {
+        write(&notes, &call, status.as_u16());
     }
     response
 }

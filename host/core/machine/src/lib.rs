@@ -47,7 +47,7 @@ pub use events::{
     RangeMap, Subscription,
 };
 pub use handle::{
-    Divergence, MachineHandle, MachineStatus, MapStatus, Pairs, Responder, Subject, View,
+    Divergence, MachineHandle, MachineStatus, MapStatus, Pairs, Responder, Subject, View, WorkDone,
 };
 pub use live::{LiveError, LiveQuery, LiveResult, LiveTotals, MAX_LIVE_BYTES, Source};
 pub use meta::{

@@ -70,8 +70,8 @@ mod serve;
 
 pub use base::{
     ChangeError, ClientCommand, ClusterStatus, ClusterView, Declined, KeptStatus, Leadership,
-    Local, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError, Receiving,
-    Role, Security, Serving, SetBack, serve_in_rounds,
+    Local, Locks, MemberChange, MembershipError, Newcomer, NodeStatus, Pace, ProposeError,
+    Receiving, Role, Security, Serving, SetBack, serve_in_rounds,
 };
 pub use consensus::Consensus;
 pub use joining::{Entrance, Search, watch_for_rivals};

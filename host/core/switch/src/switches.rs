@@ -1,7 +1,6 @@
 //! The entrance of this crate: takes a request through its steps.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use rkv_api::switch::Outcome;
 use rkv_machine::{MAX_MACHINES, MachineHandle};
@@ -40,18 +39,7 @@ pub struct Switches {
 }
 
 /// One lock for each machine, so that a slow switch delays no other machine.
-#[derive(Debug, Default)]
-pub(crate) struct Locks(parking_lot::Mutex<BTreeMap<MachineName, Weak<Mutex<()>>>>);
-
-impl Locks {
-    pub(crate) fn of(&self, name: &MachineName) -> Arc<Mutex<()>> {
-        let mut locks = self.0.lock();
-        locks.retain(|_, lock| lock.strong_count() > 0);
-        let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
-        locks.insert(name.clone(), Arc::downgrade(&lock));
-        lock
-    }
-}
+type Locks = rkv_raft::Locks<MachineName>;
 
 /// The machine of a switch.
 #[derive(Debug, Clone, Copy)]

@@ -34,6 +34,9 @@ pub const OLDEST_LOG: u32 = 12;
 /// The release from which a rolling upgrade starts.
 pub const PREVIOUS_RELEASE: &str = "0.4.0";
 
+/// From this log version on, every member understands a forwarded batch of commands.
+pub const BATCH_LOG: u32 = 13;
+
 /// The log version of a new cluster.
 pub const FOUNDING_LOG: u32 = 13;
 

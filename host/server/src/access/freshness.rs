@@ -21,7 +21,7 @@ pub(crate) async fn current(consensus: &Consensus) -> Arc<Auth> {
 }
 
 /// Returns whether this node caught up in time.
-async fn catch_up(consensus: &Consensus) -> bool {
+pub(crate) async fn catch_up(consensus: &Consensus) -> bool {
     // Boxed to keep the future of the common path small.
     let caught_up = Box::pin(tokio::time::timeout(CATCH_UP, consensus.catch_up())).await;
     matches!(caught_up, Ok(Ok(())))

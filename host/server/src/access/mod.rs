@@ -62,7 +62,7 @@ pub(crate) use authorize::{Needs, Part, RIGHTS};
 pub(crate) use caller::{Caller, Proof, Refused};
 pub(crate) use credentials::{Credentials, remove_from};
 pub(crate) use discovery::discover;
-pub(crate) use freshness::{confirmed, propose_checked};
+pub(crate) use freshness::{catch_up, confirmed, propose_checked};
 pub(crate) use identify::Presented;
 pub use invitations::invite;
 pub(crate) use invitations::{Joiner, invitation};

@@ -160,7 +160,7 @@ fn write(error: ProposeError) -> Status {
         ProposeError::Forming(_) => Status::unavailable(text),
         // The write may have been applied.
         ProposeError::Unknown(_) => Status::unavailable(TIMED_OUT),
-        ProposeError::Overloaded { .. } | ProposeError::TooManyKeys => {
+        ProposeError::Overloaded { .. } | ProposeError::TooManyKeys | ProposeError::Unsent => {
             Status::resource_exhausted(TOO_MANY_REQUESTS)
         }
         ProposeError::Full { .. } | ProposeError::NoRoom(_) | ProposeError::OverQuota { .. } => {
@@ -179,8 +179,8 @@ fn write(error: ProposeError) -> Status {
         ProposeError::RightsChanged => {
             Status::invalid_argument("etcdserver: revision of auth store is old")
         }
-        ProposeError::AlreadyApplied { .. } | ProposeError::KeyReused => {
-            Status::already_exists(text)
-        }
+        ProposeError::AlreadyApplied { .. }
+        | ProposeError::ResponseDropped
+        | ProposeError::KeyReused => Status::already_exists(text),
     }
 }

@@ -1,4 +1,4 @@
-//! Hides the details of the cluster in the errors that end users and visitors get on a stream.
+//! Hides the details of the cluster in the errors that end users and visitors get on a stream or in a batch.
 
 use std::sync::Arc;
 
@@ -19,9 +19,14 @@ impl Mask {
     }
 
     pub(crate) fn shown(&self, problem: Problem) -> Problem {
+        self.hide(problem.of_service())
+    }
+
+    /// Like [`Self::shown`], for a problem that is not, or no longer, the raw refusal of a service.
+    pub(crate) fn hide(&self, problem: Problem) -> Problem {
         match &self.0 {
-            Some(request_id) => problem.of_service().masked(request_id),
-            None => problem.of_service(),
+            Some(request_id) => problem.masked(request_id),
+            None => problem,
         }
     }
 }

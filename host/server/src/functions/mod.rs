@@ -4,6 +4,7 @@
 //! room in its account. The call then waits for its caller's turn ([`turns`]), and goes to `machines`. [`cursors`] translates
 //! the cursors of end users and visitors.
 
+mod batch;
 mod cursors;
 mod live;
 mod mask;
@@ -22,9 +23,10 @@ use crate::machines::{self, Consistency};
 use crate::request::Problem;
 use crate::request::body::Received;
 use crate::streams::Streams;
+pub(crate) use batch::Encoded;
+use cursors::Sealer;
 pub(crate) use live::Subscription;
 pub(crate) use mask::Mask;
-use prepare::Prepared;
 pub(crate) use prepare::{Call, catch_up};
 use schema::Schemas;
 pub(crate) use schema::{expect_tables, pairs, value};
@@ -71,7 +73,7 @@ impl Service {
                 .grant
                 .apply(prepared.message.clone(), options)
                 .await;
-            let json = this.shown(&mut prepared, answer).await?;
+            let json = this.shown(&mut prepared.sealer, answer).await?;
             if let Some(entered) = &call.entered {
                 this.access.limits.count_bytes(entered, 0, json.len());
             }
@@ -91,7 +93,7 @@ impl Service {
             let mut prepared = this.prepare(&call, &arguments).await?;
             let answer = prepared.grant.query(prepared.message.clone(), consistency);
             let answer = answer.await;
-            this.shown(&mut prepared, answer).await
+            this.shown(&mut prepared.sealer, answer).await
         };
         self.in_turn(call, work).await
     }
@@ -99,10 +101,10 @@ impl Service {
     /// The result or the refusal, with sealed cursors for an end user or a visitor.
     async fn shown(
         &self,
-        prepared: &mut Prepared<'_>,
+        sealer: &mut Option<Sealer>,
         mut answer: Result<Bytes, machines::Error>,
     ) -> Result<Bytes, Problem> {
-        if let Some(sealer) = &mut prepared.sealer {
+        if let Some(sealer) = sealer {
             match &mut answer {
                 Ok(json) => *json = self.seal(sealer, json).await,
                 Err(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use rkv_raft::RaftMachine;
-use rkv_schema::{Allow, Kind, OUTBOX_VERBS, listed, with_claims};
+use rkv_schema::{Allow, Kind, OUTBOX_VERBS, Schema, listed, with_claims};
 
 use super::Service;
 use super::cursors::Sealer;
@@ -42,7 +42,10 @@ impl Service {
     ) -> Result<Call, Problem> {
         let entered = self.access.limits.enter(caller, &name)?;
         let allow = match caller.outsider() {
-            Some(outsider) => Some(self.allow_of(outsider, &machine, (kind, &name)).await?),
+            Some(outsider) => {
+                let find = |schema: &Schema| schema.allow(kind, &name);
+                Some(self.allow_of(outsider, &machine, find).await?)
+            }
             None => None,
         };
         let call = Call {
@@ -99,7 +102,7 @@ impl Service {
         })
     }
 
-    async fn grant<'a>(&self, call: &'a Call) -> Result<Grant<'a>, Problem> {
+    pub(super) async fn grant<'a>(&self, call: &'a Call) -> Result<Grant<'a>, Problem> {
         let (caller, machine) = (&call.caller, &call.machine);
         match call.allow {
             Some(allow) => Ok((self.machines.authorize(caller, machine, Part::Open(allow))).await?),
@@ -137,25 +140,45 @@ impl Service {
         Ok(())
     }
 
+    /// Fails for an end user or a visitor who may call no function of the machine, in the same way as for a missing machine.
+    pub(crate) async fn expect_open(
+        &self,
+        caller: &Caller,
+        machine: &Arc<RaftMachine>,
+    ) -> Result<(), Problem> {
+        let Some(outsider) = caller.outsider() else {
+            return Ok(());
+        };
+        let widest = |schema: &Schema| {
+            let allows = |kind| {
+                schema
+                    .names(kind)
+                    .filter_map(move |name| schema.allow(kind, name))
+            };
+            let all = allows(Kind::Command).chain(allows(Kind::Query));
+            all.max_by_key(|allow| *allow == Allow::Anyone)
+        };
+        let part = Part::Open(self.allow_of(outsider, machine, widest).await?);
+        self.machines.authorize(caller, machine, part).await?;
+        Ok(())
+    }
+
     /// Whom a function allows. Fails in the same way for a closed function, an unknown one, and a machine without a schema.
     async fn allow_of(
         &self,
         outsider: &Outsider,
         machine: &RaftMachine,
-        (kind, name): (Kind, &str),
+        find: impl Fn(&Schema) -> Option<Allow>,
     ) -> Result<Allow, Problem> {
         let is_enough = |allow: &Allow| *allow == Allow::Anyone || outsider.name().is_some();
         let known = self.schema_of(machine).await.ok();
-        if let Some(allow) = known
-            .and_then(|schema| schema.allow(kind, name))
-            .filter(is_enough)
-        {
+        if let Some(allow) = known.and_then(|schema| find(&schema)).filter(is_enough) {
             return Ok(allow);
         }
         catch_up(machine).await?;
         let allow = match self.schema_of(machine).await {
             Err(problem) if problem.is_retryable() => return Err(problem.not_applied()),
-            schema => schema.ok().and_then(|schema| schema.allow(kind, name)),
+            schema => schema.ok().and_then(|schema| find(&schema)),
         };
         allow.ok_or_else(|| outsider.closed().into())
     }

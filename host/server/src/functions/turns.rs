@@ -3,11 +3,29 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use rkv_raft::RaftMachine;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Call, Service};
+use crate::access::Entered;
 use crate::request::Problem;
 
 impl Service {
+    /// Waits until an end user or a visitor may run a function, and lets the machine charge its fuel.
+    pub(crate) async fn turn(
+        &self,
+        entered: &Entered,
+        machine: &RaftMachine,
+        function: &str,
+    ) -> Result<OwnedSemaphorePermit, Problem> {
+        let limits = &self.access.limits;
+        let turn = limits.turn(entered, function).await?;
+        if let Some(calls) = &machine.handle.view().calls {
+            calls.charge_to(|| Arc::clone(limits) as _);
+        }
+        Ok(turn)
+    }
+
     pub(super) async fn in_turn<T, F>(
         self: &Arc<Self>,
         call: Call,
@@ -20,11 +38,8 @@ impl Service {
         let Some(entered) = &call.entered else {
             return work(Arc::clone(self), call).await;
         };
-        let limits = &self.access.limits;
-        let turn = limits.turn(entered, &call.name).await?;
-        if let Some(calls) = &call.machine.handle.view().calls {
-            calls.charge_to(|| Arc::clone(limits) as _);
-        }
+        let turn = self.turn(entered, &call.machine, &call.name).await?;
+
         let work = work(Arc::clone(self), call);
         let work: BoxFuture<'static, _> = Box::pin(async move {
             let _turn = turn;

@@ -6,11 +6,13 @@
 //! | --- | --- |
 //! | [`routes`] | collects the routes, which each folder of handlers lists in its `routes.rs` |
 //! | [`openapi`] | describes these routes |
+//! | [`batch`] | the handler of batches, for the store, services and other modules |
 //! | [`services`], [`cluster`] | the handlers of services, and of members, health and users |
 //! | [`store`], [`machines`] | the handlers of keys, and of state machines and switches |
 //! | [`gate`] | the middleware that every request passes through |
 //! | [`common`] | the handlers' context, extractors and formats |
 
+mod batch;
 mod cluster;
 mod common;
 #[doc(hidden)]

@@ -13,7 +13,7 @@ use super::common::Api;
 use super::common::route::{RouteTable, nothing_at};
 use super::common::routing::{Erased, NOTHING, Routes, erase, routes};
 use super::gate::Gate;
-use super::{cluster, machines, openapi, services, store};
+use super::{batch, cluster, machines, openapi, services, store};
 use crate::request::{body, content, wrong_method};
 
 /// The handlers, each with its path and its method.
@@ -44,6 +44,7 @@ pub(super) fn routes() -> (Handlers, RouteTable) {
     for (tag, add) in [
         ("store", store::routes::add as fn(&mut Routes)),
         ("machines", machines::routes::add),
+        ("machines", batch::add_route),
         ("services", services::routes::add),
         ("cluster", cluster::routes::add),
     ] {
@@ -79,6 +80,7 @@ mod tests {
         let (_, table) = routes();
         let open = table.iter().filter(|route| route.needs == Needs::Function);
         let expected = [
+            "/machines/{machine}/batch",
             "/machines/{machine}/commands/{name}",
             "/machines/{machine}/queries/{name}",
             "/machines/{machine}/live",

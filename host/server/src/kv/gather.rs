@@ -12,7 +12,7 @@ use super::piece::{EncodedKvs, Piece};
 use super::{Consistency, Error, Service, limited};
 
 /// The maximum size of the keys and values in a page. A page with a single key may be larger.
-const PAGE_BYTES: u64 = 1 << 20;
+pub(super) const PAGE_BYTES: u64 = 1 << 20;
 
 /// Responses up to this size bypass the shared memory budget, so that large responses cannot starve them.
 const UNCOUNTED_BYTES: usize = 64 << 10;

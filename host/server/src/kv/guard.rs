@@ -29,17 +29,23 @@ impl Service {
         command: ClientCommand,
         rights: &Rights,
     ) -> Result<bytes::Bytes, Error> {
-        // A check against local state is enough, because the entry is rejected if rights have changed since. That does
-        // not cover changes to a lease's keys, so those need a linearizable check.
-        let consistency = match rights.leases.is_empty() {
-            true => Consistency::Stale,
-            false => Consistency::Linearizable,
-        };
         let checked = || async {
-            let auth_revision = self.authorize(rights, consistency).await?;
+            let auth_revision = self.confirm(rights).await?;
             Ok(self.caller.sign(command.clone(), auth_revision))
         };
         access::propose_checked(&self.consensus, &self.consensus.main.commands, checked).await
+    }
+
+    /// Fails unless the caller has the rights for a command. Returns the auth revision that was checked.
+    pub(crate) async fn confirm(&self, rights: &Rights) -> Result<u64, Error> {
+        // A check against local state is enough, because the entry is rejected if rights have changed since. That does
+        // not cover changes to a lease's keys, so those need a linearizable check.
+        let consistency = if rights.leases.is_empty() || !self.is_guarded() {
+            Consistency::Stale
+        } else {
+            Consistency::Linearizable
+        };
+        self.authorize(rights, consistency).await
     }
 
     /// Fails unless the caller has the rights. Returns the auth revision that was checked.

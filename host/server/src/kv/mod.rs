@@ -3,6 +3,7 @@
 //! [`Service`] validates, authorizes and sends commands and queries. Every call fails unless the active module
 //! implements [`PROTOCOL`].
 
+mod batch;
 mod browse;
 mod changes;
 mod error;
@@ -33,10 +34,10 @@ use crate::access::{Caller, Refused};
 use crate::audit::{self, Audit};
 use crate::machines::{self, Consistency};
 use crate::request::Listeners;
-use rights::Rights;
 use rkv_raft::{ClientCommand, Consensus, ReadError};
 use rkv_types::config::RequestLimits;
 
+pub(crate) use batch::decode_range;
 pub(crate) use browse::{Needle, Within};
 pub(crate) use changes::Watch;
 pub(crate) use error::Error;
@@ -48,6 +49,7 @@ pub(crate) use live::{Progress, Revision, Revisions};
 use parts::Divisible;
 pub(crate) use previous::previous_page;
 pub(crate) use range::{Page, Range};
+pub(crate) use rights::Rights;
 use scans::Scans;
 
 /// The key-value store, as seen by one caller. Cheap to clone.
@@ -134,19 +136,15 @@ impl Service {
         sizes::check(&kind, &self.limits)?;
         audit::note(|notes| notes.keys(&Rights::of_command(&kind).keys));
         let rights = self.is_guarded().then(|| Rights::of_command(&kind));
-        let command = ClientCommand {
-            is_small: !sizes::can_grow(&kind),
-            bytes: Command::from(kind).encode_to_vec().into(),
-            protocol: Some(PROTOCOL.to_owned()),
-            ..client
-        };
+        let command = encode(kind, client);
+
         let reply = match rights {
             None => self.write(command).await,
             // Boxed to keep the future of the common path small.
             Some(rights) => Box::pin(self.write_by_right(command, &rights)).await,
         };
-        let reply = reply.map_err(Error::of_command)?;
-        let reply = Reply::decode(reply).map_err(|_| Error::BrokenModule)?;
+        let reply = decode_reply(reply)?;
+
         audit::note(|notes| notes.revision(reply.revision));
         Ok(reply)
     }
@@ -226,6 +224,20 @@ impl Service {
             Some(false) => Err(Error::NotKv),
         }
     }
+}
+
+fn encode(kind: command::Kind, client: ClientCommand) -> ClientCommand {
+    ClientCommand {
+        is_small: !sizes::can_grow(&kind),
+        bytes: Command::from(kind).encode_to_vec().into(),
+        protocol: Some(PROTOCOL.to_owned()),
+        ..client
+    }
+}
+
+/// The store's reply to a command.
+pub(crate) fn decode_reply(response: Result<Bytes, Error>) -> Result<Reply, Error> {
+    Reply::decode(response.map_err(Error::of_command)?).map_err(|_| Error::BrokenModule)
 }
 
 /// The store's revision, and its answer.

@@ -8,10 +8,10 @@ use crate::access::{Caller, Needs, Refused};
 
 /// The rights that a command or a query requires.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Rights {
+pub(crate) struct Rights {
     /// Whether the role root is required.
     pub(super) is_for_root: bool,
-    pub(super) keys: Vec<Need>,
+    pub(crate) keys: Vec<Need>,
     /// Leases, each with the access that is required to all of its keys.
     pub(super) leases: Vec<(i64, Access)>,
 }

@@ -139,7 +139,7 @@ impl<'a> Grant<'a> {
     }
 
     /// Like [`Self::expect_valid`], but catches up with the log before it refuses. Returns the auth revision.
-    async fn confirm(&self) -> Result<u64, Refused> {
+    pub(crate) async fn confirm(&self) -> Result<u64, Refused> {
         access::confirmed(&self.consensus, |auth| self.revision_in(auth)).await
     }
 

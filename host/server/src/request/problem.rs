@@ -47,6 +47,11 @@ impl Problem {
         self.0.retryable
     }
 
+    /// Whether the write may or may not be applied.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.0.outcome.as_deref() == Some("unknown")
+    }
+
     pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
         let status = StatusCode::BAD_REQUEST;
         Self::new(status, "bad_request", "Bad request", detail).not_applied()
@@ -262,9 +267,14 @@ impl Problem {
     }
 
     /// The body that a response would have.
-    pub(crate) fn document(mut self, request_id: &str) -> Value {
+    pub(crate) fn document(self, request_id: &str) -> Value {
+        json!(self.into_document(request_id))
+    }
+
+    /// The document of one call of a batch.
+    pub(crate) fn into_document(mut self, request_id: &str) -> Box<Document> {
         self.0.request_id = Some(request_id.to_owned());
-        json!(self.0)
+        self.0
     }
 
     /// Writes the document into the response to a request for `uri`. If it names a leader, the response

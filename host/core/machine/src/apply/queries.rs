@@ -11,6 +11,12 @@ use super::Machine;
 use crate::error::MachineError;
 use crate::events::KeyRange;
 
+/// The fuel after which a batch of queries ends: about 250 ms, during which commands wait.
+const BATCH_FUEL: u64 = 250_000_000;
+
+/// The bytes of answers after which a batch of queries ends.
+const BATCH_BYTES: usize = 16 << 20;
+
 /// Why a query has no answer.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum QueryError {
@@ -60,6 +66,26 @@ impl Machine {
         };
         let answers = answers.ok_or(QueryError::NoModule)?;
         Ok(answers.into_iter().map(answer).collect())
+    }
+
+    /// Like [`Self::query`], but leaves out the last queries once the others have used [`BATCH_FUEL`] or [`BATCH_BYTES`].
+    pub(crate) fn query_batch(
+        &mut self,
+        caller: Option<&str>,
+        queries: &[Bytes],
+        ahead_ms: u64,
+    ) -> Answers {
+        let last_fuel = self.usage().fuel_burnt.saturating_add(BATCH_FUEL);
+        let (mut answers, mut bytes) = (Vec::with_capacity(queries.len()), 0);
+        for query in queries {
+            let answer = self.query(caller, &[query], ahead_ms)?.remove(0);
+            bytes += answer.as_ref().map_or(0, Bytes::len);
+            answers.push(answer);
+            if bytes > BATCH_BYTES || self.usage().fuel_burnt > last_fuel {
+                break;
+            }
+        }
+        Ok(answers)
     }
 
     /// Runs one query of a stored machine, and also returns the keys on which its answer depends.

@@ -32,7 +32,7 @@ pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
 use crate::apply::left_out_after;
-use crate::apply::{Answers, Machine, MachineContext, Quarantine, QueryError};
+use crate::apply::{Answers, Machine, MachineContext, Quarantine};
 use crate::error::MachineError;
 use crate::events::Events;
 use crate::meta::{ActiveModule, Place};
@@ -57,6 +57,15 @@ pub(crate) struct Inner {
     machine: Mutex<Option<Box<Machine>>>,
     pulse: Pulse,
     neighbourhood: Arc<Neighbourhood>,
+}
+
+/// The work of a machine on this node.
+#[derive(Debug, Clone, Copy)]
+pub struct WorkDone {
+    /// The commands since the process started.
+    pub commands: u64,
+    /// The fuel of all calls since the module started.
+    pub fuel: u64,
 }
 
 impl MachineHandle {
@@ -112,12 +121,29 @@ impl MachineHandle {
 
     /// Runs one caller's queries on the current state. The queries see the time of the last command plus `ahead_ms`.
     pub async fn query(&self, caller: Option<&str>, queries: Vec<Bytes>, ahead_ms: u64) -> Answers {
-        if let Some(quarantine) = self.quarantine() {
-            return Err(QueryError::Quarantined(quarantine.reason));
-        }
         let queries: Vec<&[u8]> = queries.iter().map(|query| &query[..]).collect();
-        let answers = self.run_queries(caller, &queries, ahead_ms).await;
-        answers.map_err(|error| QueryError::Stopped(error.to_string()))?
+        let ask = |machine: &mut Machine| machine.query(caller, &queries, ahead_ms);
+        self.run_queries(queries.len(), ask).await
+    }
+
+    /// Like [`Self::query`], but only the first queries get an answer if all of them would take too long or too much memory.
+    pub async fn query_batch(
+        &self,
+        caller: Option<&str>,
+        queries: &[Bytes],
+        ahead_ms: u64,
+    ) -> Answers {
+        let ask = |machine: &mut Machine| machine.query_batch(caller, queries, ahead_ms);
+        self.run_queries(queries.len(), ask).await
+    }
+
+    /// The work of this machine so far.
+    pub fn work_done(&self) -> WorkDone {
+        let commands = &self.0.published.counters.commands;
+        WorkDone {
+            commands: commands.load(std::sync::atomic::Ordering::Relaxed),
+            fuel: self.view().usage.fuel_burnt,
+        }
     }
 
     /// The index up to which this machine has processed the log, including entries for other machines.

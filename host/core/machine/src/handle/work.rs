@@ -18,8 +18,11 @@ use tokio::task::block_in_place;
 
 use super::queue::{Batch, Dispatched, Responder, Work};
 use super::{MachineHandle, counters};
-use crate::apply::{Answers, Machine};
+use crate::apply::{Answers, Machine, QueryError};
 use crate::error::{MachineError, with_module_stack};
+
+/// More queries never run directly on a thread of the runtime.
+const MAX_SHORT_QUERIES: usize = 32;
 
 /// State that all machines of a node share.
 #[derive(Debug, Default)]
@@ -193,20 +196,26 @@ impl MachineHandle {
         Ok(awaited.collect())
     }
 
+    /// Runs `ask`, which answers `count` queries.
     pub(super) async fn run_queries(
         &self,
-        caller: Option<&str>,
-        queries: &[&[u8]],
-        ahead_ms: u64,
-    ) -> Result<Answers, MachineError> {
+        count: usize,
+        ask: impl FnOnce(&mut Machine) -> Answers + Send,
+    ) -> Answers {
+        if let Some(quarantine) = self.quarantine() {
+            return Err(QueryError::Quarantined(quarantine.reason));
+        }
         let mut slot = self.0.machine.lock().await;
-        self.run(&mut slot, Some("queries"), |machine| {
+        let short = (count <= MAX_SHORT_QUERIES).then_some("queries");
+        let answers = self.run(&mut slot, short, |machine| {
             let (started, published) = (Instant::now(), &self.0.published);
-            let answers = machine.query(caller, queries, ahead_ms);
+            let answers = ask(machine);
             published.metrics.answered(started);
-            counters::add(&published.counters.queries, queries.len());
+            let answered = answers.as_ref().map_or(count, Vec::len);
+            counters::add(&published.counters.queries, answered);
             Ok(answers)
-        })
+        });
+        answers.map_err(|error| QueryError::Stopped(error.to_string()))?
     }
 
     /// Calls the machine between two batches. That may take long.

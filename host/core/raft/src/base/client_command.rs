@@ -57,6 +57,9 @@ pub struct ClientCommand {
     /// Whether the command renews leases, which would expire if it queued for room on the disks.
     #[prost(bool, tag = "13")]
     pub is_renewal: bool,
+    /// The commands of a batch, in their order. If there are any, this message only carries them to the leader.
+    #[prost(message, repeated, tag = "14")]
+    pub batch: Vec<ClientCommand>,
 }
 
 impl ClientCommand {
@@ -66,6 +69,11 @@ impl ClientCommand {
             0 => limit,
             _ => self.timeout().min(limit),
         }
+    }
+
+    /// The bytes of the command, or of all commands of a batch.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len() + self.batch.iter().map(Self::size).sum::<usize>()
     }
 
     /// How long the client still waits.

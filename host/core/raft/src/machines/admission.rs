@@ -38,6 +38,16 @@ impl Class {
         }
     }
 
+    /// A class that waits for all that any of the commands waits for, and is refused whenever any of them is.
+    pub(super) fn of_all(commands: &[ClientCommand]) -> Self {
+        let classes = commands.iter().map(Self::of);
+        classes.fold(Self::Bulky, |strictest, class| match (strictest, class) {
+            (Self::Growing, _) | (_, Self::Growing) => Self::Growing,
+            (_, Self::Opaque { .. }) => Self::Opaque { is_short: false },
+            _ => strictest,
+        })
+    }
+
     pub(super) fn can_grow(self) -> bool {
         matches!(self, Self::Growing | Self::Opaque { .. })
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 
 use super::admission::{Class, Room, Verdict, Wait, decide};
+use super::slices::Slices;
 use super::steady_clock::{self, SteadyClock};
 use super::trap_throttle::TrapThrottle;
 use crate::base::{ClientCommand, ProposeError};
@@ -22,7 +23,7 @@ use rkv_wire::{Command, Proposal, Reply};
 const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 
 /// Keep this until the command is applied.
-type Admitted<'a> = (Option<RwLockReadGuard<'a, ()>>, Option<InFlight<'a>>);
+pub(super) type Admitted<'a> = (Option<RwLockReadGuard<'a, ()>>, Option<InFlight<'a>>);
 
 /// Proposes commands for one state machine.
 #[derive(Debug, Clone)]
@@ -32,6 +33,7 @@ pub struct Commands {
     forwarder: Arc<Forwarder>,
     clock: Arc<SteadyClock>,
     throttle: Arc<TrapThrottle>,
+    pub(super) slices: Arc<Slices>,
     /// The last term in which this node, as leader, had applied all earlier entries to the cluster
     /// state.
     ready_term: Arc<AtomicU64>,
@@ -54,6 +56,7 @@ impl Commands {
             forwarder,
             clock: Arc::new(SteadyClock::new()),
             throttle: Arc::new(TrapThrottle::new()),
+            slices: Arc::default(),
             ready_term: Arc::default(),
             gate: Arc::default(),
             last_refresh: Arc::default(),
@@ -152,12 +155,26 @@ impl Commands {
         &self,
         command: &ClientCommand,
     ) -> Result<Bytes, ProposeError> {
+        if command.batch.is_empty() {
+            return self.propose_one(command).await;
+        }
+        // Boxed, so that this large future does not enlarge the future of every write.
+        Box::pin(self.propose_batch_here(command)).await
+    }
+
+    /// Fails unless this node leads a formed cluster, and may trust the check of the command's caller.
+    pub(super) async fn expect_ready(&self, command: &ClientCommand) -> Result<(), ProposeError> {
         self.node.expect_leader()?;
         self.node
             .expect_no_rival()
             .map_err(ProposeError::Rejected)?;
         self.node.wait_formed(command.timeout()).await?;
-        self.expect_current_caller(command).await?;
+        self.expect_current_caller(command).await
+    }
+
+    pub(super) async fn propose_one(&self, command: &ClientCommand) -> Result<Bytes, ProposeError> {
+        self.expect_ready(command).await?;
+
         let mut disk_limit = None;
         let (proposal, admitted) = match &command.change {
             Some(change) => (Proposal::Auth(Change::clone(change)), None),
@@ -179,11 +196,25 @@ impl Commands {
             tracing::debug!(request_id, index, "the command of a request was applied");
         }
         if let Reply::Trapped(_) = reply {
-            let took = self.handle.view().usage.recovery;
-            // The outcome is known. Do not delay it so long that the client times out.
-            let limit = timeout.saturating_sub(proposed_at.elapsed()) / 2;
-            tokio::time::sleep(self.throttle.delay(Instant::now(), took, limit)).await;
+            self.throttle_traps(1, timeout.saturating_sub(proposed_at.elapsed()))
+                .await;
         }
+        self.outcome_of(reply, disk_limit)
+    }
+
+    /// Delays the response to commands that have trapped. `left` is the time that their client still waits.
+    pub(super) async fn throttle_traps(&self, count: u32, left: Duration) {
+        let took = self.handle.view().usage.recovery * count;
+        // The outcome is known. Do not delay it so long that the client times out.
+        tokio::time::sleep(self.throttle.delay(Instant::now(), took, left / 2)).await;
+    }
+
+    /// `disk_limit` is the growth that the disks have allowed the command, if they have limited it.
+    pub(super) fn outcome_of(
+        &self,
+        reply: Reply,
+        disk_limit: Option<u64>,
+    ) -> Result<Bytes, ProposeError> {
         match (reply, disk_limit) {
             // A change of users has no response.
             (Reply::Done, _) => Ok(Bytes::new()),
@@ -199,7 +230,7 @@ impl Commands {
 
     /// Carries out the verdicts of [`decide`]. The disks may take half of `timeout`, and each wait a quarter. A failure of
     /// `check` takes precedence over a refusal.
-    async fn admit(
+    pub(super) async fn admit(
         &self,
         class: Class,
         bytes: usize,
@@ -305,7 +336,7 @@ impl Commands {
     }
 
     /// Builds the log entry for a command.
-    fn entry(&self, command: &ClientCommand, class: Class) -> Command {
+    pub(super) fn entry(&self, command: &ClientCommand, class: Class) -> Command {
         let view = self.handle.view();
         let disk_room = view
             .is_stored()
@@ -338,7 +369,7 @@ impl Commands {
 }
 
 /// Fails if the machine cannot carry out the command.
-fn expect_usable(view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
+pub(super) fn expect_usable(view: &View, command: &ClientCommand) -> Result<(), ProposeError> {
     match (view.quarantine(), &command.protocol) {
         (Some(quarantine), _) => Err(ProposeError::Quarantined(quarantine.reason.clone())),
         (_, Some(protocol)) if view.speaks(protocol) == Some(false) => {

@@ -1,11 +1,13 @@
 //! What a node does for one state machine.
 
 mod admission;
+mod batch;
 mod commands;
 mod digest_checker;
 mod divergence_count;
 mod reads;
 mod repairs;
+mod slices;
 mod steady_clock;
 mod ticks;
 mod trap_throttle;

@@ -41,6 +41,9 @@ type Client = oneshot::Sender<Result<Bytes, ReadError>>;
 pub struct Reads {
     linearizable: mpsc::Sender<Query>,
     stale: mpsc::Sender<Query>,
+    handle: MachineHandle,
+    /// Locked during a batch of queries, so that commands wait for one batch at most.
+    batch_turn: Arc<Mutex<()>>,
 }
 
 /// Answers the queries that wait.
@@ -88,7 +91,22 @@ impl Reads {
         Self {
             linearizable,
             stale,
+            handle,
+            batch_turn: Arc::default(),
         }
+    }
+
+    /// Runs queries on one state of this node. If they would delay commands too long, only the first ones get an answer.
+    pub async fn stale_batch(
+        &self,
+        caller: Option<&str>,
+        queries: &[Bytes],
+    ) -> Result<Vec<Result<Bytes, ReadError>>, ReadError> {
+        let _turn = self.batch_turn.lock().await;
+        let ahead_ms = ahead_ms(&self.handle.view());
+        let answers = self.handle.query_batch(caller, queries, ahead_ms).await?;
+        let converted = |answer: Result<_, QueryError>| answer.map_err(ReadError::from);
+        Ok(answers.into_iter().map(converted).collect())
     }
 
     /// Queries a state that contains every write acknowledged before this call. The module learns the `caller`.

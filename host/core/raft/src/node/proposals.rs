@@ -6,6 +6,9 @@ use openraft::errors::{ClientWriteError, RaftError};
 use rkv_types::LogIndex;
 use rkv_wire::versions::log_version_of;
 use rkv_wire::{Content, Proposal, Reply, TypeConfig};
+use tokio::sync::SemaphorePermit;
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, timeout_at};
 
 use super::RaftNode;
 use super::proposer::Written;
@@ -47,14 +50,48 @@ impl RaftNode {
         content: Content,
         timeout: Duration,
     ) -> Result<(LogIndex, Reply), ProposeError> {
-        let Ok(_permit) = self.in_flight.try_acquire() else {
+        let _permit = self.begin_proposals(1)?;
+        self.outcome(self.proposer.propose(content), timeout).await
+    }
+
+    /// Proposes entries in their order, and waits until they are applied. They count as `weight` proposals in flight.
+    ///
+    /// An error means that nothing was proposed. If there are fewer replies than entries, the others were not proposed.
+    pub(crate) async fn write_all(
+        &self,
+        entries: Vec<Content>,
+        weight: usize,
+        until: Instant,
+    ) -> Result<Vec<Result<Reply, ProposeError>>, ProposeError> {
+        let _permits = self.begin_proposals(weight.min(self.max_in_flight))?;
+        let (timeout, mut queued) = (until - Instant::now(), Vec::new());
+        let queue = async {
+            for content in entries {
+                queued.push(self.proposer.enqueue(content).await);
+            }
+        };
+        let _ = timeout_at(until, queue).await;
+        let mut replies = Vec::with_capacity(queued.len());
+        for applied in queued {
+            let written = self.converted(timeout_at(until, applied).await, timeout);
+            if written.is_err() {
+                self.recorder.failed_proposals.inc();
+            }
+            replies.push(written.map(|(_, reply)| reply));
+        }
+        Ok(replies)
+    }
+
+    /// Fails if too many proposals are in flight, or if no majority has answered lately.
+    fn begin_proposals(&self, count: usize) -> Result<SemaphorePermit<'_>, ProposeError> {
+        let Ok(permits) = self.in_flight.try_acquire_many(count as u32) else {
             let limit = self.max_in_flight;
             return Err(ProposeError::Overloaded { limit });
         };
         if !self.leading_term().1 {
             return Err(ProposeError::NoQuorum);
         }
-        self.outcome(self.proposer.propose(content), timeout).await
+        Ok(permits)
     }
 
     /// Proposes an entry that is appended only if this node has led without interruption since `term`.
@@ -76,7 +113,15 @@ impl RaftNode {
         proposed: impl Future<Output = Written>,
         timeout: Duration,
     ) -> Result<(LogIndex, Reply), ProposeError> {
-        match tokio::time::timeout(timeout, proposed).await {
+        self.converted(tokio::time::timeout(timeout, proposed).await, timeout)
+    }
+
+    fn converted(
+        &self,
+        written: Result<Written, Elapsed>,
+        timeout: Duration,
+    ) -> Result<(LogIndex, Reply), ProposeError> {
+        match written {
             Ok(Ok(written)) => Ok((written.log_id.index, written.data)),
             Ok(Err(error)) => Err(self.write_error(*error)),
             Err(_) => Err(ProposeError::Unknown(format!(

@@ -1,5 +1,6 @@
 //! Hands proposals to openraft, in batches: each batch is written to the log and replicated as one.
 
+use futures::FutureExt;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
@@ -42,7 +43,12 @@ impl Proposer {
     }
 
     /// Proposes an entry and waits until it is applied.
-    pub(super) async fn propose(&self, content: Content) -> Written {
+    pub(super) fn propose(&self, content: Content) -> impl Future<Output = Written> {
+        self.enqueue(content).flatten()
+    }
+
+    /// Queues an entry behind all earlier ones. The returned future waits until the entry is applied.
+    pub(super) async fn enqueue(&self, content: Content) -> impl Future<Output = Written> {
         let (responder, applied) = ProgressResponder::complete_only();
         // Use `reserve`, because the future of `send` would contain a second copy of the content.
         match self.queue.reserve().await {
@@ -50,7 +56,7 @@ impl Proposer {
             // A dropped responder reports that openraft has stopped.
             Err(_) => drop(responder),
         }
-        self.written(applied.await)
+        applied.map(|sent| self.written(sent))
     }
 
     /// As [`Self::propose`], but refused unless this node is the leader of `term`. May overtake other proposals.

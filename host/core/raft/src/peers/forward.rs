@@ -213,7 +213,7 @@ impl Forwarder {
         until: Instant,
         replaced: impl Future<Output = ()>,
     ) -> Result<Outcome, Failure> {
-        let bytes = command.bytes.len().min(MAX_BYTES_IN_FLIGHT);
+        let bytes = command.size().min(MAX_BYTES_IN_FLIGHT);
         let (sharing, limit) = if bytes <= MAX_SHARING_BYTES {
             (Sharing::Shared, MAX_SHARING_OF_MACHINE)
         } else {

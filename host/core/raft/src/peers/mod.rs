@@ -27,6 +27,7 @@ mod witness;
 
 pub(crate) use control::{CallError, ControlLane};
 pub(crate) use dial::{DialError, Target, dial};
+pub(crate) use encoding::{pack, unpack};
 pub(crate) use forward::{ForwardPool, Forwarder};
 pub(crate) use handshake::{HandshakeError, Lane, Refusal};
 pub use history::History;

@@ -88,12 +88,18 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
         return Ok(None);
     };
     let text = value.to_str().unwrap_or_default().trim_matches('"');
-    match text.len() {
-        1..=MAX_KEY_BYTES => Ok(Some(text.to_owned())),
-        _ => Err(Problem::bad_request(format!(
-            "an Idempotency-Key has 1 to {MAX_KEY_BYTES} characters of ASCII"
-        ))),
+    checked_key(text.to_owned()).map(Some)
+}
+
+/// Fails unless a header could carry the idempotency key. Other characters mark the keys that a node derives.
+pub(crate) fn checked_key(key: String) -> Result<String, Problem> {
+    let is_printable = |byte: u8| byte == b'\t' || (b' '..=b'~').contains(&byte);
+    if (1..=MAX_KEY_BYTES).contains(&key.len()) && key.bytes().all(is_printable) {
+        return Ok(key);
     }
+    Err(Problem::bad_request(format!(
+        "an Idempotency-Key has 1 to {MAX_KEY_BYTES} characters of ASCII"
+    )))
 }
 
 /// Whether a follower should forward a write instead of redirecting the client. Clients drop credentials

@@ -65,7 +65,7 @@ fn single(key: Option<String>, key_base64: Option<String>) -> Result<Vec<u8>, Pr
     range(key, key_base64, None::<String>).map(|(key, _)| key)
 }
 
-fn bytes(base64: &str) -> Result<Vec<u8>, Problem> {
+pub(crate) fn bytes(base64: &str) -> Result<Vec<u8>, Problem> {
     let decoded = BASE64_STANDARD.decode(base64);
     decoded.map_err(|error| invalid(format!("`{base64}` is not base64: {error}")))
 }
@@ -76,7 +76,12 @@ pub(crate) fn lease_id(text: &str) -> Result<i64, Problem> {
 }
 
 fn request(txn: Txn) -> Result<TxnRequest, Problem> {
-    let steps = |steps: Vec<Step>| steps.into_iter().map(operation).collect::<Result<_, _>>();
+    let wrapped = |step| {
+        operation(step).map(|operation| RequestOp {
+            request: Some(operation),
+        })
+    };
+    let steps = |steps: Vec<Step>| steps.into_iter().map(wrapped).collect::<Result<_, _>>();
     Ok(TxnRequest {
         compare: txn
             .r#if
@@ -153,8 +158,8 @@ fn compare(condition: Condition) -> Result<Compare, Problem> {
     })
 }
 
-fn operation(step: Step) -> Result<RequestOp, Problem> {
-    let operation = match step {
+pub(crate) fn operation(step: Step) -> Result<Operation, Problem> {
+    Ok(match step {
         Step::Put(put) => Operation::Put(put_request(put)?),
         Step::Delete(delete) => {
             let prefix = match (delete.prefix, delete.prefix_base64) {
@@ -185,9 +190,6 @@ fn operation(step: Step) -> Result<RequestOp, Problem> {
             delta: add.by,
         }),
         Step::Txn(txn) => Operation::Txn(request(txn)?),
-    };
-    Ok(RequestOp {
-        request: Some(operation),
     })
 }
 
@@ -232,7 +234,7 @@ fn results(response: TxnResponse) -> Vec<StepResult> {
     outcomes.map(result).collect()
 }
 
-fn result(outcome: Outcome) -> StepResult {
+pub(crate) fn result(outcome: Outcome) -> StepResult {
     let mut result = StepResult::default();
     match outcome {
         Outcome::Put(_) => {}

@@ -18,7 +18,7 @@ impl_wire! { ClientCommand }
 struct OutcomeMessage {
     #[prost(
         oneof = "Outcome",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 23, 24"
     )]
     outcome: Option<Outcome>,
     /// Marks `ProposeError::Loading`. The outcome is then `NoModule`.
@@ -72,6 +72,30 @@ enum Outcome {
     TooManyKeys(Nothing),
     #[prost(string, tag = "20")]
     NoRoom(String),
+    #[prost(message, tag = "23")]
+    ResponseDropped(Nothing),
+    #[prost(message, tag = "24")]
+    Unsent(Nothing),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct OutcomesMessage {
+    #[prost(message, repeated, tag = "1")]
+    outcomes: Vec<OutcomeMessage>,
+}
+
+/// Encodes the outcomes of a batch as its response.
+pub(crate) fn pack(outcomes: Vec<Result<Bytes, ProposeError>>) -> Bytes {
+    let message = |outcome| OutcomeMessage::from(&ForwardedOutcome(outcome));
+    let outcomes = outcomes.into_iter().map(message).collect();
+    OutcomesMessage { outcomes }.encode_to_vec().into()
+}
+
+/// The reverse of [`pack`].
+pub(crate) fn unpack(response: Bytes) -> Option<Vec<Result<Bytes, ProposeError>>> {
+    let outcomes = OutcomesMessage::decode(response).ok()?.outcomes.into_iter();
+    let outcome = |message| Some(ForwardedOutcome::try_from(message).ok()?.0);
+    outcomes.map(outcome).collect()
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -134,6 +158,8 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::Rejected(reason)) => Outcome::Rejected(reason.clone()),
             Err(ProposeError::OtherProtocol(protocol)) => Outcome::OtherProtocol(protocol.clone()),
             Err(ProposeError::AlreadyApplied { index }) => Outcome::AlreadyApplied(*index),
+            Err(ProposeError::ResponseDropped) => Outcome::ResponseDropped(Nothing {}),
+            Err(ProposeError::Unsent) => Outcome::Unsent(Nothing {}),
             Err(ProposeError::KeyReused) => Outcome::KeyReused(Nothing {}),
             Err(ProposeError::RightsChanged) => Outcome::RightsChanged(Nothing {}),
         };
@@ -182,6 +208,8 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
             Outcome::Rejected(reason) => ProposeError::Rejected(reason),
             Outcome::OtherProtocol(protocol) => ProposeError::OtherProtocol(protocol),
             Outcome::AlreadyApplied(index) => ProposeError::AlreadyApplied { index },
+            Outcome::ResponseDropped(Nothing {}) => ProposeError::ResponseDropped,
+            Outcome::Unsent(Nothing {}) => ProposeError::Unsent,
             Outcome::KeyReused(Nothing {}) => ProposeError::KeyReused,
             Outcome::RightsChanged(Nothing {}) => ProposeError::RightsChanged,
         };
@@ -231,9 +259,13 @@ mod tests {
             ProposeError::RightsChanged,
             ProposeError::Loading,
             ProposeError::TooManyKeys,
+            ProposeError::ResponseDropped,
+            ProposeError::Unsent,
         ];
-        let outcomes = errors.map(Err).into_iter();
-        for outcome in outcomes.chain([Ok(Bytes::new()), Ok(Bytes::from_static(b"done"))]) {
+        let mut outcomes = errors.map(Err).to_vec();
+        outcomes.extend([Ok(Bytes::new()), Ok(Bytes::from_static(b"done"))]);
+        assert_eq!(unpack(pack(outcomes.clone())).as_ref(), Some(&outcomes));
+        for outcome in outcomes {
             let outcome = ForwardedOutcome(outcome);
             let read = ForwardedOutcome::read(outcome.to_wire().into());
             assert_eq!(read, Ok(outcome));

@@ -7,6 +7,7 @@ mod forward;
 mod handshake;
 mod lanes;
 
+pub(crate) use forward::{pack, unpack};
 use rkv_wire::{LogId, Vote, WireError, schema};
 
 /// A `oneof` is empty if its kind is from a newer build.
