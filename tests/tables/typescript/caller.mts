@@ -79,4 +79,27 @@ for (const id of [1n, 2n ** 64n - 1n]) {
 expect((await errorOf(hazards.commands.put({ id: 2n, note: new (class Money {})() }))) instanceof TypeError, "a class");
 const [big, small] = await hazards.queries.shapes();
 expect(big.n === 1n && small.n === 1, "the variants");
+
+const paths: string[] = [];
+const noting: typeof fetch = (url, init) => {
+  paths.push(String(url).replace(/.*\//, ""));
+  return lossy(url, init);
+};
+const batching = connectHazards({ endpoints: [node], fetch: noting });
+const ids = [3n, 2n ** 53n + 1n, 2n ** 64n - 2n];
+await Promise.all(ids.map((id) => batching.commands.put({ id, note: null })));
+const rows = await Promise.all([...ids, 4n].map((id) => batching.queries.get({ id })));
+expect(rows[3] === null && ids.every((id, at) => rows[at]?.id === id), "the rows of a batch");
+expect(paths.splice(0).join() === "batch,batch", "one request for each turn");
+
+// After a lost response, each command is repeated alone, and gets the outcome that it had in the batch.
+for (const [show, endpoints, expected] of [
+  [4, [node], "batch"],
+  [5, ["lossy", node], "batch,hold,hold,hold"],
+] as const) {
+  const { commands } = connect({ endpoints, fetch: noting });
+  const outcomes = await Promise.all(["A1", "A1", "A2"].map((seat) => errorOf(commands.hold({ show, seats: [seat] }))));
+  const codes = outcomes.map((outcome) => (outcome instanceof Refusal ? outcome.code : outcome instanceof Error));
+  expect(codes.join() === "false,6,false" && paths.splice(0).join() === expected, outcomes);
+}
 console.log("done");

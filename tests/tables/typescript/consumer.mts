@@ -12,7 +12,7 @@ function expect(found: unknown, expected: unknown): void {
 let isCut = false;
 /** While `isCut`, no acknowledgement reaches the node. */
 const cutting: typeof fetch = async (url, init) => {
-  if (isCut && String(url).endsWith("_ack")) throw new TypeError("the connection broke");
+  if (isCut && `${url} ${init?.body}`.includes("charges_ack")) throw new TypeError("the connection broke");
   return fetch(url, init);
 };
 const shop = connect({ endpoints: [node] });

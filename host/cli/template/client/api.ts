@@ -21,6 +21,8 @@ export interface Options {
    * token. The clients that `as` returns never wait.
    */
   ordered?: boolean;
+  /** Whether calls that are made at the same time share a request. By default they do. */
+  batch?: boolean;
   /** With it, live queries also use it, unless `WebSocket` is set too. */
   fetch?: typeof fetch;
   /** The class for the connection of the live queries. The default is the global one. With null, each has its own request. */

@@ -17,6 +17,8 @@ interface Problem {
   waitMs?: number;
 }
 
+type RkvAnswer = { result: unknown; requestId?: string } | Problem;
+
 /** What a client shares with the clients that its `as` returns. */
 interface RkvNodes {
   /** The URL of the machine on each node. */
@@ -44,6 +46,8 @@ interface RkvRequest {
   key?: string;
   /** If a call with this token must wait for earlier ones: resolves when it may be sent, or to the reason why it must not. */
   turn?(token: string | null): Promise<Error | undefined> | undefined;
+  /** Makes an attempt together with other calls. Resolves to `undefined` if the call must go alone, and was not applied. */
+  inBatch?(at: number, token: string | null, ms: number): Promise<RkvAnswer | undefined>;
 }
 
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
@@ -130,16 +134,17 @@ function leave(nodes: RkvNodes, at: number): void {
  * Sends one request. Returns the result, the response if it is a stream, or a problem. An answer that is not from rkv says
  * nothing about the outcome.
  */
-async function attempt(nodes: RkvNodes, url: string, init: RequestInit): Promise<{ result: unknown } | Problem> {
+async function attempt(nodes: RkvNodes, url: string, init: RequestInit): Promise<RkvAnswer> {
   // A browser refuses `fetch` as a method of another object.
   const { send } = nodes;
   try {
     const response = await send(url, init);
     nodes.hasAnswered = true;
-    const isDone = response.status === 200 && response.headers.has("x-request-id");
+    const requestId = response.headers.get("x-request-id");
+    const isDone = response.status === 200 && requestId !== null;
     if (isDone && response.headers.get("content-type") === "text/event-stream") return { result: response };
     const text = await response.text();
-    if (isDone) return { result: parse(text) };
+    if (isDone) return { result: parse(text), requestId };
     const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
     const problem: Problem = isProblem ? (parse(text) as Problem) : {};
     const { status } = response;
@@ -194,9 +199,11 @@ async function callNodes(nodes: RkvNodes, request: RkvRequest): Promise<unknown>
     token = (await tokenOf(false)) ?? token;
   }
   const deadline = Date.now() + (key === undefined ? timeoutMs : Math.min(timeoutMs, 50_000));
+  const limitMs = (): number => Math.min(attemptMs, deadline - Date.now());
   for (let attempts = 1; ; attempts++) {
     const at = nodes.current;
-    const answer = await askNode(nodes, at, request, token, Math.min(attemptMs, deadline - Date.now()));
+    const batched = attempts === 1 ? await request.inBatch?.(at, token, limitMs()) : undefined;
+    const answer = batched ?? (await askNode(nodes, at, request, token, limitMs()));
     if ("result" in answer) return answer.result;
     if (answer.failure) throw errorOf(answer);
     if (answer.outcome === "applied") throw new AlreadyApplied(answer.detail ?? answer.code);
@@ -226,6 +233,7 @@ export {
   nodesOf,
   type Problem,
   pause,
+  type RkvAnswer,
   type RkvNodes,
   type RkvRequest,
   randomKey,

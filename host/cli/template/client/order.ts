@@ -3,7 +3,10 @@ import { callNodes, type RkvNodes, type RkvRequest } from "./http.js";
 
 const MAX_WAITING = 10_000;
 
-/** Returns a function that sends a command. The commands of a person are applied in the order of these calls. */
+/**
+ * Returns a function that sends a command. The commands of a person are applied in the order of these calls. A batch cannot
+ * replace the waiting: a limit may refuse one of its commands and admit the next, and the repetition would then come last.
+ */
 function inOrder(nodes: RkvNodes, ordered: boolean | undefined): (request: RkvRequest) => Promise<unknown> {
   const isPerson = (token: string | null): boolean =>
     token ? token.split(".").length === 3 : "document" in globalThis;

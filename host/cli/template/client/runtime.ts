@@ -1,4 +1,5 @@
 import type { CommandOptions, LiveOptions, Options, QueryOptions } from "./api.js";
+import { batcherOf } from "./batch.js";
 import { callNodes, nodesOf, randomKey } from "./http.js";
 import { decoder, type Shape, stringify } from "./json.js";
 import { liveOf, updatesOf } from "./live.js";
@@ -14,6 +15,7 @@ interface Described {
 
 function clientOf(options: Options, described: Described): object {
   const nodes = nodesOf(options, options.machine ?? described.machine);
+  const requestOf = batcherOf(nodes, options.batch ?? true);
   const decode = decoder(described.types);
   const methods = (all: Described["queries"], make: (name: string, shape: Shape) => unknown): object =>
     Object.fromEntries(all.map(([method, name, shape]) => [method, make(name, shape)]));
@@ -24,12 +26,12 @@ function clientOf(options: Options, described: Described): object {
     const send = inOrder(nodes, subject === null ? options.ordered : false);
     return {
       commands: methods(described.commands, (name, shape) => async (args: unknown, own: CommandOptions = {}) => {
-        const [path, key] = [`commands/${encodeURIComponent(name)}`, own.idempotencyKey ?? randomKey()];
-        return decode(shape, await send({ path, body: stringify(args ?? {}), subject, key }));
+        const [body, key] = [stringify(args ?? {}), own.idempotencyKey ?? randomKey()];
+        return decode(shape, await send(requestOf({ kind: "commands", name, search: "", body, subject, key })));
       }),
       queries: methods(described.queries, (name, shape) => async (args: unknown, own: QueryOptions = {}) => {
-        const path = `queries/${encodeURIComponent(name)}${own.consistency ? `?consistency=${own.consistency}` : ""}`;
-        return decode(shape, await callNodes(nodes, { path, body: stringify(args ?? {}), subject }));
+        const [body, search] = [stringify(args ?? {}), own.consistency ? `?consistency=${own.consistency}` : ""];
+        return decode(shape, await callNodes(nodes, requestOf({ kind: "queries", name, search, body, subject })));
       }),
       live: methods(
         described.queries,

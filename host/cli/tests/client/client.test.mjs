@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import "./batch.test.mjs";
 import { problem, startNode } from "./mock.mjs";
 
 const { clientOf } = await import(`${process.env.CLIENT}/runtime.js`);
@@ -250,7 +251,7 @@ test("calls share one renewal, keep their key, and name the user", async (contex
   const next = renewing();
   const token = (reason) =>
     until(() => !reason.renew || node.requests.length >= 2).then(() => sleep(100, reason).then(next));
-  const client = connect([node], { token }).as("zoë");
+  const client = connect([node], { token, batch: false }).as("zoë");
   await Promise.all([client.commands.put(), client.commands.put()]);
   const headers = (name) => new Set(node.requests.map((it) => it.headers[name]));
   assert.deepEqual([headers("idempotency-key").size, [...headers("rkv-act-as")]], [2, ["zo%C3%AB"]]);
@@ -304,7 +305,7 @@ test("the commands of a person keep their order, and those of a backend do not w
     const first = put({ text: "M" });
     await until(() => node.requests.length === 1);
     await Promise.all([first, put({ text: "Mi" }), put({ text: "Milk" })]);
-    const texts = node.requests.map((it) => JSON.parse(it.body).text);
+    const texts = node.requests.flatMap(({ body }) => body.match(/(?<="text":")\w+/g));
     assert.equal(texts.at(-1), isOrdered ? "Milk" : "M");
     if (isOrdered) assert.deepEqual(texts, ["M", "M", "Mi", "Milk"]);
   }

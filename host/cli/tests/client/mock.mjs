@@ -1,4 +1,5 @@
-// A node on loopback with a query `get`, a paged query `list` (the highest number first) and a command `put`.
+// A node on loopback with a query `get`, a paged query `list` (the highest number first) and a command `put`. The function
+// `echo` returns its arguments, or fails with their `problem`.
 
 import { createHash } from "node:crypto";
 import { once } from "node:events";
@@ -32,7 +33,9 @@ async function* textsOf(socket) {
 export async function startNode(context, settings = {}) {
   const node = { rows: [], value: 0, index: 1, upgrades: true, expiresInMs: null, accepts: () => true, ...settings };
   Object.assign(node, { requests: [], auths: [], answers: [], watches: new Set(), sockets: new Set() });
-  const run = (query, args) => (query === "list" ? page(node, args.after) : node.value);
+  const run = (name, args) => (name === "list" ? page(node, args.after) : name === "echo" ? args : node.value);
+  const runInBatch = ({ function: name, arguments: args }) =>
+    args.problem ? { error: args.problem } : { result: run(name, args) };
   const isForeign = (cursor) => cursor && cursor.startsWith("+") !== Boolean(node.isRising);
   const failureOf = ({ after }) =>
     (node.refuses?.(after) || after?.split(".").some(isForeign)) && { code: 1, message: "invalid arguments" };
@@ -43,14 +46,21 @@ export async function startNode(context, settings = {}) {
     for await (const piece of request) body += piece;
     node.requests.push(Object.assign(request, { body }));
     const isAccepted = node.accepts(request.headers.authorization?.slice(7) ?? null);
-    const [answer, headers] = node.answers.shift() ?? (isAccepted ? [] : [refused]);
+    const { pathname, searchParams } = new URL(request.url, node.url);
+    const name = pathname.split("/").pop();
+    if (name === "batch" && node.onBatch) return node.onBatch(response);
+    const [answer, headers] = node.answers.shift() ?? [isAccepted ? JSON.parse(body).problem : refused];
     if (answer) {
       response.writeHead(answer.status, { "content-type": "application/problem+json", ...headers });
       return response.end(JSON.stringify(answer));
     }
-    const [name, watch] = request.url.split("/").pop().split("?");
+    if (name === "batch") {
+      const { commands, queries } = JSON.parse(body);
+      const results = (commands ?? queries).map(runInBatch);
+      return response.writeHead(200, { "x-request-id": "1" }).end(JSON.stringify({ results }));
+    }
     const result = () => JSON.stringify(run(name, JSON.parse(body)));
-    if (!watch) return response.writeHead(200, { "x-request-id": "1" }).end(result());
+    if (!searchParams.has("watch")) return response.writeHead(200, { "x-request-id": "1" }).end(result());
     response.writeHead(200, { "x-request-id": "1", "content-type": "text/event-stream" });
     const send = () => {
       const failure = failureOf(JSON.parse(body));

@@ -2,10 +2,11 @@
 
 use rkv_client::tables::Schema;
 
-const ALWAYS: [&str; 9] = [
+const ALWAYS: [&str; 10] = [
     include_str!("../../../template/client/api.ts"),
     include_str!("../../../template/client/json.ts"),
     include_str!("../../../template/client/http.ts"),
+    include_str!("../../../template/client/batch.ts"),
     include_str!("../../../template/client/order.ts"),
     include_str!("../../../template/client/stream.ts"),
     include_str!("../../../template/client/socket.ts"),
