@@ -61,8 +61,8 @@ pub use restoration::Restoration;
 #[doc(hidden)]
 pub use snapshot::encode_header;
 pub use snapshot::{
-    Chunks, IncomingSnapshot, MAX_CHUNK_BYTES, SnapshotFile, SnapshotId, SnapshotStore,
-    SnapshotWriter, WriterPosition,
+    Chunks, IncomingSnapshot, MAX_CHUNK_BYTES, OutgoingSnapshot, SnapshotFeed, SnapshotFile,
+    SnapshotId, SnapshotStore, SnapshotWriter, WriterPosition,
 };
 pub use term_changes::TermChanges;
 #[cfg(feature = "testing")]

@@ -68,7 +68,7 @@ impl Machines {
         self.send(dispatch, unsent);
         while let Some(since) = dispatch.full.pop_first() {
             if let Some(machine) = dispatch.machines.get(&since) {
-                while machine.0.queue.is_full() && machine.work().await {}
+                while is_full(machine) && machine.work().await {}
             }
         }
         self.expect_running()
@@ -267,7 +267,7 @@ impl Machines {
                 continue;
             };
             machine.0.queue.pass(batch, upto);
-            if machine.0.queue.is_full() {
+            if is_full(machine) {
                 dispatch.full.insert(since);
             }
             if self.0.pace == Pace::Tasks {
@@ -303,8 +303,11 @@ impl Machines {
             dispatch.due = None;
             self.unpin_snapshots(dispatch);
             self.follow_machines(dispatch, &mut BTreeMap::new())?;
-            for machine in dispatch.machines.values() {
-                machine.0.queue.install(contents.clone());
+            for (since, machine) in &dispatch.machines {
+                let is_stored = contents
+                    .part(*since)
+                    .is_ok_and(|part| part.meta.is_stored());
+                machine.0.queue.install(contents.clone(), is_stored);
             }
             Ok::<_, MachineError>(())
         })?;
@@ -318,6 +321,10 @@ impl Machines {
         }
         self.expect_running()
     }
+}
+
+fn is_full(machine: &MachineHandle) -> bool {
+    machine.0.queue.is_full(|| machine.view().is_stored())
 }
 
 /// The command of an entry, whichever machine it is for.

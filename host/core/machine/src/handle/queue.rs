@@ -23,6 +23,9 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 /// machines.
 const MAX_WAITING_BYTES: usize = 256 << 20;
 
+/// The same limit for a stored machine. When it lags, its unflushed writes take most of the node's memory.
+const MAX_WAITING_BYTES_OF_STORED: usize = 64 << 20;
+
 /// Receives the reply to an entry. Dropped without being called if this node cannot know the reply.
 pub type Responder = Box<dyn FnOnce(Reply) + Send>;
 
@@ -100,6 +103,8 @@ struct Waiting {
     /// The machine is loading until this entry is done. Before that, its state is missing or older than a state that it
     /// has already had.
     loads_until: Option<LogIndex>,
+    /// Whether the last snapshot that was queued has a stored machine.
+    loads_map: bool,
 }
 
 impl Waiting {
@@ -161,8 +166,8 @@ impl Queue {
         waiting.add(Work::Apply(batch), upto);
     }
 
-    /// Replaces all queued work with the installation of a snapshot.
-    pub(crate) fn install(&self, contents: Contents) {
+    /// Replaces all queued work with the installation of a snapshot, in which the machine `is_stored` or not.
+    pub(crate) fn install(&self, contents: Contents, is_stored: bool) {
         let covered = contents.covered();
         let mut waiting = self.waiting.lock();
         waiting.add(Work::Install(contents), covered);
@@ -170,6 +175,7 @@ impl Queue {
         waiting.work.drain(..older);
         waiting.bytes = 0;
         waiting.loads_until = covered.map(|id| id.index);
+        waiting.loads_map = is_stored;
         self.more.notify_one();
     }
 
@@ -206,8 +212,14 @@ impl Queue {
         self.waiting.lock().is_idle()
     }
 
-    pub(crate) fn is_full(&self) -> bool {
-        self.waiting.lock().bytes > MAX_WAITING_BYTES
+    /// Whether the dispatcher must wait. `is_stored` tells the kind of the state that the machine has loaded.
+    pub(crate) fn is_full(&self, is_stored: impl FnOnce() -> bool) -> bool {
+        let (bytes, loads_map) = {
+            let waiting = self.waiting.lock();
+            (waiting.bytes, waiting.loads_map)
+        };
+        let has_map = || loads_map && self.is_loading() || is_stored();
+        bytes > MAX_WAITING_BYTES || bytes > MAX_WAITING_BYTES_OF_STORED && has_map()
     }
 
     /// The index up to which the machine is known to have done all its work.
@@ -266,6 +278,27 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_machine_that_has_or_loads_a_map_gets_a_shorter_queue() {
+        let queue = Queue::new(&Arc::default());
+        let full_after = |bytes| {
+            let batch = Batch {
+                bytes,
+                ..Batch::default()
+            };
+            queue.pass(batch, None);
+            [true, false].map(|is_stored| queue.is_full(|| is_stored))
+        };
+        queue.waiting.lock().loads_map = true;
+        assert_eq!(full_after(MAX_WAITING_BYTES_OF_STORED), [false, false]);
+        assert_eq!(full_after(1), [true, false]);
+        queue.waiting.lock().loads_until = Some(7);
+        assert_eq!(full_after(0), [true, true]);
+        queue.waiting.lock().loads_map = false;
+        assert_eq!(full_after(0), [true, false]);
+        assert_eq!(full_after(MAX_WAITING_BYTES), [true, true]);
+    }
 
     #[test]
     fn entries_of_other_machines_are_done_once_nothing_waits() {

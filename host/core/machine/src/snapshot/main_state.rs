@@ -8,9 +8,8 @@ use rkv_auth::Auth;
 use rkv_state::{Saved, read_portable};
 use rkv_storage::SnapshotFile;
 
-use super::Provenance;
 use super::plan::Purpose;
-use crate::apply::FrozenMachine;
+use super::{Provenance, SnapshotJob};
 use crate::catalog::{Contents, Kind};
 use crate::cluster::MAIN;
 use crate::dispatch::Machines;
@@ -82,8 +81,9 @@ impl Machines {
     }
 }
 
-/// The map of a stored machine. Its module can read the map, but not the pairs in a file.
-fn map_of(frozen: Option<&FrozenMachine>) -> Option<Saved> {
-    let (setup, state) = frozen?.fresh.as_ref().ok()?.state.as_ref()?;
+/// The map of `main`, if that is a stored machine. Its module can read the map, but not the pairs in a file.
+fn map_of(job: &mut SnapshotJob) -> Option<Saved> {
+    let main = &job.unwritten.front()?.frozen;
+    let (setup, state) = main.fresh.as_ref().ok()?.state.as_ref()?;
     Some(Saved::of_map(state.map()?, setup.clone()))
 }

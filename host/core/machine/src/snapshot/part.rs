@@ -42,6 +42,7 @@ pub(super) struct PartWriter {
 struct Writing {
     /// The position in the file at which the part begins.
     from: WriterPosition,
+    /// Only computed for a snapshot that the node keeps.
     digest: Sha256,
     proof: Option<Proof>,
 }
@@ -100,6 +101,13 @@ impl PartWriter {
     pub(super) fn is_outdated(&self) -> bool {
         let view = self.machine.view();
         self.frozen.fresh.is_ok() && (view.loads > self.frozen.loads || view.diverged().is_some())
+    }
+
+    pub(super) fn copies_map(&self) -> bool {
+        matches!(
+            self.plan.content,
+            Content::Pairs | Content::PairsAtFlushPoint
+        )
     }
 
     /// Writes the log suffix, if the plan puts it before the states of all machines.
@@ -229,7 +237,9 @@ impl PartWriter {
         let (started, unreadable) = (Instant::now(), unreadable(setup.module.id()));
         match state.read()? {
             Piece::Chunk(chunk) => {
-                writing.digest.update(&chunk);
+                if matches!(self.purpose, Purpose::Keep) {
+                    writing.digest.update(&chunk);
+                }
                 output.write(since, Kind::State, &chunk)?;
                 output.busy = started.elapsed();
                 if let Some(proof) = &mut writing.proof {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use rkv_storage::{SnapshotFile, StorageError};
+use rkv_storage::{SnapshotFeed, SnapshotFile, StorageError};
 use rkv_wire::{SnapshotMeta, Wire};
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -11,7 +11,6 @@ use super::output::{Output, Stepped};
 use super::part::PartWriter;
 use super::plan::Purpose;
 use super::space::Reserved;
-use crate::apply::FrozenMachine;
 use crate::catalog::{Kind, Label};
 use crate::dispatch::Machines;
 use crate::error::{MachineError, expect_log_version, on_thread, with_module_stack};
@@ -49,6 +48,8 @@ pub struct SnapshotJob {
     purpose: Purpose,
     reserved: Option<Reserved>,
     output: Output,
+    /// Set if the file is sent while it is written.
+    feed: Option<SnapshotFeed>,
     pub(super) unwritten: VecDeque<PartWriter>,
     written: Vec<PartWriter>,
     is_outdated: bool,
@@ -91,6 +92,7 @@ impl Machines {
             purpose,
             reserved,
             output,
+            feed: None,
             unwritten,
             written: Vec::new(),
             is_outdated,
@@ -106,17 +108,27 @@ impl Machines {
         written.map(|(file, ())| file)
     }
 
-    /// As [`Self::write_snapshot`]. Also returns the result of `take` for the frozen machine `main`.
+    /// Writes a snapshot for another node, which the readers of `feed` send meanwhile.
+    ///
+    /// # Errors
+    /// As [`Self::write_snapshot`], or if the readers are gone.
+    pub async fn write_for_peer(&self, feed: &SnapshotFeed) -> Result<SnapshotFile, MachineError> {
+        let share = |job: &mut SnapshotJob| job.feed = Some(feed.clone());
+        let written = self.write_snapshot_and(Purpose::Transfer, share).await;
+        written.map(|(file, ())| file)
+    }
+
+    /// As [`Self::write_snapshot`]. Calls `prepare` before each attempt, and also returns its last result.
     pub(super) async fn write_snapshot_and<T>(
         &self,
         purpose: Purpose,
-        take: impl Fn(Option<&FrozenMachine>) -> T,
+        prepare: impl Fn(&mut SnapshotJob) -> T,
     ) -> Result<(SnapshotFile, T), MachineError> {
         for _ in 0..ATTEMPTS {
-            let job = self.begin_snapshot(purpose.clone()).await?;
-            let taken = take(job.unwritten.front().map(|main| &main.frozen));
+            let mut job = self.begin_snapshot(purpose.clone()).await?;
+            let prepared = prepare(&mut job);
             if let Some(file) = on_thread(|| job.run()).await? {
-                return Ok((file, taken));
+                return Ok((file, prepared));
             }
         }
         Err(MachineError::Fault(format!(
@@ -175,13 +187,16 @@ impl SnapshotJob {
     }
 
     /// Pauses are short if the log grows faster than the snapshot, because long pauses would let it grow without bound.
-    /// They are also short for a copy, for which a client or a peer is waiting.
+    /// They are also short for a copy, for which a client or a peer is waiting. A peer gets a map without pauses:
+    /// reading a map blocks no command, and the log cannot be purged until the peer has the snapshot.
     fn pause_factor(&mut self) -> Result<u32, MachineError> {
         let index = self.output.cluster.applied.map(|id| id.index);
         let grown = self.machines.catalog().stores.log.bytes_after(index)?;
         let has_time = grown < self.output.writer()?.content_bytes();
+        let copies_map = self.unwritten.front().is_some_and(PartWriter::copies_map);
         Ok(match self.purpose {
             Purpose::Keep if has_time => LONG_PAUSE,
+            Purpose::Transfer if copies_map => 0,
             _ => SHORT_PAUSE,
         })
     }
@@ -203,6 +218,9 @@ impl SnapshotJob {
                 stores.snapshots.begin_temporary(meta, header)?
             }
         });
+        if let Some(feed) = self.feed.take() {
+            writer.share(feed, self.machines.copy_bytes())?;
+        }
         if let Purpose::Copy(Some(provenance)) = &self.purpose {
             Label::from(Kind::Provenance).write(writer, &provenance.to_wire())?;
         }

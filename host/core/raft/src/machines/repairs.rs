@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::base::NodeStatus;
 use crate::members::LeadershipTransfer;
@@ -19,7 +20,7 @@ use rkv_wire::Proposal;
 /// How long a peer may take to find and verify its newest snapshot.
 const DONATE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long a snapshot may take to arrive and to be restored before another peer is asked.
+/// How long a repair may take before another peer is asked, unless a snapshot is still arriving.
 const REPAIR_DEADLINE: Duration = Duration::from_secs(120);
 
 /// Repairs the state of this node, and helps others to repair theirs.
@@ -92,7 +93,9 @@ impl Repairs {
             match self.ask_for_snapshot(donor).await {
                 Ok(()) => {
                     // If nothing arrives in time, the next check asks again.
-                    let _ = tokio::time::timeout(REPAIR_DEADLINE, finished.changed()).await;
+                    while timeout(REPAIR_DEADLINE, finished.changed()).await.is_err()
+                        && self.node.receiving().is_some()
+                    {}
                     if self.handle.quarantine().is_none() {
                         tracing::info!(
                             donor,
@@ -203,7 +206,7 @@ impl Repairs {
             // The snapshot may be ahead of this node's log. It must not be ahead of any machine, since all are rebuilt
             // from it from now on.
             let caught_up = self.node.machines.wait_applied(covered.index);
-            let waited = tokio::time::timeout(REPAIR_DEADLINE, caught_up).await;
+            let waited = timeout(REPAIR_DEADLINE, caught_up).await;
             if waited.is_err() {
                 let reason = "the log did not reach the snapshot in time";
                 return Err(MachineError::Fault(reason.to_owned()));

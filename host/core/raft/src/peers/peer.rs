@@ -38,6 +38,10 @@ use rkv_wire::{TypeConfig, Vote};
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 const LAST_BACKOFF: Duration = Duration::from_millis(250);
 
+/// Builds that support this log version accept a snapshot under a provisional id. Earlier ones must be told its size and
+/// checksum first.
+const EARLY_SNAPSHOTS_LOG: u32 = 13;
+
 /// Makes clients for openraft. The clients of a peer share its control lane.
 #[derive(Debug, Clone)]
 pub struct Network {
@@ -158,29 +162,41 @@ impl Peer {
         let failed = |error: io::Error| NetworkError::new(&error);
         // No copy is written, and no log is kept, for a peer that is down or that has no room for a copy.
         let status = self.call(ControlRequest::Status, deadline, RPCTypes::InstallSnapshot);
-        if let ControlResponse::Status(peer) = status.await?
-            && let (Some(disk), Some(replaced)) = (peer.disk(), peer.replaceable_bytes)
+        let ControlResponse::Status(peer) = status.await? else {
+            return Err(wrong_answer());
+        };
+        if let (Some(disk), Some(replaced)) = (peer.disk(), peer.replaceable_bytes)
             && SnapshotCopies::is_needed_for(own).await.map_err(failed)?
         {
             let fits = network.copies.expect_room_on(peer.id, disk, replaced);
             fits.map_err(failed)?;
         }
         let mut sending = network.copies.complete(own).await.map_err(failed)?;
-        let mut connection = self.open(Lane::Snapshot).await?;
-        let cluster = network.machines.cluster();
-        keys::check_snapshot(connection.get_ref(), cluster.auth.authorities.as_ref())
-            .map_err(failed)?;
-        let id = sending.file().id();
-        let offer = SnapshotOffer {
-            vote,
-            id,
-            purpose,
-            term_changes: network.history.ids().await,
+        // Repeated only when the writer discards bytes, which it does a few times at most.
+        let response = loop {
+            let id = if peer.newest_log_version >= EARLY_SNAPSHOTS_LOG {
+                sending.file().early_id().await
+            } else {
+                sending.file().final_id().await
+            };
+            let offer = SnapshotOffer {
+                vote,
+                id: id.map_err(|error| NetworkError::new(&error))?,
+                purpose,
+                term_changes: network.history.ids().await,
+            };
+            let mut connection = self.open(Lane::Snapshot).await?;
+            let cluster = network.machines.cluster();
+            keys::check_snapshot(connection.get_ref(), cluster.auth.authorities.as_ref())
+                .map_err(failed)?;
+            let sent = transfer::send(&mut connection, offer, sending.file(), deadline).await;
+            if let Some(response) = sent.map_err(failed)? {
+                break response;
+            }
         };
-        let sent = transfer::send(&mut connection, offer, sending.file(), deadline).await;
-        sending.has_arrived = sent.is_ok();
-        network.metrics.snapshots_sent.inc_by(sent.is_ok().into());
-        Ok(sent.map_err(failed)?)
+        sending.has_arrived = true;
+        network.metrics.snapshots_sent.inc();
+        Ok(response)
     }
 
     async fn ask_for_vote(

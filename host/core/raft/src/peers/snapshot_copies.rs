@@ -1,5 +1,6 @@
 //! Complete snapshots ("copies") for other nodes. A node's own snapshots only refer to its maps, so
-//! the node writes a complete snapshot when a peer needs one.
+//! the node writes a complete snapshot when a peer needs one. The file is sent while it is written,
+//! but the writer never waits for the peer, so a slow peer cannot keep the views of the maps open.
 //!
 //! The copy is newer than the snapshot that openraft offers, but openraft assumes that the peer got
 //! the offered snapshot. openraft then sends entries that the peer already has, or offers a later
@@ -10,11 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rkv_machine::{
-    MachineError, Machines, Operation, Purpose, Reservation, Shortage, Space, maps_of,
-};
-use rkv_storage::SnapshotFile;
-use rkv_types::NodeId;
+use rkv_machine::{MachineError, Machines, Operation, Reservation, Shortage, Space, maps_of};
+use rkv_storage::{OutgoingSnapshot, SnapshotFeed, SnapshotFile};
+use rkv_types::{LogIndex, NodeId};
 
 /// How long a copy is kept after an interrupted transfer, which can be resumed only with the same
 /// file.
@@ -39,8 +38,6 @@ const REFUSAL_SHOWN: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone)]
 pub struct SnapshotCopies {
     machines: Machines,
-    /// Locked while a copy is written.
-    writing: Arc<tokio::sync::Mutex<()>>,
     last: Arc<Mutex<Option<Arc<Copy>>>>,
     transfers: Arc<Mutex<Transfers>>,
     /// The last transfer from or to this node that a disk had no room for.
@@ -49,8 +46,10 @@ pub struct SnapshotCopies {
 
 #[derive(Debug)]
 struct Copy {
-    file: SnapshotFile,
-    /// The estimated size of the state when the file was written, in bytes.
+    file: OutgoingSnapshot,
+    /// The file covers at least this entry.
+    covered: Option<LogIndex>,
+    /// The estimated size of the state when the file was begun, in bytes.
     state_bytes: u64,
     kept_until: Mutex<Instant>,
 }
@@ -90,16 +89,17 @@ pub(crate) struct Sending {
 }
 
 impl Sending {
-    pub(crate) fn file(&self) -> &SnapshotFile {
+    pub(crate) fn file(&self) -> &OutgoingSnapshot {
         &self.copy.file
     }
 }
 
 impl Drop for Sending {
     fn drop(&mut self) {
-        let kept = match self.has_arrived {
-            true => KEPT_AFTER_SUCCESS,
-            false => KEPT_AFTER_FAILURE,
+        let kept = if self.has_arrived {
+            KEPT_AFTER_SUCCESS
+        } else {
+            KEPT_AFTER_FAILURE
         };
         *self.copy.kept_until.lock() = Instant::now() + kept;
         let mut transfers = self.transfers.lock();
@@ -114,7 +114,6 @@ impl SnapshotCopies {
     pub(crate) fn new(machines: Machines) -> Self {
         Self {
             machines,
-            writing: Arc::default(),
             last: Arc::default(),
             transfers: Arc::default(),
             refusal: Arc::default(),
@@ -170,79 +169,87 @@ impl SnapshotCopies {
         Ok(!maps.is_empty())
     }
 
-    /// A self-contained snapshot that covers at least as much as `own`.
+    /// A self-contained snapshot that covers at least as much as `own`. It may have yet to be written.
     pub(crate) async fn complete(&self, own: &SnapshotFile) -> io::Result<Sending> {
+        let needs_copy = Self::is_needed_for(own).await?;
+        let needed = own.meta().last_log_id.map(|id| id.index);
         let state_bytes = self.machines.copy_bytes();
-        let new = |file| {
+        let new = |file, covered| {
             let kept_until = Mutex::new(Instant::now());
             Arc::new(Copy {
                 file,
+                covered,
                 state_bytes,
                 kept_until,
             })
         };
-        let sending = |copy| {
-            let mut transfers = self.transfers.lock();
-            transfers.running += 1;
-            transfers.short_since = None;
-            Sending {
-                copy,
-                transfers: Arc::clone(&self.transfers),
-                has_arrived: false,
-            }
+        let copy = if needs_copy {
+            // A peer that had no room for the last copy may have room after data was deleted.
+            let has_shrunk = |copy: &Copy| state_bytes < copy.state_bytes / 4 * 3;
+            let mut last = self.last.lock();
+            last.take_if(|copy| {
+                copy.covered < needed || has_shrunk(copy) || copy.file.has_failed()
+            });
+            Arc::clone(last.get_or_insert_with(|| {
+                let (file, feed) = OutgoingSnapshot::with_feed();
+                let copy = new(file, self.machines.dispatched());
+                #[allow(
+                    clippy::disallowed_methods,
+                    reason = "it ends with the copy or the machines"
+                )]
+                tokio::spawn(self.clone().write(feed));
+                copy
+            }))
+        } else {
+            new(OutgoingSnapshot::of(own.clone()), needed)
         };
-        if !Self::is_needed_for(own).await? {
-            return Ok(sending(new(own.clone())));
-        }
-        let _turn = self.writing.lock().await;
-        let covers = |copy: &Arc<Copy>| copy.file.meta().last_log_id >= own.meta().last_log_id;
-        // A peer that had no room for the last copy may have room after data was deleted.
-        let has_shrunk = |copy: &Arc<Copy>| state_bytes < copy.state_bytes / 4 * 3;
-        let last = self.last.lock().take();
-        let last = last.filter(|copy| covers(copy) && !has_shrunk(copy));
-        let copy = match last {
-            Some(copy) => copy,
-            None => {
-                let started = Instant::now();
-                let file = self.machines.write_snapshot(Purpose::Transfer).await;
-                let file = file.map_err(|error| match error {
-                    MachineError::NoRoom(shortage) => self.refuse(format!(
-                        "another node cannot catch up from this one, because {shortage}"
-                    )),
-                    error => {
-                        tracing::warn!(%error, "cannot write a snapshot for another node");
-                        io::Error::other(error)
-                    }
-                })?;
+        let mut transfers = self.transfers.lock();
+        transfers.running += 1;
+        transfers.short_since = None;
+        Ok(Sending {
+            copy,
+            transfers: Arc::clone(&self.transfers),
+            has_arrived: false,
+        })
+    }
+
+    async fn write(self, feed: SnapshotFeed) {
+        let started = Instant::now();
+        match self.machines.write_for_peer(&feed).await {
+            Ok(file) => {
                 tracing::info!(snapshot = %file.id(), elapsed = ?started.elapsed(), "wrote a snapshot for another node");
-                new(file)
             }
-        };
-        *self.last.lock() = Some(Arc::clone(&copy));
-        Ok(sending(copy))
+            Err(MachineError::NoRoom(shortage)) => {
+                self.refuse(format!(
+                    "another node cannot catch up from this one, because {shortage}"
+                ));
+            }
+            Err(error) => tracing::warn!(%error, "cannot write a snapshot for another node"),
+        }
     }
 
     /// Whether a copy takes disk space, or is being written.
     pub fn has_copy(&self) -> bool {
-        self.writing.try_lock().is_err() || self.last.lock().is_some()
+        let last = self.last.lock();
+        last.as_ref().is_some_and(|copy| !copy.file.has_failed())
     }
 
     /// Deletes the last copy if it is no longer needed. Returns whether the log must not be purged,
     /// because a peer that gets a snapshot needs the entries after it. If the log `is_short` of room,
     /// the copy and the log are kept only during a transfer.
     pub fn tidy_up(&self, is_short: bool) -> bool {
-        let Ok(_turn) = self.writing.try_lock() else {
-            return true;
-        };
         let is_over = |copy: &mut Arc<Copy>| {
-            Arc::strong_count(copy) == 1 && (is_short || *copy.kept_until.lock() <= Instant::now())
+            let has_expired = *copy.kept_until.lock() <= Instant::now();
+            Arc::strong_count(copy) == 1 && (is_short || has_expired || copy.file.has_failed())
         };
         let mut last = self.last.lock();
         if let Some(over) = last.take_if(is_over) {
             // The system takes a while to free a large file.
             tokio::task::spawn_blocking(|| drop(over));
         }
-        let is_resumable = last.as_ref().is_some_and(|it| it.file.size() > LARGE_BYTES);
+        let is_resumable = last
+            .as_ref()
+            .is_some_and(|copy| copy.state_bytes > LARGE_BYTES);
         let mut transfers = self.transfers.lock();
         transfers.keep_log(Instant::now(), is_resumable, is_short)
     }

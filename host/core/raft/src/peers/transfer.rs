@@ -3,12 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
 use openraft::raft::SnapshotResponse;
 
 use super::frame::{self, Connection, invalid_data};
 use super::message::{SnapshotOffer, SnapshotPart, SnapshotReply};
-use rkv_storage::{SnapshotFile, StorageError};
+use rkv_storage::OutgoingSnapshot;
 use rkv_types::failpoint;
 use rkv_wire::TypeConfig;
 
@@ -16,18 +15,19 @@ use rkv_wire::TypeConfig;
 const PART_BYTES: usize = 1 << 20;
 
 /// Sends the `file` that `offer` describes, and returns once the peer has installed it. `deadline` is how long the
-/// peer may make no progress: accept a part, or report that it is still installing.
+/// peer may make no progress: accept a part, or report that it is still installing. `None` if the writer of the file has
+/// discarded bytes, so that the file must be offered again.
 pub(super) async fn send(
     connection: &mut Connection,
     offer: SnapshotOffer,
-    file: &SnapshotFile,
+    file: &OutgoingSnapshot,
     deadline: Duration,
-) -> io::Result<SnapshotResponse<TypeConfig>> {
+) -> io::Result<Option<SnapshotResponse<TypeConfig>>> {
     let id = offer.id;
     within(deadline, frame::send(connection, &offer)).await?;
-    let offset = match within(deadline, frame::receive(connection)).await? {
-        SnapshotReply::Resume(offset) if offset <= id.size => offset,
-        SnapshotReply::Installed(response) => return Ok(response),
+    let mut offset = match within(deadline, frame::receive(connection)).await? {
+        SnapshotReply::Resume(offset) => offset,
+        SnapshotReply::Installed(response) => return Ok(Some(response)),
         SnapshotReply::Failed(reason) => return Err(io::Error::other(reason)),
         other => {
             let reason = format!("unexpected answer to an offer: {other:?}");
@@ -36,41 +36,28 @@ pub(super) async fn send(
     };
     tracing::info!(snapshot = %id, offset, size = id.size, "sending a snapshot");
 
-    let mut sent = offset;
-    while sent < id.size {
+    let mut has_ended = false;
+    while !has_ended {
         failpoint::crash_at("snapshot-send");
-        let bytes = read_part(file.clone(), sent).await?;
-        sent += bytes.len() as u64;
+        let Some(bytes) = file.read(id, offset, PART_BYTES).await? else {
+            return Ok(None);
+        };
+        offset += bytes.len() as u64;
+        has_ended = bytes.is_empty();
+        let bytes = bytes.into();
         within(deadline, frame::send(connection, &SnapshotPart { bytes })).await?;
     }
-    within(deadline, frame::send(connection, &SnapshotPart::default())).await?;
+
     loop {
         match within(deadline, frame::receive(connection)).await? {
             SnapshotReply::Installing => {}
-            SnapshotReply::Installed(response) => return Ok(response),
+            SnapshotReply::Installed(response) => return Ok(Some(response)),
             SnapshotReply::Failed(reason) => return Err(io::Error::other(reason)),
             SnapshotReply::Resume(_) => {
                 let reason = "an offset after the end of a snapshot";
                 return Err(invalid_data(reason.to_owned()));
             }
         }
-    }
-}
-
-async fn read_part(file: SnapshotFile, offset: u64) -> io::Result<Bytes> {
-    let read = move || {
-        let mut part = vec![0; PART_BYTES];
-        let filled = file.read_at(offset, &mut part)?;
-        part.truncate(filled);
-        Ok(Bytes::from(part))
-    };
-    let part = tokio::task::spawn_blocking(read)
-        .await?
-        .map_err(|error: StorageError| io::Error::other(error))?;
-    if part.is_empty() {
-        Err(io::ErrorKind::UnexpectedEof.into())
-    } else {
-        Ok(part)
     }
 }
 

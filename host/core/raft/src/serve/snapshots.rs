@@ -20,7 +20,7 @@ use rkv_wire::{SnapshotMeta, TypeConfig};
 /// sender's timeout.
 const INSTALLING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long the sender may take for each part. It only has to read 1 MiB from its disk.
+/// How long the sender may take for each part. It may have to write the part first.
 const SENDER_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The pause before a node without room for a repair asks for a snapshot again.
@@ -49,7 +49,9 @@ pub(super) async fn receive(connection: &mut Connection, consensus: &Consensus) 
     let incoming = tokio::task::spawn_blocking(move || store.incoming(id)).await?;
     let incoming = incoming.map_err(io::Error::other)?;
     let (offset, copies) = (incoming.offset(), &node.network.copies);
-    let mut reservation = match copies.make_room(node.local.id, id.size, offset) {
+    // The size may be an estimate, so the disk limits the file.
+    let mut reserved = offset..id.size.max(offset);
+    let mut reservation = match copies.make_room(node.local.id, reserved.end, offset) {
         Ok(reservation) => reservation,
         Err(error) => {
             let sent = refuse(connection, &error.to_string()).await;
@@ -64,12 +66,19 @@ pub(super) async fn receive(connection: &mut Connection, consensus: &Consensus) 
     };
     tracing::info!(snapshot = %id, offset, size = id.size, "receiving a snapshot");
     frame::send(connection, &SnapshotReply::Resume(offset)).await?;
-    let show = |bytes: u64| {
-        reservation.written(bytes - offset);
-        let total_bytes = id.size;
+    let note_progress = |bytes: u64| {
+        if bytes > reserved.end {
+            // Releases the old reservation, which the new one includes.
+            reservation.written(u64::MAX);
+            reservation = copies.make_room(node.local.id, bytes, bytes)?;
+            reserved = bytes..bytes;
+        }
+        reservation.written(bytes - reserved.start);
+        let total_bytes = reserved.end;
         *node.receiving.lock() = Some(Receiving { bytes, total_bytes });
+        Ok(())
     };
-    let incoming = receive_parts(connection, incoming, show).await;
+    let incoming = receive_parts(connection, incoming, note_progress).await;
     *node.receiving.lock() = None;
 
     let mut install = std::pin::pin!(install(consensus, &offer, incoming?));
@@ -117,10 +126,10 @@ async fn skip_transfer(
 async fn receive_parts(
     connection: &mut Connection,
     mut incoming: IncomingSnapshot,
-    mut show_progress: impl FnMut(u64),
+    mut note_progress: impl FnMut(u64) -> io::Result<()>,
 ) -> io::Result<IncomingSnapshot> {
     loop {
-        show_progress(incoming.offset());
+        note_progress(incoming.offset())?;
         let SnapshotPart { bytes } = within(SENDER_DEADLINE, frame::receive(connection)).await?;
         failpoint::crash_at("snapshot-receive");
         if bytes.is_empty() {

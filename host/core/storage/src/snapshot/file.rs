@@ -212,19 +212,17 @@ impl SnapshotFile {
 
     /// Checks the sha256 of the file, which takes seconds for a gigabyte. Calls `on_read` with the
     /// number of bytes after each read.
-    pub fn verify_checksum(&self, mut on_read: impl FnMut(u64)) -> Result<(), StorageError> {
-        let mut sha256 = Sha256::new();
-        let mut buffer = vec![0; HASH_BYTES];
-        let mut offset = self.inner.start;
-        let mut left = self.inner.size - TRAILER_BYTES as u64;
-        while left > 0 {
-            let wanted = usize::try_from(left).map_or(HASH_BYTES, |left| left.min(HASH_BYTES));
-            read_exact_at(&self.inner.file, self.path(), &mut buffer[..wanted], offset)?;
-            sha256.update(&buffer[..wanted]);
-            offset += wanted as u64;
-            left -= wanted as u64;
-            on_read(wanted as u64);
-        }
+    pub fn verify_checksum(&self, on_read: impl FnMut(u64)) -> Result<(), StorageError> {
+        let Inner {
+            file, start, size, ..
+        } = &*self.inner;
+        let (mut sha256, hashed) = (Sha256::new(), *start..start + size - TRAILER_BYTES as u64);
+        hash(&mut sha256, file, self.path(), hashed, on_read)?;
+        self.expect_checksum(sha256)
+    }
+
+    /// Compares the trailer with `sha256`, which has hashed all bytes before the trailer.
+    pub(super) fn expect_checksum(&self, sha256: Sha256) -> Result<(), StorageError> {
         if <[u8; 32]>::from(sha256.finalize()) != self.inner.trailer.sha256 {
             return Err(StorageError::damaged(
                 self.path().display(),
@@ -308,6 +306,25 @@ impl Iterator for Chunks {
         self.done = !matches!(chunk, Some(Ok(_)));
         Some(chunk?.map(|(content, _)| content))
     }
+}
+
+/// Adds a `range` of a file to `sha256`. Calls `on_read` with the number of bytes after each read.
+pub(super) fn hash(
+    sha256: &mut Sha256,
+    file: &File,
+    path: &Path,
+    range: Range<u64>,
+    mut on_read: impl FnMut(u64),
+) -> Result<(), StorageError> {
+    let mut buffer = vec![0; HASH_BYTES];
+    for offset in range.clone().step_by(HASH_BYTES) {
+        let wanted = (range.end - offset).min(HASH_BYTES as u64);
+        let piece = &mut buffer[..wanted as usize];
+        read_exact_at(file, path, piece, offset)?;
+        sha256.update(&*piece);
+        on_read(wanted);
+    }
+    Ok(())
 }
 
 /// Reports a file that ends too early as damaged.

@@ -23,8 +23,7 @@
 //! ```
 //!
 //! The crc32 of a chunk is fast, and checked at every read. It covers the chunk's number, so chunks
-//! cannot change places. The sha256 identifies the file: a transfer is only resumed with the same
-//! file, and the received file is compared with it at the end.
+//! cannot change places. The sha256 identifies the file, and a received file is compared with it.
 
 use bytes::Bytes;
 use prost::Message;

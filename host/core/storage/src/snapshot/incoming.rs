@@ -2,7 +2,11 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use sha2::{Digest, Sha256};
+
+use super::file::hash;
 use super::folder::{Folder, PARTIAL_EXTENSION, RECEIVED_EXTENSION};
+use super::format::TRAILER_BYTES;
 use super::writer::SYNC_BYTES;
 use super::{SnapshotFile, SnapshotId};
 use crate::StorageError;
@@ -10,6 +14,9 @@ use crate::files::{create, publish, remove};
 
 /// Receives a snapshot file from a peer. Received bytes stay on disk when the value is dropped or
 /// the process dies, and the next transfer of the same file continues after them.
+///
+/// The id may be [provisional](super::OutgoingSnapshot), so the caller limits the size, and the
+/// file is compared with the checksums in it.
 #[derive(Debug)]
 pub struct IncomingSnapshot {
     folder: Arc<Folder>,
@@ -18,6 +25,9 @@ pub struct IncomingSnapshot {
     file: File,
     offset: u64,
     unsynced: u64,
+    /// The hash of the first `hashed` bytes.
+    sha256: Sha256,
+    hashed: u64,
     /// The number of this transfer. A later transfer takes over the file, and this one fails.
     transfer: u64,
 }
@@ -28,17 +38,10 @@ impl IncomingSnapshot {
         let mut current = folder.transfer.lock();
         folder.remove_partials_except(&partial)?;
         let file = create(&*folder.files, &partial)?;
-        let mut offset = file
+        let offset = file
             .metadata()
             .map_err(StorageError::io("inspect", &partial))?
             .len();
-        if offset > id.size {
-            folder
-                .files
-                .truncate(&file, 0)
-                .map_err(StorageError::io("truncate", &partial))?;
-            offset = 0;
-        }
         *current += 1;
         let transfer = *current;
         drop(current);
@@ -49,6 +52,8 @@ impl IncomingSnapshot {
             file,
             offset,
             unsynced: 0,
+            sha256: Sha256::new(),
+            hashed: 0,
             transfer,
         })
     }
@@ -61,16 +66,9 @@ impl IncomingSnapshot {
     /// Appends the next bytes of the file.
     ///
     /// # Errors
-    /// [`StorageError::Refused`] if the file would become too long or a later transfer took over,
-    /// or an I/O error, for example when the disk is full.
+    /// [`StorageError::Refused`] if a later transfer took over, or an I/O error, for example when
+    /// the disk is full.
     pub fn write_at_end(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
-        let end = self.offset.saturating_add(bytes.len() as u64);
-        if end > self.id.size {
-            return Err(StorageError::Refused(format!(
-                "the snapshot has {} bytes and the sender sent {end}",
-                self.id.size
-            )));
-        }
         // Keep the lock while writing, so that two transfers never append to one file.
         let current = self.folder.transfer.lock();
         self.check_current(*current)?;
@@ -82,7 +80,7 @@ impl IncomingSnapshot {
                 .map_err(StorageError::io("truncate", &self.partial))?;
             return Err(StorageError::io("write", &self.partial)(error));
         }
-        self.offset = end;
+        self.offset += bytes.len() as u64;
         self.unsynced += bytes.len() as u64;
         if self.unsynced >= SYNC_BYTES {
             if let Err(error) = self.folder.files.sync(&self.file) {
@@ -91,7 +89,17 @@ impl IncomingSnapshot {
             }
             self.unsynced = 0;
         }
-        Ok(())
+        drop(current);
+        // Twice as many, so that a resumed transfer catches up on the bytes of earlier ones.
+        self.hash_more(2 * bytes.len() as u64)
+    }
+
+    /// Hashes up to `max_bytes` more of the file, but none that may belong to the trailer.
+    fn hash_more(&mut self, max_bytes: u64) -> Result<(), StorageError> {
+        let end = self.offset.saturating_sub(TRAILER_BYTES as u64);
+        let range = self.hashed..end.min(self.hashed.saturating_add(max_bytes));
+        let on_read = |bytes| self.hashed += bytes;
+        hash(&mut self.sha256, &self.file, &self.partial, range, on_read)
     }
 
     /// Checks the complete file. It is not used as a snapshot yet: openraft first decides whether
@@ -102,17 +110,12 @@ impl IncomingSnapshot {
     /// [`SnapshotStore::discard`](super::SnapshotStore::discard) next.
     ///
     /// # Errors
-    /// [`StorageError::Refused`] if bytes are missing or a later transfer took over.
+    /// [`StorageError::Refused`] if a later transfer took over.
     /// [`StorageError::Damaged`] or [`StorageError::NewerFormat`] if it is not the announced file.
     /// It is deleted then, and the next transfer starts from the beginning.
-    pub fn finish(self) -> Result<SnapshotFile, StorageError> {
-        if self.offset < self.id.size {
-            return Err(StorageError::Refused(format!(
-                "the snapshot has {} bytes and only {} arrived",
-                self.id.size, self.offset
-            )));
-        }
-        let current = self.folder.transfer.lock();
+    pub fn finish(mut self) -> Result<SnapshotFile, StorageError> {
+        let folder = Arc::clone(&self.folder);
+        let current = folder.transfer.lock();
         self.check_current(*current)?;
         if let Err(error) = self.verify() {
             if !matches!(error, StorageError::Io { .. }) {
@@ -127,16 +130,17 @@ impl IncomingSnapshot {
         SnapshotFile::open_verified(&received)
     }
 
-    fn verify(&self) -> Result<(), StorageError> {
+    fn verify(&mut self) -> Result<(), StorageError> {
         let received = SnapshotFile::open(&self.partial)?;
-        if received.id() != self.id {
+        if received.meta().last_log_id != self.id.last_log_id {
             let what = self.partial.display();
             return Err(StorageError::damaged(
                 what,
                 "it is not the announced snapshot",
             ));
         }
-        received.verify_checksum(|_| ())?;
+        self.hash_more(u64::MAX)?;
+        received.expect_checksum(self.sha256.clone())?;
         received.verify()
     }
 

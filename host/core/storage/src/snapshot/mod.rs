@@ -4,6 +4,7 @@ mod file;
 mod folder;
 mod format;
 mod incoming;
+mod outgoing;
 mod store;
 mod writer;
 
@@ -11,5 +12,6 @@ pub use file::{Chunks, SnapshotFile, SnapshotId};
 pub(crate) use folder::PREVIOUS_EXTENSION;
 pub use format::{MAX_CHUNK_BYTES, encode_header};
 pub use incoming::IncomingSnapshot;
+pub use outgoing::{OutgoingSnapshot, SnapshotFeed};
 pub use store::SnapshotStore;
 pub use writer::{SnapshotWriter, WriterPosition};

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::SnapshotFile;
 use super::folder::{Folder, TEMP_EXTENSION};
 use super::format::{Header, Trailer, encode_chunk};
+use super::outgoing::Draft;
+use super::{SnapshotFeed, SnapshotFile};
 use crate::StorageError;
 use crate::files::{create, publish, remove};
 use rkv_types::failpoint;
-use rkv_wire::SnapshotMeta;
+use rkv_wire::{LogId, SnapshotMeta};
 
 /// Bytes between two syncs. Otherwise the system would write the whole snapshot at the end, and
 /// commits of the log would wait for it. Small in tests, so that they reach such a sync.
@@ -52,7 +53,10 @@ pub struct SnapshotWriter {
     temp: PathBuf,
     dest: PathBuf,
     kind: Kind,
-    file: File,
+    file: Arc<File>,
+    last_log_id: Option<LogId>,
+    /// Set if senders read the file while it is written.
+    draft: Option<Draft>,
     position: WriterPosition,
     unsynced: u64,
     /// The encoded chunk. Reused for every chunk.
@@ -71,16 +75,18 @@ impl SnapshotWriter {
     ) -> Result<Self, StorageError> {
         let (dest, folder) = (folder.snapshot_path(meta.last_log_id), Arc::clone(folder));
         let temp = dest.with_extension(format!("{}.{TEMP_EXTENSION}", folder.next_write()));
-        let head = head.into();
+        let (head, last_log_id) = (head.into(), meta.last_log_id);
         let header = Header { meta, head }.encode()?;
         let generation = *folder.generation.lock();
-        let file = create(&*folder.files, &temp)?;
+        let file = Arc::new(create(&*folder.files, &temp)?);
         let mut writer = Self {
             folder,
             temp,
             dest,
             kind,
             file,
+            last_log_id,
+            draft: None,
             position: WriterPosition::default(),
             unsynced: 0,
             buffer: header,
@@ -88,6 +94,16 @@ impl SnapshotWriter {
         };
         writer.write_buffer()?;
         Ok(writer)
+    }
+
+    /// Lets the readers of `feed` follow this temporary file. Writes fail once these readers are gone.
+    ///
+    /// # Errors
+    /// [`StorageError::Refused`] if they are gone already.
+    pub fn share(&mut self, feed: SnapshotFeed, estimated_size: u64) -> Result<(), StorageError> {
+        let file = Arc::clone(&self.file);
+        let draft = Draft::new(feed, file, self.last_log_id, estimated_size)?;
+        self.draft.insert(draft).show(self.position.length)
     }
 
     /// Appends a chunk of 1 to [`MAX_CHUNK_BYTES`](super::MAX_CHUNK_BYTES) bytes.
@@ -118,6 +134,9 @@ impl SnapshotWriter {
     /// # Errors
     /// An I/O error, after which the writer cannot be used.
     pub fn rewind(&mut self, position: WriterPosition) -> Result<(), StorageError> {
+        if let Some(draft) = &mut self.draft {
+            draft.rewind(position.length)?;
+        }
         let truncated = self.folder.files.truncate(&self.file, position.length);
         truncated.map_err(StorageError::io("truncate", &self.temp))?;
         self.position = position;
@@ -151,7 +170,11 @@ impl SnapshotWriter {
             return Err(StorageError::Superseded);
         }
         if self.kind == Kind::Temporary {
-            return SnapshotFile::open_verified(&self.temp);
+            let file = SnapshotFile::open_verified(&self.temp)?;
+            if let Some(draft) = &self.draft {
+                draft.complete(file.clone())?;
+            }
+            return Ok(file);
         }
         publish(&*self.folder.files, &self.file, &self.temp, &self.dest)?;
         failpoint::crash_at("snapshot-after-publish");
@@ -167,6 +190,9 @@ impl SnapshotWriter {
             .map_err(StorageError::io("write", &self.temp))?;
         self.position.sha256.update(&self.buffer);
         self.position.length += self.buffer.len() as u64;
+        if let Some(draft) = &self.draft {
+            draft.show(self.position.length)?;
+        }
         self.unsynced += self.buffer.len() as u64;
         if self.unsynced >= SYNC_BYTES {
             self.folder

@@ -1,4 +1,5 @@
 mod incoming;
+mod outgoing;
 
 use std::fmt::Debug;
 use std::fs;

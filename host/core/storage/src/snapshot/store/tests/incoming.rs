@@ -51,25 +51,27 @@ fn an_incomplete_or_wrong_transfer_is_refused() {
     let receiver = Fixture::new();
     let sent = write(&sender.store, 9, &[&[1; 1000]]);
 
-    let mut incoming = receiver.store.incoming(sent.id()).unwrap();
-    send(&sent, &mut incoming, 100, 500);
-    assert_refused(incoming.finish());
-
-    let mut incoming = receiver.store.incoming(sent.id()).unwrap();
-    assert_eq!(incoming.offset(), 500, "what arrived stays");
-    incoming.write_at_end(&[7; 100]).unwrap();
-    send(&sent, &mut incoming, 100, 10_000);
-    assert_refused(incoming.write_at_end(b"x"));
-    assert!(matches!(
-        incoming.finish(),
-        Err(StorageError::Damaged { .. })
-    ));
-    assert_eq!(newest_index(&receiver.store), None);
-    assert_eq!(
-        receiver.store.incoming(sent.id()).unwrap().offset(),
-        0,
-        "it starts from nothing"
-    );
+    let mut bytes = vec![0; sent.size() as usize];
+    sent.read_at(0, &mut bytes).unwrap();
+    let changed = [&bytes[..500], &[7], &bytes[501..]].concat();
+    let longer = [&bytes[..], b"x"].concat();
+    let other_id = write(&sender.store, 10, &[&[1; 1000]]).id();
+    for (id, bytes) in [
+        (sent.id(), &bytes[..500]),
+        (sent.id(), &changed[..]),
+        (sent.id(), &longer[..]),
+        (other_id, &bytes[..]),
+    ] {
+        let mut incoming = receiver.store.incoming(id).unwrap();
+        assert_eq!(incoming.offset(), 0, "it starts from nothing");
+        incoming.write_at_end(bytes).unwrap();
+        let finished = incoming.finish();
+        assert!(
+            matches!(finished, Err(StorageError::Damaged { .. })),
+            "{finished:?}"
+        );
+    }
+    assert_eq!(receiver.count("partial") + receiver.count("received"), 0);
 }
 
 #[test]
