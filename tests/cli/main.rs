@@ -7,6 +7,7 @@ mod documents;
 mod end_users;
 mod flags;
 mod kept;
+mod lines;
 mod machine_verbs;
 mod machines;
 mod promises;

@@ -35,6 +35,13 @@ impl Limit {
         Self::of(self.next().min(time))
     }
 
+    /// Whether an attempt with the limit `other` can run with this one instead.
+    pub(crate) fn is_near(self, other: Self) -> bool {
+        let slack = self.silence.min(other.silence) / 16;
+        let apart = self.end.max(other.end) - self.end.min(other.end);
+        apart <= slack && self.silence.abs_diff(other.silence) <= slack
+    }
+
     /// The timeout for the next read.
     pub(crate) fn next(self) -> Duration {
         let left = self.end.saturating_duration_since(Instant::now());
@@ -68,7 +75,8 @@ pub(crate) struct Answer {
     pub(crate) headers: HeaderMap,
     /// Empty for a stream.
     pub(crate) body: Bytes,
-    pub(crate) rest: Incoming,
+    /// `None` for a call of a batch.
+    pub(crate) rest: Option<Incoming>,
 }
 
 impl Answer {
@@ -77,7 +85,10 @@ impl Answer {
     /// # Errors
     /// The reason why the stream was interrupted.
     pub(crate) async fn piece(&mut self, within: Duration) -> Result<Option<Bytes>, String> {
-        match tokio::time::timeout(within, self.rest.frame()).await {
+        let Some(rest) = &mut self.rest else {
+            return Ok(None);
+        };
+        match tokio::time::timeout(within, rest.frame()).await {
             Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
             Ok(Some(Err(error))) => Err(error.to_string()),
             Ok(None) => Ok(None),

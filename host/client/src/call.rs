@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::answer::{Answer, Limit};
 use crate::failure::{Attempts, Failed};
 use crate::keys::encoded;
-use crate::transport::{Call, Node};
+use crate::transport::{Call, Node, Silence};
 use crate::{Client, Error};
 
 /// The pause after all known nodes have failed. Doubles up to the maximum.
@@ -31,6 +31,9 @@ const MAX_REDIRECTS: usize = 5;
 /// How long the list of members may take.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// After this many attempts without a response, a call leaves the batches: their size may be the cause.
+const MAX_LOST_BATCHES: usize = 2;
+
 /// Whether a request can be retried after an attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
@@ -40,6 +43,39 @@ pub(crate) enum Repeat {
     Safe,
     /// Do not retry, and return [`Error::Unknown`].
     Unsafe,
+}
+
+/// The state of a retry loop.
+pub(crate) struct Pace {
+    deadline: Instant,
+    pause: Duration,
+    failures: usize,
+    /// The attempts that were sent, and got no response.
+    lost: usize,
+    /// Whether every attempt of this round has failed with a certificate error, which retries cannot fix.
+    is_hopeless: bool,
+}
+
+impl Pace {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self {
+            deadline: Instant::now() + timeout,
+            pause: FIRST_PAUSE,
+            failures: 0,
+            lost: 0,
+            is_hopeless: true,
+        }
+    }
+
+    pub(crate) fn note(&mut self, sent: &Result<Answer, Silence>) {
+        self.is_hopeless &= matches!(sent, Err(silence) if silence.is_untrusted);
+        self.lost += usize::from(matches!(sent, Err(silence) if !silence.was_not_sent));
+    }
+
+    /// Whether the next attempt may be a part of a batch.
+    pub(crate) fn may_share(&self) -> bool {
+        self.lost < MAX_LOST_BATCHES
+    }
 }
 
 /// The response to [`Client::api`].
@@ -91,32 +127,36 @@ impl Client {
 
     /// Sends a request until a node has carried it out or refused it.
     pub(crate) async fn call(&self, call: Call, repeat: Repeat) -> Result<Answer, Error> {
-        let call = match &self.subject {
-            Some(subject) => call.header("rkv-act-as", &encoded(subject)),
-            None => call,
-        };
+        self.call_after(Attempts::default(), call, repeat).await
+    }
+
+    /// Like [`Self::call`], for a request that has had `attempts` already.
+    pub(crate) async fn call_after(
+        &self,
+        mut attempts: Attempts,
+        call: Call,
+        repeat: Repeat,
+    ) -> Result<Answer, Error> {
+        let call = self.for_subject(call);
         let nodes = &self.shared.nodes;
-        let deadline = Instant::now() + self.timeout + call.extra;
-        let (mut pause, mut failures, mut redirects) = (FIRST_PAUSE, 0, 0);
-        let mut attempts = Attempts::default();
-        // Whether every attempt of this round has failed with a certificate error, which retries cannot fix.
-        let mut is_hopeless = true;
+        let (mut pace, mut redirects) = (Pace::new(self.timeout + call.extra), 0);
         loop {
-            let brief = Limit::of(self.left(deadline) / 4);
-            if let Err(error) = self.expect_one_cluster(brief).await {
+            if let Err(error) = self.expect_one_cluster(self.brief(&pace)).await {
                 return Err(attempts.ended_by(error));
             }
             let node = nodes.current().ok_or(Error::NoNodes)?;
-            let limit = self.limit(&call, repeat, deadline);
-            let (sent, limit) = match call.may_compile && self.waits_for_compiler {
+            let mut limit = self.limit(&call, repeat, &pace);
+            let sent = if call.may_compile && self.waits_for_compiler {
                 // Boxed, so that the futures of other requests stay small. The checks of a late answer need a new limit.
-                true => (
-                    Box::pin(self.send_patiently(&node, &call, limit)).await,
-                    Limit::of(self.timeout),
-                ),
-                false => (self.send(&node, &call, limit).await, limit),
+                let sent = Box::pin(self.send_patiently(&node, &call, limit)).await;
+                limit = Limit::of(self.timeout);
+                sent
+            } else if self.gathers && pace.may_share() {
+                self.send_together(&node, &call, limit).await
+            } else {
+                self.send(&node, &call, limit).await
             };
-            is_hopeless &= matches!(&sent, Err(silence) if silence.is_untrusted);
+            pace.note(&sent);
             let failed = match sent {
                 Err(silence) => Failed::from(silence),
                 Ok(answer) if answer.status == StatusCode::TEMPORARY_REDIRECT => {
@@ -138,49 +178,67 @@ impl Client {
                 },
             };
             redirects = 0;
-            let is_unclear = matches!(failed, Failed::Unclear(_));
-            match failed {
-                Failed::Refused(mut problem) => {
-                    self.identity.explain(&call, &mut problem);
-                    return Err(attempts.refused(&call, &node, problem));
-                }
-                Failed::Unclear(reason) if repeat != Repeat::Read => {
-                    attempts.unclear(&node, reason);
-                }
-                Failed::NotDone(reason) | Failed::Unclear(reason) => {
-                    attempts.not_done(&node, reason);
-                }
+            if let Some(mut problem) = attempts.add(&node, failed, repeat) {
+                self.identity.explain(&call, &mut problem);
+                return Err(attempts.refused(&call, &node, problem));
             }
-            nodes.skip(&node);
-            failures += 1;
-            let ends_round = failures % nodes.len().max(1) == 0;
-            let rest = if ends_round { pause } else { Duration::ZERO };
-            let needed = rest + MIN_LEFT.min(self.timeout / 10);
-            let is_late = !self.is_single_round && Instant::now() + needed > deadline;
-            if is_late
-                || (is_unclear && repeat == Repeat::Unsafe)
-                || (ends_round && (self.is_single_round || is_hopeless))
-            {
+            if repeat == Repeat::Unsafe && attempts.is_unclear() {
+                nodes.skip(&node);
                 return Err(attempts.given_up());
             }
-            if ends_round {
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(MAX_PAUSE);
-                is_hopeless = true;
+            if !self.may_retry(&mut pace, &node).await {
+                return Err(attempts.given_up());
             }
         }
+    }
+
+    /// Names the end user for whom the client acts.
+    pub(crate) fn for_subject(&self, call: Call) -> Call {
+        match &self.subject {
+            Some(subject) => call.header("rkv-act-as", &encoded(subject)),
+            None => call,
+        }
+    }
+
+    /// Moves on to the next node, and pauses once all have failed. Returns `false` if it is time to give up.
+    pub(crate) async fn may_retry(&self, pace: &mut Pace, failed: &Node) -> bool {
+        let nodes = &self.shared.nodes;
+        nodes.skip(failed);
+        pace.failures += 1;
+        let ends_round = pace.failures.is_multiple_of(nodes.len().max(1));
+        let rest = if ends_round {
+            pace.pause
+        } else {
+            Duration::ZERO
+        };
+        let needed = rest + MIN_LEFT.min(self.timeout / 10);
+        let is_late = !self.is_single_round && Instant::now() + needed > pace.deadline;
+        if is_late || (ends_round && (self.is_single_round || pace.is_hopeless)) {
+            return false;
+        }
+        if ends_round {
+            tokio::time::sleep(pace.pause).await;
+            pace.pause = (pace.pause * 2).min(MAX_PAUSE);
+            pace.is_hopeless = true;
+        }
+        true
     }
 
     /// The upper limit for the duration of an attempt.
-    fn left(&self, deadline: Instant) -> Duration {
-        match self.is_single_round {
-            true => self.timeout,
-            false => (deadline.saturating_duration_since(Instant::now())).min(self.timeout),
+    pub(crate) fn left(&self, pace: &Pace) -> Duration {
+        if self.is_single_round {
+            return self.timeout;
         }
+        (pace.deadline.saturating_duration_since(Instant::now())).min(self.timeout)
     }
 
-    fn limit(&self, call: &Call, repeat: Repeat, deadline: Instant) -> Limit {
-        let left = self.left(deadline);
+    /// The limit for the checks before an attempt.
+    pub(crate) fn brief(&self, pace: &Pace) -> Limit {
+        Limit::of(self.left(pace) / 4)
+    }
+
+    pub(crate) fn limit(&self, call: &Call, repeat: Repeat, pace: &Pace) -> Limit {
+        let left = self.left(pace);
         let share = match self.is_single_round || repeat == Repeat::Unsafe {
             true => left,
             false => (left / 4).max(MIN_ATTEMPT).min(left),
@@ -192,7 +250,7 @@ impl Client {
     }
 
     /// Fails unless the answer says that this cluster has carried out the request.
-    async fn judge(&self, answer: &Answer, limit: Limit) -> Result<(), Failed> {
+    pub(crate) async fn judge(&self, answer: &Answer, limit: Limit) -> Result<(), Failed> {
         let is_done = answer.status.is_success() || answer.status == StatusCode::NOT_MODIFIED;
         let mut judged = match is_done {
             true => Ok(()),
@@ -211,7 +269,7 @@ impl Client {
     }
 
     /// Refreshes the list of members from a working node, once after each failure of a node.
-    async fn find_members(&self, node: &Node, limit: Limit) {
+    pub(crate) async fn find_members(&self, node: &Node, limit: Limit) {
         #[derive(Deserialize)]
         struct Member {
             http_addr: String,

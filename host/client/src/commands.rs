@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::batch::Request;
 use crate::call::Repeat;
 use crate::keys::to_json;
 use crate::transport::Call;
@@ -15,7 +16,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A refusal of the module has its code in [`Problem::failure`](crate::Problem::failure).
     pub async fn apply_bytes(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
-        self.post_command("apply", command.into()).await
+        Ok(self.request(Request::apply(command)).await?.body)
     }
 
     /// Like [`apply_bytes`](Self::apply_bytes), for a command that only deletes data. The cluster accepts the command
@@ -24,13 +25,7 @@ impl Client {
     /// # Errors
     /// As [`apply_bytes`](Self::apply_bytes).
     pub async fn apply_deletion(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
-        self.post_command("apply?deletes=true", command.into())
-            .await
-    }
-
-    async fn post_command(&self, target: &str, command: Bytes) -> Result<Bytes, Error> {
-        let call = Call::post(self.route(target), command).once();
-        let call = call.header("prefer", "forward");
+        let call = Call::post(self.route("apply?deletes=true"), command).once();
         Ok(self.call(call, Repeat::Safe).await?.body)
     }
 
@@ -48,8 +43,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn query_bytes(&self, query: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route("query"), query);
-        Ok(self.call(call, Repeat::Read).await?.body)
+        Ok(self.request(Request::query(query)).await?.body)
     }
 
     /// Sends a query as JSON.

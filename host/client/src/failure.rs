@@ -4,6 +4,7 @@ use http::StatusCode;
 
 use crate::Error;
 use crate::answer::Answer;
+use crate::call::Repeat;
 use crate::error::{ALREADY_APPLIED, Problem, RESPONSE_GONE};
 use crate::transport::{Call, Node, Silence};
 
@@ -62,14 +63,25 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    pub(crate) fn unclear(&mut self, node: &Node, reason: String) {
-        self.unclear.get_or_insert_with(|| (node.clone(), reason));
+    /// Records an attempt that can be repeated, or returns its refusal.
+    pub(crate) fn add(&mut self, node: &Node, failed: Failed, repeat: Repeat) -> Option<Problem> {
+        match failed {
+            Failed::Refused(problem) => return Some(problem),
+            Failed::Unclear(reason) if repeat != Repeat::Read => {
+                self.unclear.get_or_insert_with(|| (node.clone(), reason));
+            }
+            Failed::NotDone(reason) | Failed::Unclear(reason) => {
+                if self.not_done.iter().all(|(known, _)| known != node) {
+                    self.not_done.push((node.clone(), reason));
+                }
+            }
+        }
+        None
     }
 
-    pub(crate) fn not_done(&mut self, node: &Node, reason: String) {
-        if self.not_done.iter().all(|(known, _)| known != node) {
-            self.not_done.push((node.clone(), reason));
-        }
+    /// Whether an attempt may have had an effect.
+    pub(crate) fn is_unclear(&self) -> bool {
+        self.unclear.is_some()
     }
 
     /// The error if no node has answered.
@@ -92,14 +104,14 @@ impl Attempts {
     /// The error if the last attempt was refused.
     pub(crate) fn refused(self, call: &Call, node: &Node, problem: Problem) -> Error {
         let node = node.to_string();
+        if problem.code == ALREADY_APPLIED || problem.outcome.as_deref() == Some("applied") {
+            let reason = RESPONSE_GONE.to_owned();
+            return Error::Unknown { node, reason };
+        }
         let is_for_all = match &problem.code[..] {
-            ALREADY_APPLIED => {
-                let reason = RESPONSE_GONE.to_owned();
-                return Error::Unknown { node, reason };
-            }
             // All attempts with the same idempotency key get the same answer, so this refusal also covers the earlier
             // attempts.
-            "refused" | "precondition_failed" => call.is_once(),
+            "refused" | "precondition_failed" => call.idempotency_key().is_some(),
             // The lease is gone, so it does not matter whether an earlier attempt renewed it.
             "no_such_lease" => true,
             _ => false,

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use listing::Listing;
 pub use rkv_api::store::{Add, Condition, Put};
 
+use crate::batch::{Form, Request};
 use crate::call::Repeat;
 use crate::json::KeyValue;
 use crate::transport::Call;
@@ -166,10 +167,11 @@ impl Client {
             // Read by prefix, because `/keys/{key}` returns only the last revision. If the key exists, it is the first
             // result.
             let target = format!("/keys?values=true&limit=1&prefix={}", encoded(text));
-            match self.get_json::<KeyPage>(&target).await {
+            let call = self.batchable(Call::get(target), Form::Get(text.to_owned()));
+            match self.call(call, Repeat::Read).await {
                 Err(error) if error.code() == Some("permission_denied") => {}
-                page => {
-                    let first = page?.items.pop().map(KeyValue::from);
+                answer => {
+                    let first = answer?.json::<KeyPage>()?.items.pop().map(KeyValue::from);
                     return Ok(first.filter(|kv| kv.key == key));
                 }
             }
@@ -180,8 +182,8 @@ impl Client {
             then: vec![Step::get(key)],
             ..Txn::default()
         };
-        let answer = self.call(Call::post("/txn", to_json(&txn)), Repeat::Read);
-        let mut done: Done = answer.await?.json()?;
+        let call = self.batchable(Call::post("/txn", to_json(&txn)), Form::Txn);
+        let mut done: Done = self.call(call, Repeat::Read).await?.json()?;
         Ok(done.results.pop().and_then(|mut result| result.items.pop()))
     }
 
@@ -229,8 +231,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn txn(&self, txn: &Txn) -> Result<Done, Error> {
-        let call = Call::post("/txn", to_json(txn)).once();
-        self.call(call, Repeat::Safe).await?.json()
+        self.request(Request::txn(txn)).await?.json()
     }
 
     /// Runs several transactions as one write, each with its own conditions. Returns for each whether these have held.

@@ -10,6 +10,7 @@
 //! client refuses to work if its nodes belong to different clusters.
 //!
 //! - [`keys`]: read, write, compare and set, lists, transactions
+//! - [`batch`]: many calls in one request
 //! - [`browse`]: folders, searches, counts, and the history of a key
 //! - [`watch`]: changes of keys, and events of a state machine, without a gap
 //! - [`lease`]: leases that renew themselves, locks and elections
@@ -24,6 +25,7 @@
 //! - [`status`]: the health checks and stats of all nodes, and the caller's rights
 
 mod answer;
+pub mod batch;
 pub mod browse;
 mod call;
 pub mod cluster;
@@ -86,7 +88,8 @@ use trust::{Own, Roots, Trust};
 /// The default timeout of a request. It allows for several elections, which take about a second each.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A client for the nodes of one cluster. Clones share their connections.
+/// A client for the nodes of one cluster. Clones share their connections, and their concurrent calls share
+/// [requests](batch).
 #[derive(Debug, Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -97,6 +100,8 @@ pub struct Client {
     is_single_round: bool,
     /// Whether a request may spend time on refreshing the list of members.
     finds_members: bool,
+    /// Whether concurrent calls may share a request.
+    gathers: bool,
     /// The state machine for commands, queries and events. `None` for the main one.
     machine: Option<Arc<str>>,
     /// The end user for whom the client acts.
@@ -109,6 +114,7 @@ struct Shared {
     transport: Transport,
     nodes: Nodes,
     cluster: one_cluster::Known,
+    gathering: batch::Gathering,
 }
 
 impl Shared {
@@ -117,6 +123,7 @@ impl Shared {
             transport: Transport::new(trust),
             nodes: Nodes::new(nodes),
             cluster: one_cluster::Known::default(),
+            gathering: batch::Gathering::default(),
         })
     }
 }
@@ -161,6 +168,7 @@ impl Client {
             waits_for_compiler: false,
             is_single_round: false,
             finds_members: true,
+            gathers: true,
             machine: None,
             subject: None,
             callbacks: remedy::Callbacks::default(),

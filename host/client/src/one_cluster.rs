@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::timeout_at;
 
@@ -42,7 +43,11 @@ fn cluster_in(answer: &Answer) -> Option<u64> {
 
 /// The cluster of a client's nodes, as far as the client knows it.
 #[derive(Debug, Default)]
-pub(crate) struct Known(Mutex<State>);
+pub(crate) struct Known {
+    state: Mutex<State>,
+    /// Locked for writing by the first request that asks the given nodes.
+    asking: RwLock<()>,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -55,7 +60,7 @@ struct State {
 
 impl Known {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -70,10 +75,19 @@ struct Told {
 impl Client {
     /// Fails if the given nodes belong to several clusters, and it is not known which one is meant.
     pub(crate) async fn expect_one_cluster(&self, limit: Limit) -> Result<(), Error> {
-        if !self.shared.nodes.has_several_given() || self.shared.cluster.state().is_settled {
+        let known = &self.shared.cluster;
+        if !self.shared.nodes.has_several_given() || known.state().is_settled {
             return Ok(());
         }
-        self.choose_cluster(limit).await
+        // Concurrent requests wait for one answer, and can then share a batch.
+        let asking = known.asking.try_write();
+        if asking.is_err() {
+            drop(timeout_at(limit.end.into(), known.asking.read()).await);
+            if known.state().is_settled {
+                return Ok(());
+            }
+        }
+        self.choose_cluster(Limit::of(limit.silence)).await
     }
 
     /// Fails with a reason if an answer has come from another cluster.

@@ -10,12 +10,11 @@ pub use rkv_api::services::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::call::Repeat;
+use crate::batch::Request;
 use crate::commands::parse;
-use crate::keys::{encoded, to_json};
+use crate::keys::to_json;
 use crate::operator::Selection;
 use crate::switch::Overview;
-use crate::transport::Call;
 use crate::{Client, Error};
 
 impl Client {
@@ -62,11 +61,7 @@ impl Client {
         name: &str,
         arguments: impl Into<Bytes>,
     ) -> Result<Bytes, Error> {
-        let call = Call::post(
-            self.route(&format!("commands/{}", encoded(name))),
-            arguments,
-        );
-        Ok(self.call(call.once(), Repeat::Safe).await?.body)
+        Ok(self.request(Request::command(name, arguments)).await?.body)
     }
 
     /// Runs a query of this client's state machine.
@@ -86,8 +81,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn ask_bytes(&self, name: &str, arguments: impl Into<Bytes>) -> Result<Bytes, Error> {
-        let call = Call::post(self.route(&format!("queries/{}", encoded(name))), arguments);
-        Ok(self.call(call, Repeat::Read).await?.body)
+        Ok(self.request(Request::ask(name, arguments)).await?.body)
     }
 
     /// The [`Schema`] of this client's state machine, or another type that reads its JSON.

@@ -1,3 +1,4 @@
+mod batches;
 mod clusters;
 mod logins;
 mod remedies;
@@ -33,10 +34,13 @@ async fn node(answer: impl Fn(usize, Request) -> Response + Send + Sync + 'stati
 }
 
 async fn serve(answer: impl Fn(Request) -> Response + Send + Sync + 'static) -> String {
+    let answer = Arc::new(answer);
+    serve_router(Router::new().fallback(move |request| std::future::ready(answer(request)))).await
+}
+
+async fn serve_router(router: Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let answer = Arc::new(answer);
-    let router = Router::new().fallback(move |request| std::future::ready(answer(request)));
     #[allow(
         clippy::disallowed_methods,
         reason = "the task ends with the test's runtime"

@@ -16,6 +16,7 @@ use rustls::{AlertDescription, CertificateError};
 
 use crate::Error;
 use crate::answer::{Answer, Limit, nothing_within};
+use crate::batch::Entry;
 use crate::resolver::Resolver;
 use crate::trust::Trust;
 
@@ -91,6 +92,8 @@ pub(crate) struct Call {
     pub(crate) extra: Duration,
     /// Whether nodes may have to compile a module before the response.
     pub(crate) may_compile: bool,
+    /// `None` if the request cannot be a part of a batch.
+    pub(crate) entry: Option<Arc<Entry>>,
 }
 
 impl Call {
@@ -104,6 +107,7 @@ impl Call {
             hold: Duration::ZERO,
             extra: Duration::ZERO,
             may_compile: false,
+            entry: None,
         }
     }
 
@@ -142,8 +146,8 @@ impl Call {
         self.header(IDEMPOTENCY_KEY, &format!("{:032x}", fastrand::u128(..)))
     }
 
-    pub(crate) fn is_once(&self) -> bool {
-        self.headers.contains_key(IDEMPOTENCY_KEY)
+    pub(crate) fn idempotency_key(&self) -> Option<&str> {
+        self.headers.get(IDEMPOTENCY_KEY)?.to_str().ok()
     }
 
     pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
@@ -156,7 +160,7 @@ impl Call {
 }
 
 /// Why there was no answer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Silence {
     /// Whether the node cannot have seen the request.
     pub(crate) was_not_sent: bool,
@@ -283,7 +287,7 @@ impl Pool {
             status: head.status,
             headers: head.headers,
             body: Bytes::new(),
-            rest,
+            rest: Some(rest),
         };
         if !(call.is_stream && answer.status.is_success()) {
             let broken = |reason| Silence::new(false, format!("the answer breaks off: {reason}"));

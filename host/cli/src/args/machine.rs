@@ -143,7 +143,7 @@ pub(crate) struct Discard {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Request {
     /// The name of the service's function
-    #[arg(required_unless_present_any = ["raw", "file"], conflicts_with_all = ["raw", "file"])]
+    #[arg(required_unless_present_any = ["raw", "file", "lines"], conflicts_with_all = ["raw", "file"])]
     pub(crate) function: Option<String>,
     /// The arguments of the function, as a JSON object. `-` is standard input
     #[arg(default_value = "{}")]
@@ -154,11 +154,15 @@ pub(crate) struct Request {
     /// Like --raw, but send the contents of a file. `-` is standard input
     #[arg(short, long, conflicts_with = "raw")]
     pub(crate) file: Option<PathBuf>,
+    /// Make one call for each line of a file, in order, and print a line of JSON for each. A line has the arguments of the
+    /// function, or else a message as for --raw. `-` is standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["arguments", "raw", "file", "watch"])]
+    pub(crate) lines: Option<PathBuf>,
     /// Print the result of a service's query again whenever it changes
     #[arg(long, conflicts_with_all = ["raw", "file"])]
     pub(crate) watch: bool,
     /// Call as the end user PREFIX:SUBJECT. Needs the right `act`, which has the prefix. Root's prefix is `user`
-    #[arg(long = "as", value_name = "SUBJECT", conflicts_with_all = ["raw", "file"])]
+    #[arg(long = "as", value_name = "SUBJECT", requires = "function", conflicts_with_all = ["raw", "file"])]
     pub(crate) subject: Option<String>,
 }
 
@@ -167,7 +171,7 @@ pub(crate) struct Call {
     #[command(flatten)]
     pub(crate) request: Request,
     /// Declare that the raw command only deletes data, so that a full machine or disk accepts it. Only for root
-    #[arg(long, conflicts_with = "function")]
+    #[arg(long, conflicts_with_all = ["function", "lines"])]
     pub(crate) deletes: bool,
 }
 

@@ -1,6 +1,7 @@
 //! Shows on standard error that a long step is still running.
 
 use std::env;
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
@@ -17,7 +18,7 @@ const ERASE_LINE: &str = "\x1b[K";
 pub(crate) struct Step(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl Step {
-    pub(crate) fn begin(name: &'static str) -> Self {
+    pub(crate) fn begin(name: impl Display + Send + 'static) -> Self {
         let is_terminal = io::stderr().is_terminal()
             && env::var_os("TERM").is_none_or(|terminal| terminal != "dumb");
         let (running, ended) = mpsc::channel::<()>();
@@ -51,7 +52,7 @@ pub(crate) async fn during<T>(name: &'static str, work: impl Future<Output = T>)
 
 /// `wait` sleeps and returns the age of the step, or returns `None` as soon as the step has ended.
 fn show(
-    name: &str,
+    name: impl Display,
     is_terminal: bool,
     mut wait: impl FnMut(Duration) -> Option<Duration>,
     out: &mut impl Write,

@@ -10,6 +10,8 @@ use crate::args::Bench;
 use crate::common::output::{Output, applied};
 
 pub(crate) async fn run(client: &Client, output: Output, bench: Bench) -> anyhow::Result<Outcome> {
+    // Separate clients would not share their requests.
+    let client = &client.without_batches();
     let prefix = format!("rkv-bench/{}/", std::process::id());
     let value = "x".repeat(bench.bytes);
     let keys: Vec<String> = (0..bench.clients)

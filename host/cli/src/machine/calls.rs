@@ -8,6 +8,7 @@ use rkv_client::tables::Schema;
 use rkv_client::{Client, Error};
 use serde_json::json;
 
+use super::lines::{self, Callee};
 use super::tables::print_json;
 use crate::args::{Call, Request};
 use crate::common::input::{REQUEST, read, read_text};
@@ -16,6 +17,11 @@ use crate::common::output::{Output, say, while_read};
 pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow::Result<()> {
     let body = body(&call.request)?;
     let client = &caller(client, &call.request);
+    if let Some(path) = &call.request.lines {
+        let function = call.request.function.as_deref();
+        let is_query = is_query(client, &call.request).await?;
+        return lines::run(client, Callee { function, is_query }, path).await;
+    }
     let Some(function) = &call.request.function else {
         let response = output.response(if call.deletes {
             client.apply_deletion(body).await
@@ -49,6 +55,29 @@ pub(super) async fn call(client: &Client, output: Output, call: Call) -> anyhow:
     result.map_or(Ok(()), |result| print_result(output, &result))
 }
 
+/// Whether the function of `--lines` is a query. Fails for an unknown name, for which every line would be refused.
+async fn is_query(client: &Client, request: &Request) -> Result<bool, Error> {
+    let Some(function) = &request.function else {
+        return Ok(false);
+    };
+    if request.subject.is_none() {
+        let schema: Schema = client.schema().await.map_err(suggest_raw)?;
+        let is_query = schema.queries.contains_key(function);
+        if is_query || schema.commands.contains_key(function) {
+            return Ok(is_query);
+        }
+    }
+    let Err(error) = client.ask_bytes(function, "{}").await else {
+        return Ok(true);
+    };
+    match error.code() {
+        Some("permission_denied") if request.subject.is_some() => Ok(false),
+        // The query has run, but needs other arguments.
+        Some("refused" | "trapped") => Ok(true),
+        _ => Err(error),
+    }
+}
+
 fn caller(client: &Client, request: &Request) -> Client {
     match &request.subject {
         Some(subject) => client.as_end_user(subject),
@@ -59,6 +88,10 @@ fn caller(client: &Client, request: &Request) -> Client {
 pub(super) async fn query(client: &Client, output: Output, request: Request) -> anyhow::Result<()> {
     let body = body(&request)?;
     let client = &caller(client, &request);
+    if let Some(path) = &request.lines {
+        let (function, is_query) = (request.function.as_deref(), true);
+        return lines::run(client, Callee { function, is_query }, path).await;
+    }
     let Some(function) = &request.function else {
         return print_raw(&client.query_bytes(body).await?);
     };

@@ -9,6 +9,7 @@ mod describe;
 pub(crate) mod dry_run;
 mod guard;
 mod inspect;
+mod lines;
 mod relay;
 pub(crate) mod report;
 mod ship;

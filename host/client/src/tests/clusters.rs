@@ -4,14 +4,16 @@ use std::sync::atomic::AtomicU64;
 
 use super::*;
 
-/// A node whose cluster can change. It answers a write with the id as the revision, and closes each connection.
+/// A node whose cluster can change. It answers a write, or a batch of two, with the id as the revision, and closes each connection.
 async fn member(id: u64) -> (String, Arc<AtomicU64>) {
     let cluster = Arc::new(AtomicU64::new(id));
     let id = Arc::clone(&cluster);
     let node = serve(move |_| {
         let id = id.load(Ordering::SeqCst);
+        let result =
+            serde_json::json!({ "result": { "succeeded": true, "revision": id, "results": [] } });
         let body = serde_json::json!({
-            "header": { "cluster_id": id.to_string() }, "succeeded": true, "revision": id, "results": [],
+            "header": { "cluster_id": id.to_string() }, "succeeded": true, "revision": id, "results": [result, result],
         });
         ([(header::CONNECTION, "close")], body.to_string()).into_response()
     });
@@ -46,4 +48,14 @@ async fn a_client_stays_with_its_cluster_until_all_nodes_have_left_it() {
 async fn a_node_that_has_not_joined_contradicts_nobody() {
     let ((a, _), (b, _)) = (member(1).await, member(0).await);
     assert_eq!(client(&[&a, &b]).put("a", "1").await, Ok(1));
+}
+
+#[tokio::test]
+async fn the_results_of_a_batch_from_another_cluster_are_not_accepted() {
+    let ((a, first), (b, _)) = (member(1).await, member(1).await);
+    let client = client(&[&a, &b]);
+    let both = async || tokio::join!(client.put("a", "1"), client.put("b", "1"));
+    assert_eq!(both().await, (Ok(1), Ok(1)));
+    first.store(2, Ordering::SeqCst);
+    assert_eq!(both().await, (Ok(1), Ok(1)));
 }

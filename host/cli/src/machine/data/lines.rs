@@ -15,10 +15,10 @@ pub(super) const MAX_FIELDS: usize = 1 << 16;
 /// The most blank lines in a row. A spreadsheet may write a million.
 const MAX_BLANK_LINES: u64 = 2_000_000;
 
-pub(super) struct Lines {
+pub(crate) struct Lines {
     input: Box<dyn BufRead>,
     /// The number of the last line that was read, from 1.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// A line that was read and given back.
     ahead: Option<String>,
     /// Whether the input has ended within a line.
@@ -27,7 +27,7 @@ pub(super) struct Lines {
 
 impl Lines {
     /// Accepts UTF-8, and UTF-16 with a byte order mark.
-    pub(super) fn new(mut input: impl Read + 'static) -> anyhow::Result<Self> {
+    pub(crate) fn new(mut input: impl Read + 'static) -> anyhow::Result<Self> {
         let mut start = Vec::new();
         input.by_ref().take(4).read_to_end(&mut start)?;
         match start[..] {
@@ -36,7 +36,7 @@ impl Lines {
                 bail!("the file is a workbook or an archive: save it as CSV UTF-8")
             }
             [0x1f, 0x8b, ..] => {
-                bail!("the file is compressed: pipe it through `gunzip`, and import `-`")
+                bail!("the file is compressed: pipe it through `gunzip`, and read `-`")
             }
             _ if start.contains(&0) => {
                 bail!("the file is not UTF-8 text, and has no byte order mark: save it as UTF-8")
@@ -52,7 +52,7 @@ impl Lines {
     }
 
     /// The next line with its line break, which is LF, CRLF or CR.
-    pub(super) fn next(&mut self) -> anyhow::Result<Option<String>> {
+    pub(crate) fn next(&mut self) -> anyhow::Result<Option<String>> {
         self.number += 1;
         if let Some(line) = self.ahead.take() {
             return Ok(Some(line));
@@ -85,7 +85,7 @@ impl Lines {
     }
 
     /// Fails if too many lines were read after the line `start`, all of which the caller has found blank.
-    pub(super) fn expect_text_since(&self, start: u64) -> anyhow::Result<()> {
+    pub(crate) fn expect_text_since(&self, start: u64) -> anyhow::Result<()> {
         if self.number - start > MAX_BLANK_LINES {
             bail!(
                 "line {}: more than {MAX_BLANK_LINES} blank lines follow each other: delete them",

@@ -7,7 +7,7 @@ mod export;
 mod header;
 mod ignored;
 mod import;
-mod lines;
+pub(super) mod lines;
 mod merge;
 mod remarks;
 mod repair;
