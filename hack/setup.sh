@@ -14,7 +14,7 @@
 # --console installs what hack/console.sh needs: a browser with Playwright, TypeScript and biome. Also the npm packages of tests.
 # --kubernetes installs what hack/kubernetes.sh needs: Go and tools for source packages.
 # --helm installs buildah, helm, kubeadm and the servers of Kubernetes, for hack/release.sh, its test and tests/kubernetes.
-# --bench installs what hack/bench.sh needs: the load generators, valgrind, etcd 3.5 and PostgreSQL.
+# --bench installs what hack/bench.sh needs: the load generators, valgrind, perf, etcd 3.5.30 and PostgreSQL.
 # --site installs mdBook, for hack/release/site.sh.
 # --release installs what hack/release.sh needs: buildah, helm, Go with etcd's client, Rust's llvm-tools and mdBook.
 set -euo pipefail
@@ -220,7 +220,7 @@ install_routines() {
   install_haproxy
   install_fault_tools
   has openssl || apt_install "openssl" openssl
-  [[ -x $tools/bench/etcd ]] || unpack_newer_etcd "$tools/bench/etcd"
+  [[ -x $tools/bench/etcd ]] || unpack_etcd trixie 3.5 "$tools/bench/etcd"
   if [[ ! -x $tools/routines/bin/pytest ]]; then
     say "pytest: installing with pip"
     python3 -m venv "$tools/routines"
@@ -355,25 +355,25 @@ install_kubernetes() {
   [[ ${#packages[@]} -eq 0 ]] || apt_install "Go and source packages" "${packages[@]}"
 }
 
-# unpack_newer_etcd FILE: takes the program from the package of Debian 13, which also runs on Debian 12. The package
-# comes from this machine's mirror, and apt checks its signature. The system's package lists are not changed.
-unpack_newer_etcd() {
-  local mirror work
+# unpack_etcd SUITE VERSION FILE: takes the program from the package of a newer Debian, which also runs on Debian 12. The
+# package comes from this machine's mirror, and apt checks its signature. The system's package lists are not changed.
+unpack_etcd() {
+  local suite=$1 version=$2 file=$3 mirror work
   # shellcheck disable=SC2016 # a placeholder of apt
   mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
-  [[ -n $mirror ]] || fail "etcd 3.5: apt knows no mirror of Debian; run apt-get update, or copy the program to $1"
-  say "etcd 3.5: unpacking the package of Debian 13"
+  [[ -n $mirror ]] || fail "etcd $version: apt knows no mirror of Debian; run apt-get update, or copy the program to $file"
+  say "etcd $version: unpacking the package of Debian $suite"
   work=$(mktemp --directory)
   mkdir -p "$work/lists/partial" "$work/sources"
-  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >"$work/sources.list"
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$work/sources.list"
   local -a get=(apt-get -qq -o APT::Sandbox::User=root -o "Dir::Cache=$work" -o "Dir::State::Lists=$work/lists"
     -o Dir::State::status=/dev/null -o "Dir::Etc::SourceList=$work/sources.list" -o "Dir::Etc::SourceParts=$work/sources")
-  if ! (cd "$work" && "${get[@]}" update && "${get[@]}" download etcd-server); then
+  if ! (cd "$work" && "${get[@]}" update && "${get[@]}" download "etcd-server=$version*"); then
     rm -rf "$work"
-    fail "etcd 3.5: cannot download etcd-server of Debian 13; copy the program to $1"
+    fail "etcd $version: cannot download that version of etcd-server from Debian $suite; copy the program to $file"
   fi
   dpkg --extract "$work"/etcd-server_*.deb "$work/files"
-  install -D "$work/files/usr/bin/etcd" "$1"
+  install -D "$work/files/usr/bin/etcd" "$file"
   rm -rf "$work"
 }
 
@@ -381,7 +381,7 @@ install_helm() {
   local tools=${XDG_DATA_HOME:-$HOME/.local/share}/rkv
   has ip || apt_install "network namespaces" iproute2
   has buildah || apt_install "building images" buildah uidmap
-  [[ -x $tools/bench/etcd ]] || unpack_newer_etcd "$tools/bench/etcd"
+  [[ -x $tools/bench/etcd ]] || unpack_etcd trixie 3.5 "$tools/bench/etcd"
   [[ ! -x $tools/kubernetes/bin/helm ]] || return 0
   has micromamba || fail "helm and Kubernetes: install micromamba, or put their programs into $tools/kubernetes/bin"
   say "helm and Kubernetes: installing from conda-forge"
@@ -391,6 +391,7 @@ install_helm() {
 
 install_counts() {
   has valgrind || apt_install "counting instructions" valgrind
+  has perf || apt_install "counting system calls" linux-perf
   install_go_with_etcd
 }
 
@@ -398,7 +399,7 @@ install_bench() {
   local place=${XDG_DATA_HOME:-$HOME/.local/share}/rkv/bench
   has wrk || apt_install "load generator" wrk
   install_counts
-  [[ -x $place/etcd ]] || unpack_newer_etcd "$place/etcd"
+  [[ -x $place/etcd-3.5.30 ]] || unpack_etcd testing 3.5.30 "$place/etcd-3.5.30"
   [[ -x /usr/lib/postgresql/15/bin/pgbench ]] || install_stopped "PostgreSQL" postgresql postgresql-15
 }
 

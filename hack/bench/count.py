@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the instructions and allocations of a node for each request, with callgrind.
+"""Counts the instructions and allocations of a node for each request with callgrind, and its system calls and context switches with perf.
 
 Each FOLDER has release builds of rkvd and rkv. With two folders, it also lists the functions whose counts differ most.
 Needs `hack/setup.sh --bench`. README.md describes the method.
@@ -7,28 +7,33 @@ Needs `hack/setup.sh --bench`. README.md describes the method.
 
 import argparse
 import json
+import os
 import platform
 import shutil
 import signal
+import statistics
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import callgrind
 import nodes
+import perf
 from nodes import Cluster
 
 BUDGETS = Path(__file__).with_name("budgets.json")
 TOLERANCE = 0.03
+# The case that counts in the kernel. Its counts depend on the scheduler, so they are medians, and have a wider tolerance.
+KERNEL, KERNEL_TURNS, KERNEL_TOLERANCE = "kernel", 5, 0.15
 KEYS, ACCOUNTS = 20_000, 2_000
 # A flush takes so many small commands.
 FLUSH = 32_768
 WARM_UP = 1_000
 # Valgrind makes a node about fifty times slower.
 FLAGS = ["--checkpoint-interval-ms=600000", "--request-timeout-ms=60000"]
-OF_TWO_NODES = ["--heartbeat-ms=2000", "--election-timeout-min-ms=20000", "--election-timeout-max-ms=40000"]
+RARE_HEARTBEATS = ["--heartbeat-ms=2000", "--election-timeout-min-ms=20000", "--election-timeout-max-ms=40000"]
 
 
 @dataclass(frozen=True)
@@ -39,6 +44,7 @@ class Case:
     size: int = 64
     requests: int = FLUSH
     objects: int = KEYS
+    callers: int = nodes.CLIENTS
     ledger: str | None = None
     on_follower: bool = False
     # The requests before the restart, if they differ from the counted ones.
@@ -80,15 +86,15 @@ class Count:
         return self.profile.instructions[function] / self.units
 
 
-def load(cluster: Cluster, case: Case, workload: str, requests: int, around: AbstractContextManager[None] | None = None) -> float:
+def load(cluster: Cluster, case: Case, workload: str, requests: int, around: AbstractContextManager[object] | None = None) -> float:
     """Returns the number of requests or listed objects. `around` encloses the requests, without their preparation."""
     arguments = [f"--endpoints={cluster.address}", f"--objects={case.objects}", f"--size={case.size}", f"--requests={requests}"]
-    with nodes.generator(*arguments, "--duration=1h", workload) as generator, around or nullcontext():
+    with nodes.generator(*arguments, f"--callers={case.callers}", "--duration=1h", workload) as generator, around or nullcontext():
         return nodes.result_of(generator)["units"]
 
 
 def count(programs: Path, case: Case, keep: Path | None) -> Count:
-    system = nodes.rkv_in(programs, *FLAGS, *(OF_TWO_NODES if case.on_follower else []))
+    system = nodes.rkv_in(programs, *FLAGS, *(RARE_HEARTBEATS if case.on_follower else []))
     # With two nodes, each write waits for the follower, so the follower does not fall behind.
     with nodes.running(system, 2 if case.on_follower else 1) as cluster:
         if case.ledger:
@@ -114,6 +120,27 @@ def count(programs: Path, case: Case, keep: Path | None) -> Count:
         return Count(callgrind.read(dump), units)
 
 
+def count_in_kernel(programs: Path) -> dict[str, float]:
+    """For each put of a lone caller on three nodes. With more callers, the counts would depend on how the puts fall into batches."""
+    case = Case("http-put", requests=1_000, objects=100, callers=1)
+    # The number of a node's threads depends on its cores.
+    system = replace(nodes.rkv_in(programs, *FLAGS, *RARE_HEARTBEATS), cores=sorted(os.sched_getaffinity(0))[:2])
+    turns: dict[str, list[float]] = {}
+    with nodes.running(system) as cluster:
+        load(cluster, case, case.workload, WARM_UP)
+        for _ in range(KERNEL_TURNS):
+            roles = {"the leader": perf.Counters(cluster.pids[:1]), "a follower": perf.Counters(cluster.pids[1:])}
+            puts = load(cluster, case, case.workload, case.requests, perf.counting(roles.values()))
+            for role, counters in roles.items():
+                for what, total in counters.totals.items():
+                    turns.setdefault(f"{what} of {role}", []).append(total / len(counters.pids) / puts)
+        if not cluster.nodes[0].leads():
+            raise RuntimeError("the leader has changed: repeat the case")
+    for what, values in turns.items():
+        print(f"{KERNEL:<14} {statistics.median(values):6.1f} {what}, from {min(values):.1f} to {max(values):.1f}", flush=True)
+    return {what: statistics.median(values) for what, values in turns.items()}
+
+
 def report(name: str, counts: list[Count], functions: int) -> None:
     for each in counts:
         figures = each.figures()
@@ -133,13 +160,15 @@ def check(counted: dict[str, dict[str, int]]) -> None:
     budgets = json.loads(BUDGETS.read_text(encoding="utf-8")).get(platform.machine())
     if budgets is None:
         sys.exit(f"there are no budgets for {platform.machine()}: add them with --save")
-    exceeded = [
-        f"{name}: {value:,} {what}, and the budget is {budgets[name][what]:,}"
-        for name, figures in counted.items()
-        for what, value in figures.items()
-        # The counts are rounded.
-        if value > max(budgets[name][what] * (1 + TOLERANCE), budgets[name][what] + 1)
-    ]
+    exceeded = []
+    for name, figures in counted.items():
+        tolerance = KERNEL_TOLERANCE if name == KERNEL else TOLERANCE
+        for what, value in figures.items():
+            if (budget := budgets.get(name, {}).get(what)) is None:
+                print(f"{name}: {value:,} {what}, and no budget: add one with --only {name} --save")
+            # The counts are rounded.
+            elif value > max(budget * (1 + tolerance), budget + 1):
+                exceeded.append(f"{name}: {value:,} {what}, and the budget is {budget:,}")
     if exceeded:
         sys.exit("\n".join([*exceeded, "Compare with the previous build to find the cause, or accept the counts with --save."]))
 
@@ -151,18 +180,19 @@ def save(counted: dict[str, dict[str, int]]) -> None:
 
 
 def main() -> None:
+    known = [*CASES, KERNEL]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER", help="one build, or an old and a new build")
-    parser.add_argument("--only", metavar="A,B", default=",".join(CASES), help="of: " + ", ".join(CASES))
+    parser.add_argument("--only", metavar="A,B", default=",".join(known), help="of: " + ", ".join(known))
     parser.add_argument("--functions", type=int, metavar="N", help="how many functions to list (default: 15 with two builds)")
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="how many cases run at once (default: 1)")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keeps the profiles of the last build, for callgrind_annotate")
-    parser.add_argument("--check", action="store_true", help=f"fail if a count of the last build exceeds {BUDGETS.name} by 3 %%")
+    parser.add_argument("--check", action="store_true", help=f"fail if a count of the last build exceeds its budget in {BUDGETS.name}")
     parser.add_argument("--save", action="store_true", help=f"write the counts of the last build to {BUDGETS.name}")
     options = parser.parse_args()
     names = options.only.split(",")
-    if len(options.folders) > 2 or not set(names) <= CASES.keys() or options.jobs < 1:
-        parser.error(f"give one or two folders, at least one job, and cases of: {', '.join(CASES)}")
+    if len(options.folders) > 2 or not set(names) <= set(known) or options.jobs < 1:
+        parser.error(f"give one or two folders, at least one job, and cases of: {', '.join(known)}")
     for folder in options.folders:
         if not (folder / "rkvd").is_file():
             parser.error(f"{folder} has no rkvd: run `cargo build --release -p rkvd -p rkv`")
@@ -176,11 +206,14 @@ def main() -> None:
     # An exception stops the nodes and deletes their data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     nodes.build_generator()
-    counted = {}
+    counted, under_callgrind = {}, [name for name in names if name in CASES]
     with ThreadPoolExecutor(options.jobs) as pool:
-        for name, counts in zip(names, (pool.map if options.jobs > 1 else map)(counts_of, names), strict=True):
+        for name, counts in zip(under_callgrind, (pool.map if options.jobs > 1 else map)(counts_of, under_callgrind), strict=True):
             report(name, counts, functions)
             counted[name] = {what: round(counts[-1].figures()[what]) for what in ["instructions", "allocations"]}
+    # Alone, because other jobs would cause context switches.
+    for folder in options.folders if KERNEL in names else []:
+        counted[KERNEL] = {what: round(value) for what, value in count_in_kernel(folder).items()}
     if options.save:
         save(counted)
     if options.check:

@@ -127,9 +127,9 @@ def measure(cluster: Cluster, machine: str, rounds: int, seconds: int) -> None:
         print(f"{machine:<10} {MODERATE_RATE} commands a second: p50 {statistics.median(delays):.1f} ms, p99 {delays[len(delays) * 99 // 100]:.1f} ms")
     ratios = []
     for _ in range(rounds):
-        alone = load(cluster, CLIENTS, seconds, "deposit", ACCOUNTS, 0, machine)()["rate"]
+        alone = load(cluster.address, CLIENTS, seconds, "deposit", ACCOUNTS, 0, machine)()["rate"]
         with streams_of(cluster, machine) as streams:
-            figures = load(cluster, CLIENTS, seconds, "deposit", ACCOUNTS, 0, machine)
+            figures = load(cluster.address, CLIENTS, seconds, "deposit", ACCOUNTS, 0, machine)
             results = sum(1 for _ in streams.read(time.monotonic() + seconds))
             ratios.append(figures()["rate"] / alone)
         print(f"{machine:<10} {alone:.0f} commands a second, {ratios[-1]:.0%} of that with {results / seconds:.0f} results a second")
@@ -143,7 +143,7 @@ def stalled(cluster: Cluster, machine: str, seconds: int) -> None:
     with subscribe(cluster, machine, "accounts", "{}"):
         sizes = []
         for _ in range(5):
-            load(cluster, 4, seconds, "deposit", ACCOUNTS, 0, machine)()
+            load(cluster.address, 4, seconds, "deposit", ACCOUNTS, 0, machine)()
             sizes.append(f"{cluster.resident_mib():.0f}")
     print(f"{machine:<10} with a reader that has stopped: {', '.join(sizes)} MiB")
 

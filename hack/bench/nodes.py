@@ -16,9 +16,13 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
-ETCD = Path(os.environ.get("XDG_DATA_HOME", Path.home() / ".local/share"), "rkv/bench/etcd")
+ETCD = Path(os.environ.get("XDG_DATA_HOME", Path.home() / ".local/share"), "rkv/bench/etcd-3.5.30")
 GENERATOR = ETCD.with_name("workloads")
 CLIENTS = 64
+# The calls in a batch, and the clients that send batches. Together they stay below a node's limit of writes in progress.
+BATCH_CALLS, BATCH_CLIENTS = 100, 32
+# The CPU time of a load includes so many seconds after it.
+AFTER_LOAD = 1
 START_SECONDS = 600
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -37,6 +41,15 @@ def cpu_seconds(pid: int) -> float:
         # A child that has just ended.
         return 0
     return sum(map(int, ticks)) / TICKS + sum(cpu_seconds(int(child)) for child in children)
+
+
+def separate_cores() -> list[int]:
+    """Confines this process, and so the clients that it starts, to half of the cores. Returns the others, for the nodes."""
+    cores = sorted(os.sched_getaffinity(0))
+    if len(cores) < 2:
+        sys.exit("nodes and clients need a core each: pass --shared-cores")
+    os.sched_setaffinity(0, cores[len(cores) // 2 :])
+    return cores[: len(cores) // 2]
 
 
 def process_field(pid: int, file: str, name: str) -> int:
@@ -67,6 +80,8 @@ class System:
     name: str
     program: Path
     flags: Sequence[str] = ()
+    # The cores that all nodes share, if not all.
+    cores: Sequence[int] = ()
 
     def command(self, name: str, client: str, peer: str, members: dict[str, str]) -> list[str]:
         """`members` has the addresses that the nodes advertise to each other."""
@@ -79,7 +94,8 @@ class System:
         else:
             flags = [f"--server-addr={client}", f"--raft-addr={peer}", f"--raft-advertise-addr={members[name]}"]
             flags += ["--initial-cluster=" + ",".join(f"{member}={address}" for member, address in members.items())]
-        return [str(self.program), f"--name={name}", *flags, *self.flags]
+        pinned = ["taskset", "--cpu-list", ",".join(map(str, self.cores))] if self.cores else []
+        return [*pinned, str(self.program), f"--name={name}", *flags, *self.flags]
 
 
 def rkv_in(programs: str | Path, *flags: str) -> System:
@@ -125,6 +141,8 @@ class Cluster:
     folder: Path
     # The first node led at the start.
     nodes: list[Node]
+    # The names of the nodes, with the addresses that they advertise to each other.
+    members: dict[str, str]
     # Further variables for `rkv`.
     variables: dict[str, str] = field(default_factory=dict)
 
@@ -186,6 +204,18 @@ class Cluster:
     def term(self) -> int:
         return max(int(call(node.client, "maintenance/status", {})["raftTerm"]) for node in self.nodes)
 
+    @contextmanager
+    def joining(self) -> Iterator[Node]:
+        """Yields a further node, which has only just started."""
+        name = f"node{len(self.members) + 1}"
+        client, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        command = self.system.command(name, client, peer, self.members | {name: peer})
+        node = Node([*command, "--initial-cluster-state=existing", f"--data-dir={self.folder / name}"], client, self.folder / f"{name}.log")
+        try:
+            yield node
+        finally:
+            node.stop()
+
 
 @contextmanager
 def running(system: System, size: int = 3, delay_ms: float = 0) -> Iterator[Cluster]:
@@ -209,7 +239,7 @@ def running(system: System, size: int = 3, delay_ms: float = 0) -> Iterator[Clus
         try:
             for node in nodes:
                 node.wait_for_writes()
-            yield Cluster(system, folder, sorted(nodes, key=Node.leads, reverse=True))
+            yield Cluster(system, folder, sorted(nodes, key=Node.leads, reverse=True), members)
         except Exception as error:
             logs = (f"{node.log.name}:\n{node.log.read_text(errors='replace')[-1500:]}" for node in nodes)
             raise RuntimeError("\n".join([f"{system.name}: {error}", *logs])) from error

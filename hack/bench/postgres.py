@@ -33,6 +33,13 @@ SELECT * FROM transfer(:from, :to, 1);
 """
 
 
+def script_of(calls: int) -> str:
+    """One transfer, or a pipeline. Without its commits, a pipeline would be a single transaction."""
+    if calls == 1:
+        return TRANSFER
+    return "\\startpipeline\nBEGIN;" + "COMMIT AND CHAIN;".join([TRANSFER] * calls) + "COMMIT;\n\\endpipeline\n"
+
+
 class Postgres:
     """Three servers on this machine. PostgreSQL refuses to run as root, so root runs them as `postgres`."""
 
@@ -68,19 +75,19 @@ class Postgres:
             time.sleep(0.2)
         self.sql(SCHEMA.format(accounts=accounts, balance=balance))
 
-    def transfers(self, accounts: int, payees: int, clients: int, seconds: int) -> dict[str, float]:
-        """The number of transfers, their rate per second, and the 99th percentile of their latency."""
+    def transfers(self, accounts: int, payees: int, clients: int, seconds: int, calls: int) -> dict[str, float]:
+        """The number of transfers, their rate per second, and the 99th percentile of the latency of `calls` pipelined transfers."""
         flags = ["--no-vacuum", "--protocol", "prepared", "--client", str(clients), "--time", str(seconds)]
         flags += ["--define", f"accounts={accounts}", "--define", f"payees={payees}", "--file", "-"]
-        flags += ["--log", "--sampling-rate", "0.2"]
-        report = self.run("pgbench", *self.primary, *flags, "postgres", script=TRANSFER)
+        flags += ["--log", "--sampling-rate", str(min(1, 0.2 * calls))]
+        report = self.run("pgbench", *self.primary, *flags, "postgres", script=script_of(calls))
         rate = re.search(r"^tps = ([\d.]+)", report, re.MULTILINE)
         count = re.search(r"actually processed: (\d+)", report)
         assert rate and count and "failed transactions: 0 " in report, report
         (log,) = self.folder.glob("pgbench_log.*")
         micros = sorted(int(line.split()[2]) for line in log.read_text(encoding="ascii").splitlines())
         log.unlink()
-        return {"requests": int(count[1]), "rate": float(rate[1]), "p99_ms": micros[(len(micros) - 1) * 99 // 100] / 1e3}
+        return {"requests": calls * int(count[1]), "rate": calls * float(rate[1]), "p99_ms": micros[(len(micros) - 1) * 99 // 100] / 1e3}
 
     def cpu_seconds(self) -> list[float]:
         """The CPU time of each server with its processes, the primary first. Waits until the clients' processes have ended."""

@@ -1,6 +1,8 @@
--- The requests of tables.py: wrk -s tables.lua URL -- transfer ACCOUNTS PAYEES MACHINE, -- deposit ACCOUNTS 0 MACHINE, or -- hold SHOW
+-- The requests of `load` in tables.py: wrk -s tables.lua URL -- transfer ACCOUNTS PAYEES MACHINE, -- deposit ACCOUNTS 0 MACHINE,
+-- -- hold SHOW, or -- put KEYS
 local kind, first, second, machine
 local sent = 0
+local value = string.rep("v", 64)
 
 function init(args)
   kind, first, second, machine = args[1], tonumber(args[2]), tonumber(args[3]), args[4]
@@ -8,6 +10,9 @@ function init(args)
 end
 
 function request()
+  if kind == "put" then
+    return wrk.format("POST", "/keys/key-" .. math.random(first), nil, value)
+  end
   if kind == "hold" then
     sent = sent + 1
     return wrk.format("POST", "/machines/seats/commands/hold", nil, string.format('{"show":%d,"seats":["%d"]}', first, sent))

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures services with tables on three nodes.
 
-Usage: hack/bench/tables.py FOLDER ledger [ROUNDS] [SECONDS]   transfers in Rust and TypeScript, beside PostgreSQL with two standbys
-       hack/bench/tables.py FOLDER index [ROWS]                how long commands wait while an index is added
+Usage: hack/bench/tables.py FOLDER ledger [ROUNDS] [SECONDS] [ACCOUNTS]   transfers in Rust and TypeScript, beside PostgreSQL
+       hack/bench/tables.py FOLDER index [ROWS]                           how long commands wait while an index is added
 FOLDER has release builds of rkvd and rkv, for example target/release. Needs `hack/setup.sh --bench`. The data is in TMPDIR.
 """
 
@@ -13,20 +13,35 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
+from itertools import product
 
-from nodes import CLIENTS, ROOT, Cluster, cpu_seconds, rkv_in, running, send
+from nodes import (
+    AFTER_LOAD,
+    BATCH_CALLS,
+    BATCH_CLIENTS,
+    CLIENTS,
+    ROOT,
+    Cluster,
+    build_generator,
+    cpu_seconds,
+    generator,
+    result_of,
+    rkv_in,
+    running,
+    send,
+)
 from postgres import Postgres
 
-ACCOUNTS, BALANCE = 20_000, 1_000_000
+# The deposit of the workload `open-accounts`.
+BALANCE = 1_000_000
 
 
-def load(cluster: Cluster, clients: int, seconds: int, *arguments: object) -> Callable[[], dict[str, float]]:
+def load(address: str, clients: int, seconds: int, *arguments: object) -> Callable[[], dict[str, float]]:
     """Starts wrk. The result waits for its figures."""
     command = ["wrk", "-t1", f"-c{clients}", f"-d{seconds}s", "--timeout", "10s", "-s", str(ROOT / "hack/bench/tables.lua")]
-    command += [f"http://{cluster.address}", "--", *map(str, arguments)]
+    command += [f"http://{address}", "--", *map(str, arguments)]
     wrk = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
 
     def figures() -> dict[str, float]:
@@ -40,6 +55,7 @@ def load(cluster: Cluster, clients: int, seconds: int, *arguments: object) -> Ca
 def with_costs(measure: Callable[[], dict[str, float]], cpu: Callable[[], list[float]]) -> dict[str, float]:
     """Adds the CPU time of one request to the figures: on the first server, and on the average other."""
     before, figures = cpu(), measure()
+    time.sleep(AFTER_LOAD)
     first, *others = ((new - old) / figures["requests"] for new, old in zip(cpu(), before, strict=True))
     return figures | {"leader": first, "follower": statistics.mean(others)}
 
@@ -50,43 +66,49 @@ def summary(turns: list[dict[str, float]]) -> str:
     return text + f"leader {median['leader'] * 1e6:3.0f} us, follower {median['follower'] * 1e6:3.0f} us"
 
 
-def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5) -> None:
+def ledger(cluster: Cluster, stack: ExitStack, rounds: int = 5, seconds: int = 5, accounts: int = 20_000) -> None:
     sources = {"rust": "fsm-guest/examples/ledger", "typescript": "fsm-guest/examples/ledger/ledger.ts"}
 
-    def open_accounts(machine: str, first: int) -> None:
-        names = [str(number + 1) for number in range(first, ACCOUNTS, 16)]
-        send(cluster.address, f"/machines/{machine}/commands/open", ({"account": name} for name in names))
-        send(cluster.address, f"/machines/{machine}/commands/deposit", ({"account": name, "amount": BALANCE} for name in names))
+    def generate(machine: str, *arguments: str) -> dict[str, float]:
+        with generator(f"--endpoints={cluster.address}", f"--machine={machine}", f"--objects={accounts}", *arguments) as process:
+            found = result_of(process)
+        return found | {"requests": found["units"], "rate": found["units"] / found["seconds"]}
 
+    build_generator()
     for machine, source in sources.items():
         cluster.rkv("machine", "add", machine, cluster.upload(source), "--unchecked")
-        with ThreadPoolExecutor(16) as pool:
-            list(pool.map(partial(open_accounts, machine), range(16)))
+        generate(machine, "open-accounts")
     postgres = Postgres(stack.enter_context(tempfile.TemporaryDirectory(prefix="rkv-postgres-")))
     stack.callback(postgres.stop)
-    postgres.start(ACCOUNTS, BALANCE)
+    postgres.start(accounts, BALANCE)
 
-    def of_rkv(machine: str, payees: int) -> dict[str, float]:
-        return with_costs(
-            lambda: load(cluster, CLIENTS, seconds, "transfer", ACCOUNTS, payees, machine)(),
-            cpu=lambda: [cpu_seconds(pid) for pid in cluster.pids],
-        )
+    def transfers(machine: str, payees: int, calls: int) -> dict[str, float]:
+        if calls == 1:
+            return load(cluster.address, CLIENTS, seconds, "transfer", accounts, payees, machine)()
+        flags = [f"--payees={payees}", f"--batch={calls}", f"--callers={BATCH_CLIENTS}", f"--duration={seconds}s"]
+        return generate(machine, *flags, "batch-transfer")
 
-    def of_postgres(payees: int) -> dict[str, float]:
-        return with_costs(partial(postgres.transfers, ACCOUNTS, payees, CLIENTS, seconds), cpu=postgres.cpu_seconds)
+    def take_turn(payees: int, calls: int) -> dict[str, dict[str, float]]:
+        turn = {
+            machine: with_costs(partial(transfers, machine, payees, calls), cpu=lambda: [cpu_seconds(pid) for pid in cluster.pids])
+            for machine in sources
+        }
+        of_postgres = partial(postgres.transfers, accounts, payees, CLIENTS, seconds, calls)
+        return turn | {"PostgreSQL": with_costs(of_postgres, cpu=postgres.cpu_seconds)}
 
-    for name, payees in [("spread", ACCOUNTS), ("into ten", 10)]:
-        turns = [{it: of_rkv(it, payees) for it in sources} | {"PostgreSQL": of_postgres(payees)} for _ in range(rounds)]
+    for calls, (spread, payees) in product([1, BATCH_CALLS], [("spread", accounts), ("into ten", 10)]):
+        name = spread if calls == 1 else f"{spread}, {calls} at once"
+        turns = [take_turn(payees, calls) for _ in range(rounds)]
         for system in turns[0]:
-            print(f"{name:<9} {system:<11} {summary([turn[system] for turn in turns])}")
+            print(f"{name:<22} {system:<11} {summary([turn[system] for turn in turns])}")
         for machine in sources:
             ratios = sorted(turn[machine]["rate"] / turn["PostgreSQL"]["rate"] for turn in turns)
-            print(f"{name:<9} {machine:<11} ratio {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}")
+            print(f"{name:<22} {machine:<11} ratio {statistics.median(ratios):.2f}, from {ratios[0]:.2f} to {ratios[-1]:.2f}", flush=True)
     for machine in sources:
         total, after = 0, ""
         while page := send(cluster.address, f"/machines/{machine}/queries/accounts", [{"after": after}]):
             total, after = total + sum(page.values()), max(page)
-        assert total == int(postgres.sql("SELECT sum(balance) FROM accounts")) == ACCOUNTS * BALANCE
+        assert total == int(postgres.sql("SELECT sum(balance) FROM accounts")) == accounts * BALANCE
 
 
 def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:
@@ -102,15 +124,15 @@ def index(cluster: Cluster, _: ExitStack, rows: int = 1_000_000) -> None:
 
     # The commands are for shows behind all others, so the job also has to pass their rows.
     shows = iter(range(rows, 2 * rows))
-    report("before", [load(cluster, 8, 5, "hold", next(shows))() for _ in range(3)])
-    running = load(cluster, 8, 5, "hold", next(shows))
+    report("before", [load(cluster.address, 8, 5, "hold", next(shows))() for _ in range(3)])
+    running = load(cluster.address, 8, 5, "hold", next(shows))
     time.sleep(1)
     began = time.monotonic()
     cluster.rkv("machine", "activate", "seats", second, "--yes")
     report("with the activation", [running()])
     turns = []
     while send(cluster.address, "/machines/seats/schema", [None], "GET")["jobs"]:
-        turns.append(load(cluster, 8, 5, "hold", next(shows))())
+        turns.append(load(cluster.address, 8, 5, "hold", next(shows))())
     if turns:
         report(f"while it is built, {time.monotonic() - began:.0f} s", turns)
     print(send(cluster.address, "/machines/seats/queries/priced", [{"euros": 0}]), "rows are in the index")

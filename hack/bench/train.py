@@ -9,10 +9,10 @@ import signal
 import sys
 
 import nodes
-from workloads import WORKLOADS
+from workloads import BATCHES, WORKLOADS
 
 # The compiler optimises code that never ran for size, so a path that many requests take belongs here.
-SERVICES = ["--objects=2000 open-accounts", "--objects=2000 transfer"]
+SERVICES = ["--objects=2000 open-accounts", "--objects=2000 transfer", "--objects=2000 --callers=8 batch-transfer"]
 SECONDS = 4
 # The history is long enough for `catch-up`, and short enough that later writes trim it.
 FLAGS = ["--keep-history=30000", "--quota-bytes=8589934592"]
@@ -29,7 +29,8 @@ def main() -> None:
     with nodes.running(nodes.rkv_in(sys.argv[1], *FLAGS)) as cluster:
         cluster.rkv("machine", "add", "ledger", cluster.upload("fsm-guest/examples/ledger"), "--unchecked")
         endpoints = "--endpoints=" + ",".join(node.client for node in cluster.nodes)
-        for arguments in [*(it.arguments or it.name for it in WORKLOADS), *(f"--target=leader {it}" for it in SERVICES)]:
+        of_store = (workload.arguments or workload.name for workload in dict.fromkeys(WORKLOADS + BATCHES))
+        for arguments in [*of_store, *(f"--target=leader {workload}" for workload in SERVICES)]:
             with nodes.generator(endpoints, f"--duration={SECONDS}s", *arguments.split()) as load:
                 nodes.result_of(load)
         # A node writes its profile when it exits.

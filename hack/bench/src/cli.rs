@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -49,6 +50,11 @@ pub(crate) enum Scenario {
     Proportion(ProportionArgs),
     /// All scenarios but machines and proportion, some of them with several sizes
     All(SizeArgs),
+    /// Runs one process of the floor, a bare replicated log, for floor.py. Prints its address
+    Floor {
+        /// The addresses of the followers. Without any, this process is a follower
+        followers: Vec<SocketAddr>,
+    },
 }
 
 #[derive(Debug, Clone, Copy, clap::Args)]

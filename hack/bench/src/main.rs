@@ -6,6 +6,7 @@
 mod cli;
 mod client;
 mod cluster;
+mod floor;
 mod load;
 mod node;
 mod samples;
@@ -36,6 +37,9 @@ async fn main() -> ExitCode {
 }
 
 async fn run(cli: Cli) -> Result<()> {
+    if let Scenario::Floor { followers } = &cli.scenario {
+        return floor::run(&cli.launch()?.dir, followers).await;
+    }
     let mut terminated = signal(SignalKind::terminate())?;
     // Return instead of exiting, so that the nodes are stopped and their data deleted.
     tokio::select! {
@@ -69,7 +73,7 @@ async fn measure(cli: &Cli) -> Result<()> {
                 Scenario::Kept(args) => scenarios::kept(&launch, *args).await,
                 Scenario::Machines(args) => scenarios::machines(&launch, seconds, *args).await,
                 Scenario::Proportion(args) => scenarios::proportion(&launch, args).await,
-                Scenario::All(_) => bail!("not a single scenario"),
+                Scenario::All(_) | Scenario::Floor { .. } => bail!("not a single scenario"),
             }
         };
         let limit = scenario.limit(seconds);

@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/clientv3"
 )
 
-// Sends a POST with this body, or a GET if the body is empty. Returns the size of the response's body.
-type exchange func(path, body string) int
+// Sends a POST with this body, or a GET if the body is empty. Returns the response's body.
+type exchange func(path, body string) []byte
 
 // Gives each caller a connection to the client's first node. The requests have no headers beyond those of wrk.
 func overHTTP(client *clientv3.Client, proceed func() func(int) bool, send func(exchange exchange, number int)) func() result {
@@ -22,7 +22,7 @@ func overHTTP(client *clientv3.Client, proceed func() func(int) bool, send func(
 	for caller := range exchanges {
 		connection := must(net.Dial("tcp", node))
 		reader := bufio.NewReader(connection)
-		exchanges[caller] = func(path, body string) int {
+		exchanges[caller] = func(path, body string) []byte {
 			if body == "" {
 				must(fmt.Fprintf(connection, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", path, node))
 			} else {
@@ -33,7 +33,7 @@ func overHTTP(client *clientv3.Client, proceed func() func(int) bool, send func(
 			if response.StatusCode != http.StatusOK {
 				check(fmt.Errorf("%s: %s %s", path, response.Status, answer))
 			}
-			return len(answer)
+			return answer
 		}
 	}
 	return func() result {
@@ -84,26 +84,33 @@ func httpGet(client *clientv3.Client) func() result {
 	return overHTTP(client, inTime, func(exchange exchange, _ int) {
 		key := smallKey(rand.Intn(*objects))
 		if *gateway {
-			expect("the response has the value", exchange("/v3/kv/range", fmt.Sprintf(`{"key":"%s"}`, encoded(key))) > *size, true)
+			expect("the response has the value", len(exchange("/v3/kv/range", fmt.Sprintf(`{"key":"%s"}`, encoded(key)))) > *size, true)
 		} else {
-			expect("size of a value", exchange("/keys/"+key, ""), *size)
+			expect("size of a value", len(exchange("/keys/"+key, "")), *size)
 		}
 	})
 }
 
-const ledger = "/machines/ledger/commands/"
-
+// The names of the accounts begin at 1, as in ../postgres.py.
 func openAccounts(client *clientv3.Client) func() result {
-	return overHTTP(client, eachObject, func(exchange exchange, account int) {
-		exchange(ledger+"open", fmt.Sprintf(`{"account":"%d"}`, account))
-		exchange(ledger+"deposit", fmt.Sprintf(`{"account":"%d","amount":1000000}`, account))
+	commands := "/machines/" + *machine + "/commands/"
+	return overHTTP(client, eachObject, func(exchange exchange, number int) {
+		exchange(commands+"open", fmt.Sprintf(`{"account":"%d"}`, number+1))
+		exchange(commands+"deposit", fmt.Sprintf(`{"account":"%d","amount":1000000}`, number+1))
 	})
 }
 
+// Any account but the payee pays.
+func randomTransfer() string {
+	to := rand.Intn(*objects)
+	if *payees > 0 {
+		to %= *payees
+	}
+	from := (to + 1 + rand.Intn(*objects-1)) % *objects
+	return fmt.Sprintf(`{"from":"%d","to":"%d","amount":1}`, from+1, to+1)
+}
+
 func transfer(client *clientv3.Client) func() result {
-	return overHTTP(client, inTime, func(exchange exchange, _ int) {
-		to := rand.Intn(*objects)
-		from := (to + 1 + rand.Intn(*objects-1)) % *objects
-		exchange(ledger+"transfer", fmt.Sprintf(`{"from":"%d","to":"%d","amount":1}`, from, to))
-	})
+	path := "/machines/" + *machine + "/commands/transfer"
+	return overHTTP(client, inTime, func(exchange exchange, _ int) { exchange(path, randomTransfer()) })
 }

@@ -1,4 +1,4 @@
-// The load generator of ../workloads.py and ../count.py. It runs one workload, with etcd's own client or over HTTP,
+// The load generator of the scripts in the parent folder. It runs one workload, with etcd's own client or over HTTP,
 // and exits with an error if an answer is wrong.
 //
 // The generator prepares the workload, prints "ready", and waits for a line on its standard input. It then runs the workload and
@@ -33,6 +33,9 @@ var (
 	duration  = flag.Duration("duration", 3*time.Second, "the time of the measurement")
 	requests  = flag.Int("requests", math.MaxInt, "ends the measurement after so many requests")
 	gateway   = flag.Bool("gateway", false, "over HTTP, use the JSON gateway of etcd instead of the REST API of rkv")
+	batch     = flag.Int("batch", 100, "the number of calls in a batch")
+	machine   = flag.String("machine", "ledger", "the name of the ledger")
+	payees    = flag.Int("payees", 0, "the number of accounts that receive transfers, if not all")
 	tolerant  = flag.Bool("tolerant", false, "count failed requests instead of exiting")
 
 	// Not a context with a deadline, for which each request would cost the nodes a timer.
@@ -61,6 +64,9 @@ var workloads = map[string]workload{
 	"http-get":       httpGet,
 	"open-accounts":  openAccounts,
 	"transfer":       transfer,
+	"batch-put":      batchPut,
+	"batch-get":      batchGet,
+	"batch-transfer": batchTransfer,
 }
 
 type result struct {

@@ -12,8 +12,6 @@ import (
 
 const (
 	fanOutWatches = 1000
-	// The writes that are in flight to the watches. Without a bound, the writers would only build a backlog.
-	fanOutWrites = 8
 	// The time of etcd grows with the square of the backlog.
 	maxBacklog = 20000
 	// How long a watch may lack an event.
@@ -70,16 +68,17 @@ func (received watches) await(events int) {
 	}
 }
 
+// Each caller writes once, and then all wait for the watches. Without that, the writers would only build a backlog.
 func fanOut(client *clientv3.Client) func() result {
 	const watched = "/registry/configmaps/"
 	value, watches, written := values(), openWatches(client, fanOutWatches, watched, false), 0
 	return timed(1, func(_, _ int) (int, error) {
-		written += drive(fanOutWrites, first(fanOutWrites), func(_, number int) (int, error) {
+		written += drive(*callers, first(*callers), func(_, number int) (int, error) {
 			_, err := client.Put(ctx, fmt.Sprint(watched, number), value())
 			return 1, err
 		}).Units
 		watches.await(written)
-		return fanOutWrites * fanOutWatches, nil
+		return *callers * fanOutWatches, nil
 	})
 }
 
