@@ -351,17 +351,26 @@ pub struct Changes {
     /// Whether each event includes the key's previous value.
     #[prost(bool, tag = "4")]
     pub prev_kv: bool,
+    /// Allows the store to stop after this many changes of any keys, and to split the first revision. 0 allows neither.
+    #[prost(uint64, tag = "5")]
+    pub max_visited: u64,
+    /// The [`ChangesAnswer::next_change`] of the previous answer.
+    #[prost(uint64, tag = "6")]
+    pub from_change: u64,
 }
 
 /// The answer to [`Changes`].
 #[derive(Clone, PartialEq, Message)]
 pub struct ChangesAnswer {
-    /// The changes of each revision that has any, in order. A revision is never split between answers.
+    /// The changes of each revision that has any, in order.
     #[prost(message, repeated, tag = "1")]
     pub revisions: Vec<RevisionEvents>,
     /// The `from_revision` of the next query: every change before it was in this answer or an earlier one.
     #[prost(int64, tag = "2")]
     pub next_revision: i64,
+    /// If this is not 0, the answer has only a part of `next_revision`, and the next query continues from here.
+    #[prost(uint64, tag = "3")]
+    pub next_change: u64,
 }
 
 /// All changes that a revision made in a range.

@@ -59,6 +59,15 @@ pub struct Header {
     pub limits: Option<HistoryLimits>,
     #[prost(uint64, tag = "4")]
     pub state_since: u64,
+    /// The bundled store paces its own work with this field and the following ones. Other stores may drop them.
+    #[prost(uint64, tag = "5")]
+    pub grace_until_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub expiry_debt: u64,
+    #[prost(uint64, tag = "7")]
+    pub expiry_settled_ms: u64,
+    #[prost(bool, tag = "8")]
+    pub expiry_was_tick: bool,
 }
 
 /// A key with its current record.

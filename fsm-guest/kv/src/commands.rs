@@ -7,8 +7,9 @@ use rkv_kv_api::etcd::{LeaseGrantRequest, LeaseGrantResponse};
 use rkv_kv_api::snapshot::revision_after_loss;
 use rkv_kv_api::{Command, KeepAlive, KeptAlive, PutAll, Refusal, Reply, command, reply};
 
-use crate::data::{Step, Write};
+use crate::data::{Read, Step, Write};
 use crate::deletes::{self, Allowance};
+use crate::expiry::{LEASE_WORK, key_work};
 use crate::protocol::{failure, malformed};
 use crate::{history, lease, txn, writes};
 
@@ -39,14 +40,17 @@ fn execute_kind(
     command: Command,
     events: &mut Events,
 ) -> Result<Option<reply::Kind>, Refusal> {
-    let before = data.head().revision;
+    let start = Start::of(data, context);
     let step = Step {
-        revision: before + 1,
+        revision: start.revision + 1,
         now_ms: context.steady_ms,
         seed: context.seed,
     };
     let kind = run(data, step, command)?;
-    end_step(data, before, events);
+    // Each key may have a lease of its own, so expiry keeps up with any rate of writes.
+    let (keys, bytes) = end_step(data, start, events);
+    let work = LEASE_WORK * keys.max(1) + key_work(keys, bytes);
+    data.head_mut().expiry.pay(work);
     Ok(kind)
 }
 
@@ -62,12 +66,37 @@ pub(crate) fn skip_lost_revisions(data: &mut impl Write, context: &Context) {
     }
 }
 
-/// Emits an event for each change since a revision, and limits the history.
-pub(crate) fn end_step(data: &mut impl Write, before: u64, events: &mut Events) {
-    if data.head().revision != before {
-        data.visit_changed(before, |key| events.emit(key, Vec::new()));
-        history::trim(data);
+/// The store at the beginning of a call.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Start {
+    pub(crate) revision: u64,
+    keys: u64,
+    now_ms: u64,
+}
+
+impl Start {
+    pub(crate) fn of(data: &impl Read, now: &Context) -> Self {
+        Self {
+            revision: data.head().revision,
+            keys: data.counts().keys,
+            now_ms: now.steady_ms,
+        }
     }
+}
+
+/// Emits an event for each change of a call, and limits the history. Returns the number and the bytes of the changed keys.
+pub(crate) fn end_step(data: &mut impl Write, start: Start, events: &mut Events) -> (u64, u64) {
+    let (mut keys, mut bytes) = (0, 0);
+    if data.head().revision != start.revision {
+        data.visit_changed(start.revision, |key| {
+            (keys, bytes) = (keys + 1, bytes + key.len() as u64);
+            events.emit(key, Vec::new());
+        });
+        let deleted = start.keys.saturating_sub(data.counts().keys);
+        history::note_deleted(data, deleted, start.now_ms);
+        history::trim(data, start.now_ms);
+    }
+    (keys, bytes)
 }
 
 fn run<D: Write>(
@@ -126,8 +155,9 @@ fn run<D: Write>(
             Some(reply::Kind::KeepAlive(KeptAlive { ttls }))
         }
         Kind::LimitHistory(limits) if limits.changes > 0 => {
-            data.head_mut().limits = limits;
-            history::trim(data);
+            let head = data.head_mut();
+            (head.limits, head.grace_until_ms) = (limits, 0);
+            history::trim(data, step.now_ms);
             None
         }
         Kind::LimitHistory(_) => return Err(Refusal::Malformed),

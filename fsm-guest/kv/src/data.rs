@@ -8,6 +8,7 @@ use rkv_kv_api::{HistoryLimits, Refusal};
 
 use crate::change::{Change, Place, Size};
 use crate::key::Key;
+use crate::pace::Pace;
 use crate::record::{Meta, Record};
 
 /// The revision of an empty store.
@@ -24,6 +25,9 @@ pub(crate) struct Head {
     pub(crate) limits: HistoryLimits,
     /// The steady time at which a paused clock last went on. No lease ends less than its TTL after that. 0: never.
     pub(crate) resumed_ms: u64,
+    /// Until this steady time, the history may exceed its limits, because a call has deleted many keys.
+    pub(crate) grace_until_ms: u64,
+    pub(crate) expiry: Pace,
 }
 
 impl Default for Head {
@@ -34,6 +38,8 @@ impl Default for Head {
             first: FIRST_REVISION,
             limits: DEFAULT_LIMITS,
             resumed_ms: 0,
+            grace_until_ms: 0,
+            expiry: Pace::default(),
         }
     }
 }
@@ -187,4 +193,7 @@ pub(crate) trait Write: Read {
 
     /// Like [`compact`](Self::compact), for a caller that knows the size `rest` of the remaining history.
     fn trim_to(&mut self, first: u64, rest: Size);
+
+    /// May discard old revisions without visiting each, if the remaining history still exceeds `limits`.
+    fn trim_roughly(&mut self, _limits: HistoryLimits) {}
 }

@@ -30,8 +30,8 @@ impl Allowance {
         key_bytes: Refusal::MAX_DELETED_KEY_BYTES,
     };
 
-    /// Much smaller than a revision: other commands wait for each part, and the history should hold several.
-    pub(crate) const PART: Self = Self {
+    /// Much smaller than a revision, because other commands wait for each part.
+    const PART: Self = Self {
         keys: 10_000,
         key_bytes: 2 << 20,
     };

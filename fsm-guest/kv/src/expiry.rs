@@ -2,16 +2,24 @@
 
 use rkv_fsm::{Context, Events};
 
-use crate::commands::{end_step, skip_lost_revisions};
+use crate::commands::{Start, end_step, skip_lost_revisions};
 use crate::data::Write;
 use crate::deletes::{self, Allowance};
+use crate::pace::STEP;
 
-/// What one step does at most. The rest waits for the next log entry.
+/// The [work](crate::pace) of ending a lease, without its keys.
+pub(crate) const LEASE_WORK: u64 = 2;
+
+/// The work of deleting keys that have `bytes` together.
+pub(crate) fn key_work(keys: u64, bytes: u64) -> u64 {
+    2 * keys + bytes / 256
+}
+
+/// What one step does at most. The rest waits for a later log entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ExpiryLimits {
-    /// No further lease ends after this many keys, or leases.
-    pub(crate) keys: u64,
-    pub(crate) leases: u64,
+    /// No further lease ends after this much work.
+    pub(crate) work: u64,
     /// For leases that end as a whole.
     pub(crate) revision: Allowance,
     /// For a lease that exceeds `revision` alone.
@@ -20,14 +28,16 @@ pub(crate) struct ExpiryLimits {
 
 impl ExpiryLimits {
     pub(crate) const USUAL: Self = Self {
-        keys: 100_000,
-        leases: 100_000,
+        work: STEP,
         revision: Allowance::REVISION,
-        part: Allowance::PART,
+        part: Allowance {
+            keys: 512,
+            key_bytes: 256 << 10,
+        },
     };
 }
 
-/// Does one step, which makes at most one revision.
+/// Does as much as the pace allows, in at most one revision.
 pub(crate) fn expire(
     data: &mut impl Write,
     now: &Context,
@@ -35,27 +45,33 @@ pub(crate) fn expire(
     events: &mut Events,
 ) {
     skip_lost_revisions(data, now);
-    let before = data.head().revision;
-    let (mut left, mut leases) = (limits.revision, 0);
-    while let Some((deadline_ms, id)) = data.next_deadline()
+    let start = Start::of(data, now);
+    let revision = start.revision + 1;
+    let pace = &mut data.head_mut().expiry;
+    pace.begin_wake(now.steady_ms);
+    let allowed = STEP.saturating_sub(pace.debt).min(limits.work);
+    let (mut left, mut work) = (limits.revision, 0);
+    while work < allowed
+        && let Some((deadline_ms, id)) = data.next_deadline()
         && deadline_ms <= now.steady_ms
-        && limits.revision.keys - left.keys < limits.keys
-        && leases < limits.leases
     {
-        leases += 1;
-        let mut lease = data.lease(id).expect("a deadline has a lease");
+        work += LEASE_WORK;
+        let (mut lease, before) = (data.lease(id).expect("a deadline has a lease"), left);
         let end_ms = lease.end_ms(data.head());
         if end_ms > now.steady_ms {
             let old = lease;
             lease.deadline_ms = end_ms;
             data.replace_lease(id, old, lease);
-        } else if deletes::revoke(data, before + 1, id, &mut left).is_err() {
+        } else if deletes::revoke(data, revision, id, &mut left).is_ok() {
+            work += key_work(before.keys - left.keys, before.key_bytes - left.key_bytes);
+        } else {
             // After other leases, this one may still fit into a revision of its own.
-            if data.head().revision == before {
-                deletes::revoke_part(data, before + 1, (id, lease), now.steady_ms, limits.part);
+            if data.head().revision < revision {
+                deletes::revoke_part(data, revision, (id, lease), now.steady_ms, limits.part);
             }
-            break;
+            work += STEP;
         }
     }
-    end_step(data, before, events);
+    data.head_mut().expiry.spend(work);
+    end_step(data, start, events);
 }

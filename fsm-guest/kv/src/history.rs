@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rkv_kv_api::etcd::{Event, EventType, KeyValue};
-use rkv_kv_api::{Changes, ChangesAnswer, Refusal, RevisionEvents};
+use rkv_kv_api::{HistoryLimits, Refusal};
 
-use crate::answer_size::AnswerSize;
-use crate::change::{Change, Place};
+use crate::change::Place;
 use crate::data::{Read, Write};
 use crate::key::Key;
 use crate::key_range::KeyRange;
@@ -14,6 +12,20 @@ use crate::record::Record;
 
 /// From this many bytes of deleted and replaced data on, a compaction at the newest revision discards that one too.
 const WORTH_A_REVISION_BYTES: usize = 64 << 10;
+
+/// A call that deletes more keys than this raises the limits of the history by [`GRACE`], for [`GRACE_MS`].
+const MANY_KEYS: u64 = 128;
+const GRACE: HistoryLimits = HistoryLimits {
+    changes: 2 * Refusal::MAX_DELETED_KEYS,
+    bytes: 2 * Refusal::MAX_DELETED_KEY_BYTES,
+};
+const GRACE_MS: u64 = 30_000;
+
+/// Up to this excess, visiting the oldest revisions is faster than a search.
+const SMALL_EXCESS: HistoryLimits = HistoryLimits {
+    changes: 256,
+    bytes: 1 << 20,
+};
 
 /// Checks a revision that is to be read. 0 and less stand for the present one.
 pub(crate) fn past_revision(data: &impl Read, revision: i64) -> Result<u64, Refusal> {
@@ -76,17 +88,40 @@ pub(crate) fn forget_all(data: &mut impl Write) {
     data.compact(next);
 }
 
+/// Raises the limits for a while if a call has deleted many keys. Otherwise its changes would displace the history, and the
+/// next write would displace them, before any watch could read either.
+pub(crate) fn note_deleted(data: &mut impl Write, keys: u64, now_ms: u64) {
+    if keys > MANY_KEYS {
+        data.head_mut().grace_until_ms = now_ms.saturating_add(GRACE_MS);
+    }
+}
+
+fn raised(limits: HistoryLimits, by: HistoryLimits) -> HistoryLimits {
+    HistoryLimits {
+        changes: limits.changes.saturating_add(by.changes),
+        bytes: limits.bytes.saturating_add(by.bytes),
+    }
+}
+
 /// Forgets the oldest revisions until the limits are kept. The newest revision stays.
-pub(crate) fn trim(data: &mut impl Write) {
-    let head = *data.head();
-    if data.counts().history.is_within(head.limits) {
+pub(crate) fn trim(data: &mut impl Write, now_ms: u64) {
+    let (head, size) = (*data.head(), data.counts().history);
+    let mut limits = head.limits;
+    if now_ms < head.grace_until_ms {
+        limits = raised(limits, GRACE);
+    }
+    if size.is_within(limits) {
         return;
     }
+    if !size.is_within(raised(limits, SMALL_EXCESS)) {
+        data.trim_roughly(limits);
+    }
+
     let mut cut = None;
     let mut previous = None;
     for (revision, rest) in data.revisions() {
         cut = previous.map(|previous| (previous + 1, rest));
-        if rest.is_within(head.limits) || revision == head.revision {
+        if rest.is_within(limits) || revision == head.revision {
             break;
         }
         previous = Some(revision);
@@ -122,76 +157,4 @@ pub(crate) fn changed_after<D: Read>(
         changed.exists_now = change.after.is_some();
     }
     keys
-}
-
-/// The changes of a range, whole revisions at a time, up to about `max_bytes`.
-pub(crate) fn changes(
-    data: &impl Read,
-    request: &Changes,
-    max_bytes: usize,
-) -> Result<ChangesAnswer, Refusal> {
-    let range = KeyRange::new(&request.key, &request.range_end)?;
-    let from = u64::try_from(request.from_revision).unwrap_or_default();
-    if from < data.head().first {
-        return Err(Refusal::Compacted);
-    }
-    let mut revisions: Vec<RevisionEvents> = Vec::new();
-    let (mut bytes, mut size) = (0, AnswerSize::default());
-    let changes = data.changes(Place::start_of(from), |key| range.contains(key));
-    let mut changes = changes.map(|(_, change)| change).peekable();
-    while let Some(revision) = changes.peek().map(|change| change.revision) {
-        // Values are loaded only when the whole revision is known to fit.
-        let (mut whole, mut fits) = (Vec::new(), bytes < max_bytes);
-        while fits && let Some(change) = changes.next_if(|change| change.revision == revision) {
-            let before = change.before.as_ref().filter(|_| request.prev_kv);
-            let before = before.map(|record| change.key.as_bytes().len() + record.value_len());
-            for item in before.into_iter().chain([change.bytes() as usize]) {
-                bytes += item;
-                fits &= size.add(item).is_ok();
-            }
-            whole.push(change);
-        }
-        let revision = revision as i64;
-        match fits {
-            true => {}
-            false if revisions.is_empty() => return Err(Refusal::RevisionTooLarge),
-            false => {
-                return Ok(ChangesAnswer {
-                    revisions,
-                    next_revision: revision,
-                });
-            }
-        }
-        let events = whole.into_iter();
-        let events = events.map(|change| to_event(data, &change, request.prev_kv));
-        revisions.push(RevisionEvents {
-            revision,
-            events: events.collect(),
-        });
-    }
-    Ok(ChangesAnswer {
-        revisions,
-        next_revision: from.max(data.head().revision + 1) as i64,
-    })
-}
-
-fn to_event<D: Read>(data: &D, change: &Change<D::Record>, with_previous: bool) -> Event {
-    let key = change.key.as_bytes();
-    let (kind, kv) = match &change.after {
-        Some(record) => (EventType::Put, data.to_kv(key, record, false)),
-        None => {
-            let kv = KeyValue {
-                key: key.to_vec(),
-                mod_revision: change.revision as i64,
-                ..KeyValue::default()
-            };
-            (EventType::Delete, kv)
-        }
-    };
-    let previous = change.before.as_ref().filter(|_| with_previous);
-    Event {
-        r#type: kind.into(),
-        kv: Some(kv),
-        prev_kv: previous.map(|record| data.to_kv(key, record, false)),
-    }
 }

@@ -24,6 +24,7 @@ mod history;
 mod key;
 mod key_range;
 mod lease;
+mod pace;
 mod protocol;
 mod queries;
 mod range;
@@ -34,6 +35,7 @@ mod stored;
 mod txn;
 mod txn_check;
 mod varint;
+mod watch;
 mod writes;
 
 pub use heap::{Store, StoreRecords, StoreRestore};

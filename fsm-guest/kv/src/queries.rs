@@ -8,7 +8,7 @@ use rkv_kv_api::{Answer, LeasesAnswer, Query, Refusal, StatusAnswer, answer, que
 use crate::answer_size::MAX_ANSWER_BYTES;
 use crate::data::Read;
 use crate::protocol::{failure, malformed};
-use crate::{history, lease, range, txn};
+use crate::{lease, range, txn, watch};
 
 /// Answers an encoded [`Query`] with an encoded [`Answer`].
 pub(crate) fn answer(data: &impl Read, now: &Context, query: impl Buf) -> Result<Vec<u8>, Failure> {
@@ -26,9 +26,7 @@ fn answer_kind(data: &impl Read, now_ms: u64, query: Query) -> Result<answer::Ki
     };
     Ok(match query.kind.ok_or(Refusal::Malformed)? {
         Kind::Range(request) => answer::Kind::Range(range::range(data, &request, max_bytes)?),
-        Kind::Changes(request) => {
-            answer::Kind::Changes(history::changes(data, &request, max_bytes)?)
-        }
+        Kind::Changes(request) => answer::Kind::Changes(watch::changes(data, &request, max_bytes)?),
         Kind::TimeToLive(request) => {
             answer::Kind::TimeToLive(lease::time_to_live(data, now_ms, &request)?)
         }

@@ -8,6 +8,7 @@ use rkv_kv_api::snapshot::{DEFAULT_LIMITS, End, Header, Item, Kind, StoredChange
 use crate::change::Change;
 use crate::data::{Head, Lease, Write};
 use crate::key::Key;
+use crate::pace::{MAX_DEBT, Pace};
 use crate::record::Meta;
 use crate::snapshot::{end_of, meta_of};
 
@@ -113,6 +114,12 @@ impl Builder {
             first: header.first,
             limits: header.limits.unwrap_or(DEFAULT_LIMITS),
             resumed_ms: 0,
+            grace_until_ms: header.grace_until_ms,
+            expiry: Pace {
+                debt: header.expiry_debt.min(MAX_DEBT),
+                settled_ms: header.expiry_settled_ms,
+                was_tick: header.expiry_was_tick,
+            },
         };
     }
 

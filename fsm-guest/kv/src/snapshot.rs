@@ -75,6 +75,10 @@ impl Writer {
                     first: head.first,
                     limits: Some(head.limits),
                     state_since: head.state_since,
+                    grace_until_ms: head.grace_until_ms,
+                    expiry_debt: head.expiry.debt,
+                    expiry_settled_ms: head.expiry.settled_ms,
+                    expiry_was_tick: head.expiry.was_tick,
                 };
                 Kind::Header(header).append_to(out);
                 Self::Keys(Vec::new())

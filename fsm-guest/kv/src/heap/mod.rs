@@ -73,7 +73,7 @@ impl Store {
         next.map(|(deadline_ms, _)| *deadline_ms)
     }
 
-    /// Ends the leases whose time is over, as many as one revision takes. The others stay due.
+    /// Ends the leases whose time is over, as many as one step takes. The others stay due.
     pub fn expire(&mut self, now: &Context, events: &mut Events) {
         expiry::expire(&mut self.heap, now, ExpiryLimits::USUAL, events);
     }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::ops::Deref;
 
 use rkv_fsm::stored::Map;
-use rkv_kv_api::Refusal;
+use rkv_kv_api::{HistoryLimits, Refusal};
 
 use super::blocks::{Block, OpenBlock};
 use super::header::Header;
@@ -307,5 +307,20 @@ impl Write for MapData<&mut Map> {
     fn trim_to(&mut self, first: u64, rest: Size) {
         self.header.forgotten = self.header.pushed - rest;
         self.header.head.first = first;
+    }
+
+    fn trim_roughly(&mut self, limits: HistoryLimits) {
+        let Head { revision, .. } = self.header.head;
+        let mut too_late = revision;
+        while self.header.head.first + 1 < too_late {
+            let middle = self.header.head.first.midpoint(too_late);
+            let block = self.blocks(Place::start_of(middle), 1).next();
+            match block.map(|block| (block.last.revision, self.header.pushed - block.start)) {
+                Some((first, rest)) if first < revision && !rest.is_within(limits) => {
+                    self.trim_to(first, rest);
+                }
+                _ => too_late = middle,
+            }
+        }
     }
 }

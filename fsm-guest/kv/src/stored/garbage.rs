@@ -7,6 +7,7 @@ use super::header::Header;
 use super::record::Value;
 use super::{layout, numbers};
 use crate::change::{Place, Size};
+use crate::pace;
 
 /// Garbage is deleted only from this amount on, so that many commands share one scan.
 const WORTHWHILE: Size = Size {
@@ -14,7 +15,18 @@ const WORTHWHILE: Size = Size {
     bytes: 1 << 20,
 };
 
+/// The garbage of one step. Each change may have a value that the host must read from its disk in order to delete it.
+pub(super) const STEP: Size = Size {
+    changes: 256,
+    bytes: 4 << 20,
+};
+
 const MAX_PAGE_BYTES: u32 = 1 << 20;
+
+/// The [work](crate::pace) of deleting garbage.
+pub(super) fn work(size: Size) -> u64 {
+    (size.changes * pace::STEP / STEP.changes).max(size.bytes * pace::STEP / STEP.bytes)
+}
 
 /// Deletes garbage if there is enough: at least one block, and further ones until `budget` is used. Returns the amount.
 pub(super) fn collect(map: &mut Map, header: &mut Header, budget: Size) -> Size {

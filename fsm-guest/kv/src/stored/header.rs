@@ -9,6 +9,7 @@ use rkv_kv_api::HistoryLimits;
 use super::layout::HEADER;
 use crate::change::{Place, Size};
 use crate::data::Head;
+use crate::pace::Pace;
 use crate::varint::{FixedBuffer, MAX_NUMBER_BYTES, Sink, put_number, take_number};
 
 /// The version of the layout.
@@ -17,8 +18,13 @@ pub(super) const LAYOUT: u8 = 1;
 /// The numbers that every header has.
 const NUMBERS: usize = 20;
 
-// One more byte is for the layout.
-const _: () = assert!((NUMBERS + 2) * MAX_NUMBER_BYTES < FixedBuffer::MAX_BYTES);
+/// The numbers that follow, up to the last one that is not 0. Earlier versions of the store ignore and drop those that they do
+/// not know, but the first two must come together.
+const LATER_NUMBERS: usize = 9;
+
+// Five of the numbers are flags, and two are debts of at most two bytes. One more byte is for the layout.
+const _: () =
+    assert!((NUMBERS + LATER_NUMBERS - 7) * MAX_NUMBER_BYTES + 5 + 2 * 2 < FixedBuffer::MAX_BYTES);
 
 thread_local! {
     /// The header that this instance has last read or written, with its encoding. Comparing is faster than decoding.
@@ -46,6 +52,8 @@ pub(super) struct Header {
     pub(super) next_deadline: Option<(u64, i64)>,
     /// Whether a command has found a lease due, and `wake` has not run since. If that lasts, the clock is paused.
     pub(super) awaits_wake: bool,
+    /// The default unless `is_collecting` is set.
+    pub(super) collection: Pace,
 }
 
 impl Header {
@@ -106,17 +114,31 @@ impl Header {
         for number in &numbers {
             put_number(*number, bytes);
         }
-        // Earlier versions of the store ignore and drop what follows their numbers.
-        if self.head.resumed_ms != 0 || self.awaits_wake {
-            put_number(self.head.resumed_ms, bytes);
-            put_number(self.awaits_wake.into(), bytes);
+        let later: [u64; LATER_NUMBERS] = [
+            self.head.resumed_ms,
+            self.awaits_wake.into(),
+            self.head.grace_until_ms,
+            self.head.expiry.debt,
+            self.head.expiry.settled_ms,
+            self.head.expiry.was_tick.into(),
+            self.collection.debt,
+            self.collection.settled_ms,
+            self.collection.was_tick.into(),
+        ];
+        if let Some(last) = later.iter().rposition(|number| *number != 0) {
+            for number in &later[..=last.max(1)] {
+                put_number(*number, bytes);
+            }
         }
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut bytes = bytes.strip_prefix(&[LAYOUT])?;
-        let mut numbers = [0; NUMBERS];
-        for number in &mut numbers {
+        let mut numbers = [0; NUMBERS + LATER_NUMBERS];
+        for (index, number) in numbers.iter_mut().enumerate() {
+            if index >= NUMBERS && bytes.is_empty() {
+                break;
+            }
             *number = take_number(&mut bytes);
         }
         let mut numbers = numbers.iter();
@@ -130,7 +152,7 @@ impl Header {
                     changes: next(),
                     bytes: next(),
                 },
-                resumed_ms: 0,
+                ..Head::default()
             },
             keys: next(),
             leases: next(),
@@ -153,11 +175,17 @@ impl Header {
             },
             is_collecting: next() != 0,
             next_deadline: (next() != 0).then_some((next(), next() as i64)),
-            awaits_wake: false,
+            ..Self::default()
         };
-        if !bytes.is_empty() {
-            header.head.resumed_ms = take_number(&mut bytes);
-            header.awaits_wake = take_number(&mut bytes) != 0;
+        header.head.resumed_ms = next();
+        header.awaits_wake = next() != 0;
+        header.head.grace_until_ms = next();
+        for pace in [&mut header.head.expiry, &mut header.collection] {
+            *pace = Pace {
+                debt: next(),
+                settled_ms: next(),
+                was_tick: next() != 0,
+            };
         }
         Some(header)
     }

@@ -17,16 +17,11 @@ use crate::data::Write;
 use crate::deletes::Allowance;
 use crate::expiry::{self, ExpiryLimits};
 use crate::key::Key;
+use crate::pace::Pace;
 use crate::protocol::description;
 use crate::queries;
 use crate::restore::{Notes, Reader};
 use crate::snapshot::Writer;
-
-/// The garbage that a command deletes. `wake` deletes the rest.
-const COMMAND_GARBAGE: Size = Size {
-    changes: 256,
-    bytes: 8 << 20,
-};
 
 /// What a call can delete with very little fuel and memory.
 const FEW_KEYS: Allowance = Allowance {
@@ -36,22 +31,11 @@ const FEW_KEYS: Allowance = Allowance {
 
 /// What `wake` does at most, by the number of traps before it.
 const WAKE_STEPS: [(ExpiryLimits, Size); 3] = [
-    (
-        ExpiryLimits::USUAL,
-        Size {
-            changes: 4_096,
-            bytes: 8 << 20,
-        },
-    ),
+    (ExpiryLimits::USUAL, garbage::STEP),
     (
         ExpiryLimits {
-            keys: 1_000,
-            leases: 1_000,
-            revision: Allowance::REVISION,
-            part: Allowance {
-                keys: 1_000,
-                key_bytes: 256 << 10,
-            },
+            work: 128,
+            ..ExpiryLimits::USUAL
         },
         Size {
             changes: 64,
@@ -60,8 +44,8 @@ const WAKE_STEPS: [(ExpiryLimits, Size); 3] = [
     ),
     (
         ExpiryLimits {
-            keys: 1,
-            leases: 1,
+            work: 1,
+
             revision: FEW_KEYS,
             part: FEW_KEYS,
         },
@@ -158,6 +142,7 @@ impl StoredStore {
         let mut data = MapData::open(&mut *map);
         let before = data.header;
         data.header.awaits_wake = false;
+        data.header.collection.begin_wake(now.steady_ms);
         // `expire` can move the revision even if no lease ends, which a wake for garbage must not.
         if before.has_lease_due(now.steady_ms) {
             expiry::expire(&mut data, now, limits, events);
@@ -182,8 +167,13 @@ fn apply(
     data.header.awaits_wake |= before.has_lease_due(now.steady_ms);
     let reply = commands::execute(&mut data, now, command, events)?;
     wrapping::report_changes(&data, &before, changes);
-    let after = data.close();
-    let after = save(map, &before, after, [COMMAND_GARBAGE, room::CALL], now);
+    let mut after = data.close();
+    if before.is_collecting {
+        // Twice the garbage that the command will cause.
+        let work = 2 * garbage::work(after.pushed - before.pushed);
+        after.collection.pay(work);
+    }
+    let after = save(map, &before, after, [garbage::STEP, room::CALL], now);
     if wake_ms(&after, now) != wake_ms(&before, now) {
         map.wake_at(wake_ms(&after, now));
     }
@@ -198,8 +188,16 @@ fn save(
     [garbage, for_room]: [Size; 2],
     now: &Context,
 ) -> Header {
-    garbage::collect(map, &mut after, garbage);
-    room::make_room(map, &mut after, for_room, now);
+    let mut work = 0;
+    if after.collection.debt == 0 {
+        work = garbage::work(garbage::collect(map, &mut after, garbage));
+    }
+    work += garbage::work(room::make_room(map, &mut after, for_room, now));
+    if after.is_collecting {
+        after.collection.spend(work);
+    } else {
+        after.collection = Pace::default();
+    }
     if after != *before {
         after.write(map);
     }

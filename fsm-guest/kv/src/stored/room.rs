@@ -14,7 +14,7 @@ use super::garbage;
 use super::header::Header;
 use crate::change::Size;
 use crate::data::Write;
-use crate::history;
+use crate::{history, pace};
 
 /// The garbage that is deleted between two measurements, and in one call. The latter exceeds what a request can add.
 const ROUND: Size = Size {
@@ -48,8 +48,8 @@ fn recent(quota_bytes: u64) -> HistoryLimits {
 }
 
 /// Discards history and deletes it, as far as the quota demands. Leaves [`Header::is_collecting`] set if a later call
-/// has to go on, because this one has deleted `limit`.
-pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &Context) {
+/// has to go on, because this one has deleted `limit`, or a step while the map is not full. Returns the deleted amount.
+pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &Context) -> Size {
     let round = Size {
         changes: ROUND.changes.min(limit.changes),
         bytes: ROUND.bytes.min(limit.bytes),
@@ -60,7 +60,10 @@ pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &C
         let (used, quota) = (space.used_bytes, space.quota_bytes);
         let is_full = used > full_bytes(quota);
         if !is_full && (used <= nearly_full_bytes(quota) || header.is_collecting) {
-            return;
+            return deleted;
+        }
+        if !is_full && garbage::work(deleted) >= pace::STEP {
+            break;
         }
         if header.forgotten == header.clean {
             let (goal, kept) = match is_full {
@@ -71,7 +74,7 @@ pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &C
             // Somewhat more, so that many commands share one round.
             if !forget_oldest(&mut data, used - goal + quota / 1_024, kept) {
                 if !is_full || !history::newest_keeps(&data, 1) {
-                    return;
+                    return deleted;
                 }
                 // This takes a revision, and the entry's command may need another.
                 if header.head.revision + 2 > now.index.saturating_mul(REVISIONS_PER_ENTRY) {
@@ -87,6 +90,7 @@ pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &C
         deleted.bytes += collected.bytes;
     }
     header.is_collecting = true;
+    deleted
 }
 
 /// Forgets old revisions of about `wanted` bytes, but leaves more than `kept`. Returns whether it has forgotten any.

@@ -219,6 +219,7 @@ impl Client {
             range_end: vec![0],
             from_revision,
             prev_kv: true,
+            ..Changes::default()
         };
         match self.ask(query::Kind::Changes(request))? {
             answer::Kind::Changes(changes) => Ok(changes),

@@ -205,6 +205,8 @@ impl Requests {
                 range_end: self.end(),
                 from_revision: self.revision(),
                 prev_kv: self.one_in(2),
+                max_visited: self.rarely(2, 9) as u64,
+                from_change: self.rarely(3, 4) as u64,
             }),
             6 => Kind::TimeToLive(LeaseTimeToLiveRequest {
                 id: self.lease(),
@@ -264,7 +266,10 @@ fn both_stores_agree_and_the_map_keeps_no_garbage() {
         client.delete_range("\0", "\0");
         let revision = client.put("last", "");
         client.compact(revision).unwrap();
-        client.tick();
+        for _ in 0..9 {
+            client.now_ms += 4;
+            client.tick();
+        }
         let tables: Vec<u8> = client
             .stored
             .map()

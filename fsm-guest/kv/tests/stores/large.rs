@@ -82,7 +82,8 @@ fn a_large_lease_expires_in_parts_and_lets_other_leases_go_first() {
     let from = client.revision() + 1;
     client.now_ms = 3_000;
     client.tick();
-    assert_eq!(keys(&client), KEYS - 32);
+    assert_eq!(keys(&client), KEYS - 4);
+    client.now_ms += 4;
     client.tick();
     assert_eq!(client.get("lock"), None);
     assert_eq!(client.keep_alive(&[1]), [0]);
@@ -93,7 +94,8 @@ fn a_large_lease_expires_in_parts_and_lets_other_leases_go_first() {
     assert!(keys(&client) > 0 && ttl(&client, 1) == -1);
 
     client = client.restored(1 << 20);
-    for _ in 0..KEYS / 32 {
+    for _ in 0..KEYS / 4 {
+        client.now_ms += 4;
         client.tick();
     }
     assert_eq!((keys(&client), client.store.next_expiry()), (0, None));
@@ -112,8 +114,11 @@ fn a_large_lease_is_not_revoked_but_ended() {
     let end = |is_poll| Kind::EndLease(EndLease { id: 1, is_poll });
     assert_eq!(client.run(end(true)), Err(Refusal::LeaseNotFound));
     client.run(end(false)).unwrap();
-    let polls = (0..100).take_while(|_| client.run(end(true)).is_ok());
-    assert_eq!(polls.count(), KEYS / 32);
+    let polls = (0..100).take_while(|_| {
+        client.now_ms += 250;
+        client.run(end(true)).is_ok()
+    });
+    assert_eq!(polls.count(), KEYS / 4 - 1);
     assert_eq!(keys(&client), 0);
 }
 

@@ -7,4 +7,5 @@ mod histories;
 mod large;
 mod room;
 mod rules;
+mod steps;
 mod stored;

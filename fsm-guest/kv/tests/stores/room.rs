@@ -51,7 +51,7 @@ impl Node {
 
     fn settle(&mut self) {
         for _ in 0..100 {
-            self.index += 1;
+            self.index += 4;
             self.host.tick(testing::context(self.index));
         }
         assert_eq!(self.host.wake_ms(), None);

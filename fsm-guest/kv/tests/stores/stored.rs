@@ -111,11 +111,14 @@ fn garbage_is_deleted_in_steps_that_change_no_answer() {
     client.state_since = 1_000;
     let mut steps = 0;
     while client.stored.wake_ms().is_some() {
+        client.now_ms += 4;
         client.tick();
-        client.snapshot();
+        if steps % 16 == 0 {
+            client.snapshot();
+        }
         steps += 1;
     }
-    assert_eq!((steps, pairs(&client)), (5, 4));
+    assert_eq!((steps, pairs(&client)), (56, 4));
     assert!(client.stored.map().get(b"f").unwrap().len() < 600);
 }
 

@@ -215,7 +215,7 @@ impl Import {
                 revision: self.revision,
                 first: self.first,
                 limits: Some(self.counts.history_limits()),
-                state_since: 0,
+                ..Header::default()
             };
             Kind::Header(header).append_to(chunk);
         }

@@ -14,8 +14,8 @@ use rkv_types::failpoint;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
-use super::live::{Page, Progress, READ_BYTES, Received, Revisions, Subscriber};
-use super::{Consistency, Error, Service, limited};
+use super::live::{Page, Progress, Received, Revisions, Subscriber};
+use super::{Consistency, Error, Service};
 
 /// Reads the changes to a key range as they happen. A watch that is behind reads the history page by page.
 #[derive(Debug)]
@@ -76,6 +76,7 @@ impl Service {
             range_end,
             from_revision: 1,
             prev_kv,
+            ..Changes::default()
         };
         Ok(Watch {
             range,
@@ -159,9 +160,10 @@ impl Service {
 
     /// Reads the next changes from the history. If they are the last ones, subscribes the watch to live changes.
     async fn read_history(&self, watch: &mut Watch) -> Result<Revisions, Error> {
-        let request = limited(query::Kind::Changes(watch.request.clone()), READ_BYTES);
-        let answer = self.ask_encoded(request, Consistency::Stale).await?;
-        let changes = Page::parse(answer).ok_or(Error::BrokenModule)?;
+        let ask = |query| self.ask_encoded(query, Consistency::Stale);
+        // Boxed to keep the future of the common path small.
+        let changes = Box::pin(Page::read(&watch.request, ask)).await?;
+
         let revision = changes.store_revision;
         if watch.request.from_revision > revision + 1 {
             // Boxed to keep the future of the common path small.

@@ -6,19 +6,20 @@ mod recent;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use parking_lot::Mutex;
-use rkv_kv_api::{Changes, Message, query};
+use rkv_kv_api::{Changes, Message, Query};
 use rkv_raft::{Consensus, Events, KeyRange, Reads};
 use tokio::sync::Notify;
 
-use super::limited;
+use super::Error;
 pub(super) use encoded::Page;
 pub(crate) use encoded::{Revision, Revisions};
 pub(super) use recent::Received;
 use recent::{InboxId, Recent};
 
 /// The maximum size of the changes in one read. A single revision may be larger.
-pub(super) const READ_BYTES: u64 = 256 << 10;
+const READ_BYTES: u64 = 256 << 10;
 
 /// The pause after a failed read, whose cause may persist.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -146,10 +147,13 @@ impl LiveChanges {
     /// Reads and distributes new changes. Returns whether more remain, or `None` if the read failed.
     async fn read(&self, reads: &Reads) -> Option<bool> {
         let request = self.0.recent.lock().request();
-        let query = limited(query::Kind::Changes(request.clone()), READ_BYTES);
-        let answer = reads.stale(None, query.encode_to_vec().into()).await.ok()?;
+        let ask = |query: Query| {
+            let answer = reads.stale(None, query.encode_to_vec().into());
+            answer.err_into::<Error>()
+        };
+        let page = Page::read(&request, ask).await.ok()?;
         // If the state was set back, each watch must find that out from the history.
-        let page = Page::parse(answer)?;
+
         let is_set_back = page.store_revision + 1 < request.from_revision;
         (!is_set_back).then(|| self.hand_out(&request, &page))
     }

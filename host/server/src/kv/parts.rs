@@ -3,6 +3,8 @@
 //! The client gets its response when all keys are deleted. A retry with the same idempotency key continues the work,
 //! and keeps the keys that were written since the first attempt.
 
+use std::time::Duration;
+
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{
     DeleteRangeRequest, DeleteRangeResponse, Operation, Outcome, RequestOp, ResponseHeader,
@@ -14,8 +16,12 @@ use rkv_types::TrapKind;
 
 use super::{Consistency, Error, Service};
 
-/// The number of keys in a part. It is divided by ten whenever a part is too large for the module.
-const PART_KEYS: u64 = 10_000;
+/// The number of keys in a part, for which other commands wait. It is divided by ten whenever a part is too large for the
+/// module.
+const PART_KEYS: u64 = 1_000;
+
+/// The pause between two questions whether the keys of a lease are deleted. Each is a log entry.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A command that only deletes keys, and can therefore be split into parts.
 #[derive(Debug)]
@@ -149,7 +155,7 @@ impl Service {
         }
     }
 
-    /// Marks the lease as revoked, then polls. The store deletes one part of the lease's keys before each command.
+    /// Marks the lease as revoked, then polls while the store deletes its keys.
     async fn revoke_in_parts(
         &self,
         id: i64,
@@ -160,7 +166,9 @@ impl Service {
         self.send(end(false), first).await?;
         loop {
             match self.send(end(true), later.clone()).await {
-                Ok(_) if self.consensus.main.handle.view().paused_ms.is_none() => {}
+                Ok(_) if self.consensus.main.handle.view().paused_ms.is_none() => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
                 Ok(_) => {
                     let reason = "the lease has ended, but its keys stay while the module's clock is paused: see \
                                   `rkv status`";

@@ -103,9 +103,9 @@ impl Service {
         };
         let mut request = Changes {
             key: key.to_vec(),
-            range_end: Vec::new(),
             from_revision: revisions.start,
             prev_kv: true,
+            ..Changes::default()
         };
         loop {
             let query = limited(query::Kind::Changes(request.clone()), PIECE_BYTES);

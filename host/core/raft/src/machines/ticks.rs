@@ -18,6 +18,11 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// fits into one tick.
 const MAX_BURST: u32 = 256;
 
+/// If a tick that frees pairs takes longer than this, the next one waits for as long as the excess, but at most
+/// [`MAX_REST`]. Followers and flushes get that time to keep up, for example when the pairs are not in the page cache.
+const QUICK_TICK: Duration = Duration::from_millis(20);
+const MAX_REST: Duration = Duration::from_millis(200);
+
 /// While a timer is set, a tick is sent after `1 / SILENCE_SHARE` of the timer's remaining time
 /// without a command, within the two bounds below. This limits how late timers fire after an
 /// election, because a new leader adds at most [`MAX_STEP`] to the steady time of the last command.
@@ -64,19 +69,34 @@ pub(super) struct Refresh {
     result: Result<(), ProposeError>,
 }
 
-/// Counts the ticks since the module last had nothing left to do.
+/// The ticks of a module that has overdue work.
 #[derive(Debug, Default)]
-struct Burst(u32);
+struct Burst {
+    /// The ticks since the module last had nothing left to do, or since its map last shrank.
+    ticks: u32,
+    /// The pairs of the map after the last tick.
+    pairs: u64,
+}
 
 impl Burst {
-    /// Whether the next tick follows at once, given the view after a tick.
-    fn goes_on(&mut self, view: &View) -> bool {
-        let is_overdue = wake_ms(view).is_some_and(|ms| ms <= view.steady_ms);
-        self.0 = match is_overdue {
-            true => self.0.saturating_add(1),
-            false => 0,
-        };
-        (1..=MAX_BURST).contains(&self.0)
+    /// The pause before the next tick, given the view after a tick and the time that it took.
+    fn pause(&mut self, view: &View, elapsed: Duration) -> Duration {
+        let pairs = view.usage.map.map_or(0, |map| map.pairs);
+        let has_shrunk = pairs < std::mem::replace(&mut self.pairs, pairs);
+        if wake_ms(view).is_none_or(|ms| ms > view.steady_ms) {
+            self.ticks = 0;
+            return INTERVAL;
+        }
+        if has_shrunk {
+            self.ticks = 0;
+            return elapsed.saturating_sub(QUICK_TICK).min(MAX_REST);
+        }
+        self.ticks = self.ticks.saturating_add(1);
+        if self.ticks <= MAX_BURST {
+            Duration::ZERO
+        } else {
+            INTERVAL
+        }
     }
 }
 
@@ -119,11 +139,12 @@ impl Commands {
 
     /// Sends ticks for as long as this node runs and has the state machine.
     pub(super) async fn send_ticks(self) {
-        let (mut burst, mut is_urgent) = (Burst::default(), false);
+        let (mut burst, mut pause) = (Burst::default(), INTERVAL);
         while self.handle.is_alive() {
-            if !std::mem::take(&mut is_urgent) {
-                tokio::time::sleep(INTERVAL).await;
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
             }
+            pause = INTERVAL;
             if self.node.expect_leader().is_err() || self.handle.is_loading() {
                 continue;
             }
@@ -140,8 +161,9 @@ impl Commands {
             if now_ms < wake_ms.min(view.steady_ms.saturating_add(silence_ms)) {
                 continue;
             }
+            let started = Instant::now();
             match self.tick().await {
-                Ok(()) => is_urgent = burst.goes_on(&self.handle.view()),
+                Ok(()) => pause = burst.pause(&self.handle.view(), started.elapsed()),
                 Err(ProposeError::Trapped(kind)) => {
                     tracing::error!(%kind, wake_ms, "the module failed when it had to do what is due");
                     // Every command would trap on the same timer, so pause the clock. This needs
@@ -171,9 +193,26 @@ mod tests {
         view.steady_ms = 1_000;
         for (wake_ms, at_once) in [(1_000, MAX_BURST), (0, 0), (1_001, 0), (0, MAX_BURST)] {
             view.usage.wake_ms = Some(wake_ms);
-            let ticks = (0..1_000).filter(|_| burst.goes_on(&view));
+            let ticks = (0..1_000).filter(|_| burst.pause(&view, INTERVAL).is_zero());
             assert_eq!(ticks.count(), at_once as usize);
         }
+    }
+
+    #[test]
+    fn a_burst_lasts_while_the_map_shrinks_and_rests_after_slow_ticks() {
+        let (mut burst, mut view) = (Burst::default(), View::default());
+        view.usage.wake_ms = Some(0);
+        let mut pause = |pairs, elapsed| {
+            view.usage.map.get_or_insert_default().pairs = pairs;
+            burst.pause(&view, elapsed)
+        };
+        assert!(
+            (9..999)
+                .rev()
+                .all(|pairs| pause(pairs, QUICK_TICK).is_zero())
+        );
+        assert_eq!(pause(8, 3 * QUICK_TICK), 2 * QUICK_TICK);
+        assert_eq!(pause(7, 9 * MAX_REST), MAX_REST);
     }
 
     #[test]

@@ -89,6 +89,7 @@ impl Session {
             range_end: prefix_end(&self.prefix),
             from_revision,
             prev_kv: true,
+            ..Changes::default()
         })
     }
 

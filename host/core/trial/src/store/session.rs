@@ -10,8 +10,11 @@ use crate::excerpt::excerpt;
 use crate::sandbox::Sandbox;
 use crate::stop::Deadline;
 
-/// Real leases that expire on a copy, and a compaction, may keep a timer due for several ticks.
-const MAX_TICKS: usize = 8;
+/// Real leases that expire on a copy, and a compaction, may keep a timer due for many ticks.
+const MAX_TICKS: usize = 16_384;
+
+/// The most consecutive ticks that delete no key.
+const MAX_QUIET_TICKS: usize = 256;
 
 /// A run ends after this many traps, because a trap can take seconds.
 const MAX_TRAPS: u32 = 4;
@@ -105,14 +108,17 @@ impl Session {
     /// Lets time pass. As on a cluster without writes, the module runs only if it has set a timer. Returns the events.
     pub(super) fn wait(&mut self, seconds: u64) -> Tried<String> {
         self.sandbox.wait(seconds * 1_000);
-        let mut events = Vec::new();
-        for _ in 0..MAX_TICKS {
-            if self.sandbox.next_timer_ms() != Some(0) {
+        let (mut events, mut last_busy) = (Vec::new(), 0);
+        for tick in 0..MAX_TICKS {
+            if self.sandbox.next_timer_ms() != Some(0) || tick - last_busy >= MAX_QUIET_TICKS {
                 break;
             }
             let mut outcome = self.call(Sandbox::tick)?;
             if let Err(Failed::Trapped(kind)) = outcome.response {
                 return Err(self.trapped("`wake`", kind));
+            }
+            if !outcome.events.is_empty() {
+                last_busy = tick;
             }
             outcome
                 .events

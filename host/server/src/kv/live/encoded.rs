@@ -5,6 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use rkv_kv_api::etcd::{Event, EventType};
+use rkv_kv_api::{Changes, Query, Refusal, query};
+
+use super::READ_BYTES;
+use crate::kv::{Error, limited};
+
+/// The most changes that one query visits, whether or not they are of the wanted keys.
+const READ_CHANGES: u64 = 8_192;
+
+/// The most that a module can return for one revision, in one answer or in several.
+const MAX_REVISION_BYTES: usize = 64 << 20;
 
 /// The change of one key.
 #[derive(Debug)]
@@ -101,14 +111,60 @@ pub(in crate::kv) struct Page {
     pub(in crate::kv) revisions: Vec<Revision>,
     /// Every change before this revision is in this page or in an earlier one.
     pub(in crate::kv) next_revision: i64,
+    /// Not 0 if the page has only a part of `next_revision`.
+    next_change: u64,
     pub(in crate::kv) store_revision: i64,
     /// The size of the module's answer, which stays in memory as long as any of its changes.
     pub(super) bytes: usize,
 }
 
 impl Page {
+    /// Reads the next changes as whole revisions. A large revision takes several queries, so that commands run in between.
+    pub(in crate::kv) async fn read<Answered: Future<Output = Result<Bytes, Error>>>(
+        request: &Changes,
+        ask: impl Fn(Query) -> Answered,
+    ) -> Result<Self, Error> {
+        let piece = |from_change| {
+            let request = Changes {
+                max_visited: READ_CHANGES,
+                from_change,
+                ..request.clone()
+            };
+            ask(limited(query::Kind::Changes(request), READ_BYTES))
+        };
+        let mut page = Self::parse(piece(0).await?).ok_or(Error::BrokenModule)?;
+        while page.next_change > 0 {
+            if page.bytes > MAX_REVISION_BYTES {
+                return Err(Error::RefusedRead(Refusal::RevisionTooLarge));
+            }
+            let next = Self::parse(piece(page.next_change).await?);
+            let next = next.ok_or(Error::BrokenModule)?;
+            if (next.next_revision, next.next_change) <= (page.next_revision, page.next_change) {
+                // The state was set back between two queries.
+                return Err(Error::RefusedRead(Refusal::Compacted));
+            }
+
+            page = page.followed_by(next);
+        }
+        Ok(page)
+    }
+
+    fn followed_by(mut self, next: Self) -> Self {
+        for mut one in next.revisions {
+            match self.revisions.last_mut() {
+                Some(last) if last.revision == one.revision => last.events.append(&mut one.events),
+                _ => self.revisions.push(one),
+            }
+        }
+        Self {
+            revisions: self.revisions,
+            bytes: self.bytes + next.bytes,
+            ..next
+        }
+    }
+
     /// Splits an encoded [`Answer`](rkv_kv_api::Answer) without copying. `None` if it is malformed or of another kind.
-    pub(in crate::kv) fn parse(answer: Bytes) -> Option<Self> {
+    pub(super) fn parse(answer: Bytes) -> Option<Self> {
         let bytes = answer.len();
         let answer = RawAnswer::decode(answer).ok()?;
         let changes = answer.changes?;
@@ -121,6 +177,7 @@ impl Page {
         Some(Self {
             revisions,
             next_revision: changes.next_revision,
+            next_change: changes.next_change,
             store_revision: answer.revision,
             bytes,
         })
@@ -143,6 +200,8 @@ struct RawChanges {
     revisions: Vec<RawRevision>,
     #[prost(int64, tag = "2")]
     next_revision: i64,
+    #[prost(uint64, tag = "3")]
+    next_change: u64,
 }
 
 #[derive(Message)]

@@ -167,6 +167,7 @@ impl Recent {
             range_end: vec![0],
             from_revision: self.next_revision,
             prev_kv: self.wanting_previous > 0,
+            ..Changes::default()
         }
     }
 

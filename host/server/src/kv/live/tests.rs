@@ -29,6 +29,7 @@ fn page(first: i64, revisions: Vec<Vec<Event>>) -> Page {
             .map(|(revision, events)| RevisionEvents { revision, events })
             .collect(),
         next_revision,
+        next_change: 0,
     };
     let answer = Answer {
         revision: next_revision - 1,

@@ -112,6 +112,7 @@ fn results() -> Vec<Seed> {
             events: vec![event],
         }],
         next_revision: 301,
+        next_change: 0,
     });
     let revision = 300;
     let reply = |kind| Reply { revision, kind }.encode_to_vec();
