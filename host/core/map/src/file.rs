@@ -2,6 +2,7 @@
 
 mod background;
 mod flush_point;
+mod pace;
 mod turns;
 
 use std::collections::VecDeque;
@@ -24,17 +25,9 @@ use crate::tree::{Reader, Tree};
 use crate::view::{Layer, merged};
 use crate::walk::Walk;
 use crate::{MapError, MapId, MapSizes, Stats, View, blocking};
+use pace::Pace;
 
-/// The writer blocks while unflushed writes use more memory than this, in bytes.
-const MAX_WAITING_BYTES: u64 = 128 << 20;
-
-/// Adding a flush point also blocks while the commands of the earlier unflushed ones took longer
-/// than this to apply. That bounds the replay after a crash, at the price of smaller flushes when
-/// the disk is the bottleneck. The commands of one flush point can take half a second, and a node may
-/// have several flush points while its flush waits for its turn.
-const MAX_WAITING_TIME: Duration = Duration::from_secs(2);
-
-/// A bulk load makes the writer wait for a few seconds at a time. A longer wait is reported.
+/// A writer that waits longer than this for one flush is reported.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// How long a flush waits for the readers of the view that it has replaced.
@@ -87,6 +80,7 @@ struct Queue {
     flushed: u64,
     usage: FileUsage,
     blocked_since: Option<Instant>,
+    pace: Pace,
 }
 
 struct Writing {
@@ -115,6 +109,7 @@ impl MapFile {
                 flushed: 0,
                 usage: FileUsage::default(),
                 blocked_since: None,
+                pace: Pace::default(),
             }),
             writing: Mutex::new(Writing {
                 tree,
@@ -215,20 +210,6 @@ impl MapFile {
         copied_bytes(keys, view.stats.data_bytes())
     }
 
-    /// Whether adding the next flush point may block.
-    pub fn is_behind(&self) -> bool {
-        let queue = self.queue.lock();
-        queue.usage.waiting_bytes > MAX_WAITING_BYTES / 2 || self.is_slow_to_replay(&queue)
-    }
-
-    /// Whether the unflushed commands exceed `MAX_WAITING_TIME`. Always false before the first
-    /// flush, so that startup does not wait for one. Also false without a flush thread, so that
-    /// tests flush deterministically.
-    fn is_slow_to_replay(&self, queue: &Queue) -> bool {
-        let times = queue.view.layers.iter().map(|layer| layer.apply_time);
-        self.more.get().is_some() && queue.flushed > 0 && times.sum::<Duration>() > MAX_WAITING_TIME
-    }
-
     /// Requests a scrub, which verifies all pairs against their checksums and the map's tally.
     pub fn scrub(&self) {
         self.wants_scrub.store(true, Ordering::Relaxed);
@@ -273,21 +254,20 @@ impl MapFile {
         stats: Stats,
         meta: Option<EncodeMeta>,
     ) -> Result<(), MapError> {
-        let (is_behind, oldest) = {
+        let (is_full, oldest) = {
             let queue = &mut *self.queue.lock();
-            let is_slow = self.is_slow_to_replay(queue);
             queue.usage.waiting_bytes += layer.bytes;
             self.set_unfrozen(&Layer::default());
             queue.metas.push_back((meta, stats.clone()));
             let view = Arc::make_mut(&mut queue.view);
             view.layers.push(Arc::new(layer));
             view.stats = stats;
-            let is_behind = is_slow || queue.usage.waiting_bytes > MAX_WAITING_BYTES;
-            queue.blocked_since = is_behind.then(Instant::now);
-            (is_behind, queue.flushed + 1)
+            let is_full = self.backlog(queue) > 1.0;
+            queue.blocked_since = is_full.then(Instant::now);
+            (is_full, queue.flushed + 1)
         };
         self.wake();
-        if !is_behind {
+        if !is_full {
             return self.check();
         }
         let flushed = self.flush_upto(oldest);
@@ -344,7 +324,10 @@ impl MapFile {
         });
         view.layers.truncate(fitting.count().max(1));
         let meta = {
-            let (meta, stats) = &mut self.queue.lock().metas[view.layers.len() - 1];
+            let queue = &mut *self.queue.lock();
+            let bytes = view.layers.iter().map(|layer| layer.bytes).sum();
+            queue.pace.begin_flush(bytes, Instant::now());
+            let (meta, stats) = &mut queue.metas[view.layers.len() - 1];
             view.stats.clone_from(stats);
             meta.take()
         };
@@ -384,6 +367,7 @@ impl MapFile {
             queue.usage.waiting_bytes = view.layers.iter().map(|layer| layer.bytes).sum();
             queue.usage.flushes += u64::from(layers > 0);
             queue.flushed += layers as u64;
+            queue.pace.end_flush(Instant::now());
             let metas: Vec<_> = queue.metas.drain(..layers).collect();
             (metas, std::mem::replace(&mut queue.view, Arc::new(view)))
         };

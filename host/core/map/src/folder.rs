@@ -205,6 +205,13 @@ impl Folder for OsFolder {
     }
 }
 
+/// Starts writing the bytes of `file` from `offset` on to the disk, without waiting for the result. Otherwise the OS collects
+/// hundreds of megabytes and writes them at once, while commits of the log wait.
+pub fn start_write_back(file: &File, offset: u64) {
+    // Linux starts the writes for this advice, and keeps pages that are being written. A failure loses no data.
+    let _ = blocking(|| rustix::fs::fadvise(file, offset, None, rustix::fs::Advice::DontNeed));
+}
+
 /// A plain file as redb's backend. Needs no file lock, because the data directory is locked.
 #[derive(Debug)]
 pub(crate) struct OsFile(pub(crate) File);

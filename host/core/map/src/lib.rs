@@ -61,7 +61,7 @@ pub use budget::{Budget, MapSizes, Operation, Reservation, SNAPSHOTS_ON_DISK, Sh
 pub use changes::{Change, Changes};
 pub use error::MapError;
 pub use file::{EncodeMeta, FileUsage, FlushPoint, MapFile, Turn};
-pub use folder::{Folder, MapId, OsFolder, Space};
+pub use folder::{Folder, MapId, OsFolder, Space, start_write_back};
 pub use map::{Count, Map, Mark, Retired};
 pub use maps::{Flushing, Maps, inspect};
 pub use rollback::Past;

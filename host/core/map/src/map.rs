@@ -135,6 +135,14 @@ impl Map {
         self.top.apply_time += time;
     }
 
+    /// Pauses briefly if the commands since the last call came faster than the flushes can follow. A writer that calls this
+    /// after its commands seldom has to wait for a whole flush in [`Self::add_flush_point`]. Affects no result.
+    pub fn keep_pace(&self) {
+        if let Some(file) = self.file() {
+            file.keep_pace(&self.top);
+        }
+    }
+
     /// Sets whether the limits of log version 10 apply from now on.
     pub fn set_bounded(&mut self, is_bounded: bool) {
         self.is_bounded = is_bounded;

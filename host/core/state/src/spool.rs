@@ -7,11 +7,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkv_map::blocking;
+use rkv_map::{blocking, start_write_back};
 
 /// The number of bytes that stay in memory. Later blocks go to an anonymous file, which is never
 /// synced.
 const MEMORY_BYTES: u64 = 4 << 20;
+
+/// The bytes of the file that [`Spool::write_back_last`] leaves to the OS. A small file is usually deleted before it reaches
+/// the disk.
+const CACHED_BYTES: u64 = 16 << 20;
 
 /// A list of blocks. Clones share the blocks, and only the original may add more.
 #[derive(Debug, Clone, Default)]
@@ -53,6 +57,15 @@ impl Spool {
         });
         let block = written.unwrap_or_else(|| Block::Memory(block.into_boxed_slice().into()));
         self.blocks.push(block);
+    }
+
+    /// Starts writing the last block to the disk. For a spool that grows while commands are committed, and lives long.
+    pub(crate) fn write_back_last(&self) {
+        if let (Some(file), Some(&Block::File { offset, .. })) = (&self.file, self.blocks.last())
+            && offset >= CACHED_BYTES
+        {
+            start_write_back(file, offset);
+        }
     }
 
     /// Writes a block to the file. `None` if the block should stay in memory.

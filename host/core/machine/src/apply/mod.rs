@@ -256,6 +256,10 @@ impl Machine {
         if first.is_flush_point() || self.stored().is_some_and(is_due) {
             self.add_flush_point_after(first)?;
         }
+        // After `end_run`: a node that is killed during the pause has not crashed at these entries.
+        if let Some(map) = self.map() {
+            map.keep_pace();
+        }
         Ok(())
     }
 

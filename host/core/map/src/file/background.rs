@@ -119,7 +119,10 @@ fn serve(file: &Weak<MapFile>, news: &Receiver<()>, turn: &Turn) {
         let due = Instant::now();
         let is_due = file.upgrade().is_some_and(|file| file.has_layers());
         if let Some(previous) = previous.as_ref().filter(|_| is_due) {
-            std::thread::sleep(previous.delay(turn, due));
+            let end = due + previous.delay(turn, due);
+            let has_time = || file.upgrade().is_some_and(|file| !file.is_behind());
+            let left = || end.checked_duration_since(Instant::now());
+            while has_time() && left().is_some_and(|left| news.recv_timeout(left).is_ok()) {}
         }
         let Some(file) = file.upgrade() else { return };
         // Ask again: during the delay, a waiting caller may have run the flush.

@@ -1,7 +1,7 @@
 //! Delays background flushes, so that the nodes of a cluster flush one after the other.
 //!
 //! All nodes reach a flush point at the same moment. A flush competes with the log for the disk, and a command needs the logs
-//! of a majority. A command that waits for a flush runs it at once, regardless of the delay.
+//! of a majority. The delay ends early if the map falls behind.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -187,15 +187,18 @@ fn a_flush_point_waits_while_earlier_ones_would_take_long_to_apply_again() {
             std::thread::sleep(Duration::from_millis(300));
             Ok(Vec::new())
         });
-        map.add_apply_time(Duration::from_millis(2_001));
+        let flushes = file.usage().flushes;
+        map.add_apply_time(Duration::from_secs(4));
         map.add_flush_point(Some(slow)).unwrap();
         begun.recv().unwrap();
+        map.add_apply_time(Duration::from_secs(4));
+        map.add_flush_point(None).unwrap();
         if is_first {
             assert!(!file.is_behind(), "a start must not wait for a flush");
         } else {
-            map.add_flush_point(None).unwrap();
-            assert!(file.usage().flushes >= 2, "the cut has not waited");
+            assert!(file.usage().flushes > flushes, "the writer has not waited");
         }
+
         map.last_flush_point().unwrap().flushed().unwrap();
     }
 }
@@ -235,10 +238,11 @@ fn a_writer_that_waits_for_a_stuck_flush_is_reported() {
         begin.send(()).unwrap();
         Ok(released.recv().unwrap())
     });
-    map.add_apply_time(Duration::from_secs(3));
+    map.add_apply_time(Duration::from_secs(4));
     map.add_flush_point(Some(stuck)).unwrap();
     begun.recv().unwrap();
     assert_eq!(file.blocked_for(), Duration::ZERO);
+    map.add_apply_time(Duration::from_secs(4));
     let writer = std::thread::spawn(move || map.add_flush_point(None).map(drop));
     while file.blocked_for().is_zero() {
         assert!(!writer.is_finished());

@@ -72,6 +72,7 @@ impl Journal {
     pub(super) fn seal(&mut self) {
         if !self.open.is_empty() {
             self.spool.push(std::mem::take(&mut self.open));
+            self.spool.write_back_last();
         }
     }
 
