@@ -158,6 +158,15 @@ pub(crate) trait Write: Read {
     /// Removes a key that exists.
     fn remove(&mut self, key: &Key);
 
+    /// Lets `pairs`, which are all pairs from `start` to the last of them, disappear at once, also from their leases, and
+    /// frees them later. Returns false if the caller has to remove them.
+    fn hide(&mut self, _start: &[u8], _pairs: &[(Key, Self::Record)]) -> bool {
+        false
+    }
+
+    /// Frees a key if it is [hidden](Self::hide). Must precede a put of the key.
+    fn reclaim(&mut self, _key: &[u8]) {}
+
     /// Removes a key, and returns what was there.
     fn take(&mut self, key: &Key) -> Option<Self::Record>;
 

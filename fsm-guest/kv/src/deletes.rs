@@ -7,15 +7,19 @@ use rkv_kv_api::etcd::{DeleteRangeRequest, DeleteRangeResponse};
 use rkv_kv_api::{DeletePart, DeletedPart, Refusal};
 
 use crate::answer_size::AnswerSize;
-use crate::data::{Lease, Write};
+use crate::data::{Lease, Read, Write};
 use crate::key::Key;
 use crate::key_range::KeyRange;
 use crate::lease;
 use crate::record::Record;
 use crate::writes::note;
 
-/// A range is read in pages of this many keys, so that its records are never all in memory.
+/// A range is read in pages of this many keys, so that its records are never all in memory. The keys of a full page are
+/// [hidden](Write::hide) if possible.
 const PAGE_KEYS: usize = 1_024;
+
+/// The keys of a lease are either neighbours or scattered, which the first few of them show.
+const EXPECTED_NEIGHBOURS: usize = 64;
 
 /// What may still be deleted.
 #[derive(Debug, Clone, Copy)]
@@ -69,6 +73,7 @@ pub(crate) fn delete<D: Write>(
         if is_first_of_many && data.count(&start, range.end(), left.keys + 1) > Some(left.keys) {
             return Err(Refusal::TooManyDeletes);
         }
+        let is_hidden = next.is_some() && data.hide(&start, &page);
         for (key, record) in page {
             if !left.take(key.as_bytes()) {
                 return Err(Refusal::TooManyDeletes);
@@ -79,7 +84,11 @@ pub(crate) fn delete<D: Write>(
                 let previous = data.to_kv(key.as_bytes(), &record, false);
                 response.prev_kvs.push(previous);
             }
-            remove(data, revision, key, record);
+            if is_hidden {
+                note(data, revision, key, Some(record), None);
+            } else {
+                remove(data, revision, key, record);
+            }
         }
         match next {
             Some(next) => start = Cow::Owned(next),
@@ -131,7 +140,7 @@ pub(crate) fn revoke(
     if !are_all {
         return Err(Refusal::TooManyDeletes);
     }
-    remove_attached(data, revision, id, keys);
+    remove_attached(data, revision, id, &keys);
     data.remove_lease(id, lease);
     Ok(())
 }
@@ -146,7 +155,7 @@ pub(crate) fn revoke_part(
     mut left: Allowance,
 ) {
     let (keys, are_all) = first_keys(data, id, &mut left);
-    remove_attached(data, revision, id, keys);
+    remove_attached(data, revision, id, &keys);
     match are_all {
         true => data.remove_lease(id, lease),
         false => data.replace_lease(id, lease, lease.ended(now_ms)),
@@ -165,11 +174,41 @@ fn first_keys(data: &impl Write, id: i64, left: &mut Allowance) -> (Vec<Key>, bo
     (keys, true)
 }
 
-fn remove_attached(data: &mut impl Write, revision: u64, id: i64, keys: Vec<Key>) {
-    for key in keys {
-        data.detach(id, &key);
-        if let Some(before) = data.take(&key) {
-            note(data, revision, key, Some(before), None);
+/// Deletes the first keys of a lease, which are given in order.
+fn remove_attached<D: Write>(data: &mut D, revision: u64, id: i64, keys: &[Key]) {
+    // Hidden pages that touch count as one range.
+    let mut hidden_until = None;
+    for keys in keys.chunks(PAGE_KEYS) {
+        let start = (hidden_until.take()).unwrap_or_else(|| keys[0].as_bytes().to_vec());
+        if let Some(page) = page_of(data, &start, keys)
+            && data.hide(&start, &page)
+        {
+            hidden_until = keys.last().map(|last| [last.as_bytes(), &[0]].concat());
+            for (key, record) in page {
+                note(data, revision, key, Some(record), None);
+            }
+            continue;
+        }
+        for key in keys {
+            data.detach(id, key);
+            if let Some(before) = data.take(key) {
+                note(data, revision, key.clone(), Some(before), None);
+            }
         }
     }
+}
+
+/// The pairs of `keys`, if they are the full page that begins at `start`.
+fn page_of<D: Read>(data: &D, start: &[u8], keys: &[Key]) -> Option<Vec<(Key, D::Record)>> {
+    if keys.len() < PAGE_KEYS {
+        return None;
+    }
+    let mut pairs = data.pairs(start, None, EXPECTED_NEIGHBOURS);
+    let pair_of = |key: &Key| {
+        let (_, record) = pairs
+            .next()
+            .filter(|(found, _)| **found == *key.as_bytes())?;
+        Some((key.clone(), record.into_owned()))
+    };
+    keys.iter().map(pair_of).collect()
 }

@@ -1,4 +1,4 @@
-//! Spreads the work that no client has asked for over the log: the expiry of leases, and the deletion of garbage.
+//! Spreads the work that no client has asked for over the log: the expiry of leases, and the removal of deleted data.
 //!
 //! While such work is due, `wake` runs before every entry, so a step for each `wake` would make a writer wait for the steps
 //! of all writers before it. A command therefore only pays for about as much work as it has caused. Whole steps are left to

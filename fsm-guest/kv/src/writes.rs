@@ -17,6 +17,7 @@ pub(crate) fn put<D: Write>(
     request: &PutRequest,
 ) -> Result<PutResponse, Refusal> {
     check_put(request)?;
+    data.reclaim(&request.key);
     if request.lease != 0 && lease::live(data, request.lease).is_none() {
         return Err(Refusal::LeaseNotFound);
     }

@@ -9,18 +9,24 @@ use rkv_kv_api::{HistoryLimits, Refusal};
 
 use super::blocks::{Block, OpenBlock};
 use super::header::Header;
-use super::layout;
+use super::hidden::{Hidden, Range};
+use super::layout::{self, REVIVED};
 use super::record::MapRecord;
 use crate::change::{Change, Place, Size};
 use crate::data::{Counts, Head, Lease, Pair, Read, Write};
+use crate::expiry::{LEASE_WORK, key_work};
 use crate::key::Key;
-use crate::record::Meta;
+use crate::record::{Meta, Record};
+use crate::{lease, pace};
 
 /// The expected number of blocks in a scan of changes. A watch that keeps up reads few.
 const EXPECTED_CHANGES: usize = 16;
 /// The expected number of blocks in a scan of revisions. In a full history, a put discards one revision, and the block
 /// after it gives the new size. If the limit of bytes is reached, a put may discard more.
 const EXPECTED_REVISIONS: usize = 2;
+
+/// The most bytes of hidden pairs that one step reads.
+const MAX_SWEPT_BYTES: u64 = 256 << 10;
 
 /// Above this usage, the store discards history.
 pub(super) fn nearly_full_bytes(quota_bytes: u64) -> u64 {
@@ -36,6 +42,7 @@ pub(super) struct MapData<M> {
     /// there.
     is_deadline_stale: bool,
     open: OpenBlock,
+    hidden: Hidden,
     /// The keys that this call has changed.
     changed: Vec<Key>,
     /// The lease that was read last. Neighbouring keys often have the same one.
@@ -50,9 +57,11 @@ impl<M: Deref<Target = Map>> MapData<M> {
     }
 
     pub(super) fn new(map: M, header: Header) -> Self {
+        let hidden = header.has_hidden.then(|| Hidden::read(&map));
         Self {
             map,
             header,
+            hidden: hidden.unwrap_or_default(),
             is_deadline_stale: false,
             open: OpenBlock::default(),
             changed: Vec::new(),
@@ -69,8 +78,46 @@ impl MapData<&mut Map> {
     /// Writes all that is still in memory, except the header, which it returns.
     pub(super) fn close(mut self) -> Header {
         self.open.close(self.map);
+        self.header.has_hidden = self.hidden.close(self.map);
         self.next_deadline();
         self.header
+    }
+
+    /// Removes the first pairs of hidden keys: one step at most, which is smaller for a small `limit`. Returns the
+    /// [work](crate::pace).
+    pub(super) fn sweep(&mut self, limit: Size) -> u64 {
+        let Some(Range { mut start, end }) = self.hidden.pop() else {
+            return 0;
+        };
+        let keys = layout::keys(&start, Some(&end));
+        let max_bytes = limit.bytes.min(MAX_SWEPT_BYTES) as u32;
+        let page = (self.map).page(&keys, false, 2 * limit.changes as u32, max_bytes);
+        let (mut work, mut has_more) = (0, page.more);
+        for (key, record) in page.pairs {
+            if work >= pace::STEP {
+                has_more = true;
+                break;
+            }
+            let (key, record) = (&key[1..], MapRecord(record));
+            let revived = layout::named(REVIVED, key);
+            if self.map.get(&revived).is_some() {
+                self.map.delete(&revived);
+            } else {
+                self.remove_hidden(key, &record);
+            }
+            work +=
+                key_work(1, key.len() as u64) + LEASE_WORK * u64::from(record.meta().lease != 0);
+            start = [key, &[0]].concat();
+        }
+        if has_more {
+            self.hidden.add(Range { start, end });
+        }
+        work
+    }
+
+    fn remove_hidden(&mut self, key: &[u8], record: &MapRecord) {
+        lease::move_key(self, &key.into(), record.meta().lease, 0);
+        layout::with_key(key, |key| self.map.delete(key));
     }
 
     fn write_lease(&mut self, id: i64, lease: Lease) {
@@ -112,8 +159,7 @@ impl<M: Deref<Target = Map>> Read for MapData<M> {
     }
 
     fn get(&self, key: &[u8]) -> Option<Cow<'_, MapRecord>> {
-        let record = layout::with_key(key, |key| self.map.get(key))?;
-        Some(Cow::Owned(MapRecord(record)))
+        self.hidden.get(&self.map, key).map(Cow::Owned)
     }
 
     fn value<'a>(&self, record: &'a MapRecord) -> Cow<'a, [u8]> {
@@ -126,15 +172,13 @@ impl<M: Deref<Target = Map>> Read for MapData<M> {
         end: Option<&[u8]>,
         expected: usize,
     ) -> impl Iterator<Item = Pair<'a, MapRecord>> + use<'a, M> {
-        let pairs = self.map.scan(layout::keys(start, end)).expecting(expected);
-        pairs.map(|(mut key, record)| {
-            key.remove(0);
-            (Cow::Owned(key), Cow::Owned(MapRecord(record)))
-        })
+        let pairs = self.hidden.pairs(&self.map, (start, end), expected);
+        pairs.map(|(key, record)| (Cow::Owned(key), Cow::Owned(record)))
     }
 
     fn count(&self, start: &[u8], end: Option<&[u8]>, at_most: u64) -> Option<u64> {
-        Some(self.map.count(&layout::keys(start, end), at_most))
+        let add = |count, span| count + self.map.count(&span, at_most - count);
+        Some(self.hidden.spans(start, end).fold(0, add))
     }
 
     fn lease(&self, id: i64) -> Option<Lease> {
@@ -161,7 +205,8 @@ impl<M: Deref<Target = Map>> Read for MapData<M> {
 
     fn lease_keys(&self, id: i64) -> impl Iterator<Item = Key> {
         let members = self.map.scan(layout::members(id));
-        members.map(|(member, _)| layout::key_of_member(&member).into())
+        let keys = members.map(|(member, _)| Key::from(layout::key_of_member(&member)));
+        keys.filter(|key| !self.hidden.hides(&self.map, key.as_bytes()))
     }
 
     fn has_lease_keys(&self, id: i64) -> bool {
@@ -229,11 +274,47 @@ impl Write for MapData<&mut Map> {
     fn set(&mut self, key: &Key, record: &MapRecord, is_new: bool) {
         layout::with_key(key.as_bytes(), |key| self.map.set(key, &record.0));
         self.header.keys += u64::from(is_new);
+        if is_new && self.hidden.covers(key.as_bytes()) {
+            self.map.set(&layout::named(REVIVED, key.as_bytes()), &[]);
+        }
     }
 
     fn remove(&mut self, key: &Key) {
         layout::with_key(key.as_bytes(), |key| self.map.delete(key));
         self.header.keys -= 1;
+        if self.hidden.covers(key.as_bytes()) {
+            self.map.delete(&layout::named(REVIVED, key.as_bytes()));
+        }
+    }
+
+    fn hide(&mut self, start: &[u8], pairs: &[(Key, MapRecord)]) -> bool {
+        let Some((last, _)) = pairs.last() else {
+            return false;
+        };
+        // The history grows by the pairs before they are removed.
+        let bytes = |(key, record): &(Key, MapRecord)| key.as_bytes().len() + record.0.len();
+        let growth = 2 * pairs.iter().map(bytes).sum::<usize>() as u64;
+        let space = self.map.usage();
+        let (start, end) = (start.to_vec(), [last.as_bytes(), &[0]].concat());
+        let revived = layout::revived(&start, &end);
+        if space.used_bytes + growth > nearly_full_bytes(space.quota_bytes)
+            || !self.hidden.add(Range { start, end })
+        {
+            return false;
+        }
+        for (key, _) in self.map.scan(revived).collect::<Vec<_>>() {
+            self.map.delete(&key);
+        }
+        self.header.keys -= pairs.len() as u64;
+        true
+    }
+
+    fn reclaim(&mut self, key: &[u8]) {
+        if self.hidden.hides(self.map, key)
+            && let Some(record) = layout::with_key(key, |key| self.map.get(key))
+        {
+            self.remove_hidden(key, &MapRecord(record));
+        }
     }
 
     fn take(&mut self, key: &Key) -> Option<MapRecord> {

@@ -15,6 +15,10 @@ use crate::varint::{FixedBuffer, MAX_NUMBER_BYTES, Sink, put_number, take_number
 /// The version of the layout.
 pub(super) const LAYOUT: u8 = 1;
 
+/// The version while keys are [hidden](super::hidden). Earlier versions of the store would show those keys, and must refuse
+/// the map.
+const LAYOUT_WITH_HIDDEN: u8 = 2;
+
 /// The numbers that every header has.
 const NUMBERS: usize = 20;
 
@@ -52,11 +56,18 @@ pub(super) struct Header {
     pub(super) next_deadline: Option<(u64, i64)>,
     /// Whether a command has found a lease due, and `wake` has not run since. If that lasts, the clock is paused.
     pub(super) awaits_wake: bool,
-    /// The default unless `is_collecting` is set.
+    /// Whether the map has pairs of hidden keys.
+    pub(super) has_hidden: bool,
+    /// The default unless the map [has waste](Self::has_waste).
     pub(super) collection: Pace,
 }
 
 impl Header {
+    /// Whether pairs wait to be deleted in steps.
+    pub(super) fn has_waste(&self) -> bool {
+        self.is_collecting || self.has_hidden
+    }
+
     pub(super) fn has_lease_due(&self, now_ms: u64) -> bool {
         self.next_deadline
             .is_some_and(|(deadline_ms, _)| deadline_ms <= now_ms)
@@ -110,7 +121,11 @@ impl Header {
             deadline_ms,
             lease as u64,
         ];
-        bytes.push(LAYOUT);
+        bytes.push(if self.has_hidden {
+            LAYOUT_WITH_HIDDEN
+        } else {
+            LAYOUT
+        });
         for number in &numbers {
             put_number(*number, bytes);
         }
@@ -133,7 +148,10 @@ impl Header {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut bytes = bytes.strip_prefix(&[LAYOUT])?;
+        let [layout @ (LAYOUT | LAYOUT_WITH_HIDDEN), numbers @ ..] = bytes else {
+            return None;
+        };
+        let mut bytes = numbers;
         let mut numbers = [0; NUMBERS + LATER_NUMBERS];
         for (index, number) in numbers.iter_mut().enumerate() {
             if index >= NUMBERS && bytes.is_empty() {
@@ -175,6 +193,7 @@ impl Header {
             },
             is_collecting: next() != 0,
             next_deadline: (next() != 0).then_some((next(), next() as i64)),
+            has_hidden: *layout == LAYOUT_WITH_HIDDEN,
             ..Self::default()
         };
         header.head.resumed_ms = next();

@@ -2,6 +2,7 @@
 //!
 //! | key | value |
 //! | --- | --- |
+//! | `G` | the ranges of [hidden](super::hidden) keys |
 //! | `H` | the [header](super::header) |
 //! | `c`, revision, number of the last change | a [block](super::blocks) of the history |
 //! | `d`, deadline, lease | empty |
@@ -9,6 +10,7 @@
 //! | `k`, key | its [record](super::record) |
 //! | `l`, lease | TTL, deadline, whether it is of a key |
 //! | `m`, lease, key | empty: the key is attached to the lease |
+//! | `r`, key | empty: the key exists, although it is in a hidden range |
 //! | `t`, key | only during a restore: a record that a later change replaces |
 //! | `v`, number | a large value |
 //! | `x`, anything | never used by the store: [reserved](super::StoredStore::WRAPPER_PREFIX) for a module that wraps it |
@@ -19,6 +21,7 @@ use crate::change::Place;
 use crate::data::Lease;
 use crate::varint::{put_number, take_number};
 
+pub(super) const HIDDEN: &[u8] = b"G";
 pub(super) const HEADER: &[u8] = b"H";
 pub(super) const FREE_NUMBERS: &[u8] = b"f";
 const BLOCKS: u8 = b'c';
@@ -26,6 +29,7 @@ const DEADLINES: u8 = b'd';
 pub(super) const KEYS: u8 = b'k';
 const LEASES: u8 = b'l';
 const MEMBERS: u8 = b'm';
+pub(super) const REVIVED: u8 = b'r';
 pub(super) const NOTES: u8 = b't';
 const VALUES: u8 = b'v';
 
@@ -90,6 +94,10 @@ pub(super) fn with_key<T>(key: &[u8], work: impl FnOnce(&[u8]) -> T) -> T {
 pub(super) fn keys(start: &[u8], end: Option<&[u8]>) -> Span {
     let end = end.map_or_else(|| vec![KEYS + 1], |end| named(KEYS, end));
     Span::between(named(KEYS, start), end)
+}
+
+pub(super) fn revived(start: &[u8], end: &[u8]) -> Span {
+    Span::between(named(REVIVED, start), named(REVIVED, end))
 }
 
 pub(super) fn value(number: u64) -> Short {

@@ -78,7 +78,7 @@ impl StoredMachine for StoredStore {
         // A paused clock jumps now, and renewals during the pause were counted from its beginning. Any wake that was due
         // may have paused the clock. Earlier versions of the store do not set `awaits_wake`.
         if header.awaits_wake
-            || header.is_collecting
+            || header.has_waste()
             || header.has_lease_due(now.steady_ms.saturating_sub(1))
         {
             (header.head.resumed_ms, header.awaits_wake) = (now.steady_ms, false);
@@ -168,7 +168,7 @@ fn apply(
     let reply = commands::execute(&mut data, now, command, events)?;
     wrapping::report_changes(&data, &before, changes);
     let mut after = data.close();
-    if before.is_collecting {
+    if before.has_waste() {
         // Twice the garbage that the command will cause.
         let work = 2 * garbage::work(after.pushed - before.pushed);
         after.collection.pay(work);
@@ -180,7 +180,7 @@ fn apply(
     Ok(reply)
 }
 
-/// Ends a call: deletes some garbage, makes room, and writes the header if it has changed.
+/// Ends a call: deletes some hidden pairs or garbage, makes room, and writes the header if it has changed.
 fn save(
     map: &mut Map,
     before: &Header,
@@ -188,12 +188,18 @@ fn save(
     [garbage, for_room]: [Size; 2],
     now: &Context,
 ) -> Header {
-    let mut work = 0;
-    if after.collection.debt == 0 {
-        work = garbage::work(garbage::collect(map, &mut after, garbage));
-    }
+    let mut work = if after.collection.debt > 0 {
+        0
+    } else if after.has_hidden {
+        let mut data = MapData::new(&mut *map, after);
+        let work = data.sweep(garbage);
+        after = data.close();
+        work
+    } else {
+        garbage::work(garbage::collect(map, &mut after, garbage))
+    };
     work += garbage::work(room::make_room(map, &mut after, for_room, now));
-    if after.is_collecting {
+    if after.has_waste() {
         after.collection.spend(work);
     } else {
         after.collection = Pace::default();
@@ -205,7 +211,7 @@ fn save(
 }
 
 fn wake_ms(header: &Header, now: &Context) -> Option<u64> {
-    match header.is_collecting || header.awaits_wake {
+    match header.has_waste() || header.awaits_wake {
         true => Some(now.steady_ms),
         false => header.next_deadline.map(|(deadline_ms, _)| deadline_ms),
     }

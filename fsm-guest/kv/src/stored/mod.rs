@@ -4,6 +4,7 @@ mod blocks;
 mod data;
 mod garbage;
 mod header;
+mod hidden;
 mod layout;
 mod machine;
 mod numbers;

@@ -59,7 +59,7 @@ pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &C
         let space = map.usage();
         let (used, quota) = (space.used_bytes, space.quota_bytes);
         let is_full = used > full_bytes(quota);
-        if !is_full && (used <= nearly_full_bytes(quota) || header.is_collecting) {
+        if !is_full && (used <= nearly_full_bytes(quota) || header.has_waste()) {
             return deleted;
         }
         if !is_full && garbage::work(deleted) >= pace::STEP {

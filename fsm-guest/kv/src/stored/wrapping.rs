@@ -5,11 +5,13 @@ use rkv_fsm::stored::{Map, Span};
 use super::StoredStore;
 use super::data::MapData;
 use super::header::Header;
-use super::layout::{self, KEYS};
-use super::record::MapRecord;
+use super::hidden::Hidden;
 use crate::change::Place;
 use crate::data::Read;
 use crate::record::Record;
+
+/// A rule often needs only the first keys of a prefix.
+const EXPECTED_KEYS: usize = 4;
 
 /// A key that a call has created, changed or deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +32,7 @@ impl StoredStore {
     /// The value of a key of the store.
     #[must_use]
     pub fn value(map: &Map, key: &[u8]) -> Option<Vec<u8>> {
-        let record = MapRecord(layout::with_key(key, |key| map.get(key))?);
+        let record = Hidden::read(map).get(map, key)?;
         Some(record.value(map).into_owned())
     }
 
@@ -39,8 +41,9 @@ impl StoredStore {
         map: &'a Map,
         prefix: &[u8],
     ) -> impl Iterator<Item = (Vec<u8>, usize)> + use<'a> {
-        let pairs = map.scan(Span::prefix(layout::named(KEYS, prefix)));
-        pairs.map(|(key, record)| (key[1..].to_vec(), MapRecord(record).value_len()))
+        let Span { start, end } = Span::prefix(prefix);
+        let pairs = Hidden::read(map).pairs(map, (&start, end.as_deref()), EXPECTED_KEYS);
+        pairs.map(|(key, record)| (key, record.value_len()))
     }
 }
 

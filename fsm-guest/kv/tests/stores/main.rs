@@ -3,6 +3,7 @@
 mod client;
 mod differential;
 mod etcd;
+mod hidden;
 mod histories;
 mod large;
 mod room;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{
-    DeleteRangeRequest, DeleteRangeResponse, Operation, Outcome, RequestOp, ResponseHeader,
-    ResponseOp, TxnResponse,
+    DeleteRangeRequest, DeleteRangeResponse, Operation, Outcome, RangeRequest, RequestOp,
+    ResponseHeader, ResponseOp, TxnResponse,
 };
-use rkv_kv_api::{DeletePart, EndLease, Refusal, Reply, reply};
+use rkv_kv_api::{DeletePart, EndLease, Refusal, Reply, answer, query, reply};
 use rkv_raft::{ClientCommand, ProposeError};
 use rkv_types::TrapKind;
 
@@ -19,6 +19,9 @@ use super::{Consistency, Error, Service};
 /// The number of keys in a part, for which other commands wait. It is divided by ten whenever a part is too large for the
 /// module.
 const PART_KEYS: u64 = 1_000;
+
+/// The number of keys that one step reads ahead of a delete.
+const READ_AHEAD_KEYS: u64 = 4_000;
 
 /// The pause between two questions whether the keys of a lease are deleted. Each is a log entry.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -84,6 +87,14 @@ impl Service {
         work: Divisible,
         client: ClientCommand,
     ) -> Result<Reply, Error> {
+        let later = ClientCommand {
+            idempotency_key: None,
+            ..client.clone()
+        };
+        if let Divisible::Range { request, .. } = &work {
+            // The delete itself reports whatever has failed here.
+            let _ = self.read_ahead(request, &later).await;
+        }
         match self.send(kind, client.clone()).await {
             Err(error) if is_too_much(&error) => {}
             outcome => return outcome,
@@ -94,10 +105,6 @@ impl Service {
                 .idempotency_key
                 .as_ref()
                 .map(|key| format!("{key}\x01")),
-            ..client.clone()
-        };
-        let later = ClientCommand {
-            idempotency_key: None,
             ..client
         };
         let outcome = match work {
@@ -111,6 +118,43 @@ impl Service {
             Err(Error::RefusedWrite(Refusal::Malformed)) => Err(Error::Indivisible),
             outcome => outcome,
         }
+    }
+
+    /// Makes every node read the keys of a large range in small steps, with parts that delete nothing. One revision has to
+    /// read them all at once, and would otherwise hold up other calls for as long as the disk needs.
+    async fn read_ahead(
+        &self,
+        request: &DeleteRangeRequest,
+        client: &ClientCommand,
+    ) -> Result<(), Error> {
+        self.expect_kv().await?;
+        let count = query::Kind::Range(RangeRequest {
+            key: request.key.clone(),
+            range_end: request.range_end.clone(),
+            count_only: true,
+            max_visited: READ_AHEAD_KEYS as i64,
+            ..RangeRequest::default()
+        });
+        let (_, counted) = self.ask_unguarded(count.into(), Consistency::Stale).await?;
+        if !matches!(counted, answer::Kind::Range(range) if !range.next_key.is_empty()) {
+            return Ok(());
+        }
+        let mut part = DeletePart {
+            key: request.key.clone(),
+            range_end: request.range_end.clone(),
+            max_revision: 0,
+            max_keys: READ_AHEAD_KEYS,
+        };
+        for _ in 0..=Refusal::MAX_DELETED_KEYS / READ_AHEAD_KEYS {
+            let reply = self.send(Kind::DeletePart(part.clone()), client.clone());
+            match reply.await?.kind {
+                Some(reply::Kind::DeletePart(done)) if !done.next_key.is_empty() => {
+                    part.key = done.next_key;
+                }
+                _ => break,
+            }
+        }
+        Ok(())
     }
 
     /// Returns the revision of the store, and the number of deleted keys.

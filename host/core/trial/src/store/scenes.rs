@@ -333,7 +333,8 @@ fn compaction(store: &mut Session) -> Tried {
         Kind::Compact(CompactionRequest { revision, physical }),
         "done",
     )?;
-    store.wait(1)?;
+    // Deleting the whole history of a real store would take too long.
+    store.wait_for_ticks(1, 8)?;
     store.ask(store.changes(first), &refused(Refusal::Compacted))?;
     store.ask(store.changes(revision), "[[b=2], [c=3]]")?;
     store.range(|_| (), "[a=1, b=2, c=3]")

@@ -10,11 +10,11 @@ use crate::excerpt::excerpt;
 use crate::sandbox::Sandbox;
 use crate::stop::Deadline;
 
-/// Real leases that expire on a copy, and a compaction, may keep a timer due for many ticks.
+/// Real leases that expire on a copy may keep a timer due for many ticks.
 const MAX_TICKS: usize = 16_384;
 
-/// The most consecutive ticks that delete no key.
-const MAX_QUIET_TICKS: usize = 256;
+/// The most consecutive ticks that neither delete a key nor shrink the map.
+const MAX_QUIET_TICKS: usize = 64;
 
 /// A run ends after this many traps, because a trap can take seconds.
 const MAX_TRAPS: u32 = 4;
@@ -107,17 +107,24 @@ impl Session {
 
     /// Lets time pass. As on a cluster without writes, the module runs only if it has set a timer. Returns the events.
     pub(super) fn wait(&mut self, seconds: u64) -> Tried<String> {
+        self.wait_for_ticks(seconds, MAX_TICKS)
+    }
+
+    /// Like [`Self::wait`], for a caller that can leave work undone.
+    pub(super) fn wait_for_ticks(&mut self, seconds: u64, max_ticks: usize) -> Tried<String> {
         self.sandbox.wait(seconds * 1_000);
+        let pairs = |this: &Self| this.sandbox.state.usage().map.map(|map| map.pairs);
         let (mut events, mut last_busy) = (Vec::new(), 0);
-        for tick in 0..MAX_TICKS {
+        for tick in 0..max_ticks {
             if self.sandbox.next_timer_ms() != Some(0) || tick - last_busy >= MAX_QUIET_TICKS {
                 break;
             }
+            let before = pairs(self);
             let mut outcome = self.call(Sandbox::tick)?;
             if let Err(Failed::Trapped(kind)) = outcome.response {
                 return Err(self.trapped("`wake`", kind));
             }
-            if !outcome.events.is_empty() {
+            if !outcome.events.is_empty() || pairs(self) < before {
                 last_busy = tick;
             }
             outcome
