@@ -75,15 +75,15 @@ async fn a_follower_that_needs_purged_entries_gets_a_snapshot() {
 #[tokio::test]
 async fn a_new_node_receives_a_snapshot_while_the_leader_still_writes_it() {
     let (mut cluster, node) = Cluster::single(&FLAGS).await;
-    node.put("large", vec![b'x'; 500_000]).await;
-    fill(&node, "small", 250).await;
-    node.wait_for_purge_beyond(Some(49)).await;
     cluster.node_mut(1).kill9();
     // The leader never completes a temporary file.
     cluster
         .node_mut(1)
         .start_with(Some("backup-before-download=pause"));
     cluster.ready().await;
+    node.put("large", vec![b'x'; 500_000]).await;
+    fill(&node, "small", 250).await;
+    node.wait_for_purge_beyond(Some(49)).await;
     let joiner = cluster.prepare();
     cluster.node_mut(joiner).start();
     let has_value =
