@@ -138,7 +138,7 @@ async fn each_call_needs_its_own_right() {
     let cluster = secured().await;
     let node = cluster.client(3);
     let root = log_in(&node, "root").await;
-    let grant = "/roles/reader/keys?prefix=w/&access=write";
+    let grant = "/roles/reader/keys?prefix=w/&access=readwrite";
     root.put(grant).await.expect(200);
     let alice = log_in(&node, "alice").await;
     let headers = [("authorization", &alice.header[..])];
