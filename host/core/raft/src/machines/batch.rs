@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::admission::Class;
 use super::commands::{Admitted, Commands, expect_usable};
-use super::slices::{FEW_COMMANDS, PERMITS};
+use super::slices::FEW_COMMANDS;
 use crate::base::{ClientCommand, ProposeError};
 use crate::peers::forward::Outcome;
 use crate::peers::{pack, unpack};
@@ -140,7 +140,7 @@ impl Commands {
         } else {
             let entered = self.slices.enter(&next.caller, rest.len());
             let entered = timeout_at(batch.last_start, entered).await;
-            entered.map_err(|_| ProposeError::Overloaded { limit: PERMITS })?
+            entered.map_err(|_| ProposeError::Unsent)?
         };
         let slice = &rest[..count];
         let Some(admitted) = self.admit_all(slice, batch.until).await else {

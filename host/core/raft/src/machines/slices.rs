@@ -21,7 +21,7 @@ const FUEL_PER_PERMIT: u64 = 50_000;
 const SLICE_PERMITS: usize = (SLICE_FUEL / FUEL_PER_PERMIT) as usize;
 
 /// One slice is replicated while another is applied.
-pub(super) const PERMITS: usize = 2 * SLICE_PERMITS;
+const PERMITS: usize = 2 * SLICE_PERMITS;
 
 #[derive(Debug)]
 pub(super) struct Slices {
