@@ -59,7 +59,7 @@ function splitAnswer(answer: RkvAnswer, count: number): RkvAnswers | Problem {
   }
   return results.map(({ result = null, error }) => {
     if (!error) return { result };
-    return isLimited(error) ? undefined : { request_id: answer.requestId ?? "", ...error };
+    return isLimited(error) ? undefined : error;
   });
 }
 

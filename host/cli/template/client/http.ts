@@ -17,7 +17,7 @@ interface Problem {
   waitMs?: number;
 }
 
-type RkvAnswer = { result: unknown; requestId?: string } | Problem;
+type RkvAnswer = { result: unknown } | Problem;
 
 /** What a client shares with the clients that its `as` returns. */
 interface RkvNodes {
@@ -140,11 +140,10 @@ async function attempt(nodes: RkvNodes, url: string, init: RequestInit): Promise
   try {
     const response = await send(url, init);
     nodes.hasAnswered = true;
-    const requestId = response.headers.get("x-request-id");
-    const isDone = response.status === 200 && requestId !== null;
+    const isDone = response.status === 200 && response.headers.has("x-request-id");
     if (isDone && response.headers.get("content-type") === "text/event-stream") return { result: response };
     const text = await response.text();
-    if (isDone) return { result: parse(text), requestId };
+    if (isDone) return { result: parse(text) };
     const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
     const problem: Problem = isProblem ? (parse(text) as Problem) : {};
     const { status } = response;

@@ -98,8 +98,6 @@ test("each call of a batch ends as it would alone", async (context) => {
   const batched = await callAll(connect([node]).commands.echo, all);
   assert.deepEqual(takePaths(node), ["batch 5"]);
   assert.deepEqual(batched, await callAll(connect([node], { batch: false }).commands.echo, all));
-  const [refusal] = await callAll(connect([node]).commands.echo, [{ problem: problems[0] }, {}]);
-  assert.deepEqual([refusal.name, refusal.requestId], ["Refusal", "1"]);
 });
 
 test("only the failed calls of a batch are repeated, with their keys", async (context) => {
