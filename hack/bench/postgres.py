@@ -10,6 +10,8 @@ from pathlib import Path
 from nodes import cpu_seconds, free_ports
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
+# pgbench prepares each statement of a pipeline for each client, one at a time, and meanwhile sends nothing else.
+PREPARATION_SECONDS = 10
 
 # The rules of fsm-guest/examples/ledger. Both rows are changed in the order of their names, or transfers would deadlock.
 SCHEMA = """
@@ -40,6 +42,22 @@ def script_of(calls: int) -> str:
     return "\\startpipeline\nBEGIN;" + "COMMIT AND CHAIN;".join([TRANSFER] * calls) + "COMMIT;\n\\endpipeline\n"
 
 
+def in_steady_state(log: list[list[int]]) -> tuple[float, list[int]]:
+    """The scripts per second and their latencies in µs, from when all clients have run their first script until one has stopped."""
+    ends: dict[int, list[int]] = {}
+    spans = []
+    for client, _, micros, _, seconds, fraction in log:
+        end = seconds * 1_000_000 + fraction
+        ends.setdefault(client, []).append(end)
+        spans.append((end - micros, end))
+    start, stop = max(map(min, ends.values())), min(map(max, ends.values()))
+    if stop <= start:
+        raise RuntimeError("PostgreSQL needs longer turns for its pipelines: pass more SECONDS")
+    spans = [(begin, end) for begin, end in spans if end > start and begin < stop]
+    scripts = sum((min(end, stop) - max(begin, start)) / (end - begin) for begin, end in spans)
+    return scripts / (stop - start) * 1e6, [end - begin for begin, end in spans]
+
+
 class Postgres:
     """Three servers on this machine. PostgreSQL refuses to run as root, so root runs them as `postgres`."""
 
@@ -66,6 +84,8 @@ class Postgres:
                 self.run("pg_basebackup", *self.primary, "--pgdata", str(number), "--write-recovery-conf", "-c", "fast")
             command = [str(PROGRAMS / "postgres"), "-D", str(number), "-h", "127.0.0.1", "-p", str(port), "-k", ""]
             command += ["-c", "synchronous_standby_names=ANY 1 (*)", "-c", "log_min_messages=fatal"]
+            # Otherwise each statement of a pipeline would be planned anew for its first five runs.
+            command += ["-c", "plan_cache_mode=force_generic_plan"]
             self.servers.append(subprocess.Popen(command, user=self.user, cwd=self.folder, stderr=subprocess.DEVNULL))
             ready = [str(PROGRAMS / "pg_isready"), "--quiet", "--host", "127.0.0.1", "--port", str(port)]
             while subprocess.call(ready) != 0:
@@ -77,17 +97,19 @@ class Postgres:
 
     def transfers(self, accounts: int, payees: int, clients: int, seconds: int, calls: int) -> dict[str, float]:
         """The number of transfers, their rate per second, and the 99th percentile of the latency of `calls` pipelined transfers."""
+        seconds += PREPARATION_SECONDS if calls > 1 else 0
         flags = ["--no-vacuum", "--protocol", "prepared", "--client", str(clients), "--time", str(seconds)]
         flags += ["--define", f"accounts={accounts}", "--define", f"payees={payees}", "--file", "-"]
-        flags += ["--log", "--sampling-rate", str(min(1, 0.2 * calls))]
+        flags += ["--log", "--sampling-rate", "1" if calls > 1 else "0.2"]
         report = self.run("pgbench", *self.primary, *flags, "postgres", script=script_of(calls))
         rate = re.search(r"^tps = ([\d.]+)", report, re.MULTILINE)
         count = re.search(r"actually processed: (\d+)", report)
         assert rate and count and "failed transactions: 0 " in report, report
         (log,) = self.folder.glob("pgbench_log.*")
-        micros = sorted(int(line.split()[2]) for line in log.read_text(encoding="ascii").splitlines())
+        rows = [list(map(int, line.split())) for line in log.read_text(encoding="ascii").splitlines()]
         log.unlink()
-        return {"requests": calls * int(count[1]), "rate": calls * float(rate[1]), "p99_ms": micros[(len(micros) - 1) * 99 // 100] / 1e3}
+        scripts, micros = in_steady_state(rows) if calls > 1 else (float(rate[1]), [row[2] for row in rows])
+        return {"requests": calls * int(count[1]), "rate": calls * scripts, "p99_ms": sorted(micros)[(len(micros) - 1) * 99 // 100] / 1e3}
 
     def cpu_seconds(self) -> list[float]:
         """The CPU time of each server with its processes, the primary first. Waits until the clients' processes have ended."""
