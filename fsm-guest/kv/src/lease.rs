@@ -30,9 +30,10 @@ impl Lease {
     }
 }
 
-/// A lease that has not ended.
+/// A lease that has not ended. The lease of a key ends with that key, even if the key is only [hidden](Write::hide) so far.
 pub(crate) fn live(data: &impl Read, id: i64) -> Option<Lease> {
-    data.lease(id).filter(|lease| !lease.has_ended())
+    let lease = data.lease(id).filter(|lease| !lease.has_ended())?;
+    (!lease.is_of_key || data.lease_keys(id).next().is_some()).then_some(lease)
 }
 
 fn deadline(now_ms: u64, ttl_seconds: i64) -> u64 {

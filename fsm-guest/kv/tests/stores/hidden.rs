@@ -6,7 +6,7 @@ use rkv_fsm::testing::Random;
 use rkv_kv::StoredStore;
 use rkv_kv_api::command::Kind;
 use rkv_kv_api::etcd::{LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest};
-use rkv_kv_api::{Command, Message, PutAll, query};
+use rkv_kv_api::{Command, KeepAlive, KeptAlive, Message, PutAll, Reply, query, reply};
 
 use crate::client::{Client, always, delete, delete_request, get, put_request, range_request};
 
@@ -78,12 +78,22 @@ fn the_leases_of_hidden_keys_end_with_their_pairs() {
         let puts = (first..first + 64).map(put).collect();
         client.run(Kind::PutAll(PutAll { puts })).unwrap();
     }
+    let hidden_lease = client.get(&key(1_023)).unwrap().lease;
     let revived = Command::put(key(1_000), "");
     for command in [Kind::DeleteRange(delete_request("k", "l")).into(), revived] {
         let outcome = client.stored.apply(client.now(), command.encode_to_vec());
         outcome.response.unwrap();
     }
     assert!(count(&client, "l") > 0);
+    let renewal = Command::from(Kind::KeepAlive(KeepAlive {
+        ids: vec![hidden_lease],
+    }));
+    let outcome = client.stored.apply(client.now(), renewal.encode_to_vec());
+    let reply = Reply::decode(&outcome.response.unwrap()[..]).unwrap();
+    assert_eq!(
+        reply.kind,
+        Some(reply::Kind::KeepAlive(KeptAlive { ttls: vec![0] }))
+    );
     finish_steps(&mut client);
     assert_eq!(
         ["k", "l", "m", "d"].map(|table| count(&client, table)),

@@ -14,7 +14,7 @@ use crate::stop::Deadline;
 const MAX_TICKS: usize = 16_384;
 
 /// The most consecutive ticks that neither delete a key nor shrink the map.
-const MAX_QUIET_TICKS: usize = 64;
+const MAX_QUIET_TICKS: usize = 1_024;
 
 /// A run ends after this many traps, because a trap can take seconds.
 const MAX_TRAPS: u32 = 4;

@@ -152,7 +152,15 @@ impl Page {
     fn followed_by(mut self, next: Self) -> Self {
         for mut one in next.revisions {
             match self.revisions.last_mut() {
-                Some(last) if last.revision == one.revision => last.events.append(&mut one.events),
+                Some(last) if last.revision == one.revision => {
+                    // After a rollback to a store that cannot split a revision, the answer has the whole revision.
+                    let first =
+                        |part: &Revision| part.events.first().map(|change| change.whole.clone());
+                    if first(last) == first(&one) {
+                        last.events.clear();
+                    }
+                    last.events.append(&mut one.events);
+                }
                 _ => self.revisions.push(one),
             }
         }
