@@ -15,6 +15,7 @@ rkv_tests::on_one_cluster!(
     a_repeated_command_is_applied_once_in_a_batch_and_alone,
     a_batch_above_its_limits_is_refused_as_a_whole,
     the_queries_of_a_batch_see_one_state,
+    large_responses_return_whole_through_a_follower,
 );
 
 const STORE: &str = "/machines/main/batch";
@@ -92,6 +93,17 @@ async fn a_batch_above_its_limits_is_refused_as_a_whole(steady: &SteadyCluster) 
     }
     assert_eq!(node.value("limits").await, None);
     assert!(results(send(&node, STORE, &[], json!({ "commands": [] })).await).is_empty());
+}
+
+async fn large_responses_return_whole_through_a_follower(steady: &SteadyCluster) {
+    let (node, value) = (steady.follower(), "0123456789".repeat(100_000));
+    node.put("large", value.clone()).await;
+    let read = json!({ "txn": { "then": [{ "get": { "key": "large" } }] } });
+    let results = results(send(&node, STORE, &[], json!({ "commands": vec![read; 4] })).await);
+    assert_eq!(statuses(&results), [200; 4]);
+    for result in results {
+        assert!(result["result"]["results"][0]["items"][0]["value"] == value);
+    }
 }
 
 async fn the_queries_of_a_batch_see_one_state(steady: &SteadyCluster) {
@@ -215,11 +227,14 @@ async fn an_end_user_gets_only_allowed_functions_and_pays_for_each_call() {
             .await
             .problem(403);
     }
-    let many = json!({ "queries": vec![call("me"); 100] });
-    let paid = statuses(&results(
-        send(&node, path, &[("authorization", &bob)], many).await,
-    ));
-    assert_eq!((paid[0], paid[99]), (200, 429));
+    let of_bob = [("authorization", &bob[..])];
+    let many = json!({ "commands": vec![call("taken"); 100] });
+    let mut paid = statuses(&results(send(&node, path, &of_bob, many).await));
+    paid.dedup();
+    // The time may end before the rate does.
+    paid.retain(|status| *status != 503);
+    assert_eq!(paid[..2], [422, 429]);
+    assert!(!paid[2..].contains(&422), "a later command has run");
 }
 
 #[tokio::test]
@@ -227,7 +242,8 @@ async fn the_audit_log_has_a_line_for_each_command() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("audit.log");
     let (_cluster, node) = Cluster::single(&["--audit-log", log.to_str().unwrap()]).await;
-    let commands = json!({ "commands": [add("first"), {}, add("second")] });
+    let unleased = json!({ "put": { "key": "a", "value": "", "lease": "7" } });
+    let commands = json!({ "commands": [add("first"), unleased, add("second")] });
     results(send(&node, STORE, &[], commands).await);
     let lines = eventually("three lines are written", async || {
         let text = std::fs::read_to_string(&log).unwrap();
@@ -237,7 +253,7 @@ async fn the_audit_log_has_a_line_for_each_command() {
         lines.await,
         r#""key":"first""#,
         r#""key":"second""#,
-        r#""status":400"#
+        r#""status":404"#
     );
 }
 

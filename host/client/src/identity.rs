@@ -91,6 +91,11 @@ impl Identity {
         shown.filter(|shown| shown.until.is_none_or(|until| Instant::now() < until))
     }
 
+    /// Whether there is a password, but no token for it yet.
+    pub(crate) fn may_need_login(&self) -> bool {
+        self.login.is_some() && self.current().is_none()
+    }
+
     /// Makes the message of a 401 specific. A node sends the same text for a wrong token and a wrong password.
     pub(crate) fn explain(&self, call: &Call, problem: &mut Problem) {
         // An explicit login request carries its own credentials.

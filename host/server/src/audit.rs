@@ -17,7 +17,7 @@ use std::thread::JoinHandle;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use rkv_auth::{Access, Need};
 use rkv_types::clock;
@@ -296,6 +296,20 @@ pub(crate) async fn record(
     request: Request,
     next: Next,
 ) -> Response {
+    let path = request.uri().path();
+    if !path.starts_with("/machines/") || !path.ends_with("/batch") {
+        return answer(audit, request, next).await;
+    }
+    // If the client leaves, the commands that its batch has applied still need their lines.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "a batch ends within the timeouts of a request"
+    )]
+    let answered = tokio::spawn(answer(audit, request, next)).await;
+    answered.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+}
+
+async fn answer(audit: Arc<Audit>, request: Request, next: Next) -> Response {
     let extensions = request.extensions();
     if extensions.get::<Relayed>().is_some() {
         // The forwarding node logs the request.

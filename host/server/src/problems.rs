@@ -206,11 +206,7 @@ impl From<ProposeError> for Problem {
                 let title = "The request was applied before";
                 return Self::new(status, "already_applied", title, detail).applied();
             }
-            ProposeError::ResponseDropped => {
-                let status = StatusCode::INSUFFICIENT_STORAGE;
-                let title = "The response is too large for its batch";
-                return Self::new(status, "response_dropped", title, detail).applied();
-            }
+
             ProposeError::Unsent => Self::unavailable("batch_ended", "The batch has ended", detail),
             ProposeError::RightsChanged => {
                 let title = "Users or roles have changed";

@@ -212,6 +212,10 @@ impl Client {
         entries: &[Arc<Entry>],
         limit: Limit,
     ) -> Result<Vec<CallResult>, Option<Silence>> {
+        // A node asks for a login by the status of a response, which a batch that is partly open to visitors does not get.
+        if self.identity.may_need_login() {
+            return Err(None);
+        }
         let call = self.for_subject(batch_call(entries));
         let answer = self.send(node, &call, limit).await?;
         if answer.status != StatusCode::OK {

@@ -362,3 +362,10 @@ async fn a_list_is_split_where_its_calls_do_not_fit_together() {
     );
     assert_eq!(node.sizes(), [1_000, 2, 1, 1, 2]);
 }
+
+#[tokio::test]
+async fn a_client_with_a_password_sends_no_batch_before_it_has_logged_in() {
+    let mock = Mock::echoing().await;
+    concurrently(&mock.client().with_password("ann", "pw"), 3).await;
+    assert_eq!(mock.sizes(), [1, 1, 1]);
+}

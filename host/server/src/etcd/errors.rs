@@ -179,8 +179,8 @@ fn write(error: ProposeError) -> Status {
         ProposeError::RightsChanged => {
             Status::invalid_argument("etcdserver: revision of auth store is old")
         }
-        ProposeError::AlreadyApplied { .. }
-        | ProposeError::ResponseDropped
-        | ProposeError::KeyReused => Status::already_exists(text),
+        ProposeError::AlreadyApplied { .. } | ProposeError::KeyReused => {
+            Status::already_exists(text)
+        }
     }
 }

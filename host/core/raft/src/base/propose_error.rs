@@ -83,15 +83,9 @@ pub enum ProposeError {
         /// The entry of the earlier command.
         index: LogIndex,
     },
-    /// The responses to the earlier commands of a batch have left no room for this response.
-    #[error(
-        "the command was applied, but the responses of its batch are too large to return: send smaller batches"
-    )]
-    ResponseDropped,
+
     /// The batch has ended before this command. Nothing was proposed.
-    #[error(
-        "the batch has ended before this command, for lack of time or of a leader: send the command again"
-    )]
+    #[error("the batch has ended before this command: send the command again")]
     Unsent,
     /// The idempotency key belongs to another command. This one had no effect.
     #[error("the idempotency key was used for another command in the last ten minutes")]

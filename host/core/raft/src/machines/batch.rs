@@ -15,7 +15,7 @@ use crate::base::{ClientCommand, ProposeError};
 use crate::peers::forward::Outcome;
 use crate::peers::{pack, unpack};
 
-/// The responses of one batch together. They must fit a frame of the forward lane.
+/// A batch ends once its responses have this many bytes.
 const MAX_RESPONSE_BYTES: usize = 30 << 20;
 
 /// A batch on the leader.
@@ -59,7 +59,6 @@ impl<'a> Batch<'a> {
     fn push(&mut self, outcome: Outcome) {
         self.response_bytes += outcome.as_ref().map_or(0, Bytes::len);
         self.outcomes.push(match outcome {
-            Ok(_) if self.response_bytes > MAX_RESPONSE_BYTES => Err(ProposeError::ResponseDropped),
             // A client cannot follow a redirect for one command of a batch.
             Err(ProposeError::NotLeader { .. }) => Err(ProposeError::Unsent),
             outcome => outcome,
@@ -67,11 +66,20 @@ impl<'a> Batch<'a> {
     }
 
     fn may_continue(&self) -> bool {
+        // The client will repeat such a command, which no later one may overtake.
         let has_broken_off = matches!(
             self.outcomes.last(),
-            Some(Err(ProposeError::Unknown(_) | ProposeError::Unsent))
+            Some(Err(ProposeError::Unknown(_)
+                | ProposeError::Unsent
+                | ProposeError::NoLeader
+                | ProposeError::NoQuorum
+                | ProposeError::Overloaded { .. }
+                | ProposeError::TooManyKeys
+                | ProposeError::Loading
+                | ProposeError::Quarantined(_)))
         );
-        !self.rest().is_empty() && !has_broken_off && Instant::now() < self.last_start
+        let is_over = self.response_bytes > MAX_RESPONSE_BYTES || Instant::now() >= self.last_start;
+        !self.rest().is_empty() && !has_broken_off && !is_over
     }
 }
 

@@ -49,6 +49,10 @@ const MAX_BYTES_IN_FLIGHT: usize = 64 << 20;
 /// How many connections may pass a command back unsent. All idle connections can be outdated at once.
 const MAX_ATTEMPTS: usize = MAX_CONNECTIONS + 2;
 
+/// Marks the id of an answer that has only a part of a response. The answer with the plain id has the last part. Only the
+/// response to a batch is split, because a node of 0.4.0 would ignore the parts.
+pub(crate) const PART: u64 = 1 << 63;
+
 /// The module's response to a command, or why there is none.
 pub(crate) type Outcome = Result<Bytes, ProposeError>;
 

@@ -10,7 +10,7 @@ use rkv_types::MachineName;
 use crate::base::{ClientCommand, ProposeError};
 use crate::consensus::Consensus;
 use crate::peers::forward::{
-    ForwardedOutcome, MAX_SHARING, MAX_SHARING_BYTES, Outcome, write_with_id,
+    ForwardedOutcome, MAX_SHARING, MAX_SHARING_BYTES, Outcome, PART, write_with_id,
 };
 use crate::peers::frame::{Connection, WRITE_BATCH_BYTES, decode_message, flush_or_read};
 use crate::peers::message::Envelope;
@@ -21,6 +21,9 @@ const MAX_RUNNING: usize = 2 * MAX_SHARING;
 
 /// The most bytes of these commands.
 const MAX_RUNNING_BYTES: usize = MAX_RUNNING * MAX_SHARING_BYTES;
+
+/// The size of the parts of the response to a batch, which can exceed a frame.
+const PART_BYTES: usize = 1 << 20;
 
 /// Proposes the commands of a connection and answers with their outcomes.
 pub(super) async fn serve_forwards(
@@ -64,10 +67,11 @@ async fn run_commands<F: Future<Output = Outcome>>(
                 let Some(frame) = frame? else { continue };
                 let bytes = frame.len();
                 let request: Envelope<ClientCommand> = decode_message(frame)?;
-                let id = request.id;
+                let (id, is_batch) = (request.id, !request.message.batch.is_empty());
                 if running.len() < MAX_RUNNING && running_bytes + bytes <= MAX_RUNNING_BYTES {
                     running_bytes += bytes;
-                    running.push(start(request.message).map(move |outcome| (id, bytes, outcome)));
+                    let sent = (id, bytes, is_batch);
+                    running.push(start(request.message).map(move |outcome| (sent, outcome)));
                 } else {
                     let refusal = ProposeError::Overloaded { limit: MAX_RUNNING };
                     answer(&mut connection, id, Err(refusal))?;
@@ -75,8 +79,11 @@ async fn run_commands<F: Future<Output = Outcome>>(
             }
             mut ready = running.next(), if !running.is_empty() => {
                 // The outcomes that are ready together share the next flush.
-                while let Some((id, bytes, outcome)) = ready {
+                while let Some(((id, bytes, is_batch), mut outcome)) = ready {
                     running_bytes -= bytes;
+                    while is_batch && let Ok(response) = &mut outcome && response.len() > PART_BYTES {
+                        answer(&mut connection, id | PART, Ok(response.split_to(PART_BYTES)))?;
+                    }
                     answer(&mut connection, id, outcome)?;
                     ready = running.next().now_or_never().flatten();
                 }

@@ -67,7 +67,7 @@ async fn execute(
         .map(|(position, call)| job(call, position, &options))
         .collect();
     if let Some(entered) = &entered {
-        let arguments = admit_outsider(&api, &mut jobs)?;
+        let arguments = admit_outsider(&api, &mut jobs).await?;
         limits.count_bytes(entered, body.bytes.len().saturating_sub(arguments), 0);
     }
     let callee = Callee {
@@ -162,8 +162,8 @@ fn job(call: &RawValue, position: usize, of_request: &ClientCommand) -> Job {
 
 /// Fails unless an end user or a visitor calls only functions, and counts each call as a request. Returns the bytes of the
 /// arguments, which each call counts by itself.
-fn admit_outsider(api: &Api, jobs: &mut [Job]) -> Result<usize, Problem> {
-    let mut bytes = 0;
+async fn admit_outsider(api: &Api, jobs: &mut [Job]) -> Result<usize, Problem> {
+    let (mut bytes, mut is_refused) = (0, false);
     for (position, job) in jobs.iter_mut().enumerate() {
         match (&job.asked, api.caller().outsider()) {
             (Some((Asked::Function { arguments, .. }, _)), _) => bytes += arguments.bytes.len(),
@@ -175,19 +175,24 @@ fn admit_outsider(api: &Api, jobs: &mut [Job]) -> Result<usize, Problem> {
             && let Err(problem) = api.access.limits.admit(api.caller())
         {
             (job.asked, job.result) = (None, Some(Err(problem)));
+            is_refused = true;
         }
+    }
+    if is_refused {
+        api.access.limits.pace_refusal(api.caller()).await;
     }
     Ok(bytes)
 }
 
-/// Adds a line to the audit log for a command, or for a query that was not allowed.
+/// Adds a line to the audit log for a call that was not allowed, or for a command that was valid and had its turn.
 fn note(notes: &mut Notes, job: &Job, kind: Kind) {
     let (status, revision) = match &job.result {
         Some(Err(problem)) => (problem.status(), None),
         Some(Ok(done)) => (200, done.revision),
         None => return,
     };
-    if kind == Kind::Query && !matches!(status, 401 | 403) {
+    let has_run = kind == Kind::Command && !matches!(status, 400 | 429 | 503);
+    if !has_run && !matches!(status, 401 | 403) {
         return;
     }
     let line = notes.batch_call(&job.name, status);

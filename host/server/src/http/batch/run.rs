@@ -18,8 +18,15 @@ pub(super) struct Job {
     /// The call and its options, until it is encoded.
     pub(super) asked: Option<(Asked, ClientCommand)>,
     pub(super) ready: Option<Ready>,
-    /// `None` until the call has ended.
+    /// `None` for a call that has not ended, or that was never sent.
     pub(super) result: Option<Result<Done, Problem>>,
+}
+
+impl Job {
+    /// Whether the client may send this command again. No later command of the batch may then be applied before it.
+    fn will_be_repeated(&self) -> bool {
+        matches!(&self.result, Some(Err(problem)) if problem.is_retryable() || problem.is_unknown())
+    }
 }
 
 /// An encoded call that has not ended.
@@ -92,7 +99,11 @@ impl Callee<'_> {
         self.encode_all(jobs).await;
         loop {
             self.confirm_all(jobs).await;
-            let calls: Vec<_> = open(jobs).collect();
+            let until_retry = jobs
+                .iter()
+                .position(Job::will_be_repeated)
+                .unwrap_or(jobs.len());
+            let calls: Vec<_> = open(&mut jobs[..until_retry]).collect();
             let commands = calls.iter().map(|call| self.signed(call.ready));
 
             let outcomes = self.machine.commands.propose_all(commands.collect()).await;
@@ -115,22 +126,17 @@ impl Callee<'_> {
     /// may run.
     pub(super) async fn apply_in_turns(&self, jobs: &mut [Job]) {
         let last_start = Instant::now() + self.api.limits.request_timeout / 2;
-        let mut has_broken_off = false;
         for job in jobs {
-            let Some((Asked::Function { name, arguments }, options)) = job.asked.take() else {
-                continue;
-            };
-            let result = async {
-                if has_broken_off || Instant::now() > last_start {
-                    return Err(ProposeError::Unsent.into());
-                }
-                let call = self.admit(name).await.map_err(Problem::not_applied)?;
-                self.checked(&self.api.functions.command(call, arguments, options).await?)
-            };
-            let result = result.await;
-            // A later command could overtake one whose outcome is unknown.
-            has_broken_off |= result.as_ref().is_err_and(Problem::is_unknown);
-            job.result = Some(result);
+            if let Some((Asked::Function { name, arguments }, options)) = job.asked.take() {
+                let result = async {
+                    let call = self.admit(name).await.map_err(Problem::not_applied)?;
+                    self.checked(&self.api.functions.command(call, arguments, options).await?)
+                };
+                job.result = Some(result.await);
+            }
+            if job.will_be_repeated() || Instant::now() > last_start {
+                return;
+            }
         }
     }
 

@@ -18,7 +18,7 @@ impl_wire! { ClientCommand }
 struct OutcomeMessage {
     #[prost(
         oneof = "Outcome",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 23, 24"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 23"
     )]
     outcome: Option<Outcome>,
     /// Marks `ProposeError::Loading`. The outcome is then `NoModule`.
@@ -73,8 +73,6 @@ enum Outcome {
     #[prost(string, tag = "20")]
     NoRoom(String),
     #[prost(message, tag = "23")]
-    ResponseDropped(Nothing),
-    #[prost(message, tag = "24")]
     Unsent(Nothing),
 }
 
@@ -158,7 +156,6 @@ impl From<&ForwardedOutcome> for OutcomeMessage {
             Err(ProposeError::Rejected(reason)) => Outcome::Rejected(reason.clone()),
             Err(ProposeError::OtherProtocol(protocol)) => Outcome::OtherProtocol(protocol.clone()),
             Err(ProposeError::AlreadyApplied { index }) => Outcome::AlreadyApplied(*index),
-            Err(ProposeError::ResponseDropped) => Outcome::ResponseDropped(Nothing {}),
             Err(ProposeError::Unsent) => Outcome::Unsent(Nothing {}),
             Err(ProposeError::KeyReused) => Outcome::KeyReused(Nothing {}),
             Err(ProposeError::RightsChanged) => Outcome::RightsChanged(Nothing {}),
@@ -208,7 +205,6 @@ impl TryFrom<OutcomeMessage> for ForwardedOutcome {
             Outcome::Rejected(reason) => ProposeError::Rejected(reason),
             Outcome::OtherProtocol(protocol) => ProposeError::OtherProtocol(protocol),
             Outcome::AlreadyApplied(index) => ProposeError::AlreadyApplied { index },
-            Outcome::ResponseDropped(Nothing {}) => ProposeError::ResponseDropped,
             Outcome::Unsent(Nothing {}) => ProposeError::Unsent,
             Outcome::KeyReused(Nothing {}) => ProposeError::KeyReused,
             Outcome::RightsChanged(Nothing {}) => ProposeError::RightsChanged,
@@ -259,7 +255,6 @@ mod tests {
             ProposeError::RightsChanged,
             ProposeError::Loading,
             ProposeError::TooManyKeys,
-            ProposeError::ResponseDropped,
             ProposeError::Unsent,
         ];
         let mut outcomes = errors.map(Err).to_vec();

@@ -1,6 +1,7 @@
 //! One connection of the forward lane, and the task that writes its commands and reads their outcomes.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use socket2::SockRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
-use super::{ForwardedOutcome, MAX_SHARING, NotSent, Outcome, write_with_id};
+use super::{ForwardedOutcome, MAX_SHARING, NotSent, Outcome, PART, write_with_id};
 use crate::base::{ClientCommand, Local};
 use crate::peers::dial::{Target, dial};
 use crate::peers::frame::{Connection, decode_message, flush_or_read};
@@ -192,6 +193,8 @@ struct Pending {
     reply: Reply,
     /// The value of [`Session::received`] when the command was sent.
     received_before: u64,
+    /// The parts of the response that have arrived.
+    parts: Vec<u8>,
 }
 
 /// An established connection.
@@ -290,6 +293,7 @@ impl Session {
             ticket,
             reply,
             received_before: self.received,
+            parts: Vec::new(),
         };
         self.pending.insert(id, pending);
         write_with_id(&mut self.connection, id, command)
@@ -299,9 +303,22 @@ impl Session {
         let answer: Envelope<ForwardedOutcome> = decode_message(frame)?;
         self.received += 1;
         // The command may have expired, and its caller may have gone.
-        if let Some(pending) = self.pending.remove(&answer.id) {
-            let _ = pending.reply.send(Ok(answer.message.0));
+        let Entry::Occupied(mut pending) = self.pending.entry(answer.id & !PART) else {
+            return Ok(());
+        };
+        let (parts, mut outcome) = (&mut pending.get_mut().parts, answer.message.0);
+        if let Ok(response) = &mut outcome {
+            if answer.id & PART != 0 {
+                parts.extend_from_slice(response);
+                return Ok(());
+            }
+            if !parts.is_empty() {
+                parts.extend_from_slice(response);
+                *response = std::mem::take(parts).into();
+            }
         }
+        let _ = pending.remove().reply.send(Ok(outcome));
+
         Ok(())
     }
 
