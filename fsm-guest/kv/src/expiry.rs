@@ -15,7 +15,7 @@ pub(crate) fn key_work(keys: u64, bytes: u64) -> u64 {
     2 * keys + bytes / 256
 }
 
-/// What one step does at most. The rest waits for a later log entry.
+/// The limits of one step. The rest waits for a later log entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ExpiryLimits {
     /// No further lease ends after this much work.

@@ -33,8 +33,17 @@ fn with_ttl(ttl: i64) -> PutRequest {
 /// A store whose keys all have a TTL that has just ended.
 fn overdue(keys: usize) -> Client {
     let mut client = Client::default();
-    fill(&mut client, keys, &with_ttl(1));
-    client.now_ms = 1_000;
+    let put = |number| PutRequest {
+        key: format!("k{number:05}").into(),
+        ..with_ttl(1)
+    };
+    // The leases of one millisecond find their ids by counting upwards from one seed, which is slow for many.
+    for first in (0..keys).step_by(50) {
+        client.now_ms += 1;
+        let puts = (first..first + 50).map(put).collect();
+        client.run(Kind::PutAll(PutAll { puts })).unwrap();
+    }
+    client.now_ms += 1_000;
     client
 }
 
@@ -103,6 +112,7 @@ fn expiry_keeps_up_with_writers_without_ticks() {
     let mut client = overdue(3_000);
     let mut leases = Vec::new();
     for round in 0..20 {
+        client.now_ms += 1;
         let put = |number| PutRequest {
             key: format!("k/{round}/{number}").into(),
             ..with_ttl(9)

@@ -22,7 +22,7 @@ use crate::request::Problem;
 use crate::request::body::Received;
 use crate::{functions, kv};
 
-/// What a call asks for.
+/// The content of a call, by its kind.
 pub(super) enum Asked {
     Function { name: String, arguments: Received },
     Message(Bytes),
