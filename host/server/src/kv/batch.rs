@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use rkv_kv_api::etcd::{RangeRequest, RangeResponse};
-use rkv_kv_api::{Message, answer, command, query};
+use rkv_kv_api::{Message, command, query};
 use rkv_raft::{ClientCommand, ReadError};
 
-use super::gather::PAGE_BYTES;
+use super::gather::{PAGE_BYTES, expect_range};
 use super::{Error, Rights, Service, decode, encode, limited, sizes};
 
 impl Service {
@@ -42,8 +42,7 @@ impl Service {
 pub(crate) fn decode_range(
     answer: Result<Bytes, ReadError>,
 ) -> Result<(i64, RangeResponse), Error> {
-    match decode(answer.map_err(|error| Error::of_query(error.into()))?)? {
-        (revision, answer::Kind::Range(found)) => Ok((revision, found)),
-        _ => Err(Error::BrokenModule),
-    }
+    expect_range(decode(
+        answer.map_err(|error| Error::of_query(error.into()))?,
+    )?)
 }

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use memchr::memmem;
 use rkv_kv_api::etcd::{KeyValue, RangeRequest, RangeResponse};
-use rkv_kv_api::{answer, prefix_end, query};
+use rkv_kv_api::{prefix_end, query};
 use tokio::time::Instant;
 
+use super::gather::expect_range;
 use super::{Consistency, Error, Range, Service, limited};
 
 /// How long a request reads before it returns a partial page.
@@ -129,13 +130,6 @@ fn folder_of<'a>(key: &'a [u8], prefix: &[u8], delimiter: &[u8]) -> Option<&'a [
     Some(&key[..prefix.len() + at + delimiter.len()])
 }
 
-fn piece_of(answer: (i64, answer::Kind)) -> Result<RangeResponse, Error> {
-    match answer.1 {
-        answer::Kind::Range(piece) => Ok(piece),
-        _ => Err(Error::BrokenModule),
-    }
-}
-
 impl Service {
     async fn begin_browsing(
         &self,
@@ -185,7 +179,7 @@ impl Service {
         // The piece size doubles until a folder is found, so at most as many keys are wasted as are listed.
         let mut keys = 1;
         while let Some(query) = rest.request(keys, range.keys_only) {
-            let piece = piece_of(self.ask(query, Consistency::Stale).await?)?;
+            let (_, piece) = expect_range(self.ask(query, Consistency::Stale).await?)?;
             rest.pass(&piece);
             keys = (keys * 2).min(PIECE_KEYS);
             // The query may have run on this thread, so let other requests run.
@@ -236,7 +230,7 @@ impl Service {
             if page.is_due() {
                 return Ok(page.browsed);
             }
-            let piece = piece_of(self.ask_in_turn(query).await?)?;
+            let (_, piece) = expect_range(self.ask_in_turn(query).await?)?;
             rest.pass(&piece);
             for mut kv in piece.kvs {
                 if page.is_full() {
@@ -278,7 +272,7 @@ impl Service {
         };
         let mut count = 0;
         while !request.key.is_empty() {
-            let piece = piece_of(
+            let (_, piece) = expect_range(
                 self.ask_in_turn(query::Kind::Range(request.clone()).into())
                     .await?,
             )?;

@@ -165,10 +165,15 @@ impl Service {
         consistency: Consistency,
     ) -> Result<(i64, RangeResponse), Error> {
         let query = limited(query::Kind::Range(request), PAGE_BYTES);
-        match self.ask(query, consistency).await? {
-            (revision, answer::Kind::Range(found)) => Ok((revision, found)),
-            _ => Err(Error::BrokenModule),
-        }
+        expect_range(self.ask(query, consistency).await?)
+    }
+}
+
+/// Fails unless the store has answered with a range. Also returns the store's revision.
+pub(super) fn expect_range(answer: (i64, answer::Kind)) -> Result<(i64, RangeResponse), Error> {
+    match answer {
+        (revision, answer::Kind::Range(found)) => Ok((revision, found)),
+        _ => Err(Error::BrokenModule),
     }
 }
 

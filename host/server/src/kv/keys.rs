@@ -7,11 +7,12 @@ use rkv_kv_api::etcd::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, Operand, Operation,
     Outcome, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
-use rkv_kv_api::{Add, PutAll, Query, answer, command, reply};
+use rkv_kv_api::{Add, PutAll, Query, command, reply};
 use rkv_raft::{ClientCommand, KeyRange};
 use rkv_types::failpoint;
 use tokio::time::Instant;
 
+use super::gather::expect_range;
 use super::sizes::check_key;
 use super::{Consistency, Error, Page, Range, Service};
 
@@ -143,10 +144,8 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Option<KeyValue>, Error> {
         check_key(key, &self.limits)?;
-        match self.ask(Query::get(key), consistency).await?.1 {
-            answer::Kind::Range(mut range) => Ok(range.kvs.pop()),
-            _ => Err(Error::BrokenModule),
-        }
+        let (_, mut range) = expect_range(self.ask(Query::get(key), consistency).await?)?;
+        Ok(range.kvs.pop())
     }
 
     /// Sets a key, and returns its new revision.

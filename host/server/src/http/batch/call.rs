@@ -132,12 +132,11 @@ impl Callee<'_> {
     }
 
     pub(super) async fn admit(&self, function: String) -> Result<functions::Call, Problem> {
-        let (machine, function) = (Arc::clone(self.machine), (self.kind, function));
-        (self
-            .api
+        let (api, machine) = (self.api, Arc::clone(self.machine));
+        let admitted = api
             .functions
-            .admit(self.api.caller(), machine, function))
-        .await
+            .admit(api.caller(), machine, (self.kind, function));
+        admitted.await
     }
 
     async fn encode_for_store(
