@@ -47,8 +47,8 @@ fn recent(quota_bytes: u64) -> HistoryLimits {
     }
 }
 
-/// Discards history and deletes it, as far as the quota demands. Leaves [`Header::is_collecting`] set if a later call
-/// has to go on, because this one has deleted `limit`, or a step while the map is not full. Returns the deleted amount.
+/// Discards history and deletes it, as far as the quota demands, and returns the deleted amount. Stops after `limit`, or after
+/// one step if the map is not full. [`Header::is_collecting`] then stays set, so that a later call continues.
 pub(super) fn make_room(map: &mut Map, header: &mut Header, limit: Size, now: &Context) -> Size {
     let round = Size {
         changes: ROUND.changes.min(limit.changes),

@@ -5,7 +5,7 @@ const MAX_WAITING = 10_000;
 
 /**
  * Returns a function that sends a command. The commands of a person are applied in the order of these calls. A batch cannot
- * replace the waiting: a limit may refuse one of its commands and admit the next, and the repetition would then come last.
+ * replace the waiting: its failed commands are repeated independently, and could then overtake each other.
  */
 function inOrder(nodes: RkvNodes, ordered: boolean | undefined): (request: RkvRequest) => Promise<unknown> {
   const isPerson = (token: string | null): boolean =>

@@ -1,7 +1,7 @@
 //! Puts the attempts that begin in one turn of the scheduler into one batch.
 //!
 //! Only attempts are shared. Each call keeps its own retry loop, and so its own deadline and errors. No task sends a
-//! batch: all its callers poll one future, so it goes on as long as any of them waits.
+//! batch: all its callers poll one future, so the request continues as long as any caller waits.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -82,7 +82,7 @@ impl Entry {
         }
     }
 
-    /// `None` if the call has to go alone.
+    /// `None` if the call must be sent again in a request of its own.
     fn outcome(&self, node: &Node, CallResult { result, error }: CallResult) -> Option<Sent> {
         let answer = |status, headers, body: Vec<u8>| Answer {
             node: node.clone(),
@@ -174,8 +174,8 @@ impl Client {
         }
     }
 
-    /// Makes one attempt for each of the calls of one [`Room`]. `None` for a call that had no effect, and has to go
-    /// alone.
+    /// Makes one attempt for each of the calls of one [`Room`]. `None` for a call that had no effect, and must be
+    /// sent in a request of its own.
     pub(super) async fn send_batch(
         &self,
         node: &Node,
