@@ -1,19 +1,22 @@
 //! etcd's Watch service. One stream carries any number of watches, which the client creates and cancels.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{AbortHandle, Abortable};
-use futures::stream::{self, BoxStream, SelectAll, StreamExt};
+use futures::future::{AbortHandle, Abortable, BoxFuture, FutureExt, abortable};
+use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use rkv_etcd_api::server::watch_request::RequestUnion;
 use rkv_etcd_api::server::watch_server::Watch;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
+use tokio::time::{Instant, Sleep, sleep};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::watch_feed::WatchFeed;
 use super::{Etcd, Reply, wants_leader};
 use crate::access::Refused;
-use crate::kv::{Error, Progress};
+use crate::kv::{Error, Wakeup, Wakeups};
 
 /// The watch id in responses that do not belong to a single watch.
 const NO_WATCH: i64 = -1;
@@ -29,15 +32,18 @@ impl Watch for Etcd {
         self.client(&request)?;
         self.expect_fit()?;
         let wants_leader = wants_leader(request.metadata());
-        let session = Session {
+        let session = Box::new(Session {
             etcd: self.clone(),
             requests: Some(request.into_inner()),
             watches: HashMap::new(),
-            feeds: SelectAll::new(),
+            wakeups: Arc::default(),
+            due: BTreeSet::new(),
+            reads: FuturesUnordered::new(),
             next_id: 0,
             ready: VecDeque::new(),
             owes_progress: false,
-        };
+            tick: Box::pin(sleep(Duration::ZERO)),
+        });
         let responses = stream::unfold(session, async |mut session| {
             Some((session.next().await?, session))
         });
@@ -45,7 +51,16 @@ impl Watch for Etcd {
     }
 }
 
-type Feed = BoxStream<'static, Result<Vec<WatchResponse>, Status>>;
+/// A watch of a stream.
+enum Feed {
+    /// Waits for new changes, at no cost.
+    Live(Box<WatchFeed>),
+    /// Reads a page of the history, in [`Session::reads`].
+    Behind(AbortHandle),
+}
+
+/// A watch, with the responses for a page of the history.
+type Read = Result<(Box<WatchFeed>, Vec<WatchResponse>), Status>;
 
 /// The reason for cancelling a watch. A denial is formatted like a Go gRPC status, because etcd's clients compare the
 /// text.
@@ -64,57 +79,108 @@ struct Session {
     etcd: Etcd,
     /// `None` after the client has closed its side of the stream.
     requests: Option<Streaming<WatchRequest>>,
-    watches: HashMap<i64, (AbortHandle, Progress)>,
-    feeds: SelectAll<Abortable<Feed>>,
+    watches: HashMap<i64, Feed>,
+    wakeups: Arc<Wakeups>,
+    /// The watches that may have a response. Each gets its turn before any gets another.
+    due: BTreeSet<i64>,
+    reads: FuturesUnordered<Abortable<BoxFuture<'static, Read>>>,
     next_id: i64,
     ready: VecDeque<WatchResponse>,
     /// Whether a progress request is pending.
     owes_progress: bool,
+    /// The end of the current interval of progress notifications.
+    tick: Pin<Box<Sleep>>,
 }
 
 impl Session {
     async fn next(&mut self) -> Option<Result<WatchResponse, Status>> {
         loop {
             if let Some(response) = self.ready.pop_front() {
-                if response.canceled {
-                    self.watches.remove(&response.watch_id);
-                }
                 return Some(Ok(response));
             }
-            if self.owes_progress
+            let step = if let Some(id) = self.due.pop_first() {
+                self.serve(id)
+            } else if self.owes_progress
                 && let Some(response) = self.progress()
             {
                 self.owes_progress = false;
                 return Some(Ok(response));
-            }
-            let requests = self.requests.as_mut();
-            if requests.is_none() && self.feeds.is_empty() {
+            } else if self.requests.is_none() && self.watches.is_empty() {
                 return None;
-            }
-            let request = async {
-                match requests {
-                    Some(requests) => requests.message().await,
-                    None => std::future::pending().await,
-                }
+            } else {
+                // Boxed to keep the future of the common path small.
+                Box::pin(self.wait()).await
             };
-            tokio::select! {
-                request = request => match request {
-                    Ok(Some(request)) => {
-                        if let Err(status) = self.handle(request).await {
-                            return Some(Err(status));
-                        }
-                    }
-                    Ok(None) => self.requests = None,
-                    Err(status) => return Some(Err(status)),
-                },
-                responses = self.feeds.next(), if !self.feeds.is_empty() => match responses {
-                    Some(Ok(responses)) => self.ready.extend(responses),
-                    Some(Err(status)) => return Some(Err(status)),
-                    // The last watch has ended.
-                    None => {}
-                },
-                () = tokio::time::sleep(PROGRESS_PAUSE),
-                    if self.owes_progress && !self.watches.is_empty() => {}
+            if let Err(status) = step {
+                return Some(Err(status));
+            }
+        }
+    }
+
+    /// Takes the responses of one watch. The changes of the others stay in the shared queues, whose memory is bounded.
+    fn serve(&mut self, id: i64) -> Result<(), Status> {
+        let Some(Feed::Live(feed)) = self.watches.get_mut(&id) else {
+            return Ok(());
+        };
+        if let Some(responses) = feed.take()? {
+            self.ready.extend(responses);
+        } else if let Some(Feed::Live(mut feed)) = self.watches.remove(&id) {
+            let read = async move {
+                let responses = feed.read_history().await?;
+                Ok((feed, responses))
+            };
+            let (read, handle) = abortable(read.boxed());
+            self.reads.push(read);
+            self.watches.insert(id, Feed::Behind(handle));
+        }
+        Ok(())
+    }
+
+    /// Waits for a request, for changes or for a timer.
+    async fn wait(&mut self) -> Result<(), Status> {
+        let requests = self.requests.as_mut();
+        let request = async {
+            match requests {
+                Some(requests) => requests.message().await,
+                None => std::future::pending().await,
+            }
+        };
+        let has_watches = !self.watches.is_empty();
+        tokio::select! {
+            request = request => match request? {
+                Some(request) => self.handle(request).await?,
+                None => self.requests = None,
+            },
+            due = self.wakeups.next() => self.due = due,
+            // The read of a cancelled watch is aborted.
+            Some(read) = self.reads.next() => if let Ok(read) = read {
+                let (feed, responses) = read?;
+                if responses.iter().any(|response| response.canceled) {
+                    self.watches.remove(&feed.id);
+                } else {
+                    self.add(feed);
+                }
+                self.ready.extend(responses);
+            },
+            () = self.tick.as_mut(), if has_watches => self.begin_interval(),
+            () = sleep(PROGRESS_PAUSE), if self.owes_progress && has_watches => {}
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, feed: Box<WatchFeed>) {
+        self.due.insert(feed.id);
+        self.watches.insert(feed.id, Feed::Live(feed));
+    }
+
+    /// Gives all watches a turn, in which idle ones also check the caller's rights again.
+    fn begin_interval(&mut self) {
+        let interval = self.etcd.shared.limits.watch_progress_interval;
+        self.tick.as_mut().reset(Instant::now() + interval);
+        for (id, feed) in &mut self.watches {
+            if let Feed::Live(feed) = feed {
+                feed.tick();
+                self.due.insert(*id);
             }
         }
     }
@@ -123,8 +189,10 @@ impl Session {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => self.create(request).await?,
             Some(RequestUnion::CancelRequest(request)) => {
-                if let Some((feed, _)) = self.watches.remove(&request.watch_id) {
-                    feed.abort();
+                if let Some(feed) = self.watches.remove(&request.watch_id) {
+                    if let Feed::Behind(read) = feed {
+                        read.abort();
+                    }
                     let header = self.etcd.header(self.etcd.kv.revision().await?);
                     self.ready.push_back(WatchResponse {
                         header,
@@ -181,7 +249,7 @@ impl Session {
             [] => vec![0],
             key => key.to_vec(),
         };
-        let watch = match self.etcd.kv.watch(key, end.to_vec(), request.prev_kv).await {
+        let mut watch = match self.etcd.kv.watch(key, end.to_vec(), request.prev_kv).await {
             Ok(watch) => watch,
             Err(error @ Error::Access(Refused::Behind)) => return Err(error.into()),
             Err(error) => return Ok(Err(cancel_reason(error))),
@@ -194,12 +262,13 @@ impl Session {
             0 => revision + 1,
             start => start,
         };
-        let progress = watch.progress();
+        if self.watches.is_empty() {
+            self.begin_interval();
+        }
+        let reader = Arc::clone(&self.wakeups);
+        watch.wake_through(Wakeup { reader, id });
         let feed = WatchFeed::new(self.etcd.clone(), watch, id, start, request);
-        let feed = stream::unfold(feed, async |mut feed| Some((feed.next().await?, feed)));
-        let (handle, registration) = AbortHandle::new_pair();
-        self.feeds.push(Abortable::new(feed.boxed(), registration));
-        self.watches.insert(id, (handle, progress));
+        self.add(Box::new(feed));
         Ok(Ok(id))
     }
 
@@ -213,7 +282,10 @@ impl Session {
 
     /// The response to a progress request, once every watch has sent all changes up to a common revision.
     fn progress(&self) -> Option<WatchResponse> {
-        let watches = self.watches.values().map(|(_, progress)| progress);
+        let watches = self.watches.values().map(|feed| match feed {
+            Feed::Live(feed) => Some(&feed.watch),
+            Feed::Behind(_) => None,
+        });
         let revision = self.etcd.kv.watched_revision(watches)?;
         Some(WatchResponse {
             header: self.etcd.header(revision),

@@ -1,7 +1,5 @@
 //! One watch of a stream.
 
-use std::time::Duration;
-
 use rkv_etcd_api::server::watch_create_request::FilterType;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchResponse};
 use rkv_kv_api::Refusal;
@@ -17,14 +15,16 @@ const FRAGMENT_BYTES: usize = 3 << 19;
 /// Turns the changes of a range into responses.
 pub(super) struct WatchFeed {
     etcd: Etcd,
-    watch: Watch,
-    id: i64,
+    pub(super) watch: Watch,
+    pub(super) id: i64,
     wants_puts: bool,
     wants_deletes: bool,
     wants_previous: bool,
     wants_progress: bool,
     wants_fragments: bool,
-    is_over: bool,
+    /// Whether the watch has sent no change since the last [`Self::tick`].
+    is_idle: bool,
+    owes_progress: bool,
 }
 
 impl WatchFeed {
@@ -47,37 +47,36 @@ impl WatchFeed {
             wants_previous: request.prev_kv,
             wants_progress: request.progress_notify,
             wants_fragments: request.fragment,
-            is_over: false,
+            is_idle: true,
+            owes_progress: false,
         }
     }
 
-    /// The next responses, at least one. `None` after the last one, which has `canceled` set.
-    pub(super) async fn next(&mut self) -> Option<Result<Vec<WatchResponse>, Status>> {
-        while !self.is_over {
-            let interval = self.progress_interval();
-            let responses = match self.etcd.kv.next_changes(&mut self.watch, interval).await {
-                Ok(revisions) if revisions.is_empty() => self.progress(),
-                Ok(revisions) => self.responses(&revisions),
-                Err(Error::RefusedRead(
-                    refusal @ (Refusal::Compacted | Refusal::RevisionTooLarge),
-                )) => {
-                    self.is_over = true;
-                    return Some(self.compacted(refusal).await);
-                }
-                Err(error) => {
-                    self.is_over = true;
-                    return Some(Err(error.into()));
-                }
-            };
-            if !responses.is_empty() {
-                return Some(Ok(responses));
+    /// The responses that are due, if any. `None` if the watch is behind, and needs [`Self::read_history`].
+    pub(super) fn take(&mut self) -> Result<Option<Vec<WatchResponse>>, Error> {
+        let owes_progress = std::mem::take(&mut self.owes_progress);
+        let revisions = self.etcd.kv.take_changes(&mut self.watch)?;
+        Ok(revisions.map(|revisions| match self.responses(&revisions) {
+            none if none.is_empty() && owes_progress => self.progress(),
+            responses => responses,
+        }))
+    }
+
+    /// The responses for the next page of the history. A response with `canceled` set ends the watch.
+    pub(super) async fn read_history(&mut self) -> Result<Vec<WatchResponse>, Status> {
+        match self.etcd.kv.read_history(&mut self.watch).await {
+            Ok(revisions) => Ok(self.responses(&revisions)),
+            Err(Error::RefusedRead(refusal @ (Refusal::Compacted | Refusal::RevisionTooLarge))) => {
+                self.compacted(refusal).await
             }
+            Err(error) => Err(error.into()),
         }
-        None
     }
 
-    fn progress_interval(&self) -> Duration {
-        self.etcd.shared.limits.watch_progress_interval
+    /// Ends an interval of progress notifications. As in etcd, a watch gets one only after an interval without changes.
+    pub(super) fn tick(&mut self) {
+        self.owes_progress = self.wants_progress && self.is_idle;
+        self.is_idle = true;
     }
 
     fn response(&self, revision: i64) -> WatchResponse {
@@ -91,16 +90,17 @@ impl WatchFeed {
     /// A progress notification, with the revision up to which all changes were sent. Empty if the watch starts at a
     /// later revision.
     fn progress(&self) -> Vec<WatchResponse> {
-        let progress = self.watch.progress();
-        let watches = self.wants_progress.then_some(&progress);
-        let revision = self.etcd.kv.watched_revision(watches.into_iter());
+        let revision = self
+            .etcd
+            .kv
+            .watched_revision([Some(&self.watch)].into_iter());
         let response = revision.map(|revision| self.response(revision));
         response.into_iter().collect()
     }
 
     /// Puts all changes into one response, or into fragments if the client accepts them. Empty if the filters exclude
     /// every change.
-    fn responses(&self, revisions: &Revisions) -> Vec<WatchResponse> {
+    fn responses(&mut self, revisions: &Revisions) -> Vec<WatchResponse> {
         let last = revisions.iter().last().map_or(0, |last| last.revision);
         let changes = revisions.iter().flat_map(|revision| &revision.events);
         let changes = changes.filter(|change| {
@@ -131,6 +131,7 @@ impl WatchFeed {
                 }
             }
         }
+        self.is_idle &= responses.is_empty();
         responses
     }
 

@@ -14,7 +14,7 @@ use rkv_types::failpoint;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
-use super::live::{Page, Progress, Received, Revisions, Subscriber};
+use super::live::{Page, Received, Revisions, Subscriber, Wakeup};
 use super::{Consistency, Error, Service};
 
 /// Reads the changes to a key range as they happen. A watch that is behind reads the history page by page.
@@ -24,7 +24,7 @@ pub(crate) struct Watch {
     request: Changes,
     /// Set once the watch has caught up.
     subscriber: Option<Subscriber>,
-    progress: Progress,
+    wakeup: Wakeup,
     /// The auth revision at which the caller was last allowed to read the range.
     auth_revision: u64,
     /// Kept between waits, because postponing a timer is much cheaper than registering one.
@@ -42,17 +42,12 @@ impl Watch {
     pub(crate) fn seek(&mut self, revision: i64) {
         let skipped = i64::from(failpoint::is_armed("watch-skips"));
         self.request.from_revision = revision + skipped;
-        self.follow(None);
+        self.subscriber = None;
     }
 
-    /// A handle through which other tasks can see whether this watch has caught up.
-    pub(crate) fn progress(&self) -> Progress {
-        self.progress.clone()
-    }
-
-    fn follow(&mut self, subscriber: Option<Subscriber>) {
-        self.progress.follow(subscriber.as_ref());
-        self.subscriber = subscriber;
+    /// Makes a new watch one of several that share a reader. That reader calls [`Service::take_changes`] when it is woken.
+    pub(crate) fn wake_through(&mut self, wakeup: Wakeup) {
+        self.wakeup = wakeup;
     }
 }
 
@@ -82,7 +77,7 @@ impl Service {
             range,
             request,
             subscriber: None,
-            progress: Progress::default(),
+            wakeup: Wakeup::default(),
             auth_revision,
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             _permit: self.listeners.admit()?,
@@ -105,37 +100,44 @@ impl Service {
         let deadline = Instant::now() + timeout;
         loop {
             let is_late = Instant::now() >= deadline;
-            let Some(subscriber) = &watch.subscriber else {
-                let revisions = self.read_history(watch).await?;
-                if revisions.is_empty() {
-                    continue;
+            match (self.take_changes(watch)?, &watch.subscriber) {
+                (Some(revisions), Some(subscriber)) if revisions.is_empty() && !is_late => {
+                    // After a timeout, one more iteration advances the watch to the current revision.
+                    watch.timer.as_mut().reset(deadline);
+                    tokio::select! {
+                        biased;
+                        () = subscriber.woken() => {}
+                        () = watch.timer.as_mut() => {}
+                    }
                 }
-                return Ok(revisions);
-            };
-            match subscriber.receive() {
-                Received::Behind(revision) => {
-                    watch.request.from_revision = revision;
-                    watch.follow(None);
-                }
-                Received::Changes {
-                    revisions,
-                    next_revision,
-                } => {
-                    watch.request.from_revision = next_revision;
-                    if revisions.is_empty() && !is_late {
-                        // After a timeout, one more iteration advances the watch to the current revision.
-                        watch.timer.as_mut().reset(deadline);
-                        tokio::select! {
-                            biased;
-                            () = subscriber.woken() => {}
-                            () = watch.timer.as_mut() => {}
-                        }
-                    } else {
-                        // The caller may have lost the right before these changes were made.
-                        self.check_again(watch)?;
+                (Some(revisions), _) => return Ok(revisions),
+                (None, _) => {
+                    let revisions = self.read_history(watch).await?;
+                    if !revisions.is_empty() {
                         return Ok(revisions);
                     }
                 }
+            }
+        }
+    }
+
+    /// Takes the next changes, if any, without waiting. `None` if the watch is behind, and needs [`Self::read_history`].
+    pub(crate) fn take_changes(&self, watch: &mut Watch) -> Result<Option<Revisions>, Error> {
+        match watch.subscriber.as_ref().map(Subscriber::receive) {
+            None => Ok(None),
+            Some(Received::Behind(revision)) => {
+                watch.request.from_revision = revision;
+                watch.subscriber = None;
+                Ok(None)
+            }
+            Some(Received::Changes {
+                revisions,
+                next_revision,
+            }) => {
+                watch.request.from_revision = next_revision;
+                // The caller may have lost the right before these changes were made.
+                self.check_again(watch)?;
+                Ok(Some(revisions))
             }
         }
     }
@@ -147,19 +149,19 @@ impl Service {
         Ok(())
     }
 
-    /// The revision up to which all these watches have returned every change. `None` if one of them is behind, or
-    /// if there are none.
+    /// The revision up to which all these watches have returned every change. `None` if one of them is behind or
+    /// absent, or if there are none.
     pub(crate) fn watched_revision<'a>(
         &self,
-        watches: impl Iterator<Item = &'a Progress>,
+        watches: impl Iterator<Item = Option<&'a Watch>>,
     ) -> Option<i64> {
-        let mut watches = watches.peekable();
+        let mut watches = watches.map(|watch| watch?.subscriber.as_ref()).peekable();
         watches.peek()?;
         self.live.common_revision(watches)
     }
 
     /// Reads the next changes from the history. If they are the last ones, subscribes the watch to live changes.
-    async fn read_history(&self, watch: &mut Watch) -> Result<Revisions, Error> {
+    pub(crate) async fn read_history(&self, watch: &mut Watch) -> Result<Revisions, Error> {
         let ask = |query| self.ask_encoded(query, Consistency::Stale);
         // Boxed to keep the future of the common path small.
         let changes = Box::pin(Page::read(&watch.request, ask)).await?;
@@ -172,8 +174,10 @@ impl Service {
         watch.request.from_revision = changes.next_revision;
         // Under constant writes, no read would ever be empty.
         if changes.next_revision > revision {
-            let subscriber = self.live.join(&watch.range, &watch.request, revision + 1);
-            watch.follow(subscriber);
+            let wakeup = watch.wakeup.clone();
+            watch.subscriber = self
+                .live
+                .join(&watch.range, &watch.request, revision + 1, wakeup);
         }
         Ok(changes.revisions.into())
     }

@@ -2,6 +2,7 @@
 
 mod encoded;
 mod recent;
+mod wakeups;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub(super) use encoded::Page;
 pub(crate) use encoded::{Revision, Revisions};
 pub(super) use recent::Received;
 use recent::{InboxId, Recent};
+pub(crate) use wakeups::{Wakeup, Wakeups};
 
 /// The maximum size of the changes in one read. A single revision may be larger.
 const READ_BYTES: u64 = 256 << 10;
@@ -38,35 +40,24 @@ struct Shared {
     joined: Notify,
 }
 
-/// Lets tasks other than a watch's reader see whether the watch has returned every change.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Progress(Arc<Mutex<Option<InboxId>>>);
-
-impl Progress {
-    /// Switches to the inbox of `subscriber`. `None` while the watch reads the history.
-    pub(super) fn follow(&self, subscriber: Option<&Subscriber>) {
-        *self.0.lock() = subscriber.map(|subscriber| subscriber.id);
-    }
-}
-
 /// A watch's subscription to new changes. Unsubscribes when dropped.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     shared: Arc<Shared>,
     id: InboxId,
-    woken: Arc<Notify>,
+    wakeup: Wakeup,
 }
 
 impl Subscriber {
-    /// Takes the next changes. More may remain unless the result is empty.
+    /// Takes the next changes. If more remain, the watch is woken again.
     pub(super) fn receive(&self) -> Received {
         let received = self.shared.recent.lock().receive(self.id);
         received.expect("an inbox lives as long as its subscriber")
     }
 
-    /// Completes when there is something to receive after an empty result, and sometimes earlier.
+    /// Completes when there is something to receive, and sometimes earlier. Only for a reader that has no other watch.
     pub(super) async fn woken(&self) {
-        self.woken.notified().await;
+        self.wakeup.reader.next().await;
     }
 }
 
@@ -94,6 +85,7 @@ impl LiveChanges {
         range: &KeyRange,
         request: &Changes,
         known_until: i64,
+        wakeup: Wakeup,
     ) -> Option<Subscriber> {
         let mut recent = self.0.recent.lock();
         if recent.is_idle() {
@@ -102,22 +94,21 @@ impl LiveChanges {
         } else if known_until < recent.next_revision {
             return None;
         }
-        let woken = Arc::new(Notify::new());
         Some(Subscriber {
             shared: Arc::clone(&self.0),
-            id: recent.join(range, request, Arc::clone(&woken)),
-            woken,
+            id: recent.join(range, request, wakeup.clone()),
+            wakeup,
         })
     }
 
     /// The revision up to which all these watches have returned every change. `None` if one of them is behind.
     pub(super) fn common_revision<'a>(
         &self,
-        watches: impl Iterator<Item = &'a Progress>,
+        mut watches: impl Iterator<Item = Option<&'a Subscriber>>,
     ) -> Option<i64> {
         let recent = self.0.recent.lock();
-        let mut inboxes = watches.map(|watch| *watch.0.lock());
-        let caught_up = inboxes.all(|id| id.is_some_and(|id| recent.is_caught_up(id)));
+        let caught_up =
+            watches.all(|watch| watch.is_some_and(|watch| recent.is_caught_up(watch.id)));
         caught_up.then_some(recent.next_revision - 1)
     }
 
@@ -166,10 +157,10 @@ impl LiveChanges {
             return true;
         };
         let has_more = recent.next_revision <= page.store_revision;
-        // A woken watch takes the lock at once.
+        // A woken reader takes the lock at once.
         drop(recent);
-        for watch in to_wake {
-            watch.notify_one();
+        for reader in to_wake {
+            reader.wake();
         }
         has_more
     }

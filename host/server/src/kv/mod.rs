@@ -45,7 +45,7 @@ pub(crate) use gather::Reservation;
 pub(crate) use keys::{Found, Known, Precondition};
 use leases::KeepAlives;
 use live::LiveChanges;
-pub(crate) use live::{Progress, Revision, Revisions};
+pub(crate) use live::{Revision, Revisions, Wakeup, Wakeups};
 use parts::Divisible;
 pub(crate) use previous::previous_page;
 pub(crate) use range::{Page, Range};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use rkv_kv_api::Changes;
 use rkv_raft::{KeyRange, RangeMap};
-use tokio::sync::Notify;
 
 use super::READ_BYTES;
 use super::encoded::{Page, Revision, Revisions};
+use super::wakeups::{Wakeup, Wakeups};
 
 /// The maximum memory of all queues together. Beyond that, the slowest watches fall back to reading the history.
 pub(super) const MAX_BYTES: usize = 16 << 20;
@@ -54,7 +54,7 @@ struct Inbox {
     from_revision: i64,
     wants_previous: bool,
     position: Position,
-    woken: Arc<Notify>,
+    wakeup: Wakeup,
 }
 
 /// The changes of one page that are in the range of a group. Never empty.
@@ -91,12 +91,12 @@ struct Group {
 }
 
 impl Group {
-    /// Queues a part, and adds the watches that had nothing to receive until now to `to_wake`.
-    fn push(&mut self, part: Part, to_wake: &mut Vec<Arc<Notify>>) {
+    /// Queues a part, and adds the readers that had nothing to receive until now to `to_wake`.
+    fn push(&mut self, part: Part, to_wake: &mut Vec<Arc<Wakeups>>) {
         for inbox in self.inboxes.values_mut() {
             if inbox.position == Position::CaughtUp && inbox.from_revision <= part.last {
                 inbox.position = Position::Queued(part.first.max(inbox.from_revision));
-                to_wake.push(Arc::clone(&inbox.woken));
+                to_wake.extend(inbox.wakeup.mark());
             }
         }
         self.queue.push_back(part);
@@ -172,12 +172,7 @@ impl Recent {
     }
 
     /// Adds a watch. `range` is the range of `request`.
-    pub(super) fn join(
-        &mut self,
-        range: &KeyRange,
-        request: &Changes,
-        woken: Arc<Notify>,
-    ) -> InboxId {
+    pub(super) fn join(&mut self, range: &KeyRange, request: &Changes, wakeup: Wakeup) -> InboxId {
         self.next_id += 1;
         let equal = (self.ranges.get(&request.key).copied())
             .find(|id| self.groups.get(id).is_some_and(|it| it.range == *range));
@@ -195,7 +190,7 @@ impl Recent {
             from_revision: request.from_revision,
             wants_previous: request.prev_kv,
             position: Position::CaughtUp,
-            woken,
+            wakeup,
         };
         group.inboxes.insert(id.inbox, inbox);
         self.wanting_previous += usize::from(request.prev_kv);
@@ -234,6 +229,7 @@ impl Recent {
                     bytes += part.bytes as u64;
                     if bytes > READ_BYTES && !revisions.parts.is_empty() {
                         inbox.position = Position::Queued(part.first);
+                        inbox.wakeup.wake();
                         next_revision = part.first;
                         break;
                     }
@@ -256,9 +252,9 @@ impl Recent {
         })
     }
 
-    /// Distributes the page that was read for `request`, and returns the watches to wake. Does nothing and returns
+    /// Distributes the page that was read for `request`, and returns the readers to wake. Does nothing and returns
     /// `None` if the request is outdated.
-    pub(super) fn hand_out(&mut self, request: &Changes, page: &Page) -> Option<Vec<Arc<Notify>>> {
+    pub(super) fn hand_out(&mut self, request: &Changes, page: &Page) -> Option<Vec<Arc<Wakeups>>> {
         let lacks_previous = !request.prev_kv && self.wanting_previous > 0;
         if lacks_previous || self.next_revision != request.from_revision {
             return None;
@@ -327,7 +323,7 @@ impl Recent {
             for inbox in group.inboxes.values_mut() {
                 if inbox.position == Position::CaughtUp {
                     inbox.position = Position::Behind(self.next_revision.max(inbox.from_revision));
-                    inbox.woken.notify_one();
+                    inbox.wakeup.wake();
                 }
             }
         }

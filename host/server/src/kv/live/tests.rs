@@ -60,7 +60,12 @@ fn request(prefix: &str, from_revision: i64) -> Changes {
 
 fn join(live: &LiveChanges, prefix: &str, from: i64, known_until: i64) -> Option<Subscriber> {
     let range = KeyRange::prefix(prefix);
-    live.join(&range, &request(prefix, from), known_until)
+    live.join(
+        &range,
+        &request(prefix, from),
+        known_until,
+        Wakeup::default(),
+    )
 }
 
 /// The revisions received, with the number of events in each, and the next revision. The error is the revision from
@@ -145,6 +150,32 @@ fn equal_watches_share_a_change_until_all_have_received_it() {
 }
 
 #[test]
+fn a_reader_is_woken_once_for_all_its_watches() {
+    let (live, reader) = (LiveChanges(Arc::default()), Arc::<Wakeups>::default());
+    let _watches = [(1, "a"), (2, "b"), (3, "a"), (4, "")].map(|(id, prefix)| {
+        let reader = Arc::clone(&reader);
+        live.join(
+            &KeyRange::prefix(prefix),
+            &request(prefix, 5),
+            5,
+            Wakeup { reader, id },
+        )
+    });
+    let changed = page(5, vec![vec![event("a", 0)]]);
+    let to_wake = live
+        .0
+        .recent
+        .lock()
+        .hand_out(&request("", 5), &changed)
+        .unwrap();
+    assert_eq!(to_wake.len(), 1);
+    to_wake[0].wake();
+    assert_eq!(reader.next().now_or_never(), Some([1, 3, 4].into()));
+    change(&live, 6, &["b"]);
+    assert_eq!(reader.next().now_or_never(), Some([2].into()));
+}
+
+#[test]
 fn a_watch_that_lacks_changes_cannot_join() {
     let live = LiveChanges(Arc::default());
     let first = join(&live, "", 5, 5).unwrap();
@@ -170,7 +201,9 @@ fn previous_values_are_read_while_a_watch_wants_them() {
         prev_kv: true,
         ..request("", 5)
     };
-    let wanting = live.join(&KeyRange::prefix(""), &with_previous, 5).unwrap();
+    let wanting = live
+        .join(&KeyRange::prefix(""), &with_previous, 5, Wakeup::default())
+        .unwrap();
     assert!(live.hand_out(&request("", 5), &page(5, vec![vec![event("a", 0)]])));
     assert_eq!(receive(&wanting), Ok((vec![], 5)));
     assert!(live.0.recent.lock().request().prev_kv);
@@ -181,17 +214,17 @@ fn previous_values_are_read_while_a_watch_wants_them() {
 #[test]
 fn a_backlog_arrives_in_bounded_pieces_and_holds_back_progress() {
     let live = LiveChanges(Arc::default());
-    let (watch, progress) = (join(&live, "", 5, 5).unwrap(), Progress::default());
-    let common = || live.common_revision([&progress].into_iter());
-    assert_eq!(common(), None);
-    progress.follow(Some(&watch));
+    let watch = join(&live, "", 5, 5).unwrap();
+    let common = || live.common_revision([Some(&watch)].into_iter());
+    assert_eq!(live.common_revision([Some(&watch), None].into_iter()), None);
     assert_eq!(common(), Some(4));
     for revision in 5..8 {
         let events = vec![event("a", READ_BYTES as usize / 3)];
         hand_out(&live, revision, vec![events]);
     }
+    assert!(is_woken(&watch));
     assert_eq!(receive(&watch), Ok((vec![(5, 1), (6, 1)], 7)));
-    assert_eq!(common(), None);
+    assert_eq!((common(), is_woken(&watch)), (None, true));
     assert_eq!(receive(&watch), Ok((vec![(7, 1)], 8)));
     assert_eq!(common(), Some(7));
 }
