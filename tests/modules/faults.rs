@@ -52,45 +52,6 @@ async fn a_command_or_a_query_that_traps_changes_nothing() {
     }
 }
 
-/// A module that has answered quickly is called on the thread of the request.
-#[tokio::test]
-#[ignore = "needs much time"]
-async fn traps_on_the_thread_of_a_request_do_not_affect_the_state() {
-    const SHORT_CALLS: usize = 100;
-    let (mut cluster, leader) = start(&[]).await;
-    let client = cluster.client(leader);
-    let mut count = 0;
-    for bad in ["panic", "spin", "recurse", "eat"] {
-        for _ in 0..SHORT_CALLS {
-            count += 1;
-            let answer = client.apply("add").await.expect(200);
-            assert_eq!(answer.text(), count.to_string());
-        }
-        let problem = client.apply(bad).await.problem(422);
-        assert_eq!(problem.code, "trapped", "{bad}");
-    }
-    for bad in ["panic", "spin", "recurse"] {
-        for target in ["/fsm/query", "/fsm/query?consistency=stale"] {
-            for _ in 0..SHORT_CALLS {
-                let answer = client.post(target, "get").await.expect(200);
-                assert_eq!(answer.text(), count.to_string());
-            }
-            client.post(target, bad).await.problem(422);
-        }
-    }
-    cluster.assert_equal_digests().await;
-    for id in cluster.ids() {
-        cluster
-            .node(id)
-            .wait_for_log("commands failed in place")
-            .await;
-    }
-    cluster
-        .node(leader)
-        .wait_for_log("queries failed in place")
-        .await;
-}
-
 #[tokio::test]
 #[ignore = "needs much time"]
 async fn a_trap_during_a_snapshot_does_not_stop_a_node() {

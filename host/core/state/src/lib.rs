@@ -18,7 +18,6 @@ mod rules;
 mod saved;
 mod spool;
 mod stored;
-mod streak;
 #[cfg(test)]
 mod testing;
 
@@ -228,8 +227,6 @@ pub struct Usage {
     pub wake_ms: Option<u64>,
     /// Fuel of all calls so far.
     pub fuel_burnt: u64,
-    /// Whether the next call is probably short enough for a thread that has other work.
-    pub is_fast: bool,
     /// How often the state was rebuilt after a fault.
     pub rebuilds: u64,
     /// The duration of the last command that had to be undone.

@@ -44,9 +44,7 @@ pub use probation::offer_compiler;
 pub use refusal::ModuleError;
 pub use settings::WASMTIME_VERSION;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
-pub use thread::{
-    THREAD_STACK_BYTES, has_guest_stack, mark_guest_stack, on_guest_stack, with_guest_stack,
-};
+pub use thread::{THREAD_STACK_BYTES, mark_guest_stack, on_guest_stack, with_guest_stack};
 pub use trace::{Range, Reads, Written};
 pub use trap::Fault;
 pub use values::{ApplyEntry, Context, Event, Outcome};

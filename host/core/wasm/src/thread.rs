@@ -25,11 +25,6 @@ pub fn mark_guest_stack() {
     HAS_GUEST_STACK.set(true);
 }
 
-/// Whether the calling thread was marked by [`mark_guest_stack`].
-pub fn has_guest_stack() -> bool {
-    HAS_GUEST_STACK.get()
-}
-
 /// Runs `work` on a new thread with enough stack, and waits for it.
 pub fn with_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<R> {
     thread::scope(|scope| {
@@ -48,7 +43,7 @@ pub fn with_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<
 
 /// Runs `work` on this thread if that has enough stack, or else on a new one.
 pub fn on_guest_stack<R: Send>(work: impl FnOnce() -> R + Send) -> io::Result<R> {
-    if has_guest_stack() {
+    if HAS_GUEST_STACK.get() {
         Ok(work())
     } else {
         with_guest_stack(work)

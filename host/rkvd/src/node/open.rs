@@ -75,7 +75,7 @@ pub(super) async fn open(
     log.set_purge_floor(snapshots.purge_floor())?;
     let history = rkv_raft::History::open(database.clone())?;
     check_files(config, stores.clone()).await?;
-    let machines = Machines::open(stores, Pace::Tasks)?;
+    let machines = Machines::open(stores, Pace::Threads)?;
 
     let tasks = Tasks::default();
     let network = Network::new(Arc::clone(&local), machines.clone(), history);

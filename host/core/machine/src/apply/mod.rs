@@ -167,11 +167,6 @@ impl Machine {
         self.state.as_deref().map(State::usage).unwrap_or_default()
     }
 
-    /// Whether the next call is probably short enough for a thread of the runtime.
-    pub(crate) fn is_fast(&self) -> bool {
-        self.usage().is_fast && self.crashes.suspects().is_empty()
-    }
-
     /// The map of a stored machine.
     pub(crate) fn map(&self) -> Option<&Map> {
         self.state.as_ref()?.map()

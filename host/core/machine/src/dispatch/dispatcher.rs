@@ -1,11 +1,10 @@
 //! The dispatcher: applies each entry to the cluster state, and queues the machine entries for the state machines.
 //!
-//! Each machine has its own queue and task, so that a slow machine delays no other. The dispatcher waits for a machine
+//! Each machine has its own queue and thread, so that a slow machine delays no other. The dispatcher waits for a machine
 //! when the machine's queue is full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, ModuleId, failpoint};
@@ -207,7 +206,7 @@ impl Machines {
 
     /// Compiles a module ahead of its activation.
     fn prepare(&self, module: ModuleId) {
-        if self.0.pace == Pace::Tasks {
+        if self.0.pace == Pace::Threads {
             self.0.catalog.stores.registry.prepare(module);
         }
     }
@@ -238,14 +237,11 @@ impl Machines {
         }
         for (name, since) in cluster.machines.iter() {
             if !dispatch.machines.contains_key(since) {
-                let added = start(catalog, *pace, neighbourhood, name.clone(), *since)?;
+                let added = start(catalog, neighbourhood, name.clone(), *since)?;
                 dispatch.machines.insert(*since, added);
             }
         }
-        let has_several = present.len() > 1;
-        neighbourhood
-            .has_several
-            .store(has_several, Ordering::Relaxed);
+
         let upto = cluster.applied.map_or(0, |id| id.index);
         if let Err(error) = catalog.stores.folders.retain(&present, upto) {
             tracing::warn!(%error, "cannot delete what a removed state machine has left");
@@ -269,9 +265,6 @@ impl Machines {
             machine.0.queue.pass(batch, upto);
             if is_full(machine) {
                 dispatch.full.insert(since);
-            }
-            if self.0.pace == Pace::Tasks {
-                machine.work_if_short();
             }
         }
         let dispatched = &self.0.neighbourhood.dispatched;

@@ -11,6 +11,7 @@ use rkv_map::{Budget, Maps};
 use rkv_storage::StorageError;
 use rkv_types::{LogIndex, MachineName, ModuleId, NodeId, Secret};
 use rkv_wire::{LogId, StoredMembership};
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, oneshot, watch};
 
 pub(crate) use dispatcher::command_of;
@@ -25,8 +26,8 @@ use crate::handle::{MachineHandle, Neighbourhood};
 /// Who drives the state machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// Each machine has its own task. Needs a multi-threaded tokio runtime.
-    Tasks,
+    /// Each machine has its own thread. Its clients run on the current tokio runtime.
+    Threads,
     /// The caller, with [`MachineHandle::work`] or [`Machines::settle`].
     ByHand,
 }
@@ -102,9 +103,13 @@ impl Machines {
     /// # Errors
     /// If the disk fails.
     pub fn open(stores: Stores, pace: Pace) -> Result<Self, StorageError> {
-        let (catalog, neighbourhood) = (SnapshotCatalog::new(stores), Arc::default());
+        let neighbourhood = Arc::new(Neighbourhood {
+            clients: (pace == Pace::Threads).then(Handle::current),
+            ..Neighbourhood::default()
+        });
+        let catalog = SnapshotCatalog::new(stores);
         catalog.retain_maps();
-        let main = start(&catalog, pace, &neighbourhood, MachineName::main(), MAIN)?;
+        let main = start(&catalog, &neighbourhood, MachineName::main(), MAIN)?;
         let dispatch = Dispatch {
             router: catalog.router(ClusterState::default()),
             machines: BTreeMap::from([(MAIN, main.clone())]),
@@ -310,7 +315,6 @@ impl Dispatch {
 /// Starts the machine `name`, which was added at the index `since`.
 fn start(
     catalog: &SnapshotCatalog,
-    pace: Pace,
     neighbourhood: &Arc<Neighbourhood>,
     name: MachineName,
     since: LogIndex,
@@ -321,9 +325,12 @@ fn start(
         catalog: catalog.for_machine(),
     };
     let machine = MachineHandle::new(context, Arc::clone(neighbourhood))?;
-    if pace == Pace::Tasks {
-        #[allow(clippy::disallowed_methods, reason = "it ends with the machine")]
-        tokio::spawn(machine.clone().serve());
+    if let Some(clients) = neighbourhood.clients.clone() {
+        machine.start_thread(clients).map_err(|error| {
+            StorageError::Refused(format!(
+                "cannot start the thread of a state machine: {error}"
+            ))
+        })?;
     }
     Ok(machine)
 }

@@ -36,6 +36,10 @@ impl Listeners {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     pub(super) fn wake_all(&self) {
         let listeners = self.0.lock();
         listeners.values().for_each(|woken| woken.notify_one());
@@ -99,6 +103,6 @@ mod tests {
         listeners.wake_all();
         assert_eq!(woken(), [true; 7]);
         drop(subscriptions);
-        assert!(listeners.0.lock().is_empty());
+        assert!(listeners.is_empty());
     }
 }

@@ -303,6 +303,10 @@ impl Events {
         self.0.listeners.subscribe(range)
     }
 
+    pub(crate) fn has_listeners(&self) -> bool {
+        !self.0.listeners.is_empty()
+    }
+
     /// Returns a reader for the events in `range` after the id `after`. Without an id, reads only new events.
     ///
     /// # Errors

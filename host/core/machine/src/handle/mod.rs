@@ -7,11 +7,12 @@ mod published;
 mod pulse;
 mod queue;
 mod status;
+mod thread;
 mod view;
 mod work;
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ pub(crate) use queue::Batch;
 use queue::Queue;
 pub use queue::Responder;
 pub use status::{MachineStatus, MapStatus};
+use thread::Runtimes;
 pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
@@ -56,6 +58,8 @@ pub(crate) struct Inner {
     /// `None` during a call, after a call that panicked, and once the machine has stopped.
     machine: Mutex<Option<Box<Machine>>>,
     pulse: Pulse,
+    /// Empty if the machine has no thread.
+    runtimes: OnceLock<Runtimes>,
     neighbourhood: Arc<Neighbourhood>,
 }
 
@@ -80,6 +84,7 @@ impl MachineHandle {
             queue: Queue::new(&neighbourhood.dispatched),
             published: Published::default(),
             pulse: Pulse::default(),
+            runtimes: OnceLock::new(),
             neighbourhood,
         })))
     }
@@ -120,21 +125,31 @@ impl MachineHandle {
     }
 
     /// Runs one caller's queries on the current state. The queries see the time of the last command plus `ahead_ms`.
-    pub async fn query(&self, caller: Option<&str>, queries: Vec<Bytes>, ahead_ms: u64) -> Answers {
-        let queries: Vec<&[u8]> = queries.iter().map(|query| &query[..]).collect();
-        let ask = |machine: &mut Machine| machine.query(caller, &queries, ahead_ms);
-        self.run_queries(queries.len(), ask).await
+    pub async fn query(
+        &self,
+        caller: Option<Arc<str>>,
+        queries: Vec<Bytes>,
+        ahead_ms: u64,
+    ) -> Answers {
+        let count = queries.len();
+        let ask = move |machine: &mut Machine| {
+            let queries: Vec<&[u8]> = queries.iter().map(|query| &query[..]).collect();
+            machine.query(caller.as_deref(), &queries, ahead_ms)
+        };
+        self.run_queries(count, ask).await
     }
 
     /// Like [`Self::query`], but only the first queries get an answer if all of them would take too long or too much memory.
     pub async fn query_batch(
         &self,
-        caller: Option<&str>,
-        queries: &[Bytes],
+        caller: Option<Arc<str>>,
+        queries: Vec<Bytes>,
         ahead_ms: u64,
     ) -> Answers {
-        let ask = |machine: &mut Machine| machine.query_batch(caller, queries, ahead_ms);
-        self.run_queries(queries.len(), ask).await
+        let count = queries.len();
+        let ask =
+            move |machine: &mut Machine| machine.query_batch(caller.as_deref(), &queries, ahead_ms);
+        self.run_queries(count, ask).await
     }
 
     /// The work of this machine so far.
@@ -293,6 +308,11 @@ impl MachineHandle {
     /// The events that commands emitted.
     pub fn events(&self) -> &Events {
         &self.0.published.events
+    }
+
+    /// Whether a watch, a stream of events or a live query on this node waits for changes.
+    pub fn has_listeners(&self) -> bool {
+        self.events().has_listeners() || self.live_totals().queries > 0
     }
 
     /// Measurements of calls and snapshots.

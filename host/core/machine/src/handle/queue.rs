@@ -51,11 +51,6 @@ impl Batch {
         self.entries.push(entry);
         self.responders.push(responder);
     }
-
-    /// Whether all entries are commands.
-    pub(crate) fn has_only_commands(&self) -> bool {
-        self.entries.iter().all(|entry| entry.command().is_some())
-    }
 }
 
 pub(crate) enum Work {
@@ -130,7 +125,7 @@ impl Waiting {
 /// The work queue of a state machine. Only the owner of the machine's lock takes work from it.
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
-    /// Wakes the task of the machine.
+    /// Wakes the thread of the machine.
     pub(crate) more: Notify,
     /// Notified when work was done. See also [`Dispatched::skipped`].
     pub(crate) progress: Notify,
@@ -164,6 +159,8 @@ impl Queue {
         let mut waiting = self.waiting.lock();
         waiting.bytes += batch.bytes;
         waiting.add(Work::Apply(batch), upto);
+        drop(waiting);
+        self.more.notify_one();
     }
 
     /// Replaces all queued work with the installation of a snapshot, in which the machine `is_stored` or not.
@@ -225,13 +222,6 @@ impl Queue {
     /// The index up to which the machine is known to have done all its work.
     pub(crate) fn done(&self) -> Option<LogIndex> {
         self.waiting.lock().done()
-    }
-
-    /// Whether the queue has exactly one batch, and that batch has only commands.
-    pub(crate) fn has_only_commands(&self) -> bool {
-        let waiting = self.waiting.lock();
-        let first = waiting.work.front().filter(|_| waiting.work.len() == 1);
-        matches!(first, Some((Work::Apply(batch), _)) if batch.has_only_commands())
     }
 
     /// Takes the next work, and merges as many batches as fit into one call. The caller must call [`Self::finish`]

@@ -1,35 +1,28 @@
-//! Runs calls into a state machine, and decides on which thread they run.
+//! Runs calls into a state machine.
 //!
-//! Callers take turns through an async lock. A call runs on its caller's thread, because waking another thread takes
-//! longer than most commands. Before a call that may be slow, the caller's other tasks are handed to another thread of
-//! the runtime. Any task may run the work in the queue, but usually the machine's own task does.
+//! Callers take turns through an async lock. Entries and queries take their turns on the machine's [thread](super::thread).
+//! The rare other calls run on their caller's thread, whose other tasks move to another thread meanwhile.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use rkv_map::blocking;
 use rkv_types::{LogIndex, failpoint};
-use rkv_wasm::has_guest_stack;
 use rkv_wire::{LogId, Reply};
+use tokio::runtime::Handle;
 use tokio::sync::{MutexGuard, watch};
-use tokio::task::block_in_place;
 
 use super::queue::{Batch, Dispatched, Responder, Work};
 use super::{MachineHandle, counters};
 use crate::apply::{Answers, Machine, QueryError};
 use crate::error::{MachineError, with_module_stack};
 
-/// More queries never run directly on a thread of the runtime.
-const MAX_SHORT_QUERIES: usize = 32;
-
 /// State that all machines of a node share.
 #[derive(Debug, Default)]
 pub(crate) struct Neighbourhood {
-    /// Whether there are several machines. If so, no call may block a worker thread of the runtime, because an endless
-    /// command would delay the other machines.
-    pub(crate) has_several: AtomicBool,
+    /// The runtime of the node's clients. `None` if the machines have no threads.
+    pub(crate) clients: Option<Handle>,
     pub(crate) dispatched: Arc<Dispatched>,
     /// Why a machine cannot continue, so that the node must stop.
     pub(crate) failure: watch::Sender<Option<String>>,
@@ -41,45 +34,14 @@ type Slot<'a> = MutexGuard<'a, Option<Box<Machine>>>;
 type Replies = Vec<(Responder, Reply)>;
 
 impl MachineHandle {
-    /// Runs queued work and live queries until the machine has stopped.
-    pub(crate) async fn serve(self) {
-        let queued = async {
-            loop {
-                while self.work().await {}
-                if !self.is_alive() {
-                    return;
-                }
-                self.0.queue.more.notified().await;
-            }
-        };
-        futures::future::select(pin!(queued), pin!(self.rerun_live_queries())).await;
-        self.0.published.live.close();
-        self.0.published.has_ended.send_replace(true);
-    }
-
-    /// Does the next work in the queue. Returns whether there was any.
-    pub async fn work(&self) -> bool {
-        let slot = self.0.machine.lock().await;
-        self.work_with(slot)
-    }
-
     /// Does the work in the queue up to the entry at `index`.
     pub(crate) async fn work_until(&self, index: Option<LogIndex>) {
         while self.applied() < index && self.work().await {}
     }
 
-    /// Applies the batch that was just queued on this thread, if it is the only work and is expected to be fast.
-    /// Otherwise wakes the machine's task.
-    pub(crate) fn work_if_short(&self) {
-        match self.0.machine.try_lock() {
-            Ok(slot) if self.0.queue.has_only_commands() && self.is_fast(&slot) => {
-                self.work_with(slot);
-            }
-            _ => self.0.queue.more.notify_one(),
-        }
-    }
-
-    fn work_with(&self, mut slot: Slot<'_>) -> bool {
+    /// Does the next work in the queue. Returns whether there was any.
+    pub async fn work(&self) -> bool {
+        let mut slot = self.0.machine.lock().await;
         let queue = &self.0.queue;
         if slot.is_none() {
             queue.abandon();
@@ -94,14 +56,17 @@ impl MachineHandle {
             queue.finish(upto);
             return true;
         }
-        let is_short = matches!(&work, Work::Apply(batch) if batch.has_only_commands());
         let perform = |machine: &mut Machine| self.perform(machine, work, upto);
-        match self.run(&mut slot, is_short.then_some("commands"), perform) {
+        match self.run(&mut slot, perform) {
             Ok(replies) => {
                 queue.finish(upto);
                 drop(slot);
-                for (responder, reply) in replies {
-                    responder(reply);
+                if !replies.is_empty() {
+                    self.among_clients(|| {
+                        for (responder, reply) in replies {
+                            responder(reply);
+                        }
+                    });
                 }
             }
             Err(error) => {
@@ -200,21 +165,24 @@ impl MachineHandle {
     pub(super) async fn run_queries(
         &self,
         count: usize,
-        ask: impl FnOnce(&mut Machine) -> Answers + Send,
+        ask: impl FnOnce(&mut Machine) -> Answers + Send + 'static,
     ) -> Answers {
         if let Some(quarantine) = self.quarantine() {
             return Err(QueryError::Quarantined(quarantine.reason));
         }
-        let mut slot = self.0.machine.lock().await;
-        let short = (count <= MAX_SHORT_QUERIES).then_some("queries");
-        let answers = self.run(&mut slot, short, |machine| {
-            let (started, published) = (Instant::now(), &self.0.published);
-            let answers = ask(machine);
-            published.metrics.answered(started);
-            let answered = answers.as_ref().map_or(count, Vec::len);
-            counters::add(&published.counters.queries, answered);
-            Ok(answers)
+        let handle = self.clone();
+        let answers = self.on_own_thread(async move {
+            let answer = |machine: &mut Machine| {
+                let (started, published) = (Instant::now(), &handle.0.published);
+                let answers = ask(machine);
+                published.metrics.answered(started);
+                let answered = answers.as_ref().map_or(count, Vec::len);
+                counters::add(&published.counters.queries, answered);
+                Ok(answers)
+            };
+            handle.call(answer).await
         });
+        let answers = answers.await;
         answers.map_err(|error| QueryError::Stopped(error.to_string()))?
     }
 
@@ -223,43 +191,25 @@ impl MachineHandle {
         &self,
         call: impl FnOnce(&mut Machine) -> Result<R, MachineError> + Send,
     ) -> Result<R, MachineError> {
-        self.run(&mut self.0.machine.lock().await, None, call)
+        self.run(&mut self.0.machine.lock().await, call)
     }
 
-    /// Whether a short call can run on this thread without handing over its tasks.
-    fn is_fast(&self, slot: &Slot<'_>) -> bool {
-        !self.0.neighbourhood.has_several.load(Ordering::Relaxed)
-            && has_guest_stack()
-            && slot.as_ref().is_some_and(|machine| machine.is_fast())
-    }
-
-    /// Makes a call, and publishes its changes. `short` is the name, for warnings, of a call that may run directly on
-    /// this thread if the module is fast.
+    /// Makes a call, and publishes its changes.
     fn run<R: Send>(
         &self,
         slot: &mut Slot<'_>,
-        short: Option<&str>,
         call: impl FnOnce(&mut Machine) -> Result<R, MachineError> + Send,
     ) -> Result<R, MachineError> {
-        let short = short.filter(|_| self.is_fast(slot));
         let mut machine = slot.take().ok_or(MachineError::Ended)?;
-        let rebuilds = || self.0.published.views.borrow().usage.rebuilds;
-        let before = short.map(|_| rebuilds());
         // After a panic the machine may be inconsistent. It is dropped, and the slot stays empty.
         let run =
             || catch_unwind(AssertUnwindSafe(|| call(&mut machine))).or(Err(MachineError::Ended));
         self.0.pulse.beat();
-        let result = match short {
-            Some(_) => run(),
-            None => block_in_place(|| with_module_stack(run)),
-        };
+        let result = blocking(|| with_module_stack(run));
         self.0.pulse.beat();
         let result = result.inspect_err(|error| self.fail(error))?;
         self.0.published.publish(&mut machine);
         **slot = Some(machine);
-        if let Some(what) = short.filter(|_| before != Some(rebuilds())) {
-            tracing::warn!("{what} failed in place, on a thread of the runtime");
-        }
         result
     }
 }

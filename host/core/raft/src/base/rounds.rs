@@ -54,7 +54,7 @@ impl Pace {
 }
 
 /// Passes batches of requests to `round`, until the queue is closed. A round starts as soon as no other round is running, or
-/// when `pace` allows. Each round is a task, because a round may block its thread in a module.
+/// when `pace` allows. Each round is a task.
 pub async fn serve_in_rounds<T, F>(
     tasks: Tasks,
     mut queue: mpsc::Receiver<T>,

@@ -104,6 +104,7 @@ impl Reads {
     ) -> Result<Vec<Result<Bytes, ReadError>>, ReadError> {
         let _turn = self.batch_turn.lock().await;
         let ahead_ms = ahead_ms(&self.handle.view());
+        let (caller, queries) = (caller.map(Arc::from), queries.to_vec());
         let answers = self.handle.query_batch(caller, queries, ahead_ms).await?;
         let converted = |answer: Result<_, QueryError>| answer.map_err(ReadError::from);
         Ok(answers.into_iter().map(converted).collect())
@@ -161,10 +162,7 @@ impl Reader {
                 Ok(()) => {
                     let _turn = self.turn.lock().await;
                     let ahead_ms = ahead_ms(&self.handle.view());
-                    let answers = self
-                        .handle
-                        .query(caller.as_deref(), queries, ahead_ms)
-                        .await;
+                    let answers = self.handle.query(caller, queries, ahead_ms).await;
                     answers.map_err(ReadError::from)
                 }
                 Err(error) => Err(error.clone()),

@@ -27,21 +27,16 @@ use frozen::FrozenMemory;
 use past::Past;
 pub use room::fuel_with_slack;
 
-use crate::streak::Streak;
 use crate::{
     Calls, Command, Failed, Frozen, Opening, Outcome, Refusal, Response, Rules, Saved, Setup,
     State, StateError, Usage,
 };
-
-/// Fuel of a short call, which takes about a millisecond.
-const SHORT_FUEL: u64 = 1_000_000;
 
 /// A module that keeps its state in its heap.
 #[derive(Debug)]
 pub struct Memory {
     shared: Arc<Shared>,
     usage: Usage,
-    fuel: Streak,
     /// How many of the next commands are applied one at a time, because their run has faulted.
     singly: usize,
     calls: Arc<Calls>,
@@ -94,7 +89,6 @@ impl Memory {
                 writes_apart: AtomicBool::default(),
                 setup,
             }),
-            fuel: Streak::default(),
             singly: 0,
             calls: Arc::default(),
         })
@@ -118,9 +112,7 @@ impl Memory {
         }
         let before = instance.fuel_burnt();
         let result = call(&mut instance);
-        let fuel = instance.fuel_burnt() - before;
-        self.fuel.record(fuel <= SHORT_FUEL);
-        self.usage.fuel_burnt += fuel;
+        self.usage.fuel_burnt += instance.fuel_burnt() - before;
         self.usage.memory_bytes = instance.memory_bytes();
         self.usage.wake_ms = instance.wake_ms();
         Ok(result)
@@ -159,7 +151,6 @@ impl Memory {
     fn replace(&mut self, instance: &mut Instance, new: Instance) {
         *instance = new;
         instance.allow(room::live(&self.shared.setup.limits));
-        self.fuel = Streak::default();
         self.usage.fuel_burnt += instance.fuel_burnt();
         self.usage.rebuilds += 1;
     }
@@ -245,10 +236,7 @@ impl State for Memory {
 
     fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError> {
         let shared = Arc::clone(&self.shared);
-        // Freezing is a long call that says nothing about the next commands, so keep it out of the streak.
-        let fuel = std::mem::take(&mut self.fuel);
         let frozen = self.with_instance(|instance| FrozenMemory::begin(&shared, instance))?;
-        self.fuel = fuel;
         self.recover()?;
         Ok(Box::new(frozen))
     }
@@ -271,12 +259,7 @@ impl State for Memory {
     }
 
     fn usage(&self) -> Usage {
-        // The instance is locked while it writes a chunk of a snapshot.
-        let is_ready = |instance: parking_lot::MutexGuard<'_, Instance>| !is_lost(&instance);
-        Usage {
-            is_fast: self.fuel.is_fast() && self.shared.instance.try_lock().is_some_and(is_ready),
-            ..self.usage
-        }
+        self.usage
     }
 }
 

@@ -32,7 +32,6 @@ pub use takeover::Switch;
 pub(crate) use transfer::for_memory;
 pub use transfer::read_portable;
 
-use crate::streak::Streak;
 use crate::{
     Command, DiskPressure, Failed, Frozen, MapUsage, Outcome, Response, Rules, Saved, Setup, State,
     StateError, Usage,
@@ -54,9 +53,6 @@ pub const ROLLBACK_MS: u64 = 24 * 60 * 60 * 1_000;
 /// The old values that a command may add to protected rollback states on a full disk, in bytes. Enough to renew a lease.
 const MIN_KEPT_ROOM: u64 = 64 << 10;
 
-/// The longest call that counts as short. Calls may wait for the disk, so fuel does not show whether they are short.
-const SHORT_CALL: Duration = Duration::from_millis(2);
-
 /// A module that keeps its state in a map of the host.
 #[derive(Debug)]
 pub struct Stored {
@@ -72,7 +68,6 @@ pub struct Stored {
     /// The fuel of all calls so far.
     fuel_burnt: u64,
     recovery: Duration,
-    streak: Streak,
     calls: Arc<Calls>,
     recording: Recording,
     timer_trap: Option<TrapKind>,
@@ -92,7 +87,6 @@ impl Stored {
             fuel: 0,
             fuel_burnt: 0,
             recovery: Duration::ZERO,
-            streak: Streak::default(),
             calls: Arc::default(),
             recording: Recording::default(),
             timer_trap: None,
@@ -371,9 +365,7 @@ impl State for Stored {
                 break;
             }
         }
-        let elapsed = started.elapsed();
-        self.access().map.add_apply_time(elapsed);
-        self.streak.record(elapsed <= SHORT_CALL);
+        self.access().map.add_apply_time(started.elapsed());
         Ok(outcomes)
     }
 
@@ -384,7 +376,6 @@ impl State for Stored {
         queries: &[&[u8]],
     ) -> Result<Vec<Response>, StateError> {
         self.check()?;
-        let started = Instant::now();
         let answers = queries.iter().map(|query| {
             self.recorded(Some(Kind::Query), now, caller, query, |this| {
                 let (answer, fuel) = this.ask(now, caller, query);
@@ -392,9 +383,7 @@ impl State for Stored {
                 answer
             })
         });
-        let answers = answers.collect();
-        self.streak.record(started.elapsed() <= SHORT_CALL);
-        answers
+        answers.collect()
     }
 
     fn freeze(&mut self) -> Result<Box<dyn Frozen>, StateError> {
@@ -415,7 +404,6 @@ impl State for Stored {
             memory_bytes: instances.map(StoredInstance::memory_bytes).sum(),
             wake_ms: stats.wake_ms,
             fuel_burnt: self.fuel_burnt,
-            is_fast: self.streak.is_fast() && map.file().is_none_or(|file| !file.is_behind()),
             rebuilds: 0,
             recovery: self.recovery,
             map: Some(MapUsage {
