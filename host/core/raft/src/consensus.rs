@@ -9,6 +9,7 @@ use crate::members::{Elections, LeadershipTransfer, Members};
 use crate::node::{CatchUp, NodeParts, RaftNode, ReadError, follow_absences};
 use parking_lot::Mutex;
 use rkv_auth::Auth;
+use rkv_machine::MachineHandle;
 use rkv_types::MachineName;
 
 /// Everything that the rest of a node does with Raft and its state machine.
@@ -79,6 +80,15 @@ impl Consensus {
     /// acknowledged before this call.
     pub async fn catch_up(&self) -> Result<(), ReadError> {
         self.catch_up.wait().await
+    }
+
+    /// Whether a client of this node probably waits for the next commit: one that reads, listens, or has written through this
+    /// node and may read next.
+    pub(crate) fn waits_for_commits(&self) -> bool {
+        let cluster = self.node.cluster();
+        self.node.has_read_lately()
+            || self.shared.forward_pool.is_in_use()
+            || cluster.machines.values().any(MachineHandle::has_listeners)
     }
 
     /// The state machine with this name, if there is one.

@@ -138,6 +138,7 @@ pub struct RaftNode {
     max_in_flight: usize,
     in_flight: Semaphore,
     last_leader_contact: Mutex<Instant>,
+    last_read: Mutex<Option<Instant>>,
     /// Locked while the members, the leader or the log version are changed: openraft takes one
     /// change at a time.
     changes: tokio::sync::Mutex<()>,
@@ -177,6 +178,7 @@ impl RaftNode {
             max_in_flight: limit,
             in_flight: Semaphore::new(limit),
             last_leader_contact: Mutex::new(Instant::now()),
+            last_read: Mutex::default(),
             changes: tokio::sync::Mutex::default(),
             snapshot_turn: tokio::sync::Mutex::default(),
         }

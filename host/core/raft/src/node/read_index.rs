@@ -31,7 +31,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
@@ -52,6 +52,9 @@ const VOTE_CHECK_TIME: Duration = Duration::from_millis(20);
 
 /// The round trips of a vote check on a new connection: TCP, TLS, the handshake and the request.
 const VOTE_CHECK_ROUND_TRIPS: u32 = 4;
+
+/// How long after a read a node expects another one.
+const READER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why a query was not answered. Queries change nothing and can always be repeated.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -136,6 +139,7 @@ impl RaftNode {
         if let Some(removal) = self.removal() {
             return Err(ReadError::Removed(removal));
         }
+        *self.last_read.lock() = Some(Instant::now());
         let index = async {
             while let Some(leader) = self.lane_to_leader() {
                 tokio::select! {
@@ -156,6 +160,12 @@ impl RaftNode {
         };
         let index = tokio::time::timeout(self.request_timeout, index).await;
         index.unwrap_or(Err(ReadError::Deadline(self.request_timeout)))
+    }
+
+    /// Whether this node has needed a read index within [`READER_PAUSE`].
+    pub(crate) fn has_read_lately(&self) -> bool {
+        let last_read = *self.last_read.lock();
+        last_read.is_some_and(|time| time.elapsed() < READER_PAUSE)
     }
 
     /// Gets a read index, and waits until `applied` has reached it. Each step may take the request timeout.

@@ -8,8 +8,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::Stream;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Timeout};
 use openraft::network::RPCTypes;
 use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError, StreamAppendResult};
@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::dial::keys;
 use super::frame::{Connection, invalid_data, receive, send};
 use super::message::{Append, AppendResponse, Envelope};
+use super::notices::Outgoing;
 use super::witness::Witness;
 use crate::base::SetBack;
 use rkv_types::{NodeId, failpoint};
@@ -73,7 +74,7 @@ where
         number: connection.next_session,
         first_id: connection.next_id,
         inflight: VecDeque::new(),
-        input: Some(input),
+        outgoing: Outgoing::new(input),
         local,
         target,
     };
@@ -109,8 +110,7 @@ struct Session<S> {
     /// Answers to earlier ids belong to an earlier session.
     first_id: u64,
     inflight: VecDeque<InFlight>,
-    /// `None` once openraft has no more requests for this session.
-    input: Option<S>,
+    outgoing: Outgoing<S>,
     local: NodeId,
     target: Arc<Witness>,
 }
@@ -132,10 +132,10 @@ where
         };
         let mut deadline = Instant::now() + patience;
         loop {
-            if self.input.is_none() && self.inflight.is_empty() {
+            if self.outgoing.has_ended() && self.inflight.is_empty() {
                 return Ok(None);
             }
-            let may_send = self.inflight.len() < MAX_INFLIGHT;
+            let may_send = self.inflight.len() < MAX_INFLIGHT && !self.outgoing.has_ended();
             tokio::select! {
                 biased;
                 answer = receive(&mut lane.connection), if !self.inflight.is_empty() => {
@@ -145,18 +145,14 @@ where
                     }
                     deadline = Instant::now() + patience;
                 }
-                request = next_of(&mut self.input), if may_send && self.input.is_some() => {
-                    match request {
-                        None => self.input = None,
-                        Some(request) => {
-                            if self.inflight.is_empty() {
-                                deadline = Instant::now() + patience;
-                            }
-                            // openraft never cancels a session, so a follower that stops reading must not block one.
-                            let sent = timeout(PROGRESS_DEADLINE, self.send(lane, request)).await;
-                            sent.map_err(|_| self.timed_out())?.map_err(|error| network(&error))?;
-                        }
+                                request = self.outgoing.next(), if may_send => {
+                    let Some(request) = request else { continue };
+                    if self.inflight.is_empty() {
+                        deadline = Instant::now() + patience;
                     }
+                    // openraft never cancels a session, so a follower that stops reading must not block one.
+                    let sent = timeout(PROGRESS_DEADLINE, self.send(lane, request)).await;
+                    sent.map_err(|_| self.timed_out())?.map_err(|error| network(&error))?;
                 }
                 () = tokio::time::sleep_until(deadline), if !self.inflight.is_empty() => {
                     let sent = self.inflight.pop_front().filter(|_| is_unsafe);
@@ -207,10 +203,11 @@ where
             let error = invalid_data(format!("answer {} out of order", answer.id));
             return Err(network(&error));
         };
-        if let Ok(Ok(Some(matching))) = &answer.message.0 {
+        self.outgoing.can_wait = answer.message.can_wait;
+        if let Ok(Ok(Some(matching))) = &answer.message.result {
             self.target.note_acknowledged(term, matching.index);
         }
-        match answer.message.0 {
+        match answer.message.result {
             // openraft must not see this: it assumes that a follower keeps what it has acknowledged.
             Ok(Err(StreamAppendError::Conflict(id)))
                 if self.target.has_acknowledged(term, id.index) =>
@@ -224,38 +221,19 @@ where
     }
 }
 
-async fn next_of<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
-    match input {
-        Some(input) => input.next().await,
-        None => None,
-    }
-}
-
 fn network(error: &io::Error) -> RPCError<TypeConfig> {
     NetworkError::new(error).into()
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::entry::RaftEntry;
+    use futures::StreamExt;
 
     use super::*;
-    use crate::peers::testing::connections;
-    use rkv_wire::{Entry, Vote};
+    use crate::peers::testing::{append_request as request, connections};
 
     fn id(index: u64) -> LogId {
         LogId::new_term_index(1, index)
-    }
-
-    fn request(prev: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
-        AppendEntriesRequest {
-            vote: Vote::new_committed(1, 1),
-            prev_log_id: Some(id(prev)),
-            entries: (prev + 1..=last)
-                .map(|index| Entry::new_blank(id(index)))
-                .collect(),
-            leader_commit: None,
-        }
     }
 
     async fn connected() -> (AppendConnection, Connection) {
@@ -264,7 +242,14 @@ mod tests {
     }
 
     async fn answer(follower: &mut Connection, id: u64, matching: u64) {
-        let message = AppendResponse(Ok(Ok(Some(self::id(matching)))));
+        respond(follower, id, Ok(Some(self::id(matching)))).await;
+    }
+
+    async fn respond(follower: &mut Connection, id: u64, result: StreamAppendResult<TypeConfig>) {
+        let message = AppendResponse {
+            result: Ok(result),
+            can_wait: false,
+        };
         send(follower, &Envelope { id, message }).await.unwrap();
     }
 
@@ -327,9 +312,7 @@ mod tests {
                     follower.next().await.unwrap().unwrap();
                 }
                 answer(&mut follower, 0, 10).await;
-                let message = AppendResponse(Ok(Err(StreamAppendError::Conflict(id(prev)))));
-                let conflict = Envelope { id: 1, message };
-                send(&mut follower, &conflict).await.unwrap();
+                respond(&mut follower, 1, Err(StreamAppendError::Conflict(id(prev)))).await;
             };
             let (mut slot, witness) = (None, Arc::new(Witness::new(2)));
             let answers = stream(&mut slot, leader, input, 1, Arc::clone(&witness));

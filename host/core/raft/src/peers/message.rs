@@ -168,9 +168,14 @@ pub(crate) struct Append {
     pub(crate) request: AppendEntriesRequest<TypeConfig>,
 }
 
-/// The answer to one [`Append`], or why there is none.
+/// The answer to one [`Append`].
 #[derive(Debug)]
-pub(crate) struct AppendResponse(pub(crate) Result<StreamAppendResult<TypeConfig>, String>);
+pub(crate) struct AppendResponse {
+    /// openraft's result, or why there is none.
+    pub(crate) result: Result<StreamAppendResult<TypeConfig>, String>,
+    /// Whether the leader may [hold back](super::notices) the next commit notice.
+    pub(crate) can_wait: bool,
+}
 
 /// Offers one snapshot file. Equal ids mean equal bytes, so an interrupted transfer can be resumed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,6 +16,7 @@ pub(crate) mod handshake;
 mod history;
 pub(crate) mod inquiry;
 pub(crate) mod message;
+mod notices;
 mod peer;
 mod probe;
 mod round_trips;

@@ -3,9 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
+use openraft::entry::RaftEntry;
+use openraft::raft::AppendEntriesRequest;
 use rkv_net::stream::NetStream;
 use rkv_storage::{Database, Identity, Origin};
 use rkv_types::{ClusterId, InstanceId, NodeInfo};
+use rkv_wire::{Entry, LogId, TypeConfig, Vote};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::dial::Target;
@@ -69,4 +72,15 @@ pub(crate) fn plain(stream: TcpStream) -> Connection {
 pub(crate) async fn connections() -> (Connection, Connection) {
     let (dialled, accepted) = sockets().await;
     (plain(dialled), plain(accepted))
+}
+
+/// An append of blank entries after the index `prev`, up to `last`.
+pub(crate) fn append_request(prev: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
+    let id = |index| LogId::new_term_index(1, index);
+    AppendEntriesRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: Some(id(prev)),
+        entries: (prev + 1..=last).map(id).map(Entry::new_blank).collect(),
+        leader_commit: None,
+    }
 }

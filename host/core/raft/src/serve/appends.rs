@@ -11,7 +11,7 @@ use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::Mutex;
 
-use crate::node::RaftNode;
+use crate::consensus::Consensus;
 use crate::peers::frame::{Connection, decode_message};
 use crate::peers::message::{Append, AppendResponse, Envelope};
 use rkv_wire::{TypeConfig, Wire};
@@ -56,7 +56,8 @@ impl Requests {
 }
 
 /// Passes requests to openraft as they arrive, one session after the other, and answers in their order.
-pub(super) async fn serve_appends(connection: Connection, node: &Arc<RaftNode>) -> io::Result<()> {
+pub(super) async fn serve_appends(connection: Connection, consensus: &Consensus) -> io::Result<()> {
+    let node = &consensus.node;
     let (mut answers, frames) = connection.split();
     let requests = Arc::new(tokio::sync::Mutex::new(Requests {
         frames,
@@ -73,7 +74,10 @@ pub(super) async fn serve_appends(connection: Connection, node: &Arc<RaftNode>) 
         let guard = Arc::clone(node);
         let stream = stream.take_while(move |request| std::future::ready(guard.admits(request)));
         let results = node.raft.stream_append(stream);
-        answer(results, &ids, &mut answers).await?;
+        answer(results, &ids, &mut answers, || {
+            !consensus.waits_for_commits()
+        })
+        .await?;
     }
 }
 
@@ -84,16 +88,19 @@ async fn answer(
     results: impl Stream<Item = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>>,
     ids: &Mutex<VecDeque<u64>>,
     answers: &mut (impl Sink<Bytes, Error = io::Error> + Unpin),
+    can_wait: impl Fn() -> bool,
 ) -> io::Result<()> {
     let mut results = std::pin::pin!(results.ready_chunks(MAX_BATCH));
     while let Some(ready) = results.next().await {
+        let can_wait = can_wait();
         for result in ready {
             let id = ids.lock().pop_front();
             let Some(id) = id else {
                 return Err(io::Error::other("an answer without a request"));
             };
             let result = result.map(|appended| appended.map_err(Into::into));
-            let message = AppendResponse(result.map_err(|fatal| fatal.to_string()));
+            let result = result.map_err(|fatal| fatal.to_string());
+            let message = AppendResponse { result, can_wait };
             let frame = Bytes::from(Envelope { id, message }.to_wire());
             answers.feed(frame).await?;
         }
@@ -171,13 +178,14 @@ mod tests {
             tokio::task::yield_now().await;
             sender.try_send(Ok(Ok(matching(3)))).unwrap();
         };
-        let (answered, ()) = tokio::join!(answer(results, &ids, &mut wire), later);
+        let (answered, ()) = tokio::join!(answer(results, &ids, &mut wire, || true), later);
         answered.unwrap();
         assert_eq!(wire.flushed, [2, 3]);
         for (frame, (id, index)) in wire.fed.iter().zip([(7, 1), (8, 2), (9, 3)]) {
             let answer: Envelope<AppendResponse> = decode_message(frame.clone()).unwrap();
             assert_eq!(answer.id, id);
-            assert!(matches!(answer.message.0, Ok(Ok(last)) if last == matching(index)));
+            assert!(answer.message.can_wait);
+            assert!(matches!(answer.message.result, Ok(Ok(last)) if last == matching(index)));
         }
     }
 
@@ -185,6 +193,6 @@ mod tests {
     async fn an_answer_without_a_request_is_an_error() {
         let results = futures::stream::iter([Ok(Ok(matching(1)))]);
         let (ids, mut wire) = (Mutex::default(), Recorder::default());
-        assert!(answer(results, &ids, &mut wire).await.is_err());
+        assert!(answer(results, &ids, &mut wire, || true).await.is_err());
     }
 }

@@ -143,9 +143,7 @@ impl PeerServer {
         connection.codec_mut().count_in(counters);
         match hello.lane {
             Lane::Control => serve_control(connection, hello.from, consensus).await,
-            Lane::Append => {
-                unless_set_back(consensus, serve_appends(connection, &consensus.node)).await
-            }
+            Lane::Append => unless_set_back(consensus, serve_appends(connection, consensus)).await,
             Lane::Snapshot => {
                 unless_set_back(consensus, snapshots::receive(&mut connection, consensus)).await
             }

@@ -38,6 +38,8 @@ pub(super) struct AppendMessage {
 struct AppendResponseMessage {
     #[prost(oneof = "Appended", tags = "1, 2, 3, 4")]
     answer: Option<Appended>,
+    #[prost(bool, tag = "5")]
+    can_wait: bool,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -129,7 +131,7 @@ impl TryFrom<AppendMessage> for Append {
 
 impl From<&AppendResponse> for AppendResponseMessage {
     fn from(response: &AppendResponse) -> Self {
-        let answer = match &response.0 {
+        let answer = match &response.result {
             Ok(Ok(matching)) => Appended::Matching(OptionalLogId {
                 log_id: message_of(matching.as_ref()),
             }),
@@ -139,6 +141,7 @@ impl From<&AppendResponse> for AppendResponseMessage {
         };
         Self {
             answer: Some(answer),
+            can_wait: response.can_wait,
         }
     }
 }
@@ -147,12 +150,16 @@ impl TryFrom<AppendResponseMessage> for AppendResponse {
     type Error = WireError;
 
     fn try_from(message: AppendResponseMessage) -> Result<Self, WireError> {
-        Ok(Self(match known(message.answer)? {
+        let result = match known(message.answer)? {
             Appended::Matching(matching) => Ok(Ok(id_of(matching.log_id))),
             Appended::Conflict(id) => Ok(Err(StreamAppendError::Conflict(id.into()))),
             Appended::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.into()))),
             Appended::Failed(reason) => Err(reason),
-        }))
+        };
+        Ok(Self {
+            result,
+            can_wait: message.can_wait,
+        })
     }
 }
 

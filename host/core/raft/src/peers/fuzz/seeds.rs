@@ -197,7 +197,11 @@ fn appends() -> Seeds {
             Entry::new(id(14), EntryPayload::Membership(membership)),
         ]),
     };
-    let answers = [Ok(Ok(Some(id(14)))), Err("no".to_owned())].map(AppendResponse);
+    let answers = [Ok(Ok(Some(id(14)))), Err("no".to_owned())];
+    let answers = answers.map(|result| AppendResponse {
+        result,
+        can_wait: false,
+    });
     vec![
         ("append", enveloped(b'a', 1, [append])),
         ("append-answers", enveloped(b'A', 1, answers)),
