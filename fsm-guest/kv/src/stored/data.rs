@@ -204,9 +204,19 @@ impl<M: Deref<Target = Map>> Read for MapData<M> {
     }
 
     fn lease_keys(&self, id: i64) -> impl Iterator<Item = Key> {
-        let members = self.map.scan(layout::members(id));
-        let keys = members.map(|(member, _)| Key::from(layout::key_of_member(&member)));
-        keys.filter(|key| !self.hidden.hides(&self.map, key.as_bytes()))
+        let mut members = self.map.scan(layout::members(id));
+        std::iter::from_fn(move || {
+            loop {
+                let (member, _) = members.next()?;
+                let key = layout::key_of_member(&member);
+                let Some(next) = self.hidden.skip(&self.map, key) else {
+                    return Some(Key::from(key));
+                };
+                let mut rest = layout::members(id);
+                rest.start = layout::member(id, &next);
+                members = self.map.scan(rest).expecting(1);
+            }
+        })
     }
 
     fn has_lease_keys(&self, id: i64) -> bool {

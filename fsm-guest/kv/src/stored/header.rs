@@ -24,7 +24,7 @@ const NUMBERS: usize = 20;
 
 /// The numbers that follow, up to the last one that is not 0. Earlier versions of the store ignore and drop those that they do
 /// not know, but the first two must come together.
-const LATER_NUMBERS: usize = 9;
+const LATER_NUMBERS: usize = 10;
 
 // Five of the numbers are flags, and two are debts of at most two bytes. One more byte is for the layout.
 const _: () =
@@ -54,8 +54,10 @@ pub(super) struct Header {
     pub(super) is_collecting: bool,
     /// When the next lease ends, and its id.
     pub(super) next_deadline: Option<(u64, i64)>,
-    /// Whether a command has found a lease due, and `wake` has not run since. If that lasts, the clock is paused.
+    /// Whether a command has run without the `wake` that was due before it, and none has run since: the clock is paused.
     pub(super) awaits_wake: bool,
+    /// The log index of the last call, if that call has left work due. Otherwise 0, as in earlier versions of the store.
+    pub(super) left_due_at: u64,
     /// Whether the map has pairs of hidden keys.
     pub(super) has_hidden: bool,
     /// The default unless the map [has waste](Self::has_waste).
@@ -71,6 +73,11 @@ impl Header {
     pub(super) fn has_lease_due(&self, now_ms: u64) -> bool {
         self.next_deadline
             .is_some_and(|(deadline_ms, _)| deadline_ms <= now_ms)
+    }
+
+    /// Whether `wake` must run before a command at this time.
+    pub(super) fn has_work_due(&self, now_ms: u64) -> bool {
+        self.has_waste() || self.has_lease_due(now_ms)
     }
 
     /// `None` if the map has no header, or has another layout.
@@ -139,6 +146,7 @@ impl Header {
             self.collection.debt,
             self.collection.settled_ms,
             self.collection.was_tick.into(),
+            self.left_due_at,
         ];
         if let Some(last) = later.iter().rposition(|number| *number != 0) {
             for number in &later[..=last.max(1)] {
@@ -206,6 +214,7 @@ impl Header {
                 was_tick: next() != 0,
             };
         }
+        header.left_due_at = next();
         Some(header)
     }
 }

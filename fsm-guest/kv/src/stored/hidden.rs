@@ -80,9 +80,21 @@ impl Hidden {
         (!self.ranges.is_empty()).then(|| self.ranges.remove(0))
     }
 
-    pub(super) fn covers(&self, key: &[u8]) -> bool {
+    fn range_of(&self, key: &[u8]) -> Option<&Range> {
         let mut ranges = self.ranges.iter();
-        ranges.any(|range| (&range.start[..]..&range.end[..]).contains(&key))
+        ranges.find(|range| (&range.start[..]..&range.end[..]).contains(&key))
+    }
+
+    pub(super) fn covers(&self, key: &[u8]) -> bool {
+        self.range_of(key).is_some()
+    }
+
+    /// If `key` is hidden, the first later key that may exist.
+    pub(super) fn skip(&self, map: &Map, key: &[u8]) -> Option<Vec<u8>> {
+        let range = self.range_of(key).filter(|_| self.hides(map, key))?;
+        let mut revived = map.scan(layout::revived(key, &range.end)).expecting(1);
+        let next = revived.next().map(|(listed, _)| listed[1..].to_vec());
+        next.or_else(|| Some(range.end.clone()))
     }
 
     /// Whether a key does not exist, even if it has a pair.

@@ -45,7 +45,6 @@ const WAKE_STEPS: [(ExpiryLimits, Size); 3] = [
     (
         ExpiryLimits {
             work: 1,
-
             revision: FEW_KEYS,
             part: FEW_KEYS,
         },
@@ -75,12 +74,11 @@ impl StoredMachine for StoredStore {
             code: failure::FOREIGN_SNAPSHOT,
             message: format!("the map does not have layout {LAYOUT} of kv"),
         })?;
-        // A paused clock jumps now, and renewals during the pause were counted from its beginning. Any wake that was due
-        // may have paused the clock. Earlier versions of the store do not set `awaits_wake`.
-        if header.awaits_wake
-            || header.has_waste()
-            || header.has_lease_due(now.steady_ms.saturating_sub(1))
-        {
+        // A paused clock jumps now, and renewals during the pause were counted from its beginning. Commands are certain to
+        // have noticed a pause only after a call that has left work due.
+        let is_in_doubt =
+            header.left_due_at == 0 && header.has_work_due(now.steady_ms.saturating_sub(1));
+        if header.awaits_wake || is_in_doubt {
             (header.head.resumed_ms, header.awaits_wake) = (now.steady_ms, false);
             header.write(map);
         }
@@ -164,7 +162,8 @@ fn apply(
 ) -> Result<Vec<u8>, Failure> {
     let mut data = MapData::open(&mut *map);
     let before = data.header;
-    data.header.awaits_wake |= before.has_lease_due(now.steady_ms);
+    data.header.awaits_wake |=
+        before.has_work_due(now.steady_ms) && before.left_due_at != now.index;
     let reply = commands::execute(&mut data, now, command, events)?;
     wrapping::report_changes(&data, &before, changes);
     let mut after = data.close();
@@ -204,6 +203,11 @@ fn save(
     } else {
         after.collection = Pace::default();
     }
+    after.left_due_at = if after.has_work_due(now.steady_ms) {
+        now.index
+    } else {
+        0
+    };
     if after != *before {
         after.write(map);
     }

@@ -66,6 +66,22 @@ fn a_large_delete_is_one_revision_and_takes_few_calls() {
 }
 
 #[test]
+fn the_end_of_a_lease_skips_its_hidden_keys() {
+    let mut client = Client::default();
+    client.grant(7, 1).unwrap();
+    fill(&mut client, 0..KEYS, 7);
+    client.delete_range("k", "l");
+    fill(&mut client, [3_000, 4_000, KEYS].into_iter(), 7);
+    fill(&mut client, [3_500].into_iter(), 0);
+    let calls = client.stored.calls();
+    client.now_ms = 1_000;
+    client.tick();
+    // One step removes about 250 hidden keys, with four calls each.
+    assert!(client.stored.calls() - calls < 1_500);
+    assert_eq!(client.range(range_request("k", "l")).unwrap().count, 1);
+}
+
+#[test]
 fn the_leases_of_hidden_keys_end_with_their_pairs() {
     let mut client = Client::default();
     let put = |number| PutRequest {

@@ -4,8 +4,12 @@ use rkv_fsm::stored::StoredMachine;
 use rkv_fsm::testing::context;
 use rkv_kv::StoredStore;
 use rkv_kv_api::command::Kind;
-use rkv_kv_api::etcd::{DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
-use rkv_kv_api::{Command, DeletePart, EndLease, Message, PutAll, Refusal, answer, query, reply};
+use rkv_kv_api::etcd::{
+    CompactionRequest, DeleteRangeRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
+};
+use rkv_kv_api::{
+    Command, DeletePart, EndLease, KeepAlive, Message, PutAll, Refusal, answer, query, reply,
+};
 
 use crate::client::{Client, always, delete, put_request};
 
@@ -160,13 +164,22 @@ fn no_lease_ends_early_when_a_paused_clock_goes_on() {
     assert!(!is_locked_at(75_000, false));
 }
 
-/// Expects that a lease of 15 s with one key starts anew in an activation at 10 s.
-#[track_caller]
-fn expect_lock_prolonged(client: &Client) {
+/// Whether the key `lock` exists at `now_ms`, after an activation at 10 s.
+fn is_locked_after_activation(client: &Client, now_ms: u64) -> bool {
     let resumed = client.stored.activate::<StoredStore>(&context(10_000));
     let mut resumed = resumed.unwrap();
-    assert!(resumed.tick(context(24_999)).is_empty());
-    assert_eq!(resumed.tick(context(25_000)).len(), 1);
+    for now_ms in (now_ms - 400..=now_ms).step_by(4) {
+        resumed.tick(context(now_ms));
+    }
+    resumed.map().get(b"klock").is_some()
+}
+
+/// As while the clock is paused.
+fn run_without_wake(client: &mut Client, index: u64, kind: Kind) {
+    let command = Command::from(kind).encode_to_vec();
+    let apply =
+        |map: &mut _, events: &mut _| StoredStore::apply(map, &context(index), command, events);
+    client.stored.run(apply).0.unwrap();
 }
 
 #[test]
@@ -175,24 +188,40 @@ fn a_pause_is_noticed_after_the_lease_that_caused_it_was_revoked() {
     client.grant(1, 1).unwrap();
     client.grant(2, 15).unwrap();
     client.put_with_lease("lock", "", 2).unwrap();
-    // As while the clock is paused: the command runs without `wake`.
-    let revoke = Command::from(Kind::Revoke(LeaseRevokeRequest { id: 1 })).encode_to_vec();
-    let apply =
-        |map: &mut _, events: &mut _| StoredStore::apply(map, &context(1_000), revoke, events);
-    client.stored.run(apply).0.unwrap();
-    expect_lock_prolonged(&client);
+    let revoke = Kind::Revoke(LeaseRevokeRequest { id: 1 });
+    run_without_wake(&mut client, 1_000, revoke);
+
+    assert!(is_locked_after_activation(&client, 24_999));
+    assert!(!is_locked_after_activation(&client, 25_000));
 }
 
 #[test]
-fn a_pause_is_noticed_if_garbage_has_caused_it() {
-    let mut client = Client::default();
-    client.grant(1, 15).unwrap();
-    client.put_with_lease("lock", "", 1).unwrap();
-    let mut revision = 0;
-    for _ in 0..3_000 {
-        revision = client.put("key", "value");
+fn an_activation_during_work_in_steps_prolongs_leases_only_after_a_pause() {
+    let end = Kind::EndLease(EndLease {
+        id: 2,
+        is_poll: false,
+    });
+    let compact = Kind::Compact(CompactionRequest {
+        revision: 4,
+        physical: false,
+    });
+    for work in [delete_all(false), compact, end] {
+        let mut client = Client::default();
+        client.grant(1, 15).unwrap();
+        client.grant(2, 99).unwrap();
+        let puts = (0..3_000).map(|number| put_request(format!("k{number}"), "", 2));
+        let puts = puts.collect();
+        client.run(Kind::PutAll(PutAll { puts })).unwrap();
+        client.put_with_lease("lock", "", 1).unwrap();
+        client.put("last", "");
+        client.now_ms = 1;
+        client.run(work).unwrap();
+        client.now_ms = 2;
+        client.put("writer", "");
+        assert_eq!(client.stored.wake_ms(), Some(2));
+
+        assert!(!is_locked_after_activation(&client, 15_000));
+        run_without_wake(&mut client, 3, Kind::KeepAlive(KeepAlive { ids: vec![1] }));
+        assert!(is_locked_after_activation(&client, 24_999));
     }
-    // More garbage than one command deletes, so a wake is due.
-    client.compact(revision).unwrap();
-    expect_lock_prolonged(&client);
 }
