@@ -119,6 +119,31 @@ async fn a_lost_protocol_or_name_stops_the_activation() {
 }
 
 #[tokio::test]
+async fn a_store_that_refuses_the_layout_gets_no_advice_that_discards_keys() {
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    let slips = upload(&mut cluster, guest("rkv-slips")).await;
+    for check in [true, false] {
+        let target = format!("/fsm/activate?module={slips}&quota_mb=123&check={check}");
+        let problem: Value = client.post(&target, "").await.expect(422).parse();
+        assert_eq!(problem["remedy"]["actions"], json!(["repeat_later"]));
+    }
+    client.put("a", "1").await;
+}
+
+#[tokio::test]
+#[ignore = "needs much time"]
+async fn the_trial_waits_for_a_lease_as_long_as_a_large_store_may_need() {
+    let (mut cluster, client) = Cluster::single(&[]).await;
+    for folder in 0..30 {
+        let pair = |number| (format!("{folder}/{number}"), "1");
+        let pairs: Value = (0..100).map(pair).collect();
+        client.post_ok("/keys", pairs.to_string()).await;
+    }
+    let slips = upload(&mut cluster, guest("rkv-slips")).await;
+    assert_store_works(&passed(&client, &format!("{slips}&quota_mb=204")).await);
+}
+
+#[tokio::test]
 async fn stores_with_rules_pass() {
     let (mut cluster, client) = Cluster::single(&[]).await;
     let store = client.active_module().await;

@@ -73,6 +73,8 @@ pub enum Action {
     Activate,
     /// Add the machine.
     AddMachine,
+    /// Repeat the request once the store has removed the keys of a large delete.
+    RepeatLater,
     /// An action that this version does not know.
     #[serde(other)]
     #[schemars(skip)]
@@ -112,6 +114,10 @@ impl Action {
             Self::OmitStrict => "Without strict=true, differences do not stop the switch",
             Self::Activate => "POST /machines/{machine}/activate replaces it",
             Self::AddMachine => "PUT /machines/{machine}?module=SHA256 adds it",
+            Self::RepeatLater => {
+                "A store of 0.4.0 or earlier takes over only once the keys of a large delete are removed: repeat this in a few \
+                 seconds. If `rkv status` says that the clock stands still, first run `rkv upgrade store --force`"
+            }
             Self::Unknown => "",
         }
     }

@@ -180,15 +180,15 @@ impl Target<'_> {
 
     pub(crate) fn refused(&self, aim: &Aim, failure: Failure, cause: Rejection) -> SwitchError {
         SwitchError::Refused(Refused {
+            relation: self.relation(aim, Some(&failure)),
             failure,
             cause,
-            relation: self.relation(aim),
         })
     }
 
-    pub(crate) fn relation(&self, aim: &Aim) -> Relation {
+    pub(crate) fn relation(&self, aim: &Aim, failure: Option<&Failure>) -> Relation {
         if aim.state == StateSource::Migrate {
-            Relation::of(aim.module, self.handle)
+            Relation::of(aim.module, self.handle, failure)
         } else {
             Relation::None
         }

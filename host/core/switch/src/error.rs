@@ -5,10 +5,16 @@ use rkv_api::switch::Objection;
 use rkv_machine::{MAX_MACHINES, MachineError, MachineHandle, Rejection};
 use rkv_raft::ProposeError;
 use rkv_trial::{DryRun, TryError};
-use rkv_types::{Failure, LogIndex, MachineName, ModuleId, NodeId};
+use rkv_types::{Description, Failure, LogIndex, MachineName, ModuleId, NodeId};
 
 const WHICH_ID: &str = "Use the id from the response to the upload, or from GET /fsm/modules: a core module is wrapped into a \
                         component, so its id is not the sha256sum of its file";
+
+/// The name of all modules that have the map of the bundled store.
+const STORE_NAME: &str = "kv";
+
+/// The code with which the SDK refuses a state that it cannot read.
+const FOREIGN_STATE: u32 = 5;
 
 /// Why a request failed. Nothing was changed, unless the outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -90,14 +96,25 @@ pub enum Relation {
     OwnsRollbackState,
     /// The module is another version of the active service.
     NextVersion,
+    /// The module is a store, and has refused only the layout of the store's map.
+    EarlierStore,
     /// Any other module.
     Stranger,
 }
 
 impl Relation {
-    /// What `module` is to the present state of `machine`.
-    pub fn of(module: ModuleId, machine: &MachineHandle) -> Self {
-        if machine
+    /// What `module` is to the present state of `machine`, which it may have refused with `failure`.
+    pub fn of(module: ModuleId, machine: &MachineHandle, failure: Option<&Failure>) -> Self {
+        let both = machine.active().zip(machine.registry().description(module));
+        let are_stores = both.is_some_and(|(active, new)| {
+            let is_store = |module: &Description| module.stored && module.name == STORE_NAME;
+            is_store(&active.description)
+                && is_store(&new)
+                && new.reads_schemas.contains(&active.description.schema)
+        });
+        if are_stores && failure.is_some_and(|failure| failure.code == FOREIGN_STATE) {
+            Self::EarlierStore
+        } else if machine
             .view()
             .previous
             .as_ref()

@@ -135,7 +135,7 @@ impl Target<'_> {
             });
         }
         Err(SwitchError::Objected(Objected {
-            relation: self.relation(aim),
+            relation: self.relation(aim, report.failure.as_ref()),
             stops,
             report: Box::new(report),
         }))

@@ -21,6 +21,7 @@ fn against(trap: TrapKind) -> Option<Action> {
 fn instead(relation: Relation) -> Option<Action> {
     match relation {
         Relation::OwnsRollbackState => Some(Action::RestoreRollbackState),
+        Relation::EarlierStore => Some(Action::RepeatLater),
         Relation::Stranger => Some(Action::ResetState),
         // The message of a service names the ways to keep the rows.
         Relation::NextVersion | Relation::None => None,

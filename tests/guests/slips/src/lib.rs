@@ -45,6 +45,10 @@ impl StoredMachine for Slips {
             let pairs: Vec<_> = map.scan(Span::all()).collect();
             pairs.iter().for_each(|(key, _)| map.delete(key));
         }
+        if slip(map) == 123 {
+            // A layout that the store does not know.
+            map.set(b"H", &[9]);
+        }
         StoredStore::adopt(map, now, before)?;
         if slip(map) == 102 {
             map.wake_at(None);
@@ -100,6 +104,10 @@ impl StoredMachine for Slips {
             }
             117 => {
                 StoredStore::wake(map, now, traps, events);
+                map.wake_at(Some(now.steady_ms));
+            }
+            // No mistake: in a large store, most ticks seem to do nothing.
+            204 if !now.index.is_multiple_of(1_500) && map.count(&Span::all(), 3_000) == 3_000 => {
                 map.wake_at(Some(now.steady_ms));
             }
             _ => StoredStore::wake(map, now, traps, events),

@@ -3,7 +3,7 @@
 use rkv_kv_api::etcd::{DeleteRangeRequest, KeyValue, PutRequest, RangeRequest};
 use rkv_kv_api::{Changes, Query, Refusal, answer, command, prefix_end, query};
 
-use super::session::{Miss, Session, Tried, same};
+use super::session::{MAX_QUIET_TICKS, Miss, Session, Tried, same};
 use super::words;
 
 /// The expected text of a refusal by the store.
@@ -106,7 +106,14 @@ impl Session {
                 "a key is gone before its lease ends".to_owned(),
             ));
         }
-        let events = self.wait(seconds)?;
+        let mut events = self.wait(seconds)?;
+        // On a copy, the real leases come first, and a tick that only postpones some of them looks idle.
+        for _ in 0..self.pairs() / MAX_QUIET_TICKS as u64 {
+            if self.pair(key)?.is_none() {
+                break;
+            }
+            events += &self.wait(0)?;
+        }
         if self.pair(key)?.is_some() {
             return Err(Miss::Fails(
                 "a lease never ends: its key still exists after the TTL. A wrapper must pass `wake` and `adopt` on to the store, \

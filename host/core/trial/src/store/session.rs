@@ -14,7 +14,7 @@ use crate::stop::Deadline;
 const MAX_TICKS: usize = 16_384;
 
 /// The most consecutive ticks that neither delete a key nor shrink the map.
-const MAX_QUIET_TICKS: usize = 1_024;
+pub(super) const MAX_QUIET_TICKS: usize = 1_024;
 
 /// A run ends after this many traps, because a trap can take seconds.
 const MAX_TRAPS: u32 = 4;
@@ -113,18 +113,17 @@ impl Session {
     /// Like [`Self::wait`], for a caller that can leave work undone.
     pub(super) fn wait_for_ticks(&mut self, seconds: u64, max_ticks: usize) -> Tried<String> {
         self.sandbox.wait(seconds * 1_000);
-        let pairs = |this: &Self| this.sandbox.state.usage().map.map(|map| map.pairs);
         let (mut events, mut last_busy) = (Vec::new(), 0);
         for tick in 0..max_ticks {
             if self.sandbox.next_timer_ms() != Some(0) || tick - last_busy >= MAX_QUIET_TICKS {
                 break;
             }
-            let before = pairs(self);
+            let before = self.pairs();
             let mut outcome = self.call(Sandbox::tick)?;
             if let Err(Failed::Trapped(kind)) = outcome.response {
                 return Err(self.trapped("`wake`", kind));
             }
-            if !outcome.events.is_empty() || pairs(self) < before {
+            if !outcome.events.is_empty() || self.pairs() < before {
                 last_busy = tick;
             }
             outcome
@@ -133,6 +132,11 @@ impl Session {
             events.append(&mut outcome.events);
         }
         Ok(self.events(&events))
+    }
+
+    /// The size of the map, if the module has one.
+    pub(super) fn pairs(&self) -> u64 {
+        self.sandbox.state.usage().map.map_or(0, |map| map.pairs)
     }
 
     fn query(&mut self, query: &Query) -> Tried<(&'static str, Result<Answer, Failure>)> {

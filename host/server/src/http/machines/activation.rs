@@ -58,7 +58,7 @@ pub(crate) async fn dry_run(
     let module = find_uploaded(&api, &id).await?;
     let request = request_of(&api, Switch::Activate(module), &parameters)?;
     let report = api.admin.dry_run(&machine, module, &request).await?;
-    let relation = Relation::of(module, &machine.handle);
+    let relation = Relation::of(module, &machine.handle, report.failure.as_ref());
     Ok(Json(remedy::report_of(report, relation)))
 }
 
