@@ -146,6 +146,14 @@ async fn a_trap_of_a_plain_module_affects_no_other_call() {
 }
 
 #[tokio::test]
+async fn a_batch_ends_when_its_client_stops_waiting() {
+    let (_cluster, node) = Cluster::single(&[]).await;
+    let batch = json!({ "commands": vec![add("a"); 1_000] });
+    let answer = send(&node, &format!("{STORE}?wait=1ms"), &[], batch).await;
+    assert_eq!(results(answer)[999]["error"]["code"], "batch_ended");
+}
+
+#[tokio::test]
 async fn each_call_needs_its_own_right() {
     let cluster = secured().await;
     let node = cluster.client(3);

@@ -174,7 +174,7 @@ impl Client {
 
     /// Sends calls that fit into one request. If they cannot share it, sends one after the other.
     async fn send_in_order(&self, calls: &mut [Ordered]) {
-        let mut pace = Pace::new(self.timeout);
+        let (mut pace, mut left) = (Pace::new(self.timeout), calls.len());
         while calls.len() > 1
             && pace.may_share()
             && self.expect_one_cluster(self.brief(&pace)).await.is_ok()
@@ -184,10 +184,14 @@ impl Client {
             // A retry must not take effect after a later command.
             let overtaken = calls.iter().rposition(Ordered::is_applied).unwrap_or(0);
             give_up(&mut calls[..overtaken]);
-            if open(calls).next().is_none() {
+            let before = mem::replace(&mut left, open(calls).count());
+            if left == 0 {
                 return;
             }
-            if !self.may_retry(&mut pace, &node).await {
+            if left < before && !open(calls).any(|call| call.attempts.is_unclear()) {
+                // The node has ended a long batch early. The rest is a new request.
+                pace = Pace::new(self.timeout);
+            } else if !self.may_retry(&mut pace, &node).await {
                 return give_up(calls);
             }
         }

@@ -216,7 +216,7 @@ impl Client {
         if self.identity.may_need_login() {
             return Err(None);
         }
-        let call = self.for_subject(batch_call(entries));
+        let call = self.for_subject(batch_call(entries, limit));
         let answer = self.send(node, &call, limit).await?;
         if answer.status != StatusCode::OK {
             return Err(match Failed::from(&answer) {
@@ -236,7 +236,7 @@ impl Client {
 }
 
 /// `entries` is not empty.
-fn batch_call(entries: &[Arc<Entry>]) -> Call {
+fn batch_call(entries: &[Arc<Entry>], limit: Limit) -> Call {
     let Entry { machine, form, .. } = &*entries[0];
     let machine = encoded(machine.as_deref().unwrap_or(MAIN));
     let kind = if form.is_query() {
@@ -246,5 +246,7 @@ fn batch_call(entries: &[Arc<Entry>]) -> Call {
     };
     let calls: Vec<String> = entries.iter().map(|entry| entry.json()).collect();
     let body = format!(r#"{{"{kind}":[{}]}}"#, calls.join(","));
-    Call::post(format!("/machines/{machine}/batch"), body)
+    // The node must end a long batch while this attempt still waits, or all its outcomes would be unknown.
+    let wait_ms = (limit.next() / 10 * 9).as_millis().max(1);
+    Call::post(format!("/machines/{machine}/batch?wait={wait_ms}ms"), body)
 }

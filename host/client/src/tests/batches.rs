@@ -14,6 +14,7 @@ use crate::batch::Request as Listed;
 #[derive(Debug, Clone)]
 struct Seen {
     path: String,
+    query: String,
     headers: HeaderMap,
     /// Of a lone call, only the idempotency key.
     calls: Vec<Value>,
@@ -69,6 +70,7 @@ impl Mock {
             let mut all = all.lock().unwrap();
             all.push(Seen {
                 path,
+                query: uri.query().unwrap_or_default().to_owned(),
                 headers,
                 calls,
             });
@@ -345,6 +347,20 @@ async fn a_list_is_retried_in_order_until_a_command_is_overtaken() {
     assert_eq!(outcomes(&all), expected);
     assert_eq!(node.sizes(), [6, 4, 1]);
     assert_eq!(node.seen()[0].keys()[2..], node.seen()[1].keys());
+}
+
+#[tokio::test]
+async fn a_node_learns_the_limit_of_an_attempt_and_a_list_goes_on_while_it_makes_progress() {
+    let node = Mock::start(|_, request| {
+        let mut all = vec![busy(); request.calls.len()];
+        all[0] = ok();
+        results(all)
+    });
+    let node = node.await;
+    let all = in_order(&node.client(), 100).await;
+    assert!(all.iter().all(Result::is_ok));
+    let wait_ms = node.seen()[0].query.replace("wait=", "").replace("ms", "");
+    assert!(wait_ms.parse::<u128>().unwrap() < (TIMEOUT / 4).as_millis());
 }
 
 #[tokio::test]

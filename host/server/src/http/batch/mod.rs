@@ -7,6 +7,7 @@ mod call;
 mod run;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::Request;
 use axum::{Extension, Json};
@@ -34,14 +35,14 @@ const MAX_BODY_BYTES: usize = 16 << 20;
 
 pub(super) fn add_route(routes: &mut Routes) {
     routes! { routes:
-        run_batch: POST "/machines/{machine}/batch" FUNCTION, &["consistency"] => execute, takes::<Batch>, returns::<BatchResults>: "Runs up to 1,000 commands in their order, or queries on one state";
+        run_batch: POST "/machines/{machine}/batch" FUNCTION, &["consistency", "wait"] => execute, takes::<Batch>, returns::<BatchResults>: "Runs up to 1,000 commands in their order, or queries on one state";
     }
 }
 
 async fn execute(
     api: Api,
     Target(machine): Target,
-    Forwarded(options): Forwarded,
+    Forwarded(mut options): Forwarded,
     Extension(id): Extension<RequestId>,
     parameters: Parameters,
     request: Request,
@@ -62,6 +63,9 @@ async fn execute(
     let body = body.await?;
     let (kind, calls) = parse(&body.bytes)?;
     let consistency = parameters.consistency()?;
+    let wait = parameters.duration("wait")?.unwrap_or(Duration::MAX);
+    let wait = wait.min(api.limits.request_timeout);
+    options.timeout_ms = wait.as_millis().max(1) as u64;
     let jobs = calls.iter().enumerate();
     let mut jobs: Vec<_> = jobs
         .map(|(position, call)| job(call, position, &options))
@@ -76,7 +80,7 @@ async fn execute(
         kind,
     };
     match (kind, &entered) {
-        (Kind::Command, Some(_)) => callee.apply_in_turns(&mut jobs).await,
+        (Kind::Command, Some(_)) => callee.apply_in_turns(&mut jobs, wait).await,
         (Kind::Command, None) => {
             machine.wait_loaded().await?;
             machine.commands.expect_batches()?;

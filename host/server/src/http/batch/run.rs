@@ -1,6 +1,6 @@
 //! Sends the calls of a batch to their machine.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use rkv_raft::{ClientCommand, ProposeError};
@@ -124,8 +124,8 @@ impl Callee<'_> {
 
     /// Applies the commands of an end user or a visitor one after the other, because the cost of each decides whether the next
     /// may run.
-    pub(super) async fn apply_in_turns(&self, jobs: &mut [Job]) {
-        let last_start = Instant::now() + self.api.limits.request_timeout / 2;
+    pub(super) async fn apply_in_turns(&self, jobs: &mut [Job], wait: Duration) {
+        let last_start = Instant::now() + wait / 2;
         for job in jobs {
             if let Some((Asked::Function { name, arguments }, options)) = job.asked.take() {
                 let result = async {
