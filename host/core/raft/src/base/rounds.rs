@@ -1,9 +1,10 @@
 //! Serves a queue in rounds. The requests of a round share one exchange with other nodes.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -54,7 +55,7 @@ impl Pace {
 }
 
 /// Passes batches of requests to `round`, until the queue is closed. A round starts as soon as no other round is running, or
-/// when `pace` allows. Each round is a task.
+/// when `pace` allows. Rounds that may overlap are tasks.
 pub async fn serve_in_rounds<T, F>(
     tasks: Tasks,
     mut queue: mpsc::Receiver<T>,
@@ -70,9 +71,16 @@ pub async fn serve_in_rounds<T, F>(
         if !receive_batch(&mut queue, &mut batch, next.max_batch).await {
             return;
         }
-        // The task is spawned by the first poll, in one of the two waits below. A round is large, and boxed to be copied less.
-        running.push(tasks.run("round", Box::pin(round(batch))));
+        // A round is large, and boxed to be copied less.
+        let round = Box::pin(round(batch));
         next = pace();
+        if next.max_rounds == 1 && running.is_empty() {
+            // As in a task, a panic fails only the requests of this round.
+            let _ = AssertUnwindSafe(round).catch_unwind().await;
+            continue;
+        }
+        // The task is spawned by the first poll, in one of the two waits below.
+        running.push(tasks.run("round", round));
         if next.max_rounds > 1 {
             let all_ended = async { while running.next().await.is_some() {} };
             let _ = timeout_at(Instant::now() + next.pause, all_ended).await;
