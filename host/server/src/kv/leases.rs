@@ -35,6 +35,9 @@ const MIN_BATCH: usize = 40;
 /// How long to wait for a response before sending a renewal again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The longest pause after a round, in which the keepalives for the next round gather.
+const MAX_PAUSE: Duration = Duration::from_millis(5);
+
 /// A renewed lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Renewed {
@@ -80,6 +83,7 @@ impl KeepAlives {
 }
 
 async fn serve(consensus: Arc<Consensus>, batch: Vec<Waiting>, timeout: Duration) {
+    let (started, count) = (Instant::now(), batch.len());
     let (ids, clients): (Vec<i64>, Vec<_>) = batch.into_iter().unzip();
     let command = Command::from(command::Kind::KeepAlive(KeepAlive { ids }));
     let command = Bytes::from(command.encode_to_vec());
@@ -94,6 +98,11 @@ async fn serve(consensus: Arc<Consensus>, batch: Vec<Waiting>, timeout: Duration
         };
         // The client may have disconnected.
         let _ = client.send(renewed);
+    }
+    // A log entry costs the cluster far more than a keepalive in it, and a lease lasts for seconds. Without a pause, a few
+    // thousand leases would keep the log busy all the time. A larger round may be full, and have a backlog.
+    if (2..MIN_BATCH).contains(&count) {
+        tokio::time::sleep(started.elapsed().min(MAX_PAUSE)).await;
     }
 }
 
