@@ -15,13 +15,12 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::SinkExt;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::dial::Target;
-use super::frame::Connection;
+use super::frame::{Connection, queue};
 use super::message::Envelope;
 use crate::base::{ClientCommand, Local, ProposeError};
 use link::{Endpoint, Failure, Link, Sharing, Ticket};
@@ -60,14 +59,13 @@ pub(crate) type Outcome = Result<Bytes, ProposeError>;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ForwardedOutcome(pub(crate) Outcome);
 
-/// Adds a command or an outcome to the write buffer, whose size the caller has to limit. If the message is too long, nothing is
-/// added and the connection remains usable.
+/// Adds a command or an outcome to the write buffer: see [`queue`].
 pub(crate) fn write_with_id(
     connection: &mut Connection,
     id: u64,
     message: impl Wire,
 ) -> io::Result<()> {
-    connection.start_send_unpin(Bytes::from(Envelope { id, message }.to_wire()))
+    queue(connection, &Envelope { id, message })
 }
 
 /// Why a command was not sent to the leader.
@@ -107,6 +105,14 @@ impl Default for ForwardPool {
             limits: Limits::new(MAX_SHARING, MAX_CONNECTIONS),
             route: Mutex::default(),
         }
+    }
+}
+
+impl ForwardPool {
+    /// Whether a command is in flight.
+    pub(crate) fn is_in_use(&self) -> bool {
+        let Limits { shared, exclusive } = &self.limits;
+        shared.available_permits() < MAX_SHARING || exclusive.available_permits() < MAX_CONNECTIONS
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
 use tokio_util::codec::{Decoder, Encoder, Framed};
 
@@ -20,8 +20,12 @@ pub(crate) const MAX_HANDSHAKE_BYTES: usize = 4 << 10;
 /// Size of the length field in bytes.
 const HEAD_BYTES: usize = 4;
 
-/// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says.
+/// The most room for frames whose length is not known yet.
 const READ_AHEAD_BYTES: usize = 256 << 10;
+
+/// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says. An append fits, and so
+/// is not copied while it arrives.
+const MAX_RESERVED_BYTES: usize = 2 << 20;
 
 /// A connection writes its buffered frames once they reach this size, even without a flush.
 pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
@@ -70,12 +74,23 @@ impl FrameCodec {
     ///
     /// A frame keeps its whole buffer alive, so a buffer is used up before it is replaced.
     fn make_room(&mut self, buffer: &mut BytesMut, missing: usize) {
-        let needed = missing.min(READ_AHEAD_BYTES);
+        let needed = missing.min(MAX_RESERVED_BYTES);
         if buffer.capacity() - buffer.len() < needed {
             let expected = std::mem::take(&mut self.most_buffered).saturating_mul(4);
             let expected = expected.min(READ_AHEAD_BYTES).min(self.max_bytes);
             buffer.reserve(needed.max(expected));
         }
+    }
+
+    /// The length field for a message of `size` bytes, which then counts as sent.
+    fn head_for(&self, size: usize) -> io::Result<[u8; HEAD_BYTES]> {
+        let limit = self.max_bytes;
+        let Some(length) = u32::try_from(size).ok().filter(|_| size <= limit) else {
+            let text = format!("a message of {size} bytes where {limit} are the most");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        };
+        (self.counters.sent).fetch_add(length.into(), Ordering::Relaxed);
+        Ok(length.to_be_bytes())
     }
 }
 
@@ -116,25 +131,35 @@ impl Encoder<Bytes> for FrameCodec {
     type Error = io::Error;
 
     fn encode(&mut self, message: Bytes, buffer: &mut BytesMut) -> io::Result<()> {
-        let length = u32::try_from(message.len())
-            .ok()
-            .filter(|_| message.len() <= self.max_bytes);
-        let Some(length) = length else {
-            let (size, limit) = (message.len(), self.max_bytes);
-            let text = format!("a message of {size} bytes where {limit} are the most");
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-        };
-        buffer.reserve(HEAD_BYTES + message.len());
-        (self.counters.sent).fetch_add(length.into(), Ordering::Relaxed);
-        buffer.put_u32(length);
-        buffer.put(message);
+        let head = self.head_for(message.len())?;
+        buffer.extend_from_slice(&head);
+        buffer.extend_from_slice(&message);
         Ok(())
     }
 }
 
+/// Encodes a message into the write buffer, whose size the caller has to limit. If the message is too long, nothing is added
+/// and the connection remains usable.
+pub(crate) fn queue(connection: &mut Connection, message: &impl Wire) -> io::Result<()> {
+    // The conversions in both directions keep the buffer's memory.
+    let mut buffer = Vec::from(std::mem::take(connection.write_buffer_mut()));
+    let start = buffer.len();
+    buffer.extend_from_slice(&[0; HEAD_BYTES]);
+    message.write(&mut buffer);
+    let size = buffer.len() - start - HEAD_BYTES;
+    let head = connection.codec().head_for(size);
+    match &head {
+        Ok(head) => buffer[start..][..HEAD_BYTES].copy_from_slice(head),
+        Err(_) => buffer.truncate(start),
+    }
+    *connection.write_buffer_mut() = Bytes::from(buffer).into();
+    head.map(drop)
+}
+
 /// Sends one message as one frame.
 pub(crate) async fn send(connection: &mut Connection, message: &impl Wire) -> io::Result<()> {
-    connection.send(Bytes::from(message.to_wire())).await
+    queue(connection, message)?;
+    SinkExt::<Bytes>::flush(connection).await
 }
 
 /// Reads the next frame. The end of the stream is an error. Cancellation loses nothing.
@@ -199,7 +224,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::peers::message::Envelope;
+    use crate::peers::message::{Envelope, SnapshotPart};
     use crate::peers::testing::connections;
     use rkv_wire::LogId;
 
@@ -212,6 +237,24 @@ mod tests {
         let arrived: Envelope<LogId> = receive(&mut right).await.unwrap();
         assert_eq!((arrived.id, arrived.message), (7, id));
         assert!(decode_message::<Envelope<LogId>>(vec![0; 7]).is_err());
+    }
+
+    #[tokio::test]
+    async fn messages_are_encoded_in_the_memory_of_the_write_buffer() {
+        let (mut left, mut right) = connections().await;
+        let part = |bytes: usize| SnapshotPart {
+            bytes: vec![7; bytes].into(),
+        };
+        let memory = left.write_buffer().as_ptr();
+        for bytes in [100, MAX_HANDSHAKE_BYTES, 200] {
+            let is_queued = queue(&mut left, &part(bytes)).is_ok();
+            assert_eq!(is_queued, bytes < MAX_HANDSHAKE_BYTES);
+            assert_eq!(left.write_buffer().as_ptr(), memory);
+        }
+        send(&mut left, &part(300)).await.unwrap();
+        for bytes in [100, 200, 300] {
+            assert!(receive::<SnapshotPart>(&mut right).await.unwrap() == part(bytes));
+        }
     }
 
     #[tokio::test]
@@ -228,7 +271,7 @@ mod tests {
         let mut buffer = BytesMut::from(&claimed.to_be_bytes()[..]);
         let frame = FrameCodec::new(claimed as usize).decode(&mut buffer);
         assert!(frame.unwrap().is_none(), "it waits");
-        assert!(buffer.capacity() <= 2 * READ_AHEAD_BYTES);
+        assert!(buffer.capacity() <= 2 * MAX_RESERVED_BYTES);
     }
 
     /// Decodes 64 frames of 4 KiB, of which at most `piece` bytes arrive at a time. Returns the number of reads and the
