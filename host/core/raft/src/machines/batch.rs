@@ -9,7 +9,7 @@ use rkv_wire::{Proposal, Reply};
 use tokio::time::{Instant, timeout_at};
 
 use super::admission::Class;
-use super::commands::{Admitted, Commands, expect_usable};
+use super::commands::{Admitted, Commands, entry, expect_usable};
 use super::slices::FEW_COMMANDS;
 use crate::base::{ClientCommand, ProposeError};
 use crate::peers::forward::Outcome;
@@ -155,14 +155,16 @@ impl Commands {
             batch.is_one_by_one = true;
             return Ok(());
         };
-        let mut disk_limits = Vec::with_capacity(count);
-        let entries = slice.iter().map(|command| {
-            let entry = self.entry(command, Class::of(command));
-            disk_limits.push(entry.disk_room.filter(|_| entry.limits_growth));
-            self.handle.addressed(Proposal::Command(entry)).into()
-        });
-        let (entries, before) = (entries.collect(), self.handle.work_done());
-        let weight = count.min(FEW_COMMANDS);
+        let (mut entries, mut disk_limits) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        for alike in slice.chunk_by(|left, right| Class::of(left) == Class::of(right)) {
+            let empty = self.empty_entry(Class::of(&alike[0]));
+            for command in alike {
+                let proposal = Proposal::Command(entry(command, &empty));
+                entries.push(self.handle.addressed(proposal).into());
+                disk_limits.push(empty.disk_room.filter(|_| empty.limits_growth));
+            }
+        }
+        let (before, weight) = (self.handle.work_done(), count.min(FEW_COMMANDS));
         let replies = self.node.write_all(entries, weight, batch.until).await?;
         drop(admitted);
         let after = self.handle.work_done();

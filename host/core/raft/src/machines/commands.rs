@@ -182,7 +182,7 @@ impl Commands {
                 let (class, bytes) = (Class::of(command), command.bytes.len());
                 let check = |view: &View| expect_usable(view, command);
                 let admitted = self.admit(class, bytes, command.timeout(), check).await?;
-                let entry = self.entry(command, class);
+                let entry = entry(command, &self.empty_entry(class));
                 disk_limit = entry.disk_room.filter(|_| entry.limits_growth);
                 let proposal = self.handle.addressed(Proposal::Command(entry));
                 (proposal, Some(admitted))
@@ -335,27 +335,17 @@ impl Commands {
         used.saturating_add(bytes) < quota
     }
 
-    /// Builds the log entry for a command.
-    pub(super) fn entry(&self, command: &ClientCommand, class: Class) -> Command {
-        let view = self.handle.view();
-        let disk_room = view
-            .is_stored()
-            .then(|| {
-                self.node
-                    .room_for_copies(matches!(class, Class::Opaque { .. }))
-            })
-            .flatten();
-        let is_id_stored = command.is_id_from_client;
+    /// An entry with only the leader's clocks and disk room. Commands of this class that are proposed together share them.
+    pub(super) fn empty_entry(&self, class: Class) -> Command {
+        let (view, is_opaque) = (self.handle.view(), matches!(class, Class::Opaque { .. }));
+        let room = || self.node.room_for_copies(is_opaque);
+        let disk_room = view.is_stored().then(room).flatten();
         Command {
             wall_ms: clock::now_ms(),
-            bytes: command.bytes.clone(),
-            request_id: command.request_id.clone().filter(|_| is_id_stored),
             steady_ms: self.steady_ms(view.steady_ms),
-            idempotency_key: command.idempotency_key.clone(),
-            caller: command.caller.clone(),
-            auth_revision: command.auth_revision,
             disk_room,
             limits_growth: disk_room.is_some() && class.can_grow(),
+            ..Command::default()
         }
     }
 
@@ -363,8 +353,21 @@ impl Commands {
     pub(super) async fn tick(&self) -> Result<(), ProposeError> {
         let (class, timeout) = (Class::Essential, self.node.request_timeout);
         let _admitted = self.admit(class, 0, timeout, |_| Ok(())).await?;
-        let tick = Proposal::Command(self.entry(&ClientCommand::default(), class));
+        let tick = Proposal::Command(self.empty_entry(class));
         response(self.node.propose(self.handle.addressed(tick)).await?).map(drop)
+    }
+}
+
+/// The log entry for a command. `empty` is from [`Commands::empty_entry`].
+pub(super) fn entry(command: &ClientCommand, empty: &Command) -> Command {
+    let request_id = command.request_id.as_ref();
+    Command {
+        bytes: command.bytes.clone(),
+        request_id: request_id.filter(|_| command.is_id_from_client).cloned(),
+        idempotency_key: command.idempotency_key.clone(),
+        caller: command.caller.clone(),
+        auth_revision: command.auth_revision,
+        ..*empty
     }
 }
 
