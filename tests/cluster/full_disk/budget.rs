@@ -14,7 +14,6 @@ use serde_json::Value;
 pub(super) const DISK_MIB: u32 = 128;
 const WRITERS: usize = 4;
 
-/// Just above a power of two, where the file of a map wastes the most.
 const VALUE_BYTES: usize = 17_000;
 
 /// A client with keys of its own, which knows the value of each.
@@ -198,7 +197,7 @@ async fn a_backup_without_room_is_refused_before_it_takes_any() {
         assert!(writer.add(&client).await);
     }
     client.get("/backup").await.expect(200);
-    let is_flushed = |stats: &Value| stats["fsm"]["map"]["file_bytes"].as_u64() > Some(18 << 20);
+    let is_flushed = |stats: &Value| stats["fsm"]["map"]["file_bytes"].as_u64() > Some(9 << 20);
     client.wait_for_json("/stats", is_flushed).await;
 
     // More than the reserve of 16 MiB, and too little for 10 MB more.

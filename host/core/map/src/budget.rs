@@ -23,8 +23,8 @@ use crate::{Folder, MapId, Space};
 
 const MIB: u64 = 1 << 20;
 
-/// A new file is up to this many times as large as its data: redb rounds a large value up to a
-/// power of two, and splits pages in the middle.
+/// A new file is up to this many times as large as its data: redb splits pages in the middle, and
+/// rounds a value that stays whole up to a power of two.
 const FILL_FACTOR: u64 = 2;
 
 /// A file with more than this many times its data is shrunk.
@@ -206,6 +206,8 @@ pub struct MapSizes {
     pub file: u64,
     /// The size of the map's pairs and rollback state.
     pub data: u64,
+    /// The flushed data that is stored in pieces, which fill their pages.
+    pub in_pieces: u64,
     /// The size of the writes that are not flushed yet.
     pub unflushed: u64,
 }
@@ -287,7 +289,9 @@ impl Space {
         for map in maps {
             let unflushed = map.unflushed;
             needed += Operation::Flush { unflushed }.bytes();
-            reusable += map.file.saturating_sub(FILL_FACTOR * map.data);
+            let dense = map.in_pieces.min(map.data);
+            let in_use = dense + FILL_FACTOR * (map.data - dense);
+            reusable += map.file.saturating_sub(in_use);
         }
         let available = self.free + reusable.min(self.reserve() / 2);
         // A command takes room in the log and in a map.

@@ -187,6 +187,29 @@ fn a_scrub_finds_keys_that_a_lookup_cannot_reach_and_a_restart_remembers_that() 
 }
 
 #[test]
+fn a_missing_or_damaged_piece_is_found_also_in_a_page_with_a_valid_checksum() {
+    for replacement in [None, Some(&b"other"[..])] {
+        let sample = Sample::new(1, false);
+        fill(&mut sample.resume().unwrap(), 1, 4 << 10);
+        let database = redb::Database::open(&sample.path).unwrap();
+        let transaction = database.begin_write().unwrap();
+        let pieces = TableDefinition::<&[u8], &[u8]>::new("pieces");
+        let mut table = transaction.open_table(pieces).unwrap();
+        let piece = &b"\0key-0000\0"[..];
+        assert!(table.remove(piece).unwrap().is_some());
+        if let Some(other) = replacement {
+            table.insert(piece, other).unwrap();
+        }
+        drop(table);
+        transaction.commit().unwrap();
+        drop(database);
+        assert!(inspect(&sample.path, true).is_err());
+        let read = sample.resume().unwrap().get(&key(0));
+        assert!(matches!(read, Err(MapError::Damaged(_))));
+    }
+}
+
+#[test]
 fn a_file_that_is_deleted_or_replaced_while_in_use_is_written_again() {
     for is_replaced in [false, true] {
         let sample = Sample::new(300, false);

@@ -183,10 +183,11 @@ impl MapFile {
     }
 
     pub(crate) fn sizes(&self) -> MapSizes {
-        let usage = self.usage();
+        let (usage, view) = (self.usage(), self.view());
         MapSizes {
             file: usage.file_bytes,
-            data: self.view().stats.data_bytes(),
+            data: view.stats.data_bytes(),
+            in_pieces: view.tree.as_ref().map_or(0, |tree| tree.piece_bytes),
             unflushed: usage.waiting_bytes + self.unfrozen_bytes.load(Ordering::Relaxed),
         }
     }

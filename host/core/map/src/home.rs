@@ -29,10 +29,17 @@ pub(crate) struct Home {
     /// The inode of the open file.
     inode: Arc<AtomicU64>,
     pub(crate) budget: Budget,
+    /// See [`Maps::splitting_if`](crate::Maps::splitting_if).
+    pub(crate) may_split: Arc<AtomicBool>,
 }
 
 impl Home {
-    pub(crate) fn new(folder: Arc<dyn Folder>, id: MapId, budget: Budget) -> Self {
+    pub(crate) fn new(
+        folder: Arc<dyn Folder>,
+        id: MapId,
+        budget: Budget,
+        may_split: Arc<AtomicBool>,
+    ) -> Self {
         Self {
             folder,
             id,
@@ -40,6 +47,7 @@ impl Home {
             last_shrink: Arc::default(),
             inode: Arc::default(),
             budget,
+            may_split,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -61,6 +61,7 @@ pub struct Maps {
     budget: Budget,
     turn: Turn,
     room_wait: RoomWait,
+    may_split: Arc<AtomicBool>,
 }
 
 /// A file stays open until [`Maps::retain`] deletes it: views outlive their map, and redb must not have it open twice.
@@ -76,6 +77,7 @@ impl Maps {
             open: Arc::default(),
             turn: Turn::default(),
             room_wait: RoomWait::default(),
+            may_split: Arc::new(true.into()),
         }
     }
 
@@ -86,6 +88,13 @@ impl Maps {
         self.budget = self.budget.owning(own);
         self.room_wait = room_wait;
         self
+    }
+
+    /// Keeps large values whole until `may_split` is set, so that releases before format 8 can read the files. Call this before
+    /// any map is opened.
+    #[must_use]
+    pub fn splitting_if(self, may_split: Arc<AtomicBool>) -> Self {
+        Self { may_split, ..self }
     }
 
     /// Whether a write of the node other than a flush waits for disk space.
@@ -147,7 +156,8 @@ impl Maps {
         if let Some(file) = open.get(&id) {
             return Ok(Arc::clone(file));
         }
-        let home = Home::new(Arc::clone(&self.folder), id, self.budget.clone());
+        let (folder, may_split) = (Arc::clone(&self.folder), Arc::clone(&self.may_split));
+        let home = Home::new(folder, id, self.budget.clone(), may_split);
         let wait_for_space = Arc::clone(&home.wait_for_space);
         let tree = if is_new {
             let file = WaitingFile::new(self.folder.create(&home.name())?, &home);

@@ -1,23 +1,28 @@
 //! The redb database of a map.
 //!
 //! ```text
-//! table  key              value
-//! pairs  see `stats`      the value, then 4 bytes of the hash of the pair
-//! head   0, 1, 2...       pieces of: the stats, the metadata, then 4 bytes of their hash
-//! name   0                the id of the map. Earlier releases ignore this table, and do not write it
+//! table   key                  value
+//! pairs   see `stats`          a value, or its end: see `layout`
+//! pieces  that key, 0, 1, 2... the pieces of a large value. Empty before format 8
+//! head    0, 1, 2...           parts of: the stats, the metadata, then 4 bytes of their hash
+//! name    0                    the id of the map. Earlier releases ignore this table, and do not write it
+//!         1                    the bytes of all pieces, if there ever were any
 //! ```
 //!
 //! [`Verified`] checks each page that redb reads. The checksums of pairs and the check of the key
 //! order find what it cannot: damage in memory, and damage that an earlier release has copied into
 //! a new page.
 
+mod layout;
 mod read_ahead;
 mod writer;
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -29,17 +34,19 @@ use redb::{
 use crate::damage::Damage;
 use crate::home::Home;
 use crate::pages::Verified;
-use crate::stats::hash;
 use crate::{Data, MapError, MapId, Stats};
+use layout::{checked, piece_key};
 use read_ahead::ReadAhead;
 pub(crate) use writer::Writer;
 
 type Bytes = &'static [u8];
 
 const PAIRS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("pairs");
+const PIECES: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("pieces");
 const META: TableDefinition<'_, u32, Bytes> = TableDefinition::new("head");
 
 const NAME: TableDefinition<'_, u8, u64> = TableDefinition::new("name");
+const PIECE_BYTES: u8 = 1;
 
 /// redb's cache for one map, in bytes. The system's page cache does the rest.
 /// A long read fills the cache, which must leave room within the 64 MiB that a `RangeStream` may add to a node.
@@ -66,15 +73,9 @@ fn guarded<T>(damage: &Damage, work: impl FnOnce() -> Result<T, MapError>) -> Re
     result.map_err(|error| damage.explain(error))
 }
 
-fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
-    (hash(key, value) as u32).to_le_bytes()
-}
-
-fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], MapError> {
-    match stored.split_last_chunk() {
-        Some((value, found)) if *found == checksum(key, value) => Ok(value),
-        _ => Err(MapError::damaged("a pair does not match its checksum")),
-    }
+fn piece_bytes(name: &impl ReadableTable<u8, u64>) -> Result<u64, MapError> {
+    let stored = name.get(PIECE_BYTES).map_err(MapError::damaged)?;
+    Ok(stored.map_or(0, |stored| stored.value()))
 }
 
 /// How much of a file is checked when it is opened.
@@ -92,6 +93,7 @@ pub(crate) struct Tree {
     database: Arc<Database>,
     damage: Arc<Damage>,
     id: Option<MapId>,
+    may_split: Arc<AtomicBool>,
     /// The read transactions that may still be open.
     readings: Arc<Mutex<Vec<Weak<ReadTransaction>>>>,
 }
@@ -133,6 +135,8 @@ impl Tree {
             database,
             damage,
             id: home.map(|home| home.id),
+            may_split: home
+                .map_or_else(|| Arc::new(true.into()), |home| Arc::clone(&home.may_split)),
             readings: Arc::default(),
         })
     }
@@ -161,7 +165,17 @@ impl Tree {
     pub(crate) fn read(&self) -> Result<Reader, MapError> {
         guarded(&self.damage, || {
             let transaction = self.begin_read()?;
+            let pieces = match transaction.open_table(PIECES) {
+                Err(TableError::TableDoesNotExist(_)) => None,
+                table => Some(table.map_err(MapError::damaged)?),
+            };
+            let piece_bytes = match transaction.open_table(NAME) {
+                Err(TableError::TableDoesNotExist(_)) => 0,
+                table => piece_bytes(&table.map_err(MapError::damaged)?)?,
+            };
             Ok(Reader {
+                pieces,
+                piece_bytes,
                 pairs: transaction.open_table(PAIRS).map_err(MapError::damaged)?,
                 meta: transaction.open_table(META).map_err(MapError::damaged)?,
                 read_ahead: ReadAhead::default(),
@@ -197,17 +211,25 @@ impl Tree {
             let _pinned = self.pin_commits()?;
             // Otherwise a start after a crash would read the whole file.
             transaction.set_quick_repair(true);
-            if let Some(id) = self.id {
-                let mut name = transaction.open_table(NAME).map_err(MapError::writing)?;
-                if name.get(0).map_err(MapError::writing)?.is_none() {
-                    name.insert(0, id.0).map_err(MapError::writing)?;
-                }
+            let mut name = transaction.open_table(NAME).map_err(MapError::writing)?;
+            if let Some(id) = self.id
+                && name.get(0).map_err(MapError::writing)?.is_none()
+            {
+                name.insert(0, id.0).map_err(MapError::writing)?;
             }
-            write(&mut Writer {
+            let before = piece_bytes(&name)?;
+            let mut writer = Writer {
                 pairs: transaction.open_table(PAIRS).map_err(MapError::writing)?,
+                pieces: transaction.open_table(PIECES).map_err(MapError::writing)?,
                 meta: transaction.open_table(META).map_err(MapError::writing)?,
-                buffer: Vec::new(),
-            })?;
+                may_split: self.may_split.load(Ordering::Relaxed),
+                piece_bytes: before,
+            };
+            write(&mut writer)?;
+            if writer.piece_bytes != before {
+                (name.insert(PIECE_BYTES, writer.piece_bytes)).map_err(MapError::writing)?;
+            }
+            drop((name, writer));
             transaction.commit().map_err(MapError::writing)
         })
     }
@@ -216,6 +238,9 @@ impl Tree {
 /// One commit of a tree.
 pub(crate) struct Reader {
     pairs: ReadOnlyTable<Bytes, Bytes>,
+    /// `None` in a file of an earlier release.
+    pieces: Option<ReadOnlyTable<Bytes, Bytes>>,
+    pub(crate) piece_bytes: u64,
     meta: ReadOnlyTable<u32, Bytes>,
     read_ahead: ReadAhead,
     /// For [`Tree::pin_commits`].
@@ -233,10 +258,33 @@ impl Reader {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Data>, MapError> {
         guarded(self.damage(), || {
             match self.pairs.get(key).map_err(MapError::damaged)? {
-                Some(stored) => Ok(Some(checked(key, stored.value())?.into())),
+                Some(stored) => Ok(Some(self.value_of(key, stored.value())?.into())),
                 None => Ok(None),
             }
         })
+    }
+
+    /// Checks the stored bytes of a key, and joins them with their pieces.
+    fn value_of<'a>(&self, key: &[u8], stored: &'a [u8]) -> Result<Cow<'a, [u8]>, MapError> {
+        let (end, count) = checked(key, stored)?;
+        if count == 0 {
+            return Ok(end.into());
+        }
+        let missing = || MapError::damaged("a piece of a value is missing");
+        let (table, mut value) = (self.pieces.as_ref().ok_or_else(missing)?, Vec::new());
+        for number in 0..count {
+            let key = piece_key(key, number);
+            let stored = ReadableTable::get(table, &*key).map_err(MapError::damaged)?;
+            let stored = stored.ok_or_else(missing)?;
+            let (piece, _) = checked(&key, stored.value())?;
+            if number == 0 {
+                // The first piece is about half of the value, or more.
+                value.reserve(2 * piece.len());
+            }
+            value.extend_from_slice(piece);
+        }
+        value.extend_from_slice(end);
+        Ok(value.into())
     }
 
     /// Calls `visit` with pairs until it returns false. Returns whether the scan reached its end.
@@ -270,7 +318,7 @@ impl Reader {
                 range.next()
             } {
                 let (key, stored) = pair.map_err(MapError::damaged)?;
-                let value = checked(key.value(), stored.value())?;
+                let value = self.value_of(key.value(), stored.value())?;
                 let is_in_order = match &previous {
                     Some(previous) if backwards => key.value() < previous.value(),
                     Some(previous) => key.value() > previous.value(),
@@ -279,7 +327,7 @@ impl Reader {
                 if !is_in_order {
                     return Err(MapError::out_of_order());
                 }
-                if !visit(key.value(), value) {
+                if !visit(key.value(), &value) {
                     return Ok(false);
                 }
                 previous = Some(key);
@@ -300,7 +348,7 @@ impl Reader {
         if stored.is_empty() {
             return Ok(None);
         }
-        let parts = Stats::decode(checked(&[], &stored)?)?;
+        let parts = Stats::decode(checked(&[], &stored)?.0)?;
         let (stats, meta) = parts.ok_or_else(|| MapError::damaged("its head is cut short"))?;
         Ok(Some((stats, meta.to_vec())))
     }

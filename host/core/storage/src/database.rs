@@ -4,6 +4,7 @@ use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use redb::backends::InMemoryBackend;
@@ -35,6 +36,8 @@ const CACHE_BYTES: usize = 1 << 20;
 pub struct Database {
     redb: Arc<redb::Database>,
     failure: Arc<OnceLock<String>>,
+    /// Set once the previous release refuses the data directory, so that other files may have the newest format.
+    pub is_upgraded: Arc<AtomicBool>,
 }
 
 impl Database {
@@ -99,6 +102,7 @@ impl Database {
         let database = Self {
             redb: Arc::new(redb),
             failure: Arc::default(),
+            is_upgraded: Arc::default(),
         };
         database.change_meta("commit the schema", |meta| {
             let stored = meta
@@ -118,6 +122,8 @@ impl Database {
                 None => put_versions(meta, OLDEST_LOG),
             }
         })?;
+        let is_upgraded = database.log_version()? > Some(OLDEST_LOG);
+        database.is_upgraded.store(is_upgraded, Ordering::Relaxed);
         Ok(database)
     }
 
@@ -138,7 +144,9 @@ impl Database {
         if version < OLDEST_LOG || self.log_version()? >= Some(version) {
             return Ok(());
         }
-        self.change_meta("commit the schema", |meta| put_versions(meta, version))
+        self.change_meta("commit the schema", |meta| put_versions(meta, version))?;
+        (self.is_upgraded).store(version > OLDEST_LOG, Ordering::Relaxed);
+        Ok(())
     }
 
     fn log_version(&self) -> Result<Option<u32>, StorageError> {

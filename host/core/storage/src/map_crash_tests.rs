@@ -41,7 +41,8 @@ impl Run {
             flushed: 0,
             rng: Rng::with_seed(48),
         };
-        run.change(40, 200);
+        run.change(20, 4_200);
+        run.change(30, 200);
         assert!(run.flush());
         run
     }
@@ -118,7 +119,7 @@ fn a_flush_is_whole_or_absent_after_a_fault_at_any_write() {
             let mut run = Run::new();
             run.folder.arm(operations, fault);
             let _ = run.change(30, 300) && run.change(30, 50) && run.flush();
-            let _ = run.change(30, 2_000) && run.flush();
+            let _ = run.change(20, 2_000) && run.change(4, 13_000) && run.flush();
             let has_fired = run.has_fired();
             run.restart(fault, &format!("{fault:?} after {operations}"));
             has_fired

@@ -51,7 +51,8 @@ impl Stores {
             registry: Registry::new(engine, ModuleStore::open(dir)?, MAX_MODULE_BYTES, memory),
             snapshots: SnapshotStore::open(dir)?,
             maps: Maps::new(Arc::new(OsFolder(dir.maps())), flushing)
-                .of_node(dir.contents(), dir.room_wait()),
+                .of_node(dir.contents(), dir.room_wait())
+                .splitting_if(Arc::clone(&database.is_upgraded)),
             log: log.clone(),
             database: database.clone(),
             folders: MachineFolders::new(dir, log.last().map(|id| id.index)),

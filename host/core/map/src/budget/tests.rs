@@ -137,6 +137,7 @@ fn unflushed_writes_take_room_and_unused_pages_replace_half_of_the_reserve() {
         let map = MapSizes {
             file,
             data,
+            in_pieces: 0,
             unflushed,
         };
         disk(128, free_mib).room_to_grow([map]) >> 20
@@ -147,6 +148,14 @@ fn unflushed_writes_take_room_and_unused_pages_replace_half_of_the_reserve() {
     assert_eq!(room_mib(15, [80, 38, 0]), 1);
     assert_eq!(room_mib(14, [80, 0, 0]), 2);
     assert_eq!(room_mib(7, [80, 0, 0]), -1);
+
+    let dense = MapSizes {
+        file: 40 * MIB,
+        data: 36 * MIB,
+        in_pieces: 36 * MIB,
+        unflushed: 0,
+    };
+    assert_eq!(disk(128, 15).room_to_grow([dense]) >> 20, 1);
 
     let copies_mib = |room_mib: i64| disk(128, 0).room_for_copies(room_mib << 20) >> 20;
     assert_eq!([10, 0, -3].map(copies_mib), [16, 1, 0]);

@@ -16,6 +16,10 @@ const MAX_WAITING_BYTES: u64 = 128 << 20;
 /// flushes. The slowest layer does not count, so that any layer can be flushed while the next one is written.
 const MAX_WAITING_TIME: Duration = Duration::from_secs(3);
 
+/// The share of a limit from which a map is behind. Up to there the writer never pauses: the time of a flush is only an
+/// estimate, and readers wait for a follower that is slower than its leader.
+const BEHIND: f64 = 0.5;
+
 /// The share of a limit that counts as free even in a full backlog, so that small commands never pause for long.
 const MIN_ROOM: f64 = 1.0 / 32.0;
 
@@ -109,8 +113,10 @@ impl Pace {
         let expected = took.mul_f64(growth).min(LONGEST_FLUSH / 2);
         // An overestimate: a flush that ends on time leaves a quarter of the room, and a late one still leaves some.
         let time_left = expected.max(elapsed) - elapsed / 2;
-        let (earlier, due) = flush.writer.unwrap_or((backlog, now));
-        let due = due + time_left.mul_f64(backlog.used_since(earlier));
+        let (earlier, mut due) = flush.writer.unwrap_or((backlog, now));
+        if backlog.share() > BEHIND {
+            due += time_left.mul_f64(backlog.used_since(earlier));
+        }
         let due = due.clamp(now.checked_sub(BURST).unwrap_or(now), now + MAX_PAUSE);
         flush.writer = Some((backlog, due));
         Some(due.saturating_duration_since(now)).filter(|pause| *pause >= MIN_PAUSE)
@@ -120,7 +126,7 @@ impl Pace {
 impl MapFile {
     /// Whether the unflushed flush points have reached half of a limit, so that the writer may soon have to wait.
     pub fn is_behind(&self) -> bool {
-        self.backlog(&self.queue.lock()) > 0.5
+        self.backlog(&self.queue.lock()) > BEHIND
     }
 
     /// The share of the nearer limit that the unflushed flush points take. Time does not count before the first flush, so
@@ -220,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_are_bounded_and_end_when_a_flush_is_stuck() {
+    fn pauses_begin_at_half_of_a_limit_are_bounded_and_end_when_a_flush_is_stuck() {
         let (mut pace, start) = (Pace::default(), Instant::now());
         let backlog = |memory| Backlog {
             memory,
@@ -231,6 +237,7 @@ mod tests {
         let start = start + ms(600_000);
         pace.begin_flush(1 << 20, start);
         assert_eq!(pace.pause(backlog(0.1), start), None);
+        assert_eq!(pace.pause(backlog(BEHIND), start), None);
         assert_eq!(pace.pause(backlog(1.5), start), Some(MAX_PAUSE));
         assert_eq!(pace.pause(backlog(1.500_001), start + MAX_PAUSE), None);
         assert_eq!(pace.pause(backlog(2.0), start + LONGEST_FLUSH), None);

@@ -5,7 +5,8 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use redb::{ReadableTable, Table};
 
-use super::{Bytes, checksum};
+use super::Bytes;
+use super::layout::{Encoder, checksum};
 use crate::key::Write;
 use crate::{MapError, Stats};
 
@@ -51,27 +52,59 @@ impl Trials {
 /// An open write transaction.
 pub(crate) struct Writer<'a> {
     pub(super) pairs: Table<'a, Bytes, Bytes>,
+    pub(super) pieces: Table<'a, Bytes, Bytes>,
     pub(super) meta: Table<'a, u32, Bytes>,
-    pub(super) buffer: Vec<u8>,
-}
-
-/// The value as the file has it.
-fn stored<'a>(buffer: &'a mut Vec<u8>, key: &[u8], value: &[u8]) -> &'a [u8] {
-    buffer.clear();
-    buffer.extend_from_slice(value);
-    buffer.extend(checksum(key, value));
-    buffer
+    pub(super) may_split: bool,
+    pub(super) piece_bytes: u64,
 }
 
 impl Writer<'_> {
     /// Sets or deletes keys, which must be in ascending order.
-    ///
-    /// A single write searches the tree, and rewrites a leaf and often its parent. A history or a queue has runs of
-    /// neighbouring keys that are all new or all deleted. For such a run, each page is built once.
     pub(crate) fn write_all<'a>(
         &mut self,
         writes: impl IntoIterator<Item = Write<'a>>,
     ) -> Result<(), MapError> {
+        let encoder = Encoder {
+            may_split: self.may_split,
+            has_pieces: self.piece_bytes > 0,
+            ..Encoder::default()
+        };
+        let table = &mut self.pairs;
+        let mut pairs = TableWriter { table, encoder };
+        pairs.write_all(writes)?;
+        let writes = pairs.encoder.pieces.iter();
+        let (table, encoder) = (&mut self.pieces, Encoder::default());
+        let mut pieces = TableWriter { table, encoder };
+        pieces.write_all(writes.map(|(key, piece)| (&**key, *piece)))?;
+        self.piece_bytes = (self.piece_bytes).saturating_add_signed(pieces.encoder.growth);
+        Ok(())
+    }
+
+    pub(crate) fn set_meta(&mut self, meta: Option<(&Stats, &[u8])>) -> Result<(), MapError> {
+        let cleared = self.meta.retain(|_, _| false);
+        cleared.map_err(MapError::writing)?;
+        let Some((stats, meta)) = meta else {
+            return Ok(());
+        };
+        let mut stored = [&stats.encode(), meta].concat();
+        stored.extend(checksum(&[], &stored).to_le_bytes());
+        for (number, piece) in (0..).zip(stored.chunks(META_PIECE_BYTES)) {
+            let written = self.meta.insert(number, piece);
+            written.map_err(MapError::writing)?;
+        }
+        Ok(())
+    }
+}
+
+struct TableWriter<'a, 'table, 'transaction> {
+    table: &'table mut Table<'transaction, Bytes, Bytes>,
+    encoder: Encoder<'a>,
+}
+
+impl<'a> TableWriter<'a, '_, '_> {
+    /// A single write searches the tree, and rewrites a leaf and often its parent. A history or a queue has runs of
+    /// neighbouring keys that are all new or all deleted. For such a run, each page is built once.
+    fn write_all(&mut self, writes: impl IntoIterator<Item = Write<'a>>) -> Result<(), MapError> {
         let mut writes = writes.into_iter().peekable();
         let (mut new_keys, mut deleted_keys) = (Trials::FIRST, Trials::FIRST);
         while let Some((key, value)) = writes.next() {
@@ -87,21 +120,25 @@ impl Writer<'_> {
     }
 
     /// Returns whether the key had a value.
-    fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<bool, MapError> {
+    fn write(&mut self, key: &[u8], value: Option<&'a [u8]>) -> Result<bool, MapError> {
         let old = match value {
-            Some(value) => self.pairs.insert(key, stored(&mut self.buffer, key, value)),
-            None => self.pairs.remove(key),
+            Some(value) => self.table.insert(key, self.encoder.encode(key, value)),
+            None => self.table.remove(key),
         };
-        old.map(|old| old.is_some()).map_err(MapError::writing)
+        let Some(old) = old.map_err(MapError::writing)? else {
+            return Ok(false);
+        };
+        self.encoder.discard(key, old.value())?;
+        Ok(true)
     }
 
     /// Takes the writes between the key `after` and the next key of the tree. Returns their number.
-    fn insert_run<'a>(
+    fn insert_run(
         &mut self,
         after: &[u8],
         writes: &mut Peekable<impl Iterator<Item = Write<'a>>>,
     ) -> Result<usize, MapError> {
-        let cursor = self.pairs.lower_bound_mut(Excluded(after));
+        let cursor = self.table.lower_bound_mut(Excluded(after));
         let mut cursor = cursor.map_err(MapError::writing)?;
         let end = cursor.peek_next().map_err(MapError::writing)?;
         let end = end.map(|(key, _)| key.value().to_vec());
@@ -111,7 +148,7 @@ impl Writer<'_> {
             length += 1;
             // A delete has nothing to do, because the tree lacks the key.
             if let Some(value) = value {
-                let inserted = cursor.insert_before(key, stored(&mut self.buffer, key, value));
+                let inserted = cursor.insert_before(key, self.encoder.encode(key, value));
                 inserted.map_err(MapError::writing)?;
             }
         }
@@ -120,18 +157,19 @@ impl Writer<'_> {
     }
 
     /// Takes the writes that delete the next keys of the tree after the key `after`. Returns their number.
-    fn delete_run<'a>(
+    fn delete_run(
         &mut self,
         after: &[u8],
         writes: &mut Peekable<impl Iterator<Item = Write<'a>>>,
     ) -> Result<usize, MapError> {
         let (mut last, mut length, mut bytes) = (None, 0, 0);
-        let pairs = self.pairs.range::<&[u8]>((Excluded(after), Unbounded));
+        let pairs = self.table.range::<&[u8]>((Excluded(after), Unbounded));
         for pair in pairs.map_err(MapError::writing)? {
             let (key, value) = pair.map_err(MapError::writing)?;
             let Some((key, _)) = writes.next_if(|write| *write == (key.value(), None)) else {
                 break;
             };
+            self.encoder.discard(key, value.value())?;
             (last, length) = (Some(key), length + 1);
             bytes += key.len() + value.value().len();
             if bytes >= MAX_DELETED_BYTES {
@@ -140,25 +178,10 @@ impl Writer<'_> {
         }
         if let Some(last) = last {
             let run = (Excluded(after), Included(last));
-            let deleted = self.pairs.retain_in::<&[u8], _>(run, |_, _| false);
+            let deleted = self.table.retain_in::<&[u8], _>(run, |_, _| false);
             deleted.map_err(MapError::writing)?;
         }
         Ok(length)
-    }
-
-    pub(crate) fn set_meta(&mut self, meta: Option<(&Stats, &[u8])>) -> Result<(), MapError> {
-        let cleared = self.meta.retain(|_, _| false);
-        cleared.map_err(MapError::writing)?;
-        let Some((stats, meta)) = meta else {
-            return Ok(());
-        };
-        let mut stored = [&stats.encode(), meta].concat();
-        stored.extend(checksum(&[], &stored));
-        for (number, piece) in (0..).zip(stored.chunks(META_PIECE_BYTES)) {
-            let written = self.meta.insert(number, piece);
-            written.map_err(MapError::writing)?;
-        }
-        Ok(())
     }
 }
 
@@ -167,6 +190,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::ops::Bound::Unbounded;
 
+    use redb::ReadableTableMetadata;
     use redb::backends::InMemoryBackend;
 
     use crate::tree::Tree;
@@ -180,7 +204,11 @@ mod tests {
             for _ in 0..rng.usize(1..6) {
                 let (start, step, deletes) = (rng.u32(..20_000), rng.u32(1..30), rng.u8(..5));
                 for number in 0..rng.u32(..200) {
-                    let value = vec![round; [0, 90, 90, 5_000][rng.usize(..4)]];
+                    let value = vec![
+                        round;
+                        [0, 90, 90, 90, 4_070 + rng.usize(..9), 5_000, 13_000]
+                            [rng.usize(..7)]
+                    ];
                     let key = (start + number * step).to_be_bytes().to_vec();
                     writes.insert(key, (rng.u8(..4) >= deletes).then_some(value));
                 }
@@ -201,5 +229,11 @@ mod tests {
             assert!(reader.scan((Unbounded, Unbounded), false, visit).unwrap());
             assert!(found == expected, "round {round}");
         }
+        assert!(tree.read().unwrap().piece_bytes > 0);
+        let deletes = expected.keys().map(|key| (&key[..], None));
+        tree.commit(|writer| writer.write_all(deletes)).unwrap();
+        let reader = tree.read().unwrap();
+        assert_eq!(reader.piece_bytes, 0);
+        assert!(reader.pieces.as_ref().unwrap().is_empty().unwrap());
     }
 }

@@ -96,8 +96,10 @@ fn a_database_of_an_earlier_format_stays_as_it_is_until_it_is_marked() {
     assert_eq!(versions(), (FIRST_SCHEMA, false));
     database.mark_current().unwrap();
     assert_eq!(versions(), (PREVIOUS_SCHEMA, true));
+    assert!(!database.is_upgraded.load(Ordering::Relaxed));
     database.note_log_version(OLDEST_LOG + 1).unwrap();
     database.mark_current().unwrap();
+    assert!(database.is_upgraded.load(Ordering::Relaxed));
     assert_eq!(versions(), (SCHEMA_VERSION, true));
 }
 
