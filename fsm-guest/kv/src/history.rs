@@ -14,7 +14,7 @@ use crate::record::Record;
 const WORTH_A_REVISION_BYTES: usize = 64 << 10;
 
 /// A call that deletes more keys than this raises the limits of the history by [`GRACE`], for [`GRACE_MS`].
-const MANY_KEYS: u64 = 128;
+const MANY_KEYS: u64 = 100;
 const GRACE: HistoryLimits = HistoryLimits {
     changes: 2 * Refusal::MAX_DELETED_KEYS,
     bytes: 2 * Refusal::MAX_DELETED_KEY_BYTES,

@@ -4,8 +4,8 @@
 //! of all writers before it. A command therefore only pays for about as much work as it has caused. Whole steps are left to
 //! ticks. The leader proposes one tick at a time, so they come as fast as its disk and its processor allow.
 
-/// The work of one step. It takes a few milliseconds, or a few hundred reads of a disk.
-pub(crate) const STEP: u64 = 1_024;
+/// The work of one step. It takes a few milliseconds, or a few hundred reads of a disk. A command can wait for two steps.
+pub(crate) const STEP: u64 = 512;
 
 /// Work that cannot be divided may exceed a step by far, and must not hold up later work for long.
 pub(crate) const MAX_DEBT: u64 = 2 * STEP;

@@ -76,8 +76,8 @@ fn the_end_of_a_lease_skips_its_hidden_keys() {
     let calls = client.stored.calls();
     client.now_ms = 1_000;
     client.tick();
-    // One step removes about 250 hidden keys, with four calls each.
-    assert!(client.stored.calls() - calls < 1_500);
+    // One step removes 128 hidden keys, with four calls each.
+    assert!(client.stored.calls() - calls < 1_000);
     assert_eq!(client.range(range_request("k", "l")).unwrap().count, 1);
 }
 

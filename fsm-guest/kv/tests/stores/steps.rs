@@ -8,7 +8,7 @@ use rkv_kv_api::{Changes, PutAll, Refusal, StatusQuery, answer, query};
 use crate::client::{Client, put_request};
 
 /// The keys with a TTL that one step deletes.
-const STEP_KEYS: usize = 256;
+const STEP_KEYS: usize = 128;
 
 fn fill(client: &mut Client, keys: usize, template: &PutRequest) {
     let put = |number| PutRequest {

@@ -118,7 +118,7 @@ fn garbage_is_deleted_in_steps_that_change_no_answer() {
         }
         steps += 1;
     }
-    assert_eq!((steps, pairs(&client)), (74, 4));
+    assert_eq!((steps, pairs(&client)), (92, 4));
     assert!(client.stored.map().get(b"f").unwrap().len() < 600);
 }
 
