@@ -19,7 +19,7 @@ use rkv_types::{LogIndex, NodeId};
 use tokio::sync::watch;
 
 use super::RaftNode;
-use super::allowance::Allowance;
+use super::allowance::{Allowance, TransferPace};
 use super::checkpoints::Checkpoints;
 use super::disk::Disk;
 use super::flush_room::FlushRoom;
@@ -62,6 +62,7 @@ pub(crate) struct Shortage {
 pub(crate) struct Disks {
     log_room: Allowance,
     map_room: Allowance,
+    transfer_pace: TransferPace,
     pub(super) flush_room: FlushRoom,
     /// [`Machines::snapshot_growth`](rkv_machine::Machines::snapshot_growth) at the last measurement.
     snapshot_growth: AtomicU64,
@@ -249,6 +250,7 @@ impl RaftNode {
     ) -> Result<(), ProposeError> {
         let reason = "the log has filled its share of the smallest disk, and is freed by the next snapshots: try again. If \
                       this lasts, `rkv status` tells why there are no snapshots";
+        self.disks.transfer_pace.pause(bytes + ENTRY_BYTES).await;
         match self.disks.log_room.take(bytes + ENTRY_BYTES, timeout).await {
             true => Ok(()),
             false => Err(ProposeError::NoRoom(reason.to_owned())),
@@ -311,6 +313,7 @@ impl RaftNode {
                 (answers, asked) = (self.ask_for_disks().await, Instant::now());
             }
             self.estimate_snapshots();
+            self.pace_transfer();
             // Other nodes follow their own disk, so that a new leader has a limit from its first command on.
             let own = self.measure_disk();
             let limiting = self.limiting_disk(own, &answers, 0);
@@ -359,6 +362,12 @@ impl RaftNode {
             })
             .await;
         }
+    }
+
+    fn pace_transfer(&self) {
+        let sent = self.network.copies.index_in_transfer();
+        let growth = sent.and_then(|index| self.log.bytes_after(Some(index)).ok());
+        self.disks.transfer_pace.follow(growth);
     }
 
     /// Whether another snapshot may free disk space.

@@ -234,6 +234,13 @@ impl SnapshotCopies {
         last.as_ref().is_some_and(|copy| !copy.file.has_failed())
     }
 
+    /// The last entry that a copy is known to cover, while that copy is being sent.
+    pub(crate) fn index_in_transfer(&self) -> Option<LogIndex> {
+        let last = self.last.lock();
+        let sent = last.as_ref().filter(|copy| Arc::strong_count(copy) > 1);
+        sent?.covered
+    }
+
     /// Deletes the last copy if it is no longer needed. Returns whether the log must not be purged,
     /// because a peer that gets a snapshot needs the entries after it. If the log `is_short` of room,
     /// the copy and the log are kept only during a transfer.

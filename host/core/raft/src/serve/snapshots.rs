@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::raft::SnapshotResponse;
 use openraft::storage::Snapshot;
+use tokio::time::{Instant, timeout_at};
 
 use crate::base::Receiving;
 use crate::consensus::Consensus;
@@ -25,6 +26,10 @@ const SENDER_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The pause before a node without room for a repair asks for a snapshot again.
 const NO_ROOM_PAUSE: Duration = Duration::from_secs(5);
+
+/// A learner takes at most this long to load a snapshot above this size, before it reports the installation.
+const MAX_LOADING: Duration = Duration::from_secs(300);
+const LARGE_BYTES: u64 = 64 << 20;
 
 /// Receives one snapshot and installs it. If the connection breaks, the bytes that arrived stay on disk, and the
 /// next offer of the same file is resumed.
@@ -181,5 +186,12 @@ async fn install(
     }
     // openraft keeps a copy if it needs the snapshot.
     node.snapshots.discard(&file).map_err(io::Error::other)?;
+    // Until the report, the leader paces its writers, and sends no entries that would pile up here. A voter is needed at once.
+    if file.size() > LARGE_BYTES && !node.view().voters().contains(&node.local.id) {
+        let until = Instant::now() + MAX_LOADING;
+        for machine in node.machines.all() {
+            let _ = timeout_at(until, machine.wait_loaded()).await;
+        }
+    }
     installed
 }
