@@ -33,9 +33,9 @@
 //!    it to openraft, and answers after that node's own fsync. With a majority, the entry is committed.
 //! 7. **Dispatch**, on every node. In `rkv_machine`, `StateMachine::apply` passes committed entries to `Machines::apply`,
 //!    which queues each for its machine, so that a slow machine delays no other. The machine of the store is `main`.
-//! 8. **The module.** `MachineHandle::work` takes the entry from that queue. `Machine::apply` skips the command if it is a
-//!    retry, or if rights have changed since step 1. Otherwise `Stored::apply` of `rkv_state` calls the module, in a transaction.
-//!    The module's writes go through `rkv_map::Map::set` into a layer in memory.
+//! 8. **The module.** On the machine's thread, `MachineHandle::work` takes the entry from that queue. `Machine::apply` skips
+//!    the command if it is a retry, or if rights have changed since step 1. Otherwise `Stored::apply` of `rkv_state` calls the
+//!    module, in a transaction. The module's writes go through `rkv_map::Map::set` into a layer in memory.
 //! 9. **The response.** On the leader, the module's reply ends the wait in `Proposer::propose`, and returns through steps 3
 //!    to 1. The client gets 200 and the new revision. Followers may apply the entry later, so a linearizable read first
 //!    waits for a read index (`node/read_index.rs`).

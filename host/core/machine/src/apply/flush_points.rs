@@ -96,7 +96,9 @@ impl Machine {
             // Make the log durable first. Otherwise a restart could find the map ahead of the log, and of the access
             // rights in the log.
             if !failpoint::is_armed("flush-overtakes-log") {
-                futures::executor::block_on(log.flush_committed()).map_err(io::Error::from)?;
+                // On the machine's thread, tokio could otherwise yield to the scheduler that this call blocks.
+                let flushed = tokio::task::unconstrained(log.flush_committed());
+                futures::executor::block_on(flushed).map_err(io::Error::from)?;
             }
             failpoint::crash_at("map-flush");
             Ok(meta_for_map(&meta, recording))

@@ -328,7 +328,7 @@ fn start(
     if let Some(clients) = neighbourhood.clients.clone() {
         machine.start_thread(clients).map_err(|error| {
             StorageError::Refused(format!(
-                "cannot start the thread of a state machine: {error}"
+                "cannot start the runtime of a state machine: {error}"
             ))
         })?;
     }

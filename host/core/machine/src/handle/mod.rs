@@ -312,7 +312,7 @@ impl MachineHandle {
 
     /// Whether a watch, a stream of events or a live query on this node waits for changes.
     pub fn has_listeners(&self) -> bool {
-        self.events().has_listeners() || self.live_totals().queries > 0
+        self.events().has_listeners() || self.0.published.live.is_in_use()
     }
 
     /// Measurements of calls and snapshots.

@@ -3,10 +3,9 @@
 //! This thread may block, on a long command or on the disk, without delaying anything but its own machine.
 
 use std::io;
-use std::pin::pin;
 
-use rkv_wasm::{THREAD_STACK_BYTES, mark_guest_stack};
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::MachineHandle;
@@ -25,27 +24,27 @@ pub(super) struct Runtimes {
 }
 
 impl MachineHandle {
-    /// Starts the thread, which ends with the machine. The tasks that wait for replies run on `clients`.
+    /// Starts the thread, which ends with the machine or with `clients`, the runtime of the tasks that wait for replies.
+    ///
+    /// The thread belongs to the blocking pool of that runtime, so a process that stops waits for the running call. The crash
+    /// record would otherwise count the stop as a crash.
     pub(crate) fn start_thread(&self, clients: Handle) -> io::Result<()> {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .event_interval(QUERY_CALLS_BETWEEN_BATCHES)
             .build()?;
         let own = runtime.handle().clone();
-        self.0.runtimes.get_or_init(|| Runtimes { own, clients });
+        // A runtime that shuts down drops its tasks, and with this task the sender.
+        let (mut running, shutdown) = oneshot::channel();
+        clients.spawn(async move { running.closed().await });
         let machine = self.clone();
-        let thread = std::thread::Builder::new()
-            .name("rkv-machine".to_owned())
-            .stack_size(THREAD_STACK_BYTES);
-        let started = thread.spawn(move || {
-            mark_guest_stack();
-            runtime.block_on(machine.serve());
-        });
-        started.map(drop)
+        clients.spawn_blocking(move || runtime.block_on(machine.serve(shutdown)));
+        self.0.runtimes.get_or_init(|| Runtimes { own, clients });
+        Ok(())
     }
 
-    /// Runs queued work and live queries until the machine has stopped.
-    async fn serve(self) {
+    /// Runs queued work and live queries until the machine or the node has stopped.
+    async fn serve(self, shutdown: oneshot::Receiver<()>) {
         let queued = async {
             loop {
                 while self.work().await {
@@ -57,7 +56,12 @@ impl MachineHandle {
                 self.0.queue.more.notified().await;
             }
         };
-        futures::future::select(pin!(queued), pin!(self.rerun_live_queries())).await;
+        tokio::select! {
+            biased;
+            _ = shutdown => {}
+            () = queued => {}
+            _ = self.rerun_live_queries() => {}
+        }
         self.0.published.live.close();
         self.0.published.has_ended.send_replace(true);
     }
@@ -81,5 +85,41 @@ impl MachineHandle {
             Some(runtimes) => drop(runtimes.clients.spawn(async { reply() })),
             None => reply(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use rkv_map::Flushing;
+    use rkv_storage::{DataDir, Database, LogFile, LogLimits, LogStore};
+    use rkv_wasm::Engine;
+
+    use super::*;
+    use crate::{Machines, NodeMemory, Pace, Stores};
+
+    #[test]
+    fn the_shutdown_of_the_runtime_ends_the_thread_and_waits_for_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(folder.path()).unwrap();
+        let database = Database::open_for_node(&dir).unwrap();
+        let file = LogFile::open(&dir, &database).unwrap();
+        let log = LogStore::open(file, LogLimits::DEFAULT).unwrap();
+        let (each, total) = (u64::MAX, u64::MAX);
+        let host = (Engine::new(None).unwrap(), NodeMemory { each, total });
+        let stores = Stores::open(&dir, host, &database, &log, Flushing::ByHand).unwrap();
+        let runtime = Builder::new_multi_thread().build().unwrap();
+        let machines = runtime.block_on(async { Machines::open(stores, Pace::Threads).unwrap() });
+        let main = machines.main();
+
+        let thread = || async { Ok(std::thread::current().id()) };
+        let own = runtime.block_on(main.on_own_thread(thread())).unwrap();
+        assert_ne!(own, std::thread::current().id());
+        assert!(main.ended().now_or_never().is_none());
+
+        drop(runtime);
+        assert!(main.ended().now_or_never().is_some());
+        let late = futures::executor::block_on(main.on_own_thread(thread()));
+        assert!(matches!(late, Err(MachineError::Ended)));
     }
 }

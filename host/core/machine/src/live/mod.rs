@@ -125,6 +125,12 @@ impl Live {
         self.queries.lock().totals()
     }
 
+    /// Whether there may be a live query. Does not wait for a slice.
+    pub(crate) fn is_in_use(&self) -> bool {
+        let queries = self.queries.try_lock();
+        queries.is_none_or(|queries| queries.totals().queries > 0)
+    }
+
     /// Fails while reruns are late.
     pub(crate) fn expect_room(&self) -> Result<(), LiveError> {
         let late_at = self.queries.lock().late_at;
