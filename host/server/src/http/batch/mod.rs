@@ -65,7 +65,10 @@ async fn execute(
     let consistency = parameters.consistency()?;
     let wait = parameters.duration("wait")?.unwrap_or(Duration::MAX);
     let wait = wait.min(api.limits.request_timeout);
-    options.timeout_ms = wait.as_millis().max(1) as u64;
+    // A command that is given up early would end its turn, and so escape the limits of an end user or a visitor.
+    if entered.is_none() {
+        options.timeout_ms = wait.as_millis().max(1) as u64;
+    }
     let jobs = calls.iter().enumerate();
     let mut jobs: Vec<_> = jobs
         .map(|(position, call)| job(call, position, &options))
