@@ -31,6 +31,9 @@ const NO_ROOM_PAUSE: Duration = Duration::from_secs(5);
 const MAX_LOADING: Duration = Duration::from_secs(300);
 const LARGE_BYTES: u64 = 64 << 20;
 
+/// With a smaller budget, the leader could have to purge its log during that time, and would send another snapshot.
+const MIN_LOG_BUDGET: u64 = 1 << 30;
+
 /// Receives one snapshot and installs it. If the connection breaks, the bytes that arrived stay on disk, and the
 /// next offer of the same file is resumed.
 pub(super) async fn receive(connection: &mut Connection, consensus: &Consensus) -> io::Result<()> {
@@ -187,7 +190,10 @@ async fn install(
     // openraft keeps a copy if it needs the snapshot.
     node.snapshots.discard(&file).map_err(io::Error::other)?;
     // Until the report, the leader paces its writers, and sends no entries that would pile up here. A voter is needed at once.
-    if file.size() > LARGE_BYTES && !node.view().voters().contains(&node.local.id) {
+    if file.size() > LARGE_BYTES
+        && node.machines.budget().disk().log_budget() >= MIN_LOG_BUDGET
+        && !node.view().voters().contains(&node.local.id)
+    {
         let until = Instant::now() + MAX_LOADING;
         for machine in node.machines.all() {
             let _ = timeout_at(until, machine.wait_loaded()).await;
