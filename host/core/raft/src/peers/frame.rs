@@ -20,12 +20,9 @@ pub(crate) const MAX_HANDSHAKE_BYTES: usize = 4 << 10;
 /// Size of the length field in bytes.
 const HEAD_BYTES: usize = 4;
 
-/// The most room for frames whose length is not known yet.
+/// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says. An append fits, and so
-/// is not copied while it arrives.
-const MAX_RESERVED_BYTES: usize = 2 << 20;
 
 /// A connection writes its buffered frames once they reach this size, even without a flush.
 pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
@@ -74,7 +71,7 @@ impl FrameCodec {
     ///
     /// A frame keeps its whole buffer alive, so a buffer is used up before it is replaced.
     fn make_room(&mut self, buffer: &mut BytesMut, missing: usize) {
-        let needed = missing.min(MAX_RESERVED_BYTES);
+        let needed = missing.min(READ_AHEAD_BYTES);
         if buffer.capacity() - buffer.len() < needed {
             let expected = std::mem::take(&mut self.most_buffered).saturating_mul(4);
             let expected = expected.min(READ_AHEAD_BYTES).min(self.max_bytes);
@@ -271,7 +268,7 @@ mod tests {
         let mut buffer = BytesMut::from(&claimed.to_be_bytes()[..]);
         let frame = FrameCodec::new(claimed as usize).decode(&mut buffer);
         assert!(frame.unwrap().is_none(), "it waits");
-        assert!(buffer.capacity() <= 2 * MAX_RESERVED_BYTES);
+        assert!(buffer.capacity() <= 2 * READ_AHEAD_BYTES);
     }
 
     /// Decodes 64 frames of 4 KiB, of which at most `piece` bytes arrive at a time. Returns the number of reads and the
