@@ -23,7 +23,6 @@ const HEAD_BYTES: usize = 4;
 /// The most memory that is reserved for a frame before its bytes arrive, whatever its length field says.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-
 /// A connection writes its buffered frames once they reach this size, even without a flush.
 pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
 

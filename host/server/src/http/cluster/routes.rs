@@ -82,7 +82,7 @@ impl Route {
 
     /// Generators would prefer JSON to the usual text.
     fn returns_any(self) -> Self {
-        self.returns_media("*/*")
+        self.returns_untyped("*/*")
     }
 
     fn returns_html(self) -> Self {

@@ -77,7 +77,13 @@ impl Route {
 
     /// 200 with server-sent events.
     pub(crate) fn returns_events(self) -> Self {
-        self.returns_media("text/event-stream")
+        self.returns_untyped("text/event-stream")
+    }
+
+    /// 200 with any content of this media type. Validators parse JSON and events, so the schema of a text would not fit.
+    pub(crate) fn returns_untyped(self, media_type: &'static str) -> Self {
+        let schema = |_: &mut _| json_schema!({});
+        self.responding(StatusCode::OK, Content { media_type, schema })
     }
 
     /// 200 without a body.
