@@ -325,7 +325,7 @@ fn start(
         catalog: catalog.for_machine(),
     };
     let machine = MachineHandle::new(context, Arc::clone(neighbourhood))?;
-    if let Some(clients) = neighbourhood.clients.clone() {
+    if let Some(clients) = &neighbourhood.clients {
         machine.start_thread(clients).map_err(|error| {
             StorageError::Refused(format!(
                 "cannot start the runtime of a state machine: {error}"

@@ -21,6 +21,7 @@ use rkv_metrics::MachineMetrics;
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, MachineName};
 use rkv_wire::Proposal;
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 
 use published::Published;
@@ -29,7 +30,6 @@ pub(crate) use queue::Batch;
 use queue::Queue;
 pub use queue::Responder;
 pub use status::{MachineStatus, MapStatus};
-use thread::Runtimes;
 pub use view::{Divergence, Subject, View};
 pub(crate) use work::Neighbourhood;
 
@@ -58,8 +58,8 @@ pub(crate) struct Inner {
     /// `None` during a call, after a call that panicked, and once the machine has stopped.
     machine: Mutex<Option<Box<Machine>>>,
     pulse: Pulse,
-    /// Empty if the machine has no thread.
-    runtimes: OnceLock<Runtimes>,
+    /// The runtime on the machine's thread. Empty if the machine has no thread.
+    runtime: OnceLock<Handle>,
     neighbourhood: Arc<Neighbourhood>,
 }
 
@@ -84,7 +84,7 @@ impl MachineHandle {
             queue: Queue::new(&neighbourhood.dispatched),
             published: Published::default(),
             pulse: Pulse::default(),
-            runtimes: OnceLock::new(),
+            runtime: OnceLock::new(),
             neighbourhood,
         })))
     }
@@ -131,12 +131,11 @@ impl MachineHandle {
         queries: Vec<Bytes>,
         ahead_ms: u64,
     ) -> Answers {
-        let count = queries.len();
-        let ask = move |machine: &mut Machine| {
+        let ask = move |machine: &mut Machine, queries: &[Bytes]| {
             let queries: Vec<&[u8]> = queries.iter().map(|query| &query[..]).collect();
             machine.query(caller.as_deref(), &queries, ahead_ms)
         };
-        self.run_queries(count, ask).await
+        self.run_queries(queries, ask).await
     }
 
     /// Like [`Self::query`], but only the first queries get an answer if all of them would take too long or too much memory.
@@ -146,10 +145,10 @@ impl MachineHandle {
         queries: Vec<Bytes>,
         ahead_ms: u64,
     ) -> Answers {
-        let count = queries.len();
-        let ask =
-            move |machine: &mut Machine| machine.query_batch(caller.as_deref(), &queries, ahead_ms);
-        self.run_queries(count, ask).await
+        let ask = move |machine: &mut Machine, queries: &[Bytes]| {
+            machine.query_batch(caller.as_deref(), queries, ahead_ms)
+        };
+        self.run_queries(queries, ask).await
     }
 
     /// The work of this machine so far.

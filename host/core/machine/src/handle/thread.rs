@@ -14,32 +14,22 @@ use crate::error::MachineError;
 /// The most calls of queries that run between two batches of entries.
 const QUERY_CALLS_BETWEEN_BATCHES: u32 = 4;
 
-/// The runtimes between which a machine passes its work.
-#[derive(Debug)]
-pub(super) struct Runtimes {
-    /// Runs on the machine's thread.
-    own: Handle,
-    /// Runs the tasks that wait for replies.
-    clients: Handle,
-}
-
 impl MachineHandle {
     /// Starts the thread, which ends with the machine or with `clients`, the runtime of the tasks that wait for replies.
     ///
     /// The thread belongs to the blocking pool of that runtime, so a process that stops waits for the running call. The crash
     /// record would otherwise count the stop as a crash.
-    pub(crate) fn start_thread(&self, clients: Handle) -> io::Result<()> {
+    pub(crate) fn start_thread(&self, clients: &Handle) -> io::Result<()> {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .event_interval(QUERY_CALLS_BETWEEN_BATCHES)
             .build()?;
-        let own = runtime.handle().clone();
+        self.0.runtime.get_or_init(|| runtime.handle().clone());
         // A runtime that shuts down drops its tasks, and with this task the sender.
         let (mut running, shutdown) = oneshot::channel();
         clients.spawn(async move { running.closed().await });
         let machine = self.clone();
         clients.spawn_blocking(move || runtime.block_on(machine.serve(shutdown)));
-        self.0.runtimes.get_or_init(|| Runtimes { own, clients });
         Ok(())
     }
 
@@ -71,18 +61,18 @@ impl MachineHandle {
         &self,
         call: impl Future<Output = Result<R, MachineError>> + Send + 'static,
     ) -> Result<R, MachineError> {
-        let Some(runtimes) = self.0.runtimes.get() else {
+        let Some(runtime) = self.0.runtime.get() else {
             return call.await;
         };
-        let called = AbortOnDropHandle::new(runtimes.own.spawn(call)).await;
+        let called = AbortOnDropHandle::new(runtime.spawn(call)).await;
         called.unwrap_or(Err(MachineError::Ended))
     }
 
     /// Runs `reply`, which wakes the clients of a batch, among these clients. Waking each from here could wake their thread
     /// once for each.
     pub(super) fn among_clients(&self, reply: impl FnOnce() + Send + 'static) {
-        match self.0.runtimes.get() {
-            Some(runtimes) => drop(runtimes.clients.spawn(async { reply() })),
+        match &self.0.neighbourhood.clients {
+            Some(clients) => drop(clients.spawn(async { reply() })),
             None => reply(),
         }
     }

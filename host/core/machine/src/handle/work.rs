@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use rkv_map::blocking;
 use rkv_types::{LogIndex, failpoint};
 use rkv_wire::{LogId, Reply};
@@ -161,11 +162,11 @@ impl MachineHandle {
         Ok(awaited.collect())
     }
 
-    /// Runs `ask`, which answers `count` queries.
+    /// Runs `ask`, which answers the queries.
     pub(super) async fn run_queries(
         &self,
-        count: usize,
-        ask: impl FnOnce(&mut Machine) -> Answers + Send + 'static,
+        queries: Vec<Bytes>,
+        ask: impl FnOnce(&mut Machine, &[Bytes]) -> Answers + Send + 'static,
     ) -> Answers {
         if let Some(quarantine) = self.quarantine() {
             return Err(QueryError::Quarantined(quarantine.reason));
@@ -174,9 +175,9 @@ impl MachineHandle {
         let answers = self.on_own_thread(async move {
             let answer = |machine: &mut Machine| {
                 let (started, published) = (Instant::now(), &handle.0.published);
-                let answers = ask(machine);
+                let answers = ask(machine, &queries);
                 published.metrics.answered(started);
-                let answered = answers.as_ref().map_or(count, Vec::len);
+                let answered = answers.as_ref().map_or(queries.len(), Vec::len);
                 counters::add(&published.counters.queries, answered);
                 Ok(answers)
             };

@@ -68,7 +68,8 @@ pub struct Suspects {
 
 impl Suspects {
     /// Whether no entry is suspect.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.crashed.is_none()
     }
 
