@@ -5,7 +5,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 /// Runs `work`, which may wait for a disk. On a worker of the runtime, first hands the worker's other tasks to another thread,
 /// so that a node whose disk hangs still answers its peers and its probes. Nested calls cost next to nothing.
 ///
-/// The types that own files call this themselves, because the module's short calls and the status reach them on a worker.
+/// The types that own files call this themselves, because the status and other readers reach them on a worker.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

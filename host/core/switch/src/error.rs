@@ -103,7 +103,7 @@ pub enum Relation {
 }
 
 impl Relation {
-    /// What `module` is to the present state of `machine`, which it may have refused with `failure`.
+    /// The relation of `module` to the present state of `machine`. `failure` is set if the module has refused that state.
     pub fn of(module: ModuleId, machine: &MachineHandle, failure: Option<&Failure>) -> Self {
         let both = machine.active().zip(machine.registry().description(module));
         let are_stores = both.is_some_and(|(active, new)| {

@@ -62,7 +62,7 @@ struct Slices {
     _alive: oneshot::Sender<Infallible>,
 }
 
-/// Also returns the task that replaces the body with an error, once no frame was asked for during `patience`.
+/// Splits a body into slices. Also returns a task that replaces the body with an error if HTTP/2 does not poll it for `patience`.
 fn in_slices(body: Body, patience: Duration) -> (Slices, impl Future<Output = ()>) {
     let unsent = Arc::new(Mutex::new(Unsent {
         body,
@@ -134,7 +134,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(30);
     const BYTES: usize = 5 * SLICE_BYTES + 1;
 
-    /// Reads a body whose frames each take longer than the patience, with a pause after each slice.
+    /// Reads a slow body, which needs twice [`PATIENCE`] for each frame. The client pauses after each slice.
     async fn read(pause: Duration) -> (usize, Code) {
         let mut trailers = HeaderMap::new();
         Status::ok("").add_header(&mut trailers).unwrap();

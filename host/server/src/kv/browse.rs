@@ -182,7 +182,7 @@ impl Service {
             let (_, piece) = expect_range(self.ask(query, Consistency::Stale).await?)?;
             rest.pass(&piece);
             keys = (keys * 2).min(PIECE_KEYS);
-            // The query may have run on this thread, so let other requests run.
+            // Let other requests run between two pieces.
             tokio::task::yield_now().await;
             for kv in piece.kvs {
                 let folder = folder_of(&kv.key);

@@ -57,7 +57,7 @@ impl Service {
         if turn.begins > Instant::now() {
             sleep_until(turn.begins).await;
         }
-        // The query may run on this thread, so let other requests run first.
+        // Let other requests run first.
         tokio::task::yield_now().await;
         let began = Instant::now();
         let (revision, answer) = self.ask(query, Consistency::Stale).await?;

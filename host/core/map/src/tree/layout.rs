@@ -14,7 +14,7 @@ use crate::MapError;
 use crate::key::Key;
 use crate::stats::hash;
 
-/// What a leaf with one piece has beside the pair's key and the piece: redb's 12 bytes, the piece's number and the checksum.
+/// The overhead of a leaf with one piece, in bytes: redb's header, the piece's number and the checksum.
 const LEAF_OVERHEAD: usize = 12 + 1 + 4;
 
 /// A leaf may waste this many bytes, or an eighth of its content. Less is not worth a further piece.

@@ -145,7 +145,7 @@ where
                     }
                     deadline = Instant::now() + patience;
                 }
-                                request = self.outgoing.next(), if may_send => {
+                request = self.outgoing.next(), if may_send => {
                     let Some(request) = request else { continue };
                     if self.inflight.is_empty() {
                         deadline = Instant::now() + patience;
