@@ -18,8 +18,11 @@ source hack/lib/tested.sh
 
 readonly WAIT_SECONDS=60
 # A cluster for trying things out needs neither optimisation nor incremental compilation of these crates, which would take a
-# fifth of the first build. The list has all crates between rkv-storage and rkvd. The tests compile them again.
-readonly QUICKLY_BUILT=(rkv-storage rkv-machine rkv-trial rkv-raft rkv-backup rkv-status rkv-switch rkv-server rkvd)
+# fifth of the first build. The tests compile them again.
+readonly QUICKLY_BUILT=(
+    rkv-map rkv-wasm rkv-state rkv-auth rkv-wire rkv-net rkv-etcd-file rkv-storage rkv-machine rkv-trial rkv-raft rkv-backup
+    rkv-status rkv-switch rkv-server rkvd
+)
 started=()
 declare -A pids
 
