@@ -105,11 +105,13 @@ impl Frame {
         self.0.len().next_multiple_of(ALIGNMENT) as u64
     }
 
-    /// Completes the frame. Returns the bytes to write, and the frame as it will be read back.
+    /// Completes the frame. Returns the bytes to write, padded with zeros to `padded_size`, and the frame as it will be read
+    /// back.
     pub(super) fn seal(
         &mut self,
         id: &FileId,
         number: u64,
+        padded_size: usize,
     ) -> Result<(&[u8], SealedFrame<'_>), Error> {
         let end = self.0.len();
         let length = to_u32(end - HEADER_BYTES)?;
@@ -117,7 +119,7 @@ impl Frame {
         self.0[NUMBER_OFFSET..HEADER_BYTES].copy_from_slice(&number.to_le_bytes());
         let crc = checksum(id, &self.0[NUMBER_OFFSET..]);
         self.0[4..NUMBER_OFFSET].copy_from_slice(&crc.to_le_bytes());
-        self.0.resize(end.next_multiple_of(ALIGNMENT), 0);
+        self.0.resize(padded_size, 0);
         let sealed = SealedFrame::new(number, &self.0[HEADER_BYTES..end]);
         Ok((&self.0, sealed))
     }

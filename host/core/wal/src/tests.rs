@@ -117,6 +117,18 @@ fn an_incomplete_last_frame_is_dropped_and_a_damaged_one_is_an_error() {
 }
 
 #[test]
+fn a_commit_overwrites_the_rest_of_its_last_page_and_no_more() {
+    let file = log_of(1);
+    let mut wal = open(&file).unwrap();
+    let (page_end, mut around) = (SUPERBLOCK + 4_096, [b'x'; 2]);
+    file.write_all_at(&around, page_end - 1).unwrap();
+    append(&mut wal, 1, b"b");
+    file.read_exact_at(&mut around, page_end - 1).unwrap();
+    assert_eq!(around, [0, b'x']);
+    assert_eq!(entries(&open(&file).unwrap())[1], (1, b"b".to_vec()));
+}
+
+#[test]
 fn a_purge_beyond_the_last_entry_is_kept() {
     let file = log_of(0);
     let purged = LogId { term: 3, index: 40 };

@@ -14,6 +14,10 @@ use super::{Error, HardState, WalReader};
 /// writes that created them, and each later commit passes over all blocks of its piece.
 const ZEROS_BYTES: usize = 64 << 10;
 
+/// A commit is padded with zeros to a multiple of this size. To write a part of a page that has left its cache, the system
+/// would first read the page from the disk.
+const PAGE_BYTES: u64 = 4 << 10;
+
 /// An open log. It has one writer, and any number of [`WalReader`]s.
 #[derive(Debug)]
 pub struct Wal {
@@ -88,7 +92,14 @@ impl Wal {
         if last.is_none_or(|last| self.end + size > self.end_of(last)) {
             self.begin_extent(size)?;
         }
-        let (bytes, sealed) = frame.seal(&id, self.next_frame)?;
+        let extent_end = self
+            .extents
+            .back()
+            .map_or(u64::MAX, |last| self.end_of(last));
+        let padded_end = (self.end + size)
+            .next_multiple_of(PAGE_BYTES)
+            .min(extent_end);
+        let (bytes, sealed) = frame.seal(&id, self.next_frame, (padded_end - self.end) as usize)?;
         self.file.write(self.end, bytes)?;
         let started = Instant::now();
         self.file.sync()?;
