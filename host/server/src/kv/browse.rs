@@ -182,8 +182,6 @@ impl Service {
             let (_, piece) = expect_range(self.ask(query, Consistency::Stale).await?)?;
             rest.pass(&piece);
             keys = (keys * 2).min(PIECE_KEYS);
-            // Let other requests run between two pieces.
-            tokio::task::yield_now().await;
             for kv in piece.kvs {
                 let folder = folder_of(&kv.key);
                 if folder.is_some() && folder == page.browsed.cursor {

@@ -57,8 +57,6 @@ impl Service {
         if turn.begins > Instant::now() {
             sleep_until(turn.begins).await;
         }
-        // Let other requests run first.
-        tokio::task::yield_now().await;
         let began = Instant::now();
         let (revision, answer) = self.ask(query, Consistency::Stale).await?;
         if std::mem::replace(&mut turn.revision, revision) != revision {
