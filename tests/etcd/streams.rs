@@ -124,6 +124,22 @@ async fn write(cluster: &mut Cluster, value: &'static str) {
     cluster.leader_client().await.put("a", value).await;
 }
 
+#[tokio::test]
+async fn a_new_watch_on_an_idle_follower_does_not_report_an_earlier_write() {
+    let mut cluster = Cluster::start(3).await;
+    let follower = cluster.follower().await;
+    let channel = connect(cluster.http_addr(follower)).await;
+    let leader = cluster.leader_client().await;
+    leader.put("a", "first").await;
+    leader.put("a", "earlier").await;
+    let mut open = watch(&channel, "a").await;
+    leader.put("a", "later").await;
+    let response = open.message().await.expect("the watch goes on");
+    let events = response.expect("it does not end").decode_events();
+    let first = events.expect("events").remove(0).kv.expect("a change");
+    assert_eq!(first.value, b"later");
+}
+
 /// The Go client does not resume a watch after "no leader", so a Kubernetes API server would build all its caches anew.
 #[tokio::test]
 async fn a_watch_survives_a_short_loss_of_the_quorum_and_of_the_leader() {

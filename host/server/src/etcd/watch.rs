@@ -10,7 +10,7 @@ use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use rkv_etcd_api::server::watch_request::RequestUnion;
 use rkv_etcd_api::server::watch_server::Watch;
 use rkv_etcd_api::server::{WatchCreateRequest, WatchRequest, WatchResponse};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::watch_feed::WatchFeed;
@@ -23,6 +23,9 @@ const NO_WATCH: i64 = -1;
 
 /// How often a stream checks whether its watches have caught up, while a progress request is pending.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long the first watch of a stream waits for this node to catch up. As in etcd, a watch also begins without a majority.
+const CATCH_UP: Duration = Duration::from_millis(250);
 
 #[tonic::async_trait]
 impl Watch for Etcd {
@@ -209,6 +212,10 @@ impl Session {
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), Status> {
+        // A follower without listeners learns of commits late, and would report an acknowledged write as a new change.
+        if request.start_revision == 0 && self.watches.is_empty() {
+            let _ = timeout(CATCH_UP, self.etcd.kv.catch_up()).await;
+        }
         let revision = self.etcd.kv.revision().await?;
         let mut response = WatchResponse {
             header: self.etcd.header(revision),

@@ -200,6 +200,11 @@ impl Service {
         Ok(())
     }
 
+    /// Waits until the store on this node has every write that was acknowledged before this call. Requires no rights.
+    pub(crate) async fn catch_up(&self) -> Result<(), Error> {
+        Ok(self.consensus.main.reads.catch_up().await?)
+    }
+
     /// The store's revision on this node. Requires no rights.
     pub(crate) async fn revision(&self) -> Result<i64, Error> {
         self.expect_kv().await?;

@@ -56,7 +56,7 @@ impl Service {
     ) -> Result<u64, Error> {
         if consistency != Consistency::Stale {
             // Catch up, so that a right revoked before the request began is refused on every node.
-            self.consensus.main.reads.catch_up().await?;
+            self.catch_up().await?;
         }
         let check = |auth| self.expect_keys(auth, rights);
         let auth = match consistency {

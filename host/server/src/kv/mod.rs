@@ -217,7 +217,7 @@ impl Service {
         }
         // This node may not have applied an acknowledged activation yet.
         // Boxed to keep the future of the common path small.
-        Box::pin(self.consensus.main.reads.catch_up()).await?;
+        Box::pin(self.catch_up()).await?;
         match self.consensus.main.handle.view().speaks(PROTOCOL) {
             Some(true) => Ok(()),
             None => Err(ReadError::NoModule.into()),

@@ -58,7 +58,7 @@ impl Position {
             .cluster
             .is_none_or(|cluster| cluster == api.admin.identity().cluster);
         if is_own && self.revision > api.kv.revision().await? {
-            api.consensus.main.reads.catch_up().await?;
+            api.kv.catch_up().await?;
             is_own = self.revision <= api.kv.revision().await?;
         }
         if is_own {
