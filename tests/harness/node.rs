@@ -77,6 +77,10 @@ impl NodeSpec {
             // As a variable, which 0.4.0 ignores.
             command.env("RKV_INSECURE", "true");
         }
+        if self.id == 2 {
+            // As on a host with one processor, where a task that blocks its worker stops all others.
+            command.env("TOKIO_WORKER_THREADS", "1");
+        }
         if let Some(failpoints) = &self.failpoints {
             command.env("FAILPOINTS", failpoints);
         }

@@ -54,7 +54,9 @@ class Node:
             f"--data-dir={self.data}",
             "--server-addr={}:{}".format(*self.address),
         ]
-        self.process = subprocess.Popen(command, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        # With one worker, a single task that waits for a frozen disk would stop the node.
+        environment = ENVIRONMENT | {"TOKIO_WORKER_THREADS": "1"}
+        self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def has_exited(self):
         return self.process.poll() is not None
