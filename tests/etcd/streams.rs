@@ -130,7 +130,7 @@ async fn a_new_watch_on_an_idle_follower_does_not_report_an_earlier_write() {
     let follower = cluster.follower().await;
     let channel = connect(cluster.http_addr(follower)).await;
     let leader = cluster.leader_client().await;
-    // The follower counts as idle a second after the reads of its start, and says so when it stores the next entry.
+    // A follower is idle one second after its last read. Its response to the first put tells the leader.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     leader.put("a", "first").await;
     leader.put("a", "earlier").await;

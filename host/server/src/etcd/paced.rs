@@ -62,7 +62,9 @@ struct Slices {
     _alive: oneshot::Sender<Infallible>,
 }
 
-/// Splits a body into slices. Also returns a task that replaces the body with an error if HTTP/2 does not poll it for `patience`.
+/// Returns the body in slices, and a future that enforces an idle timeout.
+///
+/// If HTTP/2 requests no slice within `patience`, the future replaces the rest of the body with an error.
 fn in_slices(body: Body, patience: Duration) -> (Slices, impl Future<Output = ()>) {
     let unsent = Arc::new(Mutex::new(Unsent {
         body,
@@ -134,7 +136,9 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(30);
     const BYTES: usize = 5 * SLICE_BYTES + 1;
 
-    /// Reads a slow body, which needs twice [`PATIENCE`] for each frame. The client pauses after each slice.
+    /// Simulates a client that sleeps for `pause` after each slice. Returns the number of bytes received, and the gRPC status.
+    ///
+    /// The server delays each frame beyond the timeout, and that delay must not count against the client.
     async fn read(pause: Duration) -> (usize, Code) {
         let mut trailers = HeaderMap::new();
         Status::ok("").add_header(&mut trailers).unwrap();
