@@ -5,7 +5,7 @@ use rkv_machine::{
     Cause, Fate, KEPT_FOR_MS, KeptState, MAX_REMOVED_MACHINES, Operation, Rules, View,
 };
 use rkv_raft::{NodeStatus, ProposeError};
-use rkv_types::{clock, failpoint};
+use rkv_types::{MachineName, clock, failpoint};
 use rkv_wire::{Activation, Keeping, StateSource};
 
 use crate::plan::Plan;
@@ -49,6 +49,13 @@ pub(crate) fn end_of_week(voters: &[NodeStatus]) -> u64 {
         KEPT_FOR_MS
     };
     median.max(clock::now_ms()).saturating_add(week_ms)
+}
+
+/// Only a quarantine shows that a voter has no state. A voter that reports no such machine, or no module, may be behind in the log.
+fn may_have_state(voter: &NodeStatus, name: &MachineName) -> bool {
+    voter
+        .machine(name)
+        .is_none_or(|machine| machine.quarantine.is_none())
 }
 
 impl Target<'_> {
@@ -114,19 +121,14 @@ impl Target<'_> {
         voters: &[NodeStatus],
         reason: &str,
     ) -> Result<(), Conflict> {
-        let has_state = |voter: &&NodeStatus| {
-            let machine = voter.machine(self.handle.name());
-            machine.is_some_and(|machine| machine.quarantine.is_none() && machine.module.is_some())
-        };
-        let conflict = |sound: &NodeStatus| Conflict::OnlyPeerHasState {
-            reason: reason.to_owned(),
-            sound: sound.id,
-        };
-        voters
-            .iter()
-            .find(has_state)
-            .map(conflict)
-            .map_or(Ok(()), Err)
+        let name = self.handle.name();
+        match voters.iter().find(|voter| may_have_state(voter, name)) {
+            Some(sound) => Err(Conflict::OnlyPeerHasState {
+                reason: reason.to_owned(),
+                sound: sound.id,
+            }),
+            None => Ok(()),
+        }
     }
 
     /// `keeps` is whether the present state is kept at all, and `protects` whether it becomes a protected state.
@@ -219,5 +221,27 @@ impl Target<'_> {
         } else {
             self.expect_place(view, false)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rkv_machine::MachineStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_voter_that_is_behind_may_have_the_state_unless_it_is_quarantined() {
+        let name: MachineName = "x".parse().expect("a valid name");
+        let mut voter = NodeStatus::default();
+        assert!(may_have_state(&voter, &name), "before the machine exists");
+
+        let mut machine = MachineStatus::default();
+        voter.machines.insert(name.clone(), machine.clone());
+        assert!(may_have_state(&voter, &name), "before its activation");
+
+        machine.quarantine = Some("the file is damaged".to_owned());
+        voter.machines.insert(name.clone(), machine);
+        assert!(!may_have_state(&voter, &name));
     }
 }
