@@ -12,6 +12,10 @@ use crate::base::Locks;
 /// A batch with at most this many commands is no different from as many single calls, and waits for no turn.
 pub(super) const FEW_COMMANDS: usize = 16;
 
+/// The size of a slice is a guess, which is wrong when costly commands or large responses follow cheap ones. A batch then does no
+/// more harm than this many concurrent single calls.
+const MAX_COMMANDS: usize = 128;
+
 /// The fuel of one slice: about 50 ms.
 const SLICE_FUEL: u64 = 50_000_000;
 
@@ -52,7 +56,7 @@ impl Slices {
         let _turn = self.turns.of(caller).lock_owned().await;
         let each = self.cost.load(Ordering::Relaxed).div_ceil(FUEL_PER_PERMIT) as usize;
         let each = each.clamp(1, SLICE_PERMITS);
-        let count = wanted.min(SLICE_PERMITS / each);
+        let count = wanted.min(SLICE_PERMITS / each).min(MAX_COMMANDS);
         let permit = self.room.acquire_many((count * each) as u32).await;
         (count, permit.ok())
     }
@@ -75,14 +79,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn slices_grow_with_cheap_commands_and_shrink_at_once_with_costly_ones() {
+    async fn slices_grow_to_a_limit_with_cheap_commands_and_shrink_at_once_with_costly_ones() {
         let slices = Slices::default();
         let mut counts = Vec::new();
         for fuel in [[1_000; 7].as_slice(), &[5_000_000, u64::MAX, 0]].concat() {
             counts.push(slices.enter(&None, 1_000).await.0);
             slices.record(fuel, 1);
         }
-        assert_eq!(counts, [15, 31, 62, 125, 250, 500, 1_000, 1_000, 10, 1]);
+        assert_eq!(counts, [15, 31, 62, 125, 128, 128, 128, 128, 10, 1]);
     }
 
     #[tokio::test]
