@@ -145,7 +145,8 @@ impl Client {
         };
         let result_of = |call: Ordered| match call.result {
             Some(result) => result,
-            None => Err(call.attempts.ended_by(skipped())),
+            None if call.attempts.is_unclear() => Err(call.attempts.given_up()),
+            None => Err(skipped()),
         };
         calls.into_iter().map(result_of).collect()
     }

@@ -43,7 +43,7 @@ function newBatch(ask: (entries: string[]) => Promise<RkvAnswers>): RkvBatch {
 function entryOf({ name, body, key }: RkvCall): string | undefined {
   // A header loses the spaces and quotes around a key, so a repetition would have another key.
   if (!body.startsWith("{") || /^[ "]|[ "]$/.test(key ?? "")) return undefined;
-  const keyMember = key === undefined ? "" : `,"idempotency_key":${JSON.stringify(key)}`;
+  const keyMember = key === undefined ? "" : `,"idempotency_key":${JSON.stringify(String(key))}`;
   return `{"function":${JSON.stringify(name)},"arguments":${body}${keyMember}}`;
 }
 

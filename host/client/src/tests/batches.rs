@@ -280,6 +280,8 @@ async fn a_refusal_after_a_lost_batch_leaves_the_outcome_unknown() {
     assert_eq!(outcomes(&all), "unknown unknown");
     let all = in_order(&start().await.client(), 2).await;
     assert_eq!(outcomes(&all), "unknown unknown");
+    let skipped = all[1].as_ref().unwrap_err().to_string();
+    assert!(!skipped.contains("send this one again"), "{skipped}");
 }
 
 #[tokio::test]

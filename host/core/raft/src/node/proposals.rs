@@ -125,7 +125,7 @@ impl RaftNode {
             Ok(Ok(written)) => Ok((written.log_id.index, written.data)),
             Ok(Err(error)) => Err(self.write_error(*error)),
             Err(_) => Err(ProposeError::Unknown(format!(
-                "not applied within {timeout:?}"
+                "no result within {timeout:?}"
             ))),
         }
     }

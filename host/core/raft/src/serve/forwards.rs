@@ -46,7 +46,7 @@ async fn propose(command: ClientCommand, consensus: &Consensus) -> Outcome {
     let timeout = command.timeout();
     let proposed = tokio::time::timeout(timeout, machine.commands.propose_here(&command)).await;
     proposed.unwrap_or_else(|_| {
-        let reason = format!("not applied within {timeout:?}");
+        let reason = format!("no result within {timeout:?}");
         Err(ProposeError::Unknown(reason))
     })
 }
