@@ -38,6 +38,10 @@ fn add(key: &str) -> Value {
     json!({ "add": { "key": key, "by": 1 } })
 }
 
+fn add_once(key: &str, idempotency_key: &str) -> Value {
+    json!({ "add": { "key": key, "by": 1 }, "idempotency_key": idempotency_key })
+}
+
 async fn commands_are_applied_in_order_and_a_refusal_affects_no_other(steady: &SteadyCluster) {
     for (node, key) in steady.roles().iter().zip(["of-leader", "of-follower"]) {
         let mut commands = vec![
@@ -65,11 +69,12 @@ async fn commands_are_applied_in_order_and_a_refusal_affects_no_other(steady: &S
 }
 
 async fn a_repeated_command_is_applied_once_in_a_batch_and_alone(steady: &SteadyCluster) {
-    let keyed = json!({ "add": { "key": "once", "by": 1 }, "idempotency_key": "own" });
-    let batch = json!({ "commands": [add("once"), keyed, add("once")] });
+    let batch = json!({ "commands": (["first", "own", "last"].map(|key| add_once("once", key))) });
     for node in steady.roles() {
         let headers = [("idempotency-key", "of-batch")];
-        let results = results(send(&node, STORE, &headers, batch.clone()).await);
+        let refused = send(&node, STORE, &headers, batch.clone()).await;
+        assert!(refused.problem(400).detail.contains("`idempotency_key`"));
+        let results = results(send(&node, STORE, &[], batch.clone()).await);
         let sums = results.iter().map(|result| &result["result"]["value"]);
         assert_eq!(sums.collect::<Vec<_>>(), [1, 2, 3]);
         let headers = [("idempotency-key", "own")];
@@ -271,11 +276,9 @@ async fn each_outcome_is_true_through_a_killed_leader_and_a_repeat_applies_each_
     let leader = cluster.leader().await;
     let node = cluster.client(cluster.others(leader)[0]);
     let key = |number: usize| format!("kill/{number:04}");
-    let commands: Vec<_> = (0..1_000).map(|number| add(&key(number))).collect();
-    let (batch, headers) = (
-        json!({ "commands": commands }),
-        [("idempotency-key", "all")],
-    );
+    let keys = (0..1_000).map(key);
+    let commands: Vec<_> = keys.map(|key| add_once(&key, &key)).collect();
+    let batch = json!({ "commands": commands });
     let kill = async {
         eventually("the batch has begun", async || {
             check(node.stale_value(&key(0)).await.is_some(), String::new)
@@ -283,7 +286,7 @@ async fn each_outcome_is_true_through_a_killed_leader_and_a_repeat_applies_each_
         .await;
         cluster.node_mut(leader).kill9();
     };
-    let (first, ()) = tokio::join!(send(&node, STORE, &headers, batch.clone()), kill);
+    let (first, ()) = tokio::join!(send(&node, STORE, &[], batch.clone()), kill);
     cluster.leader().await;
     node.put("after", "the election").await;
     let stored = node.pairs().await;
@@ -299,7 +302,7 @@ async fn each_outcome_is_true_through_a_killed_leader_and_a_repeat_applies_each_
         }
     }
     eventually("every command is applied", async || {
-        let statuses = statuses(&results(send(&node, STORE, &headers, batch.clone()).await));
+        let statuses = statuses(&results(send(&node, STORE, &[], batch.clone()).await));
         check(statuses == [200; 1_000], || format!("{statuses:?}"))
     })
     .await;

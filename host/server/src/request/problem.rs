@@ -206,7 +206,7 @@ impl Problem {
         (document.remedy, document.request_id) = (None, Some(request_id.to_owned()));
         let is_shown = match &document.failure {
             Some(failure) => failure.code >= rkv_schema::FIRST_OWN_CODE,
-            None if document.code == "too_large_to_watch" => true,
+            None if matches!(&*document.code, "too_large_to_watch" | "batch_ended") => true,
             None => matches!(document.status, 400 | 401 | 403 | 408 | 413 | 415 | 429),
         };
         if document.code == "unauthenticated" {
@@ -341,5 +341,11 @@ mod tests {
         );
         let inner = Problem::unavailable("quarantined", "Quarantined", "secret".to_owned());
         assert!(!inner.masked("id-1").detail().contains("secret"));
+    }
+
+    #[test]
+    fn outsiders_learn_what_to_do_after_the_end_of_a_batch() {
+        let ended = Problem::from(rkv_raft::ProposeError::Unsent).masked("id-1");
+        assert!(ended.detail().contains("send the command again"));
     }
 }

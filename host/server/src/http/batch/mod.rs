@@ -62,6 +62,11 @@ async fn execute(
     let body = (api.bodies).read_within(request.into_body(), "the batch", limit, budget);
     let body = body.await?;
     let (kind, calls) = parse(&body.bytes)?;
+    // No machine sees a batch as a whole, so none could tell a repeated batch from another one with the same key.
+    if kind == Kind::Command && options.idempotency_key.is_some() {
+        let detail = "a batch takes no header Idempotency-Key: give each command an `idempotency_key` of its own";
+        return Err(Problem::bad_request(detail));
+    }
     let consistency = parameters.consistency()?;
     let wait = parameters.duration("wait")?.unwrap_or(Duration::MAX);
     let wait = wait.min(api.limits.request_timeout);
@@ -69,10 +74,7 @@ async fn execute(
     if entered.is_none() {
         options.timeout_ms = wait.as_millis().max(1) as u64;
     }
-    let jobs = calls.iter().enumerate();
-    let mut jobs: Vec<_> = jobs
-        .map(|(position, call)| job(call, position, &options))
-        .collect();
+    let mut jobs: Vec<_> = calls.iter().map(|call| job(call, &options)).collect();
     if let Some(entered) = &entered {
         let arguments = admit_outsider(&api, &mut jobs).await?;
         limits.count_bytes(entered, body.bytes.len().saturating_sub(arguments), 0);
@@ -141,18 +143,11 @@ fn parse(body: &[u8]) -> Result<(Kind, Vec<&RawValue>), Problem> {
     Ok((kind, calls))
 }
 
-fn job(call: &RawValue, position: usize, of_request: &ClientCommand) -> Job {
+fn job(call: &RawValue, of_request: &ClientCommand) -> Job {
     let (name, asked, result) = match Parsed::of(call) {
         Ok(parsed) => {
-            // The keys of clients cannot contain this character.
-            let derived = || {
-                Some(format!(
-                    "{}\x02{position}",
-                    of_request.idempotency_key.as_ref()?
-                ))
-            };
             let options = ClientCommand {
-                idempotency_key: parsed.idempotency_key.or_else(derived),
+                idempotency_key: parsed.idempotency_key,
                 ..of_request.clone()
             };
             (parsed.name, Some((parsed.asked, options)), None)
