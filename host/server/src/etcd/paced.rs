@@ -64,7 +64,8 @@ struct Slices {
 
 /// Returns the body in slices, and a future that enforces an idle timeout.
 ///
-/// If HTTP/2 requests no slice within `patience`, the future replaces the rest of the body with an error.
+/// The timeout expires when the client stops reading for `patience`. The unsent data is then dropped, and the response ends with
+/// an error.
 fn in_slices(body: Body, patience: Duration) -> (Slices, impl Future<Output = ()>) {
     let unsent = Arc::new(Mutex::new(Unsent {
         body,

@@ -12,8 +12,8 @@ use crate::base::Locks;
 /// A batch with at most this many commands is no different from as many single calls, and waits for no turn.
 pub(super) const FEW_COMMANDS: usize = 16;
 
-/// The size of a slice is a guess, which is wrong when costly commands or large responses follow cheap ones. A batch then does no
-/// more harm than this many concurrent single calls.
+/// The most commands in a slice. The fuel estimate comes from earlier commands, and is too low when costly commands follow cheap
+/// ones. This limit bounds the delay for other callers, and the memory for responses.
 const MAX_COMMANDS: usize = 128;
 
 /// The fuel of one slice: about 50 ms.
