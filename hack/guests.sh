@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the example state machines that use no SDK, each with the tool of its language, and prints their paths.
+# Builds the example modules that use no SDK, each with the tool of its language, and prints their paths.
 # Usage: hack/guests.sh [--out FOLDER] [c] [python] [rust] [js] [go] [probes]
 # Default: all, in target/guests/. The probes are modules for tests. A module is built again only if its sources have changed.
 #
@@ -16,7 +16,7 @@ readonly NO_TOOLS=3
 readonly EXAMPLES=fsm-guest/examples PROBES=tests/modules/probes
 declare -rA MODULES=(
     [c]='counter-c tally-c'
-    [python]='counter-python map-python'
+    [python]='counter-python map-python addresses-python'
     [rust]=map-rust
     [js]=map-js
     [go]=map-go
@@ -179,6 +179,7 @@ for example in "${wanted[@]}"; do
         tally-c) build_c wit/stored stored ;;
         counter-python) build_python wit fsm $EXAMPLES/counter-python app ;;
         map-python) build_python wit fsm $EXAMPLES/map-python state_machine ;;
+        addresses-python) build_python wit/stored rule $EXAMPLES/addresses-python addresses ;;
         map-rust) build_rust $EXAMPLES/map-rust wasm32-wasip2 map ;;
         map-js) build_js wit fsm $EXAMPLES/map-js/map.js ;;
         map-go) build_go ;;

@@ -132,7 +132,7 @@ install_target() {
   linker_installed || packages+=(rust-web-llvm)
   apt_install "target $TARGET" "${packages[@]}"
   debian_installed || fail "target $TARGET: Debian's rustc-web is older than $MIN_RUST; add" \
-    "the target to your toolchain, or set RKV_BUNDLED_FSM to a built component"
+    "the target to your toolchain"
 }
 
 install_python() {

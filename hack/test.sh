@@ -140,7 +140,7 @@ run_console() { with_compiled hack/console.sh test -s; }
 run_etcd() { hack/etcd_tests.py "$target/debug/rkvd"; }
 run_image() { tests/release/image.py "$target/debug/rkvd"; }
 run_helm() { tests/kubernetes/chart.py "$target/debug/rkvd" && tests/kubernetes/shared.py "$target/debug/rkvd"; }
-run_kubernetes() { tests/kubernetes/move.py "$target/debug/rkvd"; }
+run_kubernetes() { tests/kubernetes/quota.py "$target/debug/rkvd" && tests/kubernetes/move.py "$target/debug/rkvd"; }
 run_patroni() { tests/etcd/patroni_move.py "$target/debug/rkvd"; }
 run_routines() { "${XDG_DATA_HOME:-$HOME/.local/share}/rkv/routines/bin/python" -B -m pytest tests/routines; }
 

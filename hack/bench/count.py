@@ -49,7 +49,11 @@ class Case:
     on_follower: bool = False
     # The requests before the restart, if they differ from the counted ones.
     earlier: int | None = None
+    # For each rule, the arguments of `rkv rule add` after its name.
+    rules: tuple[str, ...] = ()
 
+
+QUOTA = "quota --prefix= --set=keys=1000000 --set=bytes=1GiB"
 
 CASES = {
     "get": Case("http-get", requests=8_192),
@@ -57,10 +61,16 @@ CASES = {
     # The history has 100,000 changes, so each put also discards one.
     "put-full": Case("http-put", earlier=4 * FLUSH),
     "put-4k": Case("http-put", size=4096, requests=16_384),
+    "put-idle": Case("http-put", ledger="fsm-guest/examples/ledger/ledger.ts"),
+    "put-20-rules": Case("http-put", rules=tuple(f"write-once --prefix=/registry/other-{number}/" for number in range(20))),
+    # The values keep their size. `create-quota` changes the totals with each request.
+    "put-quota": Case("http-put", rules=(QUOTA,)),
+    "put-ts-rule": Case("http-put", rules=("hack/bench/short.ts --prefix=",)),
     "transfer-rust": Case("transfer", "open-accounts", objects=ACCOUNTS, ledger="fsm-guest/examples/ledger"),
     "transfer-ts": Case("transfer", "open-accounts", objects=ACCOUNTS, ledger="fsm-guest/examples/ledger/ledger.ts"),
     "grpc-put": Case("put", "create"),
     "grpc-create": Case("create-more", "create", size=4096, requests=16_384),
+    "create-quota": Case("create-more", "create", size=4096, requests=16_384, rules=(QUOTA,)),
     "grpc-get": Case("get", "create", size=4096, requests=8_192),
     # The counts are for each listed object.
     "grpc-list": Case("list-whole", "create", size=4096, requests=2),
@@ -99,6 +109,9 @@ def count(programs: Path, case: Case, keep: Path | None) -> Count:
     with nodes.running(system, 2 if case.on_follower else 1) as cluster:
         if case.ledger:
             cluster.rkv("machine", "add", "ledger", cluster.upload(case.ledger), "--unchecked")
+        for number, rule in enumerate(case.rules):
+            module, *flags = rule.split()
+            cluster.rkv("rule", "add", f"rule-{number}", nodes.ROOT / module if "/" in module else module, *flags)
         if case.fill:
             load(cluster, case, case.fill, case.objects)
         load(cluster, case, case.workload, case.earlier or case.requests)

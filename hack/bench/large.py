@@ -168,6 +168,17 @@ def fill(store: Store) -> None:
         notes.append(f"{keys * store.value_bytes / 2**30:.2f} GiB of values")
 
 
+def add_quota(store: Store) -> None:
+    with store.probed("a quota starts over all keys") as notes:
+        store.request("PUT", "/rules/all?module=quota&prefix=", {"keys": 1})
+        until("the rule has read the keys", lambda: store.request("GET", "/rules/all")["state"] == "active")
+        with suppress(RuntimeError):
+            store.request("PUT", "/keys/one-more", 1)
+        is_exact = f" {store.count()} are in use" in store.request("GET", "/rules/all")["last_refusal"]
+        notes.append("exact" if is_exact else "NOT EXACT")
+    store.request("DELETE", "/rules/all")
+
+
 def expire_keys(store: Store) -> None:
     keys, others = store.keys // 10, store.count()
     end = time.monotonic() + 5 + keys / MIN_KEYS_PER_SECOND
@@ -246,7 +257,7 @@ def main() -> None:
         print_row("the longest wait of a", "writer on the leader", "writer on a follower", "reader on a follower")
         with store.probed("nothing else"):
             pass
-        for case in [fill, expire_keys, expire_lease, delete_prefix, join]:
+        for case in [fill, add_quota, expire_keys, expire_lease, delete_prefix, join]:
             case(store)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Adds native code for the store and for the interpreter of TypeScript to a linked rkvd, which then compiles neither.
+# Adds native code for the store, the ready rules and the interpreter of TypeScript to a linked rkvd, which then compiles none.
 # Usage: hack/release/precompile.sh PROGRAMS
 # PROGRAMS is a folder with rkvd and rkv of one build. rkvd is changed in place, and keeps the code when it is stripped.
 set -euo pipefail

@@ -3,6 +3,7 @@
 mod http;
 mod links;
 mod own_module;
+mod rules;
 
 use rkv_tests::SteadyCluster;
 
@@ -40,6 +41,14 @@ pub(crate) fn section<'a>(page: &'a str, title: &str) -> &'a str {
     sections
         .find(|section| section.lines().next() == Some(title))
         .expect("a section")
+}
+
+/// The first block of a page in this language.
+fn code<'a>(page: &'a str, language: &str) -> &'a str {
+    let mut blocks = page.split("```");
+    blocks
+        .find_map(|block| block.strip_prefix(language))
+        .expect("a block")
 }
 
 /// Whether the page shows this output. `...` stands for any text.

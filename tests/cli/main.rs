@@ -11,6 +11,7 @@ mod lines;
 mod machine_verbs;
 mod machines;
 mod promises;
+mod rules;
 mod secrets;
 mod shipping;
 mod slips;

@@ -74,6 +74,7 @@ def screens(lease, quota):
         ("search", "keys?search=zone&in=values", "3 found in"),
         ("no-keys", "keys?prefix=nothing/", "No key begins with this"),
         ("leases", f"leases?id={lease}", "services/checkout/10.0.3.11"),
+        ("no-rules", "rules", "No rules yet"),
         ("versions", "machines?name=main", "Modules in the cluster"),
         ("ship", f"machines?name=main&tab=ship&module={quota}", "2 differences"),
         ("kept", "machines?kept=all", "The removal"),

@@ -152,3 +152,17 @@ async fn members_and_their_state_are_reported() {
     etcdctl.run("alarm list").await;
     etcdctl.run("defrag").await;
 }
+
+#[tokio::test]
+#[ignore = "needs etcd and etcdctl"]
+async fn etcdctl_shows_the_refusal_of_a_rule() {
+    let (cluster, etcdctl) = start().await;
+    rkv_tests::command_line::said(&cluster, "rule add once write-once --prefix a/", 0).await;
+    etcdctl.run("put a/1 one").await;
+    for refused in ["put a/1 two", "del a/1", "del --prefix a"] {
+        assert_contains!(
+            etcdctl.fail(refused),
+            "rule once: a/1 can be written only once"
+        );
+    }
+}

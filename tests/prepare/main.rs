@@ -45,11 +45,12 @@ const PLAIN: [&str; 14] = [
 ];
 
 /// The component of `seats.ts` is named `seats-ts`.
-const SCRIPTS: [&str; 8] = [
+const SCRIPTS: [&str; 9] = [
     "fsm-guest/examples/billing/billing.ts",
     "fsm-guest/examples/ledger/ledger.ts",
     "fsm-guest/examples/seat-map/seat-map.ts",
     "fsm-guest/examples/seats/seats.ts",
+    "tests/guests/wild.ts",
     "tests/tables/typescript/contract.ts",
     "tests/tables/typescript/hazards.ts",
     "tests/tables/typescript/notes.ts",
@@ -143,6 +144,11 @@ fn build(flags: &Flags, built: Sender<(String, Vec<u8>)>) -> Result<()> {
     };
 
     keep("store", Ok(rkv_bundled::KV.to_vec()))?;
+    for (name, component) in rkv_bundled::RULES {
+        if is_wanted(&name) {
+            keep(name, Ok(component.to_vec()))?;
+        }
+    }
     for script in SCRIPTS {
         let name = script
             .rsplit('/')

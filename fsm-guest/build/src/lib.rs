@@ -175,6 +175,8 @@ impl Toolchain {
         if let Some(home) = cargo_home() {
             flags.push(remap(&home, "cargo"));
         }
+        // Otherwise the crate `getrandom` would call JavaScript.
+        flags.push("--cfg=getrandom_backend=\"custom\"".into());
         if let Some(linker) = &self.build_std_with_linker {
             let mut flag = OsString::from("-Clinker=");
             flag.push(linker);

@@ -12,11 +12,18 @@ use wit_parser::Resolve;
 
 const PACKAGES: [(&str, &str); 2] = [
     ("fsm.wit", include_str!("../../../wit/fsm.wit")),
-    ("stored.wit", include_str!("../../../wit/stored/stored.wit")),
+    (
+        "stored.wit",
+        concat!(
+            include_str!("../../../wit/stored/stored.wit"),
+            include_str!("../../../wit/stored/rule.wit")
+        ),
+    ),
 ];
 
 /// The worlds, each after the beginning of the exports that identify it. The first match counts.
-const WORLDS: [(&str, &str); 3] = [
+const WORLDS: [(&str, &str); 4] = [
+    ("rkv:stored/checks@", "rkv:stored/rule"),
     ("rkv:stored/transfer@", "rkv:stored/portable"),
     ("rkv:stored/machine@", "rkv:stored/stored"),
     ("rkv:fsm/state-machine@", "rkv:fsm/fsm"),

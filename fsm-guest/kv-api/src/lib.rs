@@ -20,6 +20,12 @@ pub use request::{
 /// The name of this protocol in the description of a module.
 pub const PROTOCOL: &str = "rkv:kv@2";
 
+/// The code with which the host refuses a command on which a rule has trapped or thrown an exception.
+pub const RULE_FAILED: u32 = 29;
+
+/// The first code that belongs to rules instead of the store.
+pub const FIRST_RULE_CODE: u32 = 30;
+
 /// The end of the range of all keys that start with `prefix`, as etcd writes it: `\0` for no end.
 #[must_use]
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {

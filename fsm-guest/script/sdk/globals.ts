@@ -13,7 +13,14 @@ export function setLoading(value: boolean): boolean {
   return before;
 }
 
-const present = (): Date => (isLoading ? new RealDate(0) : host.timestamp());
+/** The time of the change that a rule is judging. */
+let presentMs: number | null = null;
+
+export function setPresent(ms: number): void {
+  presentMs = ms;
+}
+
+const present = (): Date => (isLoading || presentMs !== null ? new RealDate(presentMs ?? 0) : host.timestamp());
 
 /** A `Date` whose present is the time of the log entry. */
 function LogDate(...args: unknown[]): Date | string {

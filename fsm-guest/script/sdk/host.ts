@@ -19,6 +19,7 @@ type Writing =
   | "attempt";
 type Library = "decimal" | "calculate" | "round" | "compare" | "log" | "encode" | "decode" | "random" | "checkRefusal";
 type Web = "parseUrl" | "changeUrl" | "parseForm" | "encodeForm" | "sha256" | "hmacSha256" | "randomBytes";
+type Ruling = "changeBytes" | "storeGet" | "storeKeys" | "pairGet" | "pairList" | "pairSet" | "pairDelete";
 type Testing =
   | "start"
   | "run"
@@ -31,8 +32,8 @@ type Testing =
   | "fail"
   | "activate";
 
+type Name = Declaring | Reading | Writing | Library | Web | Ruling | Testing | "setting";
+
 // The result `never` can be assigned to any type: the declarations in rkv.d.ts say what each caller returns.
-export const host: Record<Declaring | Reading | Writing | Library | Web | Testing, Native> = Object.freeze(
-  Reflect.get(globalThis, "rkvHost"),
-);
+export const host: Record<Name, Native> = Object.freeze(Reflect.get(globalThis, "rkvHost"));
 Reflect.deleteProperty(globalThis, "rkvHost");

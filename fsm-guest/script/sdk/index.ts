@@ -6,6 +6,7 @@ import { host } from "./host.ts";
 import { declared, expectPlain, numberOf, Refusal, register } from "./runtime.ts";
 import { declare, entriesOf, object, typeOf } from "./types.ts";
 
+export { rule } from "./rule.ts";
 export { t } from "./types.ts";
 export { Refusal };
 
@@ -164,6 +165,8 @@ export function service({
   const names = { commands: Object.keys(commands), queries: Object.keys(queries) };
   return declared({ name: rest.name, names }, "service", host.service(options));
 }
+
+export const setting: typeof Api.setting = (name) => host.setting(name) ?? undefined;
 
 export const decimal: typeof Api.decimal = (value) => host.decimal(value);
 

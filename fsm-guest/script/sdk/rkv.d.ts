@@ -371,6 +371,44 @@ declare module "rkv" {
     protocols?: readonly string[];
   }): Service<Commands, Queries>;
 
+  /** The value of a setting, as given with `--set NAME=VALUE`. Cannot be called at the top level. */
+  export function setting(name: string): string | undefined;
+
+  /** A change of one key of the store. Bytes that are not UTF-8 appear as U+FFFD. */
+  export interface Change {
+    readonly key: string;
+    /** The value before the change. Null if the key is new. */
+    readonly before: string | null;
+    /** The value after the change. Null if the key was deleted. */
+    readonly after: string | null;
+    /** The lease of the key after the change, also for a `ttl`. */
+    readonly lease: bigint | null;
+    /** Only a command can be refused. An existing key is older than the rule. */
+    readonly cause: "command" | "expiry" | "existing";
+    /** The user who sent the command, if authentication is on. */
+    readonly caller: string | null;
+    readonly time: Date;
+    /** The key and the values as they are stored. */
+    bytes(): { key: Uint8Array; before: Uint8Array | null; after: Uint8Array | null };
+  }
+
+  /** The keys of the store, with all changes of the command, and the private pairs of a rule. */
+  export interface RuleData {
+    get(key: string): string | null;
+    /** The first keys with a prefix, and their values. The default limit is 1,000. */
+    keys(prefix: string, limit?: number): [key: string, value: string][];
+    pair(key: string): string | null;
+    pairs(prefix: string, limit?: number): [key: string, value: string][];
+    setPair(key: string, value: string): void;
+    deletePair(key: string): void;
+  }
+
+  /**
+   * A rule on the keys below a prefix, for `export default`. `check` calls `refuse` with a code from 30 on to refuse the
+   * command. `start` may throw to refuse the settings.
+   */
+  export function rule(check: (change: Change, data: RuleData) => void, options?: { start?: () => void }): object;
+
   /** The error that `refuse` throws. */
   export class Refusal extends Error {
     constructor(code: number, message: string, data?: unknown);

@@ -68,6 +68,14 @@ export function serviceOf(value: object): number | null {
   return found?.[0] === "service" ? found[1] : null;
 }
 
+/** The callbacks `start` and `check` of each rule. */
+export const rules: [start: number, check: number][] = [];
+
+export function ruleOf(value: object): [start: number, check: number] | null {
+  const found = numbers.get(value);
+  return found?.[0] === "rule" ? rules[found[1]] : null;
+}
+
 export function seal(): void {
   setLoading(false);
   keep([Refusal, Decimal, Decimal.prototype]);

@@ -8,6 +8,7 @@
 //! start                     loads a program
 //! declare, access, library  the functions that the SDK calls: declarations; tables; decimals, text and the log
 //! web                       more such functions: URLs and hashes
+//! rule                      a script that is a rule on the keys of the store
 //! service, rows             a service and its tables, as `rkv-tables` sees them
 //! engine, lend              calls into JavaScript; the transaction of the running call
 //! values, names             converts between JavaScript values and `Data`; the names of declared fields
@@ -29,6 +30,7 @@ mod library;
 mod names;
 mod program;
 mod rows;
+mod rule;
 mod schema;
 mod service;
 mod start;
@@ -40,8 +42,9 @@ mod web;
 
 pub use engine::explain;
 pub use program::{PACKAGE_PREFIX, Program, RUNTIME, SDK_PREFIX};
+pub use rule::{check_change, start_rule};
 pub use service::Script;
-pub use start::load_service;
+pub use start::{Export, load_module, load_service};
 #[cfg(not(target_arch = "wasm32"))]
 pub use start::{has_global, load_factory};
 #[cfg(not(target_arch = "wasm32"))]

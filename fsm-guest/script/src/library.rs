@@ -1,4 +1,4 @@
-//! The functions behind `Decimal`, `console`, `TextEncoder`, `TextDecoder`, `Math.random`, `crypto` and `Refusal`.
+//! The functions behind `Decimal`, `console`, `TextEncoder`, `TextDecoder`, `Math.random`, `crypto`, `setting` and `Refusal`.
 
 use rkv_tables::untyped::with_data;
 use rkv_tables::{Bytes, Decimal, log};
@@ -25,6 +25,12 @@ pub(crate) const NATIVES: &[(&str, Native)] = &[
         Ok(Data::Null)
     }),
     ("log", write_log),
+    ("setting", |mut arguments| {
+        if !engine::is_calling() {
+            return mistake("the top level has no settings: call `setting` inside a function");
+        }
+        Ok(rkv_tables::rkv_fsm::setting(&arguments.text()?).map_or(Data::Null, Data::Text))
+    }),
     ("encode", |mut arguments| {
         Ok(Data::Bytes(Bytes(arguments.text()?.into_bytes())))
     }),

@@ -8,7 +8,7 @@ use crate::engine::{self, Native, explain, values};
 use crate::program::{Program, RUNTIME};
 use crate::service::Script;
 use crate::values::{Js, Values};
-use crate::{access, declare, library, web};
+use crate::{access, declare, library, rule, web};
 
 /// Runs the top level of a program, and then freezes all that later calls could use to keep state. Returns the exports of the
 /// author's first module.
@@ -25,6 +25,7 @@ pub(crate) fn load(
             access::NATIVES,
             library::NATIVES,
             web::NATIVES,
+            rule::NATIVES,
             further,
         ]
         .concat()
@@ -56,8 +57,35 @@ fn evaluate(
     module.namespace()
 }
 
-/// Loads a program, and makes its default export the service that [`Script`] stands for on this thread. `configure` may set
-/// limits of the engine. A thread can load one program.
+/// The default export of a script.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "a definition has functions")]
+pub enum Export {
+    /// The service that [`Script`] stands for on this thread.
+    Service(&'static Definition),
+    /// A rule on the keys of the store.
+    Rule,
+}
+
+/// Loads a program, and makes its default export the service or the rule of this thread. `configure` may set limits of the engine.
+/// A thread can load one program.
+///
+/// # Errors
+///
+/// If the top level throws an exception, or exports neither.
+pub fn load_module(
+    program: &'static Program<'static>,
+    configure: impl FnOnce(&Runtime),
+) -> Result<Export, String> {
+    let exported: Option<Js> = load(program, &[], configure)?.get("default").ok();
+    let advice = "write `export default service({ .. })`, or `export default rule(..)`";
+    let service = exported.clone().and_then(select).map(Export::Service);
+    service
+        .or_else(|| exported.is_some_and(rule::select).then_some(Export::Rule))
+        .ok_or_else(|| format!("{} exports no service: {advice}", program.entry))
+}
+
+/// Like [`load_module`], for a program that must be a service.
 ///
 /// # Errors
 ///
@@ -66,11 +94,10 @@ pub fn load_service(
     program: &'static Program<'static>,
     configure: impl FnOnce(&Runtime),
 ) -> Result<&'static Definition, String> {
-    let exported = load(program, &[], configure)?.get("default").ok();
-    let advice = "write `export default service({ .. })`";
-    exported
-        .and_then(select)
-        .ok_or_else(|| format!("{} exports no service: {advice}", program.entry))
+    match load_module(program, configure)? {
+        Export::Service(definition) => Ok(definition),
+        Export::Rule => Err(format!("{} exports a rule, not a service", program.entry)),
+    }
 }
 
 /// Whether the program that this thread has loaded can use a global.

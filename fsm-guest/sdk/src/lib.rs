@@ -85,11 +85,13 @@
 //! - With the feature `serde`, `serde_state` takes snapshots of any serde type, and `json` provides
 //!   JSON commands.
 //! - For large states, write [`Records`] and use [`Chunks`] and [`Reassembly`].
+//! - A [`rule`] judges the changes of keys in the store.
 //! - A [`stored`] machine keeps its state in a map on the host's disk instead of its own memory.
 
 mod chunks;
 mod events;
 mod machine;
+mod settings;
 mod words;
 
 #[doc(hidden)]
@@ -105,6 +107,7 @@ pub mod log;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub mod random;
+pub mod rule;
 #[cfg(feature = "serde")]
 pub mod serde_state;
 pub mod stored;
@@ -116,4 +119,5 @@ pub use bindings::rkv::fsm::types::{
 pub use chunks::{Chunks, Reassembly, Records};
 pub use events::Events;
 pub use machine::{Restore, Snapshot, StateMachine, check_readable};
+pub use settings::setting;
 pub use words::is_equal;

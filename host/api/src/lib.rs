@@ -8,6 +8,7 @@ pub mod batch;
 pub mod cluster;
 pub mod machines;
 pub mod problem;
+pub mod rules;
 pub mod services;
 pub mod store;
 pub mod switch;

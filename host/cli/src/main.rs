@@ -17,6 +17,7 @@ mod keys;
 mod lock;
 mod machine;
 mod module;
+mod rule;
 mod shell;
 mod users;
 
@@ -165,12 +166,18 @@ async fn run(args: Args, output: Output) -> anyhow::Result<Outcome> {
         Command::Upgrade(Upgrade::Finish { yes }) => {
             cluster::finish_upgrade(&client, output, yes).await
         }
-        Command::Upgrade(Upgrade::Store { limits, consent }) => {
+        Command::Upgrade(Upgrade::Store {
+            limits,
+            settings,
+            consent,
+        }) => {
+            let client = client.with_extras(settings.extras(consent.message.as_ref())?);
             cluster::upgrade_store(&client, output, &limits, &consent).await
         }
         Command::Module(module) => module::run(&client, output, module).await,
         Command::Machine(machine) => machine::run(&client, output, machine).await,
         Command::Kept(kept) => kept::run(&client, output, kept).await,
+        Command::Rule(rule) => rule::run(&client, output, rule).await,
         Command::Auth { switch } => users::auth(&client, output, switch).await,
         Command::User(user) => users::user(&client, output, user).await,
         Command::Role(role) => roles::run(&client, output, role).await,

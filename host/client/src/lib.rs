@@ -14,6 +14,7 @@
 //! - [`browse`]: folders, searches, counts, and the history of a key
 //! - [`watch`]: changes of keys, and events of a state machine, without a gap
 //! - [`lease`]: leases that renew themselves, locks and elections
+//! - [`rules`]: rules on keys
 //! - [`machine`]: modules and dry runs
 //! - [`switch`]: activations and rollbacks
 //! - [`kept`]: the states that switches have replaced
@@ -52,6 +53,7 @@ mod options;
 pub mod remedy;
 mod renewal;
 mod resolver;
+pub mod rules;
 mod sse;
 pub mod status;
 pub mod stored;
@@ -106,6 +108,8 @@ pub struct Client {
     machine: Option<Arc<str>>,
     /// The end user for whom the client acts.
     subject: Option<Arc<str>>,
+    /// What the client adds to each switch.
+    extras: Arc<switch::Extras>,
     callbacks: remedy::Callbacks,
 }
 
@@ -171,6 +175,7 @@ impl Client {
             gathers: true,
             machine: None,
             subject: None,
+            extras: Arc::default(),
             callbacks: remedy::Callbacks::default(),
         })
     }

@@ -349,7 +349,12 @@ impl Client {
     /// See [`Error`].
     pub async fn trial_with(&self, module: &str, options: Options) -> Result<Trial, Error> {
         let path = self.route(&format!("modules/{}/dry-run", encoded(module)));
-        let call = Call::new(Method::POST, options.for_dry_run().target(&path, None));
+        let call = Call::new(
+            Method::POST,
+            options
+                .for_dry_run()
+                .target(&path, self.extras.of_settings()),
+        );
         let call = call.slow(self.timeout).compiling();
         let Report(trial) = self.call(call, Repeat::Read).await?.json()?;
         Ok(trial)

@@ -78,7 +78,10 @@ impl Client {
     /// # Errors
     /// See [`Error`]. Without [`Options::force`], the cluster refuses to replace a store that no release has bundled.
     pub async fn upgrade_store(&self, options: Options) -> Result<Activated, Error> {
-        let call = Call::post(options.target("/upgrade/store", None), Vec::new());
+        let call = Call::post(
+            options.target("/upgrade/store", self.extras.parameters()),
+            Vec::new(),
+        );
         self.switch(call, Repeat::Unsafe).await
     }
 }

@@ -1,5 +1,7 @@
 //! Activations and rollbacks, which replace the module of a machine.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
@@ -66,7 +68,55 @@ pub struct Discarded {
     pub warnings: Vec<String>,
 }
 
+/// Settings and a message for a switch: see [`Client::with_extras`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Extras {
+    /// The settings that change. `None` removes one.
+    pub settings: BTreeMap<String, Option<String>>,
+    /// A text for the history, such as a commit.
+    pub message: Option<String>,
+}
+
+impl Extras {
+    pub(crate) fn of_settings(&self) -> impl Iterator<Item = String> {
+        self.settings.iter().map(|(name, value)| match value {
+            Some(value) => format!("set={}", encoded(&format!("{name}={value}"))),
+            None => format!("unset={}", encoded(name)),
+        })
+    }
+
+    fn of_message(&self) -> Option<String> {
+        self.message
+            .as_ref()
+            .map(|message| format!("message={}", encoded(message)))
+    }
+
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = String> {
+        self.of_settings().chain(self.of_message())
+    }
+}
+
 impl Client {
+    /// Returns a client whose activations, additions of machines and dry runs have these settings and this message. A rollback
+    /// takes only the message, because it returns to the earlier settings.
+    #[must_use]
+    pub fn with_extras(&self, extras: Extras) -> Self {
+        Self {
+            extras: Arc::new(extras),
+            ..self.clone()
+        }
+    }
+
+    /// Gives the settings of [`with_extras`](Self::with_extras) to the active module.
+    ///
+    /// # Errors
+    /// As [`activate`](Self::activate).
+    pub async fn configure(&self, options: Options) -> Result<Activated, Error> {
+        let target = options.target(&self.route("activate"), self.extras.parameters());
+        self.switch(Call::new(Method::POST, target), Repeat::Unsafe)
+            .await
+    }
+
     /// The active module, the earlier modules, and the rollback state.
     ///
     /// # Errors
@@ -95,7 +145,9 @@ impl Client {
     pub async fn activate_with(&self, module: &str, options: Options) -> Result<Activated, Error> {
         let target = options.target(
             &self.route("activate"),
-            [format!("module={}", encoded(module))],
+            self.extras
+                .parameters()
+                .chain([format!("module={}", encoded(module))]),
         );
         self.switch(Call::new(Method::POST, target), Repeat::Unsafe)
             .await
@@ -127,7 +179,12 @@ impl Client {
         options: Options,
     ) -> Result<Activated, Error> {
         let path = format!("/machines/{}", encoded(name));
-        let target = options.target(&path, [format!("module={}", encoded(module))]);
+        let target = options.target(
+            &path,
+            self.extras
+                .parameters()
+                .chain([format!("module={}", encoded(module))]),
+        );
         self.switch(Call::new(Method::PUT, target), Repeat::Unsafe)
             .await
     }
@@ -174,9 +231,13 @@ impl Client {
         let active = seen.active.as_ref().map(|active| &active.module);
         let state = with_previous_state.then(|| "state=previous".to_owned());
         let expect = active.map(|module| format!("expect={}", encoded(module)));
-        let target = options
-            .for_rollback()
-            .target(&self.route("rollback"), state.into_iter().chain(expect));
+        let target = options.for_rollback().target(
+            &self.route("rollback"),
+            state
+                .into_iter()
+                .chain(expect)
+                .chain(self.extras.of_message()),
+        );
         // Only `expect` keeps a leader of 0.4.0 from undoing the rollback, and it needs two different modules.
         let keeps_module =
             with_previous_state && seen.previous.as_ref().map(|kept| &kept.module) == active;

@@ -126,7 +126,8 @@ fn exit_code(result: anyhow::Result<()>) -> ExitCode {
 
 fn precompile(folder: &Path, module: &Path) -> anyhow::Result<()> {
     let module = fs::read(module)?;
-    for wasm in [rkv_bundled::KV, &module[..]] {
+    let rules = rkv_bundled::RULES.map(|(_, wasm)| wasm);
+    for wasm in [rkv_bundled::KV, &module[..]].into_iter().chain(rules) {
         let native = rkv_wasm::Precompiled::of(wasm)?;
         fs::write(folder.join(native.section), native.code)?;
     }

@@ -329,6 +329,8 @@ impl From<SwitchError> for Problem {
                 let remedy = remedy::of_refusal(&cause);
                 refused(detail, cause.failure).explain(remedy)
             }
+            SwitchError::Setting(_) => Self::bad_request(detail),
+            SwitchError::Rule(error) => error.into(),
             SwitchError::Node(_) => Self::unavailable("stopped", "This node failed", detail),
             SwitchError::Propose(error) => error.into(),
         }

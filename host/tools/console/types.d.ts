@@ -50,6 +50,10 @@ type Me = {
   commands?: string[];
   /** The prefix for each machine in which it may act for end users. */
   acts?: Record<string, string>;
+  /** The prefixes below which it may have rules. */
+  rule_prefixes?: string[];
+  /** The machines that it may deploy. */
+  deploys?: string[];
   keys: Permission[];
 };
 
@@ -63,6 +67,10 @@ type Role = {
   commands?: string[];
   /** The prefix for each machine in which it may act for end users. */
   acts?: Record<string, string>;
+  /** The prefixes below which it may have rules. */
+  rule_prefixes?: string[];
+  /** The machines that it may deploy. */
+  deploys?: string[];
 };
 
 type Issuer = {
@@ -121,12 +129,47 @@ type NodeStats = { id: number; stats: Stats | null };
 
 type Outage = { summary: string; steps: { text: string; command: string | null }[] };
 
+type Settings = Record<string, string>;
+
+type Rule = {
+  name: string;
+  prefix: string;
+  /** It can read the keys with this prefix, and changing it needs the right for this prefix. */
+  scope: string;
+  module: string;
+  ready?: string;
+  settings: Settings;
+  warn: boolean;
+  state: "starting" | "active" | "failed";
+  failure?: string;
+  refusals: number;
+  last_refusal?: string;
+  pair_bytes: number;
+  has_previous: boolean;
+  since: number;
+  time_ms: number;
+  user?: string;
+  message?: string;
+};
+
+type Violations = {
+  checked: number;
+  complete: boolean;
+  count: number;
+  keys: (Named & { message: string })[];
+  failure?: string;
+};
+
+type RuleOutcome = { changed: boolean; rule: Rule | null; dry_run?: Violations };
+
 type Activation = {
   module: string;
   since: number;
   time_ms?: number;
   user?: string;
   user_hidden?: boolean;
+  message?: string;
+  settings?: Settings;
   name: string;
   version: string;
   schema: number;

@@ -175,3 +175,22 @@ async fn an_activation_from_a_snapshot_is_replayed() {
         .await;
     assert_eq!(restored["digests"]["counter"], mark.digest);
 }
+
+#[tokio::test]
+async fn a_replay_refuses_what_a_rule_has_refused() {
+    let (mut cluster, mut archive) = (Cluster::start(1).await, Archive::in_folder());
+    let _archiver = archive.begin(&cluster).await;
+    for (command, code) in [
+        ("put a 1", 0),
+        ("rule add few quota --prefix= --set keys=2", 0),
+        ("put b 2", 0),
+        ("put c 3", 1),
+        ("rule set few keys=3", 0),
+        ("put d 4", 0),
+        ("put e 5", 1),
+    ] {
+        said(&cluster, command, code).await;
+    }
+    archive.catch_up(&mut cluster).await;
+    assert_eq!(archive.latest().await, "a=1 b=2 d=4");
+}

@@ -15,16 +15,9 @@ async fn follow(heading: &str, nodes: &[SocketAddr], folder: &Path) {
 }
 
 #[test]
-fn the_guide_shows_the_code_of_the_rule_and_of_the_map() {
-    let code = |language: &str| {
-        let mut blocks = GUIDE.split("```");
-        let block = blocks.find_map(|block| block.strip_prefix(language));
-        block.expect("a block")
-    };
-    let template = include_str!("../../../host/cli/template/store/lib.rs");
-    assert!(template.contains(code("rust\n")));
+fn the_guide_shows_the_code_of_the_map() {
     let map = include_str!("../../../fsm-guest/examples/map-python/state_machine.py");
-    assert_eq!(code("python\n"), map);
+    assert_eq!(code(GUIDE, "python\n"), map);
 }
 
 #[tokio::test]
@@ -62,7 +55,7 @@ async fn a_new_store_builds_from_its_own_folder_and_ships_without_a_warning() {
     let manifest = fs::read_to_string(place.join("my-store/Cargo.toml")).expect("a manifest");
     assert_contains!(manifest, "path = \"sdk/kv\"");
 
-    follow("Add a rule to the store", &nodes, &place).await;
+    follow("Change the store", &nodes, &place).await;
     assert_eq!(said(&nodes, "get kept", 0).await, "1");
     let test = "CARGO_TARGET_DIR=target rkv module test my-store";
     let tested = run_program(shell(&[], test, &place)).await;

@@ -372,6 +372,8 @@ impl Write for MapData<&mut Map> {
     }
 
     fn push(&mut self, change: Change<MapRecord>) {
+        #[cfg(target_arch = "wasm32")]
+        super::report::to_rules(self.map, &change);
         self.open.push(self.map, self.header.pushed, &change);
         self.header.pushed.changes += 1;
         self.header.pushed.bytes += change.bytes();

@@ -14,6 +14,7 @@
 //! | `t`, key | only during a restore: a record that a later change replaces |
 //! | `v`, number | a large value |
 //! | `x`, anything | never used by the store: [reserved](super::StoredStore::WRAPPER_PREFIX) for a module that wraps it |
+//! | 0xff, anything | never used by the store: the host keeps the private pairs of rules there |
 
 use rkv_fsm::stored::Span;
 

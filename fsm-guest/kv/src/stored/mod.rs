@@ -9,6 +9,8 @@ mod layout;
 mod machine;
 mod numbers;
 mod record;
+#[cfg(target_arch = "wasm32")]
+mod report;
 mod room;
 mod rules;
 mod wrapping;

@@ -21,6 +21,25 @@ wit_bindgen::generate!({
     export_macro_name: "export_stored_component",
 });
 
+/// The exports of the world `rule`.
+pub mod rule {
+    wit_bindgen::generate!({
+        path: ["../../wit", "../../wit/stored"],
+        inline: "package rkv:sdk-rule; world with-checks { export rkv:stored/checks@0.1.0; }",
+        world: "rkv:sdk-rule/with-checks",
+        with: { "rkv:fsm/types@0.2.0": crate::bindings::rkv::fsm::types },
+        additional_derives: [PartialEq, Eq],
+        pub_export_macro: true,
+        export_macro_name: "export_rule_component",
+    });
+}
+
+/// The import through which a store reports its changes.
+#[cfg(target_arch = "wasm32")]
+pub mod ruled {
+    wit_bindgen::generate!({ path: ["../../wit", "../../wit/stored"], world: "rkv:stored/ruled" });
+}
+
 /// The exports that the world `portable` adds. A component has the union of all worlds whose bindings it links.
 pub mod portable {
     wit_bindgen::generate!({

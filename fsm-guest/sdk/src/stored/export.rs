@@ -17,7 +17,7 @@ use super::{Map, Portable, Restore, StoredMachine};
 use crate::{Chunks, Context, Description, Event, Events, Failure, Snapshot};
 
 /// Starts every exported call, because the host may use a new instance for any call.
-fn enter() -> Map {
+pub(crate) fn enter() -> Map {
     static HOOK: Once = Once::new();
     HOOK.call_once(crate::export::log_panics);
     Map(Backend)

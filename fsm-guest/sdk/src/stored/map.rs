@@ -14,6 +14,11 @@ use super::{Page, Scan, Space, Span};
 pub struct Map(pub(super) Backend);
 
 impl Map {
+    #[cfg(not(target_arch = "wasm32"))]
+    pub(crate) fn in_memory() -> Self {
+        Self(Backend::default())
+    }
+
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {

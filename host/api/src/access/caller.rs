@@ -17,13 +17,19 @@ pub struct Me {
     pub root: bool,
     /// Its roles.
     pub roles: Vec<String>,
-    /// Which of the rights `call`, `members`, `modules` and `outbox` the caller has.
+    /// Which of the rights `call`, `members`, `modules`, `outbox` and `rules` the caller has.
     pub rights: Vec<String>,
     /// The state machines that it may call without the right `call`.
     pub machines: Vec<String>,
     /// The state machines whose outboxes it may use without the right `outbox`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outboxes: Vec<String>,
+    /// The prefixes below which it may have rules without the right `rules`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rule_prefixes: Vec<String>,
+    /// The machines that it may deploy without the right `modules`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deploys: Vec<String>,
     /// Single commands and queries that it may call, as `machine/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<String>,

@@ -73,13 +73,19 @@ pub struct Role {
     pub name: String,
     /// Its rights on ranges of keys.
     pub keys: Vec<RoleKeys>,
-    /// Which of the rights `call`, `members`, `modules` and `outbox` it has.
+    /// Which of the rights `call`, `members`, `modules`, `outbox` and `rules` it has.
     pub rights: Vec<String>,
     /// The machines that it may call without the right `call`.
     pub machines: Vec<String>,
     /// The machines whose outboxes it may use without the right `outbox`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outboxes: Vec<String>,
+    /// The prefixes below which it may have rules without the right `rules`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rule_prefixes: Vec<String>,
+    /// The machines that it may deploy without the right `modules`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deploys: Vec<String>,
     /// Single commands and queries that it may call, as `machine/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<String>,

@@ -32,12 +32,12 @@ pub struct Overview<Member = MachineOnNode> {
 }
 
 impl<Member> Overview<Member> {
-    /// The module of a plain rollback: the newest one that is not active.
+    /// The module of a plain rollback: the newest one that is not active or had other settings.
     pub fn earlier(&self) -> Option<&Activation> {
-        let active = &self.active.as_ref()?.module;
+        let active = self.active.as_ref()?;
         self.history
             .iter()
-            .rfind(|earlier| earlier.module != *active)
+            .rfind(|earlier| earlier.module != active.module || earlier.settings != active.settings)
     }
 }
 
@@ -57,6 +57,12 @@ pub struct Activation {
     /// Whether there is a user whose name the caller may not read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub user_hidden: bool,
+    /// The message of the switch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// The settings of the module.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
     /// The module's description of itself.
     #[serde(flatten)]
     pub description: Description,

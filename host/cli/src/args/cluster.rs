@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
+use super::settings::SettingFlags;
 use super::{Consent, LimitFlags};
 
 #[derive(Debug, Subcommand)]
@@ -58,6 +59,8 @@ pub(crate) enum Upgrade {
     Store {
         #[command(flatten)]
         limits: LimitFlags,
+        #[command(flatten)]
+        settings: SettingFlags,
         #[command(flatten)]
         consent: Consent,
     },

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use super::data;
 use super::end_users::Origins;
 use super::relay::Relay;
-use super::switch::{Activate, Add, DryRun, Rollback, Ship};
+use super::switch::{Activate, Add, Configure, DryRun, Rollback, Ship};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Machine {
@@ -33,6 +33,10 @@ pub(crate) enum Machine {
     DryRun(Named<DryRun>),
     /// Replace the active module of a machine with an uploaded module, after the leader's check and dry run
     Activate(Named<Activate>),
+    /// Change the settings of the active module, after the leader's check and dry run
+    ///
+    /// `rkv machine rollback` returns to the earlier settings. Settings are not secret.
+    Set(Named<Configure>),
     /// Return to the module that was active before
     ///
     /// Repeating it changes nothing. To go forward again, activate the module.

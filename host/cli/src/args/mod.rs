@@ -11,6 +11,8 @@ mod keys;
 mod machine;
 mod module;
 mod relay;
+mod rule;
+mod settings;
 mod switch;
 mod transfer;
 mod users;
@@ -33,7 +35,11 @@ pub(crate) use keys::{Bench, Find, Hold, Lease, List, Put, Within};
 pub(crate) use machine::{Call, Discard, Machine, Named, Request};
 pub(crate) use module::Module;
 pub(crate) use relay::Relay;
-pub(crate) use switch::{Add, Consent, LimitFlags, LocalCheck, Replace, Rollback, Setup, Ship};
+pub(crate) use rule::Rule;
+pub(crate) use settings::edits;
+pub(crate) use switch::{
+    Activate, Add, Configure, Consent, LimitFlags, LocalCheck, Replace, Rollback, Setup, Ship,
+};
 pub(crate) use transfer::{Export, Import};
 pub(crate) use users::{Grant, NewUser, Role, Switch, Token, User};
 
@@ -272,6 +278,9 @@ pub(crate) enum Command {
     /// Finish an upgrade of the nodes
     #[command(subcommand)]
     Upgrade(Upgrade),
+    /// Add, change and inspect the rules that may refuse changes of keys
+    #[command(subcommand)]
+    Rule(Rule),
     /// Add, update, call and inspect state machines
     #[command(subcommand)]
     Machine(Machine),

@@ -19,7 +19,10 @@ pub(crate) enum Module {
         /// Write the service in TypeScript instead of Rust
         #[arg(long, conflicts_with_all = ["sdk", "memory"])]
         ts: bool,
-        /// Create the bundled key-value store with a rule of your own, for the machine `main`
+        /// Create a rule on keys in Rust, for `rkv rule add`
+        #[arg(long, conflicts_with_all = ["memory", "ts", "store"])]
+        rule: bool,
+        /// Create a copy of the bundled key-value store that you can change, for the machine `main`
         #[arg(long, conflicts_with_all = ["memory", "ts"])]
         store: bool,
     },
@@ -67,7 +70,7 @@ pub(crate) enum Module {
     },
     /// Write the interfaces of modules into a folder, for the tools of any language
     ///
-    /// FOLDER has the world `fsm` of memory machines, and FOLDER/stored the worlds `stored` and `portable`. FOLDER/kv.proto
+    /// FOLDER has the world `fsm` of memory machines, and FOLDER/stored the worlds `stored`, `portable` and `rule`. FOLDER/kv.proto
     /// has the messages of the store. Replaces these files if they exist.
     Wit {
         /// The folder to write, usually `wit`

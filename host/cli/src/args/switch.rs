@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use rkv_client::machine::Start;
 use rkv_client::machines::Limits;
-use rkv_client::switch::Options;
+use rkv_client::switch::{Extras, Options};
+
+use super::settings::{SettingFlags, SettingList};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Add {
@@ -70,6 +72,8 @@ pub(crate) struct DryRun {
     unchecked: bool,
     #[command(flatten)]
     limits: LimitFlags,
+    #[command(flatten)]
+    pub(crate) settings: SettingFlags,
 }
 
 impl DryRun {
@@ -88,6 +92,14 @@ pub(crate) struct Activate {
     pub(crate) module: String,
     #[command(flatten)]
     pub(crate) how: Replace,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Configure {
+    #[command(flatten)]
+    pub(crate) settings: SettingList,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
 }
 
 #[derive(Debug, clap::Args)]
@@ -154,6 +166,8 @@ impl Replace {
 pub(crate) struct Setup {
     #[command(flatten)]
     limits: LimitFlags,
+    #[command(flatten)]
+    settings: SettingFlags,
     /// Skip the check of `rkv module check`, but not the dry run
     #[arg(long)]
     unchecked: bool,
@@ -162,6 +176,10 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
+    pub(crate) fn extras(&self) -> anyhow::Result<Extras> {
+        self.settings.extras(self.consent.message.as_ref())
+    }
+
     pub(crate) fn options(&self) -> Options {
         self.consent
             .add_to(self.limits.options().unchecked(self.unchecked))
@@ -176,6 +194,9 @@ pub(crate) struct Consent {
     /// Do not ask, and accept the findings that need confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,
+    /// A text for the history of the machine, such as a commit
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) message: Option<String>,
 }
 
 impl Consent {

@@ -101,12 +101,12 @@ pub(crate) enum Role {
 pub(crate) struct Grant {
     /// The name of the role
     pub(crate) role: String,
-    /// `read`, `write` or `readwrite` for keys; `call`, `outbox`, `act`, `members` or `modules`
+    /// `read`, `write` or `readwrite` for keys; `call`, `outbox`, `act`, `members`, `modules` or `rules`
     pub(crate) right: String,
     /// A key, or a prefix followed by `*`
     #[arg(required_if_eq_any([("right", "read"), ("right", "write"), ("right", "readwrite")]))]
     pub(crate) keys: Option<String>,
-    /// For `call` and `outbox`: only this state machine [default: all]. For `act`: the machine for whose end users the role may act
+    /// For `call`, `outbox` and `modules`: only this state machine [default: all]. For `act`: the machine for whose end users the role may act
     #[arg(
         long,
         value_name = "NAME",
@@ -117,8 +117,9 @@ pub(crate) struct Grant {
     /// With --machine: only these commands and queries of a service, separated by commas
     #[arg(long, value_name = "NAMES", requires = "machine")]
     pub(crate) only: Option<String>,
-    /// For `act`: a service sees the end users as PREFIX:SUBJECT [default: user]
-    #[arg(long, requires = "machine", conflicts_with = "only")]
+    /// For `rules`: only rules below this prefix [default: all]. For `act`: a service sees the end users as PREFIX:SUBJECT
+    /// [default: user]
+    #[arg(long, conflicts_with_all = ["only", "keys"])]
     pub(crate) prefix: Option<String>,
 }
 

@@ -23,6 +23,11 @@ pub(crate) const REQUEST: Limit = Limit {
     reason: "the highest --max-body-bytes of a node: send less at a time",
 };
 
+pub(crate) const SETTING: Limit = Limit {
+    bytes: 256 << 10,
+    reason: "the limit of all settings of a rule: shorten the setting",
+};
+
 const MODULE: Limit = Limit {
     bytes: 128 << 20,
     reason: "the highest --max-module-bytes of a node: build a smaller module",

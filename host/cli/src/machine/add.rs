@@ -22,6 +22,7 @@ pub(super) async fn run(
     name: &str,
     add: &Add,
 ) -> anyhow::Result<()> {
+    let client = &client.with_extras(add.setup.extras()?);
     let module = if let Some(id) = id_in(&add.module) {
         if add.check.is_wanted() {
             let component = Component::temporary(id.as_ref(), &client.download(id).await?)?;

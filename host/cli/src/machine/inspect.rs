@@ -78,8 +78,18 @@ fn status_lines(overview: &Overview) -> Vec<String> {
         Some(active) => line("active", active),
         None => "no module".to_owned(),
     }];
+    let settings = overview.active.iter().flat_map(|active| &active.settings);
+    lines.extend(
+        settings.map(|(name, value)| {
+            format!("setting\t{}", shown(format!("{name}={value}").as_bytes()))
+        }),
+    );
     for earlier in overview.history.iter().rev() {
-        lines.push(line("earlier", earlier));
+        let settings = earlier
+            .settings
+            .iter()
+            .map(|(name, value)| format!("\t{}", shown(format!("{name}={value:.40}").as_bytes())));
+        lines.push(line("earlier", earlier) + &settings.collect::<String>());
     }
     lines.extend(overview.previous.iter().map(|state| {
         format!(
@@ -115,13 +125,15 @@ pub(super) async fn print_history(client: &Client, output: Output) -> anyhow::Re
             user,
             user_hidden,
             description,
+            message,
+            settings,
             ..
         } = activation;
         let time = activation.time_ms.map(time_text);
         let (name, version) = (&description.name, &description.version);
         let json = json!({
             "time": time, "user": user, "user_hidden": user_hidden, "index": since, "module": module, "name": name,
-            "version": version,
+            "version": version, "message": message, "settings": settings,
         });
         let nobody = if *user_hidden {
             "(only root sees the name)"
@@ -131,7 +143,13 @@ pub(super) async fn print_history(client: &Client, output: Output) -> anyhow::Re
         let time = time.as_deref().unwrap_or("-");
         let user = shown(user.as_deref().unwrap_or(nobody).as_bytes());
         let title = title(activation);
-        output.print(&json, |_| format!("{time}\t{user}\t{module}\t{title}"))?;
+        let message = message
+            .as_ref()
+            .map(|message| format!("\t{}", shown(message.as_bytes())))
+            .unwrap_or_default();
+        output.print(&json, |_| {
+            format!("{time}\t{user}\t{module}\t{title}{message}")
+        })?;
     }
     Ok(())
 }

@@ -42,7 +42,10 @@ pub(crate) async fn run(
         Machine::Add(Named { name, args }) => add::run(client, output, &name, &args).await?,
         Machine::Ship(Named { name, args }) => ship::run(client, output, &name, &args).await?,
         Machine::DryRun(Named { name, args }) => {
-            let client = Advice::for_activation(&name).attach(&client.machine(&name));
+            let client = client
+                .machine(&name)
+                .with_extras(args.settings.extras(None)?);
+            let client = Advice::for_activation(&name).attach(&client);
             let tried = client.trial_with(&args.module, args.options()).await?;
             output.print(&tried, dry_run::report)?;
             if !tried.dry_run.accepted {
@@ -50,14 +53,16 @@ pub(crate) async fn run(
             }
         }
         Machine::Activate(Named { name, args }) => {
-            let target = Target::find(client, output, &name).await?;
-            target.confirm(&args.how)?;
-            let attempt = target.attempt(&args.module, &args.how);
-            target.activate(&args.module, attempt).await?;
+            switch::activate(client, output, &name, &args).await?
+        }
+        Machine::Set(Named { name, args }) => {
+            switch::configure(client, output, &name, &args).await?
         }
         Machine::Rollback(Named { name, args }) => {
-            let target = Target::find(client, output, &name).await?;
-            target.roll_back(&args).await?;
+            Target::find(client, output, &name)
+                .await?
+                .roll_back(&args)
+                .await?
         }
         Machine::DropPrevious(Named { name, args }) => {
             switch::drop_previous(&client_of(&name), output, &name, &args).await?;

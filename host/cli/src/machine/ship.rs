@@ -34,6 +34,7 @@ pub(super) async fn run(
     name: &str,
     ship: &Ship,
 ) -> anyhow::Result<()> {
+    let client = &client.with_extras(ship.how.setup.extras()?);
     let component = Component::of(&ship.source)?;
     check_here(&component, &ship.check, &ship.how.setup)?;
     // `main` always exists.

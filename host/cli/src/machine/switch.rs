@@ -2,17 +2,18 @@
 
 use std::sync::mpsc;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use rkv_client::machine::{Start, Trial};
 use rkv_client::machines::MAIN;
 use rkv_client::remedy::Action;
-use rkv_client::switch::{Activated, Kept, Options, Overview, RollbackPlan};
+use rkv_client::switch::{Activated, Extras, Kept, Options, Overview, RollbackPlan};
 use rkv_client::{Client, Error};
 
 use super::advice::Advice;
 use super::dry_run::Detail;
 use super::report;
-use crate::args::{Consent, Discard, LimitFlags, Replace, Rollback};
+use crate::Misuse;
+use crate::args::{Activate, Configure, Consent, Discard, LimitFlags, Replace, Rollback};
 use crate::common::output::{Output, ask_on_terminal, can_ask, confirm, shown};
 use crate::module::uploads::{advise_repeating, noting_delay};
 
@@ -211,9 +212,49 @@ impl Target {
                 .roll_back_with(&self.seen, how.previous, options)
                 .await
         };
-        let client = Advice::new(&self.name).attach(&self.client);
+        let extras = Extras {
+            message: how.consent.message.clone(),
+            ..Extras::default()
+        };
+        let client = Advice::new(&self.name).attach(&self.client.with_extras(extras));
         self.report(attempt.send(&client, request).await).map(drop)
     }
+}
+
+pub(super) async fn activate(
+    client: &Client,
+    output: Output,
+    name: &str,
+    args: &Activate,
+) -> anyhow::Result<()> {
+    let target = Target::find(&client.with_extras(args.how.setup.extras()?), output, name).await?;
+    target.confirm(&args.how)?;
+    let attempt = target.attempt(&args.module, &args.how);
+    target.activate(&args.module, attempt).await.map(drop)
+}
+
+pub(super) async fn configure(
+    client: &Client,
+    output: Output,
+    name: &str,
+    how: &Configure,
+) -> anyhow::Result<()> {
+    let extras = Extras {
+        settings: how.settings.edits()?,
+        message: how.consent.message.clone(),
+    };
+    if extras.settings.is_empty() {
+        bail!(Misuse("name what to change: NAME=VALUE or --unset NAME"));
+    }
+    let target = Target::find(&client.with_extras(extras), output, name).await?;
+    let attempt = Attempt {
+        options: how.consent.add_to(Options::default()),
+        detail: Detail::All,
+        yes: how.consent.yes,
+    };
+    target
+        .report(attempt.send(&target.client, Client::configure).await)
+        .map(drop)
 }
 
 pub(super) async fn drop_previous(

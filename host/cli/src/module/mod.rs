@@ -30,8 +30,17 @@ pub(crate) async fn run(
             sdk,
             memory,
             ts,
+            rule,
             store,
         } => {
+            if rule {
+                rust::new(&folder, sdk.as_deref(), Kind::Rule)?;
+                let folder = folder.display();
+                eprintln!(
+                    "{folder}/src/lib.rs has the rule. Next: rkv rule add NAME {folder} --prefix PREFIX"
+                );
+                return Ok(Outcome::Done);
+            }
             let package = folder.file_name().unwrap_or_default().to_string_lossy();
             let source = if ts {
                 typescript::new(&folder)?;

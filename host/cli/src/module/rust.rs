@@ -11,12 +11,13 @@ use serde::Deserialize;
 
 use crate::module::{sdk, typescript};
 
-/// The kind of state machine in a new Rust package.
+/// The kind of module in a new Rust package.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
     Tables,
     Memory,
     Store,
+    Rule,
 }
 
 /// The files of a new folder.
@@ -57,6 +58,15 @@ const STORE: Template = Template {
     part: Some("kv"),
 };
 
+/// A rule on keys.
+const RULE: Template = Template {
+    manifest: include_str!("../../template/rule/manifest.toml"),
+    source: include_str!("../../template/rule/lib.rs"),
+    second_source: None,
+    name: "\"ports\"",
+    part: None,
+};
+
 /// The versions with which the SDK is tested: its checks of types depend on details of serde and schemars. At the first build, cargo
 /// removes the packages that the service does not need, and keeps the versions of the others.
 const LOCK: &str = include_str!("../../../../Cargo.lock");
@@ -88,6 +98,7 @@ pub(crate) fn new(folder: &Path, sdk: Option<&str>, kind: Kind) -> anyhow::Resul
         Kind::Tables => TABLES,
         Kind::Memory => MEMORY,
         Kind::Store => STORE,
+        Kind::Rule => RULE,
     };
     let package_in = |sdk: PathBuf| -> anyhow::Result<String> {
         let path = match template.part {
@@ -286,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_new_folder_resolves_to_the_tested_versions() {
-        for kind in [Kind::Tables, Kind::Memory, Kind::Store] {
+        for kind in [Kind::Tables, Kind::Memory, Kind::Store, Kind::Rule] {
             let outer = tempfile::tempdir().expect("a folder");
             let folder = outer.path().join("new");
             new(&folder, None, kind).expect("a new folder");

@@ -12,12 +12,16 @@ pub(crate) const PACKAGE: &str = "rkv-fsm-sdk";
 const WORKSPACE: &str = include_str!("../../../../Cargo.toml");
 
 /// The files of `wit/` that authors need.
-const INTERFACES: [(&str, &[u8]); 4] = [
+const INTERFACES: [(&str, &[u8]); 5] = [
     ("fsm.wit", include_bytes!("../../../../wit/fsm.wit")),
     ("kv.proto", include_bytes!("../../../../wit/kv.proto")),
     (
         "stored/stored.wit",
         include_bytes!("../../../../wit/stored/stored.wit"),
+    ),
+    (
+        "stored/rule.wit",
+        include_bytes!("../../../../wit/stored/rule.wit"),
     ),
     (
         "stored/deps/fsm.wasm",

@@ -101,8 +101,16 @@ fn describe(me: &Me) -> String {
     for callee in me.machines.iter().chain(&me.commands) {
         text += &format!("\ncall\t{}", safe(callee));
     }
-    for machine in &me.outboxes {
-        text += &format!("\noutbox\t{}", safe(machine));
+    for (right, limits) in [
+        ("outbox", &me.outboxes),
+        ("modules", &me.deploys),
+        ("rules", &me.rule_prefixes),
+    ] {
+        text.extend(
+            limits
+                .iter()
+                .map(|limit| format!("\n{right}\t{}", safe(limit))),
+        );
     }
     for (machine, prefix) in &me.acts {
         text += &format!("\nact\t{}\t{}", safe(machine), safe(prefix));

@@ -133,26 +133,31 @@ impl Grant {
 
     fn path(&self, right: &str) -> anyhow::Result<String> {
         let role = encoded(&self.role);
-        if self.machine.is_some() && !["call", "outbox", "act"].contains(&right) {
-            bail!("only `call`, `outbox` and `act` are for one state machine");
+        if self.machine.is_some() && !["call", "outbox", "modules", "act"].contains(&right) {
+            bail!("only `call`, `outbox`, `modules` and `act` are for one state machine");
         }
-        if self.prefix.is_some() && right != "act" {
-            bail!("only `act` has a --prefix");
+        if self.prefix.is_some() && !["rules", "act"].contains(&right) {
+            bail!("only `rules` and `act` have a --prefix");
         }
         if !["read", "write", BOTH].contains(&right) {
             if self.keys.is_some() {
-                bail!("`{right}` is not for keys. `call --machine NAME` is for one state machine");
+                bail!(
+                    "`{right}` is not for keys. `call --machine NAME` is for one state machine, and `rules --prefix PREFIX` for one prefix"
+                );
             }
-            let mut path = format!("/roles/{role}/rights/{}", encoded(right));
             let parameters = [
-                ("?machine", &self.machine),
-                ("&only", &self.only),
-                ("&prefix", &self.prefix),
+                ("machine", &self.machine),
+                ("only", &self.only),
+                ("prefix", &self.prefix),
             ];
-            for (name, value) in parameters {
-                path.extend(value.iter().map(|text| format!("{name}={}", encoded(text))));
-            }
-            return Ok(path);
+            let query = parameters
+                .into_iter()
+                .filter_map(|(name, value)| Some(format!("{name}={}", encoded(value.as_ref()?))));
+            return Ok(format!(
+                "/roles/{role}/rights/{}?{}",
+                encoded(right),
+                query.collect::<Vec<_>>().join("&")
+            ));
         }
         let keys = self.keys.as_ref().context("which keys?")?;
         let range = match keys.strip_suffix('*') {
@@ -191,6 +196,16 @@ fn describe(role: &access::Role) -> String {
     for machine in &role.outboxes {
         may.push(format!("outbox --machine {machine}"));
     }
+    may.extend(
+        role.deploys
+            .iter()
+            .map(|machine| format!("modules --machine {machine}")),
+    );
+    may.extend(
+        role.rule_prefixes
+            .iter()
+            .map(|prefix| format!("rules --prefix {}", shown(prefix.as_bytes()))),
+    );
     for (machine, prefix) in &role.acts {
         may.push(format!("act --machine {machine} --prefix {prefix}"));
     }

@@ -124,7 +124,11 @@ impl Auth {
             Kind::Allow(allowed) => {
                 let (right, role) = (allowed.right(), self.role(&allowed.role)?);
                 match allowed.machine {
-                    None => insert(&mut role.rights, allowed.right),
+                    None => match allowed.prefix {
+                        Some(prefix) => insert(&mut role.rule_prefixes, prefix),
+                        None => insert(&mut role.rights, allowed.right),
+                    },
+                    Some(machine) if right == Right::Modules => insert(&mut role.deploys, machine),
                     Some(machine) if right == Right::Outbox => insert(&mut role.outboxes, machine),
                     Some(machine) if allowed.only.is_empty() => insert(&mut role.machines, machine),
                     Some(machine) => {
@@ -137,7 +141,13 @@ impl Auth {
             Kind::Forbid(forbidden) => {
                 let (right, role) = (forbidden.right(), self.role(&forbidden.role)?);
                 match forbidden.machine {
-                    None => remove(&mut role.rights, &forbidden.right)?,
+                    None => match forbidden.prefix {
+                        Some(prefix) => remove(&mut role.rule_prefixes, &prefix)?,
+                        None => remove(&mut role.rights, &forbidden.right)?,
+                    },
+                    Some(machine) if right == Right::Modules => {
+                        remove(&mut role.deploys, &machine)?
+                    }
                     Some(machine) if right == Right::Outbox => {
                         remove(&mut role.outboxes, &machine)?
                     }

@@ -209,12 +209,15 @@ pub struct RoleRight {
     /// The right.
     #[prost(enumeration = "Right", tag = "2")]
     pub right: i32,
-    /// Limits [`Right::Call`] or [`Right::Outbox`] to this machine, which is never `main`.
+    /// Limits [`Right::Call`], [`Right::Outbox`] or [`Right::Modules`] to this machine, which is never `main`.
     #[prost(string, optional, tag = "3")]
     pub machine: Option<String>,
     /// Limits the right to these commands and queries of `machine`. Empty for the whole machine.
     #[prost(string, repeated, tag = "4")]
     pub only: Vec<String>,
+    /// Limits [`Right::Rules`] to the keys with this prefix.
+    #[prost(string, optional, tag = "5")]
+    pub prefix: Option<String>,
 }
 
 /// A token to add.
@@ -273,7 +276,11 @@ impl Change {
         self.if_revision.is_some()
             || match &self.kind {
                 Some(Kind::RetireIssuer(_)) => true,
-                Some(Kind::Allow(right) | Kind::Forbid(right)) => right.right() == Right::Outbox,
+                Some(Kind::Allow(right) | Kind::Forbid(right)) => match right.right() {
+                    Right::Outbox | Right::Rules => true,
+                    Right::Modules => right.machine.is_some(),
+                    Right::Call | Right::Members => false,
+                },
                 Some(Kind::AddToken(new)) => new.token.iter().any(|token| token.parent.is_some()),
                 _ => false,
             }

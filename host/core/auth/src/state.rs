@@ -107,6 +107,12 @@ pub struct Role {
     /// The machines whose outboxes the role may use, sorted. [`Right::Outbox`] allows all of them.
     #[prost(string, repeated, tag = "6")]
     pub outboxes: Vec<String>,
+    /// The prefixes below which the role may have rules, sorted. [`Right::Rules`] allows all of them.
+    #[prost(string, repeated, tag = "7")]
+    pub rule_prefixes: Vec<String>,
+    /// The machines other than `main` whose modules the role may switch, sorted. [`Right::Modules`] allows all of them.
+    #[prost(string, repeated, tag = "8")]
+    pub deploys: Vec<String>,
 }
 
 /// What a role may do with a range of keys. The same message as in etcd's API.
@@ -135,6 +141,8 @@ pub enum Right {
     Modules = 2,
     /// Take, acknowledge and discard the messages of any outbox.
     Outbox = 3,
+    /// Add, change and remove rules on keys. A rule can read the keys, and refuse any write.
+    Rules = 4,
 }
 
 /// A bearer token that authenticates as its user.
@@ -228,6 +236,24 @@ impl Auth {
     pub fn may_use_outboxes(&self, user: &str, machine: &str) -> bool {
         let mut granted = self.roles_of(user).flat_map(|role| &role.outboxes);
         self.has_right(user, Right::Outbox) || granted.any(|name| name == machine)
+    }
+
+    /// The prefixes below which a user may have rules. The empty prefix covers all keys.
+    pub fn rule_prefixes(&self, user: &str) -> Vec<&str> {
+        if self.has_right(user, Right::Rules) || self.has_right(user, Right::Modules) {
+            return vec![""];
+        }
+        self.roles_of(user)
+            .flat_map(|role| &role.rule_prefixes)
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// Whether a user may switch the module of a machine, or with `None` of at least one.
+    pub fn may_deploy(&self, user: &str, machine: Option<&str>) -> bool {
+        let mut granted = self.roles_of(user).flat_map(|role| &role.deploys);
+        self.has_right(user, Right::Modules)
+            || granted.any(|name| machine.is_none_or(|machine| name == machine))
     }
 
     /// The commands and queries of a machine that were granted individually to the user's roles.

@@ -1,4 +1,17 @@
-//! The module that runs in `main` of a new cluster, unless `--fsm` is set.
+//! The modules that come with a node.
 
-/// The bundled key-value store, a stored machine, built from `fsm-guest/kv-stored` by the build script.
-pub const KV: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/kv.wasm"));
+macro_rules! component {
+    ($name:literal) => {
+        include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".wasm"))
+    };
+}
+
+/// The key-value store that runs in `main` of a new cluster, unless `--fsm` is set. Built from `fsm-guest/kv-stored`.
+pub const KV: &[u8] = component!("kv");
+
+/// The ready rules with their names. Built from `fsm-guest/rules`.
+pub static RULES: [(&str, &[u8]); 3] = [
+    ("json-schema", component!("json-schema")),
+    ("quota", component!("quota")),
+    ("write-once", component!("write-once")),
+];

@@ -63,5 +63,5 @@ pub use snapshot::{
 
 pub use rkv_map::{Operation, Reservation, Shortage, Space, View as MapView, blocking};
 pub use rkv_schema::Backlog;
-pub use rkv_state::{Accounts, CallTotals, ROLLBACK_MS, Rules};
+pub use rkv_state::{Accounts, CallTotals, Progress as RuleProgress, ROLLBACK_MS, Rules};
 pub use rkv_wasm::Message;

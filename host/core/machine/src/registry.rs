@@ -193,6 +193,15 @@ impl Registry {
             .map(|module| module.description().clone())
     }
 
+    /// Whether a compiled module is a store beside which rules can run.
+    pub fn takes_rules(&self, module: ModuleId) -> bool {
+        self.shared
+            .compiled
+            .lock()
+            .get(&module)
+            .is_some_and(Module::takes_rules)
+    }
+
     /// The modules that are compiled.
     pub fn ready(&self) -> Vec<ModuleId> {
         self.shared.compiled.lock().keys().copied().collect()

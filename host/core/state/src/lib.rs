@@ -4,6 +4,7 @@
 //! ```text
 //! memory/   State for modules that keep it in their heap, with the recovery from traps
 //! stored/   State for modules that keep it in a map of the host, where each call is a transaction
+//! key_rules/ the rules on keys that run beside a store
 //! rules     what the log versions decide differently
 //! saved     a saved state, independent of where its bytes are stored
 //! spool     temporary storage for bytes
@@ -13,6 +14,7 @@
 
 mod active_calls;
 mod error;
+mod key_rules;
 mod memory;
 mod rules;
 mod saved;
@@ -33,6 +35,7 @@ use rkv_wasm::{Context, Event, Module};
 
 pub use active_calls::{ActiveCalls, Failing};
 pub use error::{Refusal, StateError};
+pub use key_rules::{KeyRule, Progress, Scanned, Violation};
 pub use memory::{Memory, Proof, fuel_with_slack};
 pub use rkv_schema::EXCEPTION;
 pub use rules::Rules;
@@ -233,6 +236,10 @@ pub struct Usage {
     pub recovery: Duration,
     /// `None` for a memory machine.
     pub map: Option<MapUsage>,
+    /// The steps that rules have taken through existing keys and old private pairs.
+    pub rule_steps: u64,
+    /// The number of rules that have failed to read the existing keys.
+    pub failed_rules: usize,
 }
 
 /// The size of a stored machine's map.

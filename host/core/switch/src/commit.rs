@@ -5,7 +5,7 @@ use std::time::Duration;
 use rkv_api::switch::Outcome;
 use rkv_machine::Rejection;
 use rkv_types::{Failure, LogIndex, NodeId, clock};
-use rkv_wire::{Activation, Keeping, Proposal, StateSource};
+use rkv_wire::{Activation, Extras, Keeping, Proposal, StateSource};
 
 use crate::modules::outcome_of;
 use crate::plan::{Aim, Plan, last_switch};
@@ -37,6 +37,7 @@ impl Target<'_> {
         if last_switch(&self.handle.view()) != last_switch(&plan.view) {
             return Ok(None);
         }
+        self.expect_beside_rules(plan.aim.module)?;
         let mut entry = self.entry_for(plan, request);
         entry.keeping.deletes_rows = tried.deletes_rows;
         self.decide_keeping(plan, &mut entry, request.force).await?;
@@ -87,6 +88,10 @@ impl Target<'_> {
             is_rollback: matches!(request.switch, Switch::RollBack | Switch::Return),
             spares_last_copy: false,
             keeping: Keeping::default(),
+            extras: Box::new(Extras {
+                settings: plan.settings.clone(),
+                message: request.message.clone(),
+            }),
         }
     }
 

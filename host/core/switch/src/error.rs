@@ -5,7 +5,10 @@ use rkv_api::switch::Objection;
 use rkv_machine::{MAX_MACHINES, MachineError, MachineHandle, Rejection};
 use rkv_raft::ProposeError;
 use rkv_trial::{DryRun, TryError};
+use rkv_types::settings::InvalidSetting;
 use rkv_types::{Description, Failure, LogIndex, MachineName, ModuleId, NodeId};
+
+use crate::RuleError;
 
 const WHICH_ID: &str = "Use the id from the response to the upload, or from GET /fsm/modules: a core module is wrapped into a \
                         component, so its id is not the sha256sum of its file";
@@ -46,6 +49,12 @@ pub enum SwitchError {
     /// The change contradicts the state of the cluster.
     #[error(transparent)]
     Conflict(#[from] Conflict),
+    /// A setting or the message is invalid.
+    #[error(transparent)]
+    Setting(#[from] InvalidSetting),
+    /// A rule cannot be changed or shown.
+    #[error(transparent)]
+    Rule(#[from] RuleError),
     /// The new module has not got its state. The old module stays active on every node.
     #[error(transparent)]
     Refused(Refused),
@@ -207,6 +216,15 @@ pub enum Conflict {
         "nothing was changed, because no release has bundled the active module {name} {version}, and the bundled store lacks its rules: build it again with the new SDK, and ship it"
     )]
     OwnStore { name: String, version: String },
+    #[error(
+        "nothing was changed, because the store has rules, and module {0} cannot run beside rules: remove them with `rkv rule rm`, \
+         or build the store again with the SDK of `rkv module new --store`"
+    )]
+    HasRules(ModuleId),
+    #[error("module {module} is needed by the rule {rule}, or by its rollback")]
+    ModuleOfRule { module: ModuleId, rule: String },
+    #[error("the machine has no module whose settings could change")]
+    NothingToConfigure,
     #[error("a cluster has at most {MAX_MACHINES} state machines beside the main one")]
     TooManyMachines,
     #[error(

@@ -27,7 +27,8 @@
 //!    [kept state](rkv_machine::KeptState) of the machine, as of the entry's own index. So no write that arrives during the
 //!    first three steps is lost. `kept` lists these states, and ends them.
 //!
-//! A rollback takes the same path with the previous module. Only `force` lets a switch go on without keeping a state.
+//! A rollback takes the same path with the previous module. Only `force` lets a switch go on without keeping a state. `rules`
+//! takes the changes of the rules on keys through the same steps.
 
 mod commit;
 mod error;
@@ -38,6 +39,7 @@ mod limits;
 mod modules;
 mod plan;
 mod request;
+mod rules;
 mod switches;
 mod trial;
 mod voters;
@@ -47,4 +49,5 @@ pub use kept::{Which, kept_states};
 pub use limits::{QUOTA_FLAG, largest_quota, quota_for_memory};
 pub use modules::{ModuleInfo, Modules};
 pub use request::{Checks, REPLAYED_COMMANDS, Request, Switch, WantedLimits};
+pub use rules::{Grants, RuleError, RuleModule, RuleRequest, RuleSwitch};
 pub use switches::Switches;

@@ -7,13 +7,17 @@ use bytes::Bytes;
 use rkv_machine::{KeptState, MachineError, MachineHandle, Operation, Rejection};
 use rkv_raft::{ProposeError, RaftNode};
 use rkv_types::{Description, ModuleId};
-use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply};
+use rkv_wire::versions::RULES_LOG;
+use rkv_wire::{MODULE_CHUNK_BYTES, Proposal, Reply, Rule};
 use tokio::sync::{RwLock, Semaphore};
 
 use crate::{Conflict, Refused, Relation, SwitchError, Switches};
 
 /// The most uploads that are compiled at once. With two, a small module does not wait for a large one.
 const MAX_COMPILATIONS: usize = 2;
+
+/// The rules that come with a node: their names and their modules.
+pub(crate) type ReadyRules = &'static [(&'static str, &'static [u8])];
 
 /// An uploaded module.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +39,8 @@ pub struct Modules {
     /// The store that is bundled with this node. It is passed in, so that cargo can build it while it builds the server.
     pub bundled: Bytes,
     pub(crate) bundled_id: ModuleId,
+    /// The rules that come with this node, by name.
+    pub ready_rules: ReadyRules,
     node: Arc<RaftNode>,
     /// The machine `main`.
     handle: MachineHandle,
@@ -46,10 +52,11 @@ pub struct Modules {
 }
 
 impl Modules {
-    pub(crate) fn new(node: &Arc<RaftNode>, bundled: Bytes) -> Self {
+    pub(crate) fn new(node: &Arc<RaftNode>, bundled: Bytes, ready_rules: ReadyRules) -> Self {
         Self {
             bundled_id: rkv_storage::module_id(&bundled),
             bundled,
+            ready_rules,
             node: Arc::clone(node),
             handle: node.machines.main().clone(),
             uploads: Arc::default(),
@@ -66,6 +73,9 @@ impl Modules {
         let checked = tokio::task::spawn_blocking(move || registry.check(&bytes)).await;
         let checked = checked.map_err(|panic| SwitchError::Invalid(panic.to_string()))?;
         let module = checked.map_err(|error| SwitchError::Invalid(error.to_string()))?;
+        if module.needs_log_version_13() {
+            self.node.expect_log_version(RULES_LOG)?;
+        }
         Ok(ModuleInfo {
             module: module.id(),
             size: module.size() as u64,
@@ -112,6 +122,15 @@ impl Modules {
         Ok((info, true))
     }
 
+    /// Like [`Self::upload`], for a module that comes with this node, and so needs no check if the cluster has it.
+    pub async fn upload_once(&self, bytes: &'static [u8]) -> Result<ModuleId, SwitchError> {
+        let module = rkv_storage::module_id(bytes);
+        if self.expect_uploaded(module).is_err() {
+            self.upload(bytes.into()).await?;
+        }
+        Ok(module)
+    }
+
     async fn remove(&self, module: ModuleId) -> Result<(), SwitchError> {
         self.node.expect_leader()?;
         self.expect_uploaded(module)?;
@@ -133,6 +152,20 @@ impl Modules {
             }
             if view.needs(module) {
                 return Err(Conflict::ModuleInUse { module, machine }.into());
+            }
+            let needs_module = |rule: &&Rule| {
+                rule.current
+                    .iter()
+                    .chain(&rule.previous)
+                    .chain(&rule.outgoing)
+                    .any(|version| version.module_id() == module)
+            };
+            if let Some(rule) = view.key_rules().find(needs_module) {
+                return Err(Conflict::ModuleOfRule {
+                    module,
+                    rule: rule.name.clone(),
+                }
+                .into());
             }
             if view.quarantine().is_some() {
                 return Err(Conflict::ModuleMayBeInUse { module, machine }.into());

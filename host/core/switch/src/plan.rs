@@ -5,7 +5,8 @@ use std::sync::Arc;
 use rkv_api::switch::Outcome;
 use rkv_machine::{ActiveModule, Cause, KeptState, View};
 use rkv_raft::{NodeStatus, ProposeError};
-use rkv_types::{Description, Limits, LogIndex, ModuleId};
+use rkv_types::settings::check_message;
+use rkv_types::{Description, Limits, LogIndex, ModuleId, Settings};
 use rkv_wire::StateSource;
 
 use crate::switches::Target;
@@ -13,6 +14,9 @@ use crate::{Conflict, Request, Switch, SwitchError};
 
 /// The versions of the stores that earlier releases have bundled. A store with own rules has a version of its own.
 const RELEASED_STORES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+
+/// Each of the 64 activations in a machine's history has its settings.
+const MAX_SETTINGS_BYTES: usize = 16 << 10;
 
 pub(crate) enum Planned {
     /// The machine is as requested.
@@ -25,6 +29,7 @@ pub(crate) enum Planned {
 pub(crate) struct Plan {
     pub(crate) aim: Aim,
     pub(crate) limits: Limits,
+    pub(crate) settings: Settings,
     /// The voters that are ready for the switch.
     pub(crate) voters: Vec<NodeStatus>,
     /// The machine when the plan was made.
@@ -34,10 +39,10 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Whether the module differs from the active one.
+    /// Whether the module or its settings differ from the active ones.
     pub(crate) fn has_new_module(&self) -> bool {
         let active = self.view.active.as_ref();
-        active.is_none_or(|active| active.module != self.aim.module)
+        active.is_none_or(|active| !active.runs(self.aim.module, &self.settings))
     }
 }
 
@@ -51,6 +56,8 @@ pub(crate) struct Aim {
     pub(crate) source: Option<KeptState>,
     /// The limits that the module had when it was active last, if the machine goes back to it.
     pub(crate) earlier_limits: Option<Limits>,
+    /// Likewise, the settings.
+    earlier_settings: Option<Settings>,
 }
 
 impl Aim {
@@ -60,6 +67,7 @@ impl Aim {
             state,
             source: None,
             earlier_limits: None,
+            earlier_settings: None,
         }
     }
 
@@ -69,7 +77,21 @@ impl Aim {
             state,
             source: source.cloned(),
             earlier_limits: Some(earlier.limits.clone()),
+            earlier_settings: Some(earlier.extras.settings.clone()),
         }
+    }
+
+    /// The settings of the module, with the changes of `request`.
+    pub(crate) fn settings(&self, request: &Request, view: &View) -> Result<Settings, SwitchError> {
+        check_message(request.message.as_deref())?;
+        let active = view.active.as_ref().map(|active| &active.extras.settings);
+        let known = self
+            .earlier_settings
+            .as_ref()
+            .or(active)
+            .cloned()
+            .unwrap_or_default();
+        Ok(request.settings.apply_to(known, MAX_SETTINGS_BYTES)?)
     }
 
     fn of(switch: Switch, view: &View) -> Result<Self, Conflict> {
@@ -82,6 +104,13 @@ impl Aim {
             Switch::Activate(module)
             | Switch::UpgradeStore(module)
             | Switch::FromSnapshot(module) => Self::new(module, StateSource::Migrate),
+            Switch::Configure => Self::new(
+                view.active
+                    .as_ref()
+                    .ok_or(Conflict::NothingToConfigure)?
+                    .module,
+                StateSource::Migrate,
+            ),
             Switch::RollBack => {
                 let has_rollback_state = view.previous.is_some();
                 let earlier = view.way_back().earlier_module();
@@ -107,8 +136,8 @@ impl Aim {
     }
 }
 
-/// Why `switch` has been carried out already, if it has.
-fn repetition(switch: Switch, view: &View) -> Option<&'static str> {
+/// Why `request` has been carried out already, if it has.
+fn repetition(request: &Request, view: &View) -> Option<&'static str> {
     let (way, active) = (view.way_back(), view.active.as_ref()?);
     let earlier = way.earlier_module().map(|earlier| earlier.module);
     // Before log version 13, only the rollback state shows that a rollback has happened.
@@ -120,8 +149,15 @@ fn repetition(switch: Switch, view: &View) -> Option<&'static str> {
                 && !way.is_set_aside()
         })
     };
-    match switch {
-        Switch::Add(module) if module == active.module => {
+    let has_settings = || {
+        request
+            .settings
+            .0
+            .iter()
+            .all(|(name, value)| active.extras.settings.get(name) == value.as_ref())
+    };
+    match request.switch {
+        Switch::Add(module) if module == active.module && has_settings() => {
             Some("the machine exists with this module")
         }
         Switch::RollBack
@@ -175,25 +211,28 @@ impl Target<'_> {
             .active
             .as_deref()
             .filter(|_| view.quarantine().is_none());
-        if let Some((active, reason)) = active.zip(repetition(request.switch, &view)) {
+        if let Some((active, reason)) = active.zip(repetition(request, &view)) {
             return Ok(nothing(active, reason));
         }
         let aim = Aim::of(request.switch, &view)?;
         self.expect_possible(request, &aim, &view)?;
+        let settings = aim.settings(request, &view)?;
         let voters = self.voters_ready_for(&aim, request.force).await?;
         let description = self.handle.registry().description(aim.module);
         let description = description.ok_or(SwitchError::NotReady(vec![self.node.local.id]))?;
+        expect_machine(aim.module, &description)?;
+        self.expect_beside_rules(aim.module)?;
         let limits = self.limits_for(&aim, &description, request).await?;
         let keeps_state =
             aim.state == StateSource::Migrate || aim.state == StateSource::Reset && view.is_empty();
         if let Some(active) =
-            active.filter(|active| active.module == aim.module && active.limits == limits)
+            active.filter(|active| active.runs(aim.module, &settings) && active.limits == limits)
             && keeps_state
             && view.paused_ms.is_none()
         {
             return Ok(nothing(
                 active,
-                "the module is active already, with these limits",
+                "the module is active already, with these limits and settings",
             ));
         }
         expect_module(request, &view)?;
@@ -201,10 +240,21 @@ impl Target<'_> {
         Ok(Planned::Change(Box::new(Plan {
             aim,
             limits,
+            settings,
             voters,
             view,
             term,
         })))
+    }
+
+    /// Fails if the machine has rules on keys, which `module` would ignore.
+    pub(crate) fn expect_beside_rules(&self, module: ModuleId) -> Result<(), Conflict> {
+        if self.handle.view().key_rules().next().is_some()
+            && !self.handle.registry().takes_rules(module)
+        {
+            return Err(Conflict::HasRules(module));
+        }
+        Ok(())
     }
 
     fn expect_possible(
@@ -234,6 +284,18 @@ impl Target<'_> {
             _ => Ok(()),
         }
     }
+}
+
+pub(crate) fn expect_machine(
+    module: ModuleId,
+    description: &Description,
+) -> Result<(), SwitchError> {
+    if description.is_rule() {
+        return Err(SwitchError::Invalid(format!(
+            "module {module} is a rule, and no state machine: add it with `rkv rule add`"
+        )));
+    }
+    Ok(())
 }
 
 fn expect_module(request: &Request, view: &View) -> Result<(), Conflict> {

@@ -1,5 +1,6 @@
 //! The request for a switch.
 
+use rkv_types::settings::Edits;
 use rkv_types::{LogIndex, ModuleId};
 
 /// The default number of recent commands that a dry run replays.
@@ -12,6 +13,8 @@ pub enum Switch {
     Add(ModuleId),
     /// Gives the present state to a module.
     Activate(ModuleId),
+    /// Like `Activate`, for the active module. Changes only settings or limits.
+    Configure,
     /// Like `Activate`, for the bundled store. Replaces only a store that a release has bundled.
     UpgradeStore(ModuleId),
     /// Starts a module with an empty state.
@@ -65,6 +68,10 @@ pub struct Request {
     pub switch: Switch,
     /// The limits of the module.
     pub limits: WantedLimits,
+    /// The settings that change. The others stay as they are.
+    pub settings: Edits,
+    /// A text for the history.
+    pub message: Option<String>,
     /// The module that must be active before.
     pub expect: Option<ModuleId>,
     /// `None` skips the trial.
@@ -83,6 +90,8 @@ impl Request {
         Self {
             switch,
             limits: WantedLimits::default(),
+            settings: Edits::default(),
+            message: None,
             expect: None,
             checks: None,
             confirm: false,

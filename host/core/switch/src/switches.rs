@@ -10,12 +10,13 @@ use rkv_types::MachineName;
 use rkv_wire::Proposal;
 use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
-use crate::modules::carry_out;
+use crate::modules::{ReadyRules, carry_out};
 use crate::plan::Planned;
+use crate::rules::MAX_SURVEYS;
 use crate::{Conflict, Modules, Request, SwitchError};
 
 /// How often a request is planned, if other switches of its machine keep coming in between.
-const ATTEMPTS: usize = 5;
+pub(crate) const ATTEMPTS: usize = 5;
 
 /// The most dry runs of switches that a node runs at once. Each keeps a core busy.
 const MAX_TRIALS: usize = 2;
@@ -30,6 +31,7 @@ pub struct Switches {
     /// Uploads and removes modules.
     pub modules: Modules,
     pub(crate) trials: Arc<Semaphore>,
+    pub(crate) surveys: Arc<Semaphore>,
     /// Order the entries about a machine's module and kept states.
     turns: Arc<Locks>,
     /// Locked while a machine is added, and so has no module for a moment.
@@ -69,9 +71,15 @@ impl Target<'_> {
 
 impl Switches {
     /// Starts the task that ends kept states. A node needs exactly one instance.
-    pub fn start(consensus: Arc<Consensus>, status: Arc<Status>, bundled: &'static [u8]) -> Self {
+    pub fn start(
+        consensus: Arc<Consensus>,
+        status: Arc<Status>,
+        bundled: &'static [u8],
+        ready_rules: ReadyRules,
+    ) -> Self {
         let switches = Self {
-            modules: Modules::new(&consensus.node, bundled.into()),
+            modules: Modules::new(&consensus.node, bundled.into(), ready_rules),
+            surveys: Arc::new(Semaphore::new(MAX_SURVEYS)),
             consensus,
             status,
             trials: Arc::new(Semaphore::new(MAX_TRIALS)),

@@ -6,10 +6,10 @@ use rkv_api::switch::{DryRunReport, Ground, Objection};
 use rkv_machine::{MachineError, Rejection};
 use rkv_raft::RaftMachine;
 use rkv_trial::{Candidate, Cause, Check, DryRun, Extent, Options, TryError, try_switch};
-use rkv_types::{Failure, Limits, ModuleId};
+use rkv_types::{Failure, Limits, ModuleId, Settings};
 use rkv_wire::StateSource;
 
-use crate::plan::{Aim, Plan};
+use crate::plan::{Aim, Plan, expect_machine};
 use crate::switches::Target;
 use crate::{Checks, Conflict, Objected, Request, Switch, SwitchError, Switches};
 
@@ -51,10 +51,14 @@ impl Switches {
     ) -> Result<DryRun, SwitchError> {
         self.modules.expect_uploaded(module)?;
         let (target, handle) = (self.target(machine), machine.handle.clone());
-        let load =
-            tokio::task::spawn_blocking(move || handle.setup(module, &Limits::DEFAULT, None)).await;
+        let load = tokio::task::spawn_blocking(move || {
+            handle.setup(module, &Limits::DEFAULT, None, &Settings::new())
+        })
+        .await;
         let setup = load.map_err(|panic| MachineError::Fault(panic.to_string()))??;
+        expect_machine(module, setup.module.description())?;
         let aim = Aim::new(module, StateSource::Migrate);
+        let settings = aim.settings(request, &machine.handle.view())?;
         let limits = target
             .limits_for(&aim, setup.module.description(), request)
             .await?;
@@ -65,7 +69,9 @@ impl Switches {
         } = request.checks.unwrap_or_default();
         let mut options = Options::new(Extent::Full { commands }, TRIAL_TIMEOUT);
         options.check = (!is_unchecked).then(Check::default);
-        Ok(target.run(module, limits, options, request).await?)
+        Ok(target
+            .run(module, limits, settings, options, request)
+            .await?)
     }
 }
 
@@ -87,7 +93,13 @@ impl Target<'_> {
         let must_finish = checks.is_some()
             || may_delete && is_rollback && request.checks.is_some() && !request.confirm;
         let mut report = match self
-            .run(aim.module, plan.limits.clone(), options, request)
+            .run(
+                aim.module,
+                plan.limits.clone(),
+                plan.settings.clone(),
+                options,
+                request,
+            )
             .await
         {
             Ok(report) => report,
@@ -145,6 +157,7 @@ impl Target<'_> {
         &self,
         module: ModuleId,
         limits: Limits,
+        settings: Settings,
         mut options: Options,
         request: &Request,
     ) -> Result<DryRun, TryError> {
@@ -177,6 +190,7 @@ impl Target<'_> {
         let candidate = Candidate {
             module,
             limits,
+            settings,
             log_version: self.node.log_version(),
             secret: self.handle.active().and_then(|active| active.secret),
         };

@@ -7,6 +7,7 @@
 //! check/     finds results that depend on batches, restarts or snapshots. Needs no cluster
 //! store/     the script for a key-value store
 //! rollback   reads the rollback state, and compares it with the present one
+//! rule       runs a rule over the existing keys
 //! sandbox    a module on a copy of a state
 //! stop       the time limits of steps, and the end of work that nobody waits for
 //! ```
@@ -18,6 +19,7 @@ mod dry_run;
 mod excerpt;
 pub mod past;
 mod rollback;
+mod rule;
 mod sandbox;
 mod stop;
 mod store;
@@ -27,4 +29,5 @@ pub use check::Check;
 pub use dry_run::{Cause, DryRun};
 pub use rkv_api::switch::Ground;
 pub use rollback::{RollbackReader, rollback_plan};
+pub use rule::{Survey, start_rule};
 pub use switch::{Candidate, Extent, Options, TryError, try_switch};

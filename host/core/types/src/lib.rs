@@ -6,13 +6,15 @@ pub mod failpoint;
 mod identifier;
 mod machine_name;
 pub mod outsiders;
+pub mod settings;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 pub use identifier::{ClusterId, InstanceId, InvalidHex, ModuleId, StateDigest};
-pub use machine_name::{InvalidMachineName, MAIN_MACHINE, MachineName};
+pub use machine_name::{InvalidMachineName, MAIN_MACHINE, MachineName, is_plain_name};
+pub use settings::Settings;
 
 /// The id of a node. Never used twice in a cluster: see [`NodeInfo::instance`].
 pub type NodeId = u64;
@@ -144,6 +146,14 @@ pub struct Description {
 }
 
 impl Description {
+    /// The protocol in the description that the host gives to a rule.
+    pub const RULE: &str = "rkv:rule@1";
+
+    /// Whether the module is a rule on keys instead of a state machine.
+    pub fn is_rule(&self) -> bool {
+        self.speaks(Self::RULE)
+    }
+
     /// Whether the module is an interpreter with a script, such as a service in TypeScript.
     pub fn has_script(&self) -> bool {
         self.speaks("rkv:script@1")

@@ -55,16 +55,19 @@ impl MachineName {
     }
 }
 
+/// Whether a text has the characters and the length of the name of a machine or a rule.
+pub fn is_plain_name(text: &str) -> bool {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.len() <= MAX_BYTES
+        && text.bytes().all(is_valid)
+}
+
 impl FromStr for MachineName {
     type Err = InvalidMachineName;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        let begins_well = text
-            .as_bytes()
-            .first()
-            .is_some_and(u8::is_ascii_alphanumeric);
-        if !begins_well || text.len() > MAX_BYTES || !text.bytes().all(is_valid) {
+        if !is_plain_name(text) {
             return Err(InvalidMachineName::Characters);
         }
         if text == MAIN_MACHINE {

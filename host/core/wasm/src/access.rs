@@ -7,12 +7,13 @@ use rkv_map::{Count, Data, Map, MapError, Span};
 use rkv_types::{Limits, TrapKind};
 
 use crate::limits::MAX_RESPONSE_BYTES;
+use crate::rule::Reports;
 use crate::trace::{Reads, Written};
 
 // The constants of this file decide results. Other values need a new log version.
 
-const READ_FUEL: u64 = 1_000;
-const WRITE_FUEL: u64 = 2_000;
+pub(super) const READ_FUEL: u64 = 1_000;
+pub(super) const WRITE_FUEL: u64 = 2_000;
 pub(super) const PAIR_FUEL: u64 = 100;
 const BYTE_FUEL: u64 = 1;
 
@@ -92,6 +93,8 @@ pub struct Access {
     pub reads: Option<Reads>,
     /// The keys that calls have changed.
     pub written: Written,
+    /// The changes of a store's keys that rules want to see.
+    pub reports: Reports,
     call: Call,
     /// `None` in a call that must not write.
     budget: Option<Budget>,
@@ -108,6 +111,7 @@ impl Access {
             salt: None,
             reads: None,
             written: Written::default(),
+            reports: Reports::default(),
             call: Call::Read,
             budget: None,
             stop: None,

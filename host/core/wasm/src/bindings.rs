@@ -1,6 +1,8 @@
 //! Bindings for the interface `rkv:fsm`, generated from the WIT package, and what instances of all modules have in
 //! common: their start, and the logging function.
 
+use std::sync::Arc;
+
 use wasmtime::component::{Instance, InstancePre, Linker, WasmStr};
 use wasmtime::{Store, StoreContextMut};
 
@@ -8,10 +10,11 @@ use super::access::{Access, Stop};
 use super::limits::{CHUNK_FUEL, Limiter, MAX_RESPONSE_BYTES};
 use super::messages::Messages;
 use super::output::Output;
+use super::rule::Scope;
 use super::trap::{Fault, shorten};
 use super::values::{Context, Event, Outcome};
 use super::wasi::{Inputs, Need, OrdinaryStacks};
-use rkv_types::{Description, Failure, Limits, ModuleId, Secret};
+use rkv_types::{Description, Failure, Limits, ModuleId, Secret, Settings};
 
 mod generated {
     #![allow(
@@ -49,6 +52,7 @@ pub(super) struct Surroundings {
     pub(super) module: ModuleId,
     pub(super) messages: Messages,
     pub(super) secret: Secret,
+    pub(super) settings: Arc<Settings>,
     pub(super) wasi: Need,
     pub(super) ordinary_stacks: OrdinaryStacks,
 }
@@ -59,6 +63,9 @@ pub(super) struct StoreData {
     pub(super) limiter: Limiter,
     /// The map, during a call of a stored machine.
     pub(super) access: Option<Box<Access>>,
+    /// What a rule may read and write, during its call.
+    pub(super) scope: Option<Box<Scope>>,
+    pub(super) settings: Arc<Settings>,
     pub(super) output: Output,
     pub(super) inputs: Inputs,
     /// The number of open handles of WASI.
@@ -72,6 +79,8 @@ impl StoreData {
         Self {
             limiter: Limiter::new(limits),
             access: None,
+            scope: None,
+            settings: Arc::clone(&around.settings),
             output: Output::new(around.module, around.messages.clone()),
             inputs: Inputs::new(around.secret),
             handles: 0,

@@ -16,10 +16,9 @@ use wasmtime::component::{Component, Linker};
 use super::bindings::{self, StoreData};
 use super::cache::CompiledCache;
 use super::messages::Messages;
-use super::refusal::{ModuleError, explain};
+use super::refusal::{Kind, ModuleError, explain};
 use super::settings::{config, fingerprint};
-use super::stored;
-use super::{precompiled, probation};
+use super::{precompiled, probation, rule, stored};
 use rkv_types::ModuleId;
 
 /// The number of interpreters that stay loaded. Each version of `rkv` has its own, with about 13 MB of native code.
@@ -40,6 +39,8 @@ pub struct Engine {
 struct Shared {
     wasmtime: wasmtime::Engine,
     linker: Linker<StoreData>,
+    /// Gives `rkv:stored/state` the meaning that it has for rules.
+    rule_linker: Linker<StoreData>,
     cache: Option<CompiledCache>,
     /// The most recently used comes first.
     interpreters: Mutex<VecDeque<(ModuleId, Interpreter)>>,
@@ -83,7 +84,10 @@ impl Engine {
         let wasmtime = wasmtime::Engine::new(config).map_err(setup_error)?;
         let mut linker = Linker::new(&wasmtime);
         bindings::add_imports(&mut linker).map_err(setup_error)?;
+        let mut rule_linker = linker.clone();
+        rule::add_state(&mut rule_linker).map_err(setup_error)?;
         stored::add_imports(&mut linker).map_err(setup_error)?;
+        rule::add_changes(&mut linker).map_err(setup_error)?;
         let open = |path: PathBuf| {
             let cache = CompiledCache::open(path.clone(), &wasmtime);
             cache.map_err(|source| EngineError::CacheDir { path, source })
@@ -92,6 +96,7 @@ impl Engine {
         let shared = Shared {
             wasmtime,
             linker,
+            rule_linker,
             cache,
             interpreters: Mutex::default(),
             compilations: AtomicU64::new(0),
@@ -128,8 +133,11 @@ impl Engine {
         self.shared.compilations.load(Ordering::Relaxed)
     }
 
-    pub(super) fn linker(&self) -> &Linker<StoreData> {
-        &self.shared.linker
+    pub(super) fn linker(&self, kind: Kind) -> &Linker<StoreData> {
+        match kind {
+            Kind::Memory | Kind::Stored => &self.shared.linker,
+            Kind::Rule => &self.shared.rule_linker,
+        }
     }
 
     /// Like [`Self::compile`], but all scripts share one copy of the native code, even if they are loaded at the same time.

@@ -5,6 +5,7 @@
 //! bytes --Engine::load--> Module --instantiate--> Instance --apply, query, snapshot, restore
 //!                       ModuleError                        Fault
 //!                              --instantiate_stored--> StoredInstance --adopt, apply, wake, query, on a map
+//!                              --instantiate_rule--> RuleInstance --check, on a part of the store's map
 //! ```
 //!
 //! All nodes must compute the same state from the same log, whatever the module does. `settings.rs`
@@ -23,6 +24,7 @@ mod output;
 mod precompiled;
 mod probation;
 mod refusal;
+mod rule;
 mod script;
 mod settings;
 mod stored;
@@ -42,6 +44,7 @@ pub use module::{MAX_MODULE_BYTES, Module};
 pub use precompiled::Precompiled;
 pub use probation::offer_compiler;
 pub use refusal::ModuleError;
+pub use rule::{Cause, Change, Report, Reports, RuleInstance, Scope, Traits, Version, Window};
 pub use settings::WASMTIME_VERSION;
 pub use stored::{Called, Halt, Lent, STORED_INTERFACE, StoredInstance, Transferring};
 pub use thread::{THREAD_STACK_BYTES, mark_guest_stack, on_guest_stack, with_guest_stack};

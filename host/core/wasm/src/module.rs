@@ -3,21 +3,23 @@
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
-use wasmtime::component::{Component, InstancePre};
+use wasmtime::component::{Component, InstancePre, Linker};
 
 use super::bindings::{FsmPre, StartError, StoreData, Surroundings};
 use super::engine::Engine;
 use super::instance::Instance;
+use super::output::{Output, WARN};
 use super::refusal::{
-    self, ModuleError, check_description, check_exports, check_header, check_imports,
+    self, Kind, ModuleError, check_description, check_exports, check_header, check_imports,
     check_resources, explain,
 };
+use super::rule::RuleInstance;
 use super::script;
 use super::stored::{Halt, StoredInstance};
 use super::thread::with_guest_stack;
 use super::trap::Fault;
 use super::wasi::{self, Need};
-use rkv_types::{Description, Limits, ModuleId, Secret};
+use rkv_types::{Description, Limits, ModuleId, Secret, Settings};
 
 /// The default maximum size of an upload, in bytes. A Python module has 18 MB.
 pub const MAX_MODULE_BYTES: usize = 32 << 20;
@@ -32,14 +34,16 @@ pub struct Module {
 struct Shared {
     size: usize,
     description: Description,
+    reports_changes: bool,
     pre: Pre,
 }
 
-/// A component with its imports resolved. There is one variant for each kind of machine.
+/// A component with its imports resolved. There is one variant for each kind of module.
 enum Pre {
     Memory(FsmPre<StoreData>),
     /// With its script, which is empty unless the component is an interpreter.
     Stored(InstancePre<StoreData>, Box<[u8]>),
+    Rule(InstancePre<StoreData>, Box<[u8]>),
 }
 
 impl Engine {
@@ -53,8 +57,8 @@ impl Engine {
             });
         }
         check_header(wasm)?;
-        let is_stored = refusal::is_stored(wasm);
-        let wasi = check_imports(wasm, is_stored)?;
+        let kind = Kind::of(wasm);
+        let wasi = check_imports(wasm, kind)?;
         let id = ModuleId(Sha256::digest(wasm).into());
         // Compiling an interpreter takes seconds, so all its scripts share its native code.
         let (code, script) = script::split_script(wasm);
@@ -64,14 +68,16 @@ impl Engine {
             self.compile_interpreter(ModuleId(Sha256::digest(code).into()), code)
         }?;
         check_resources(&component)?;
-        let pre = link(self, &component, wasi)?;
-        let pre = if is_stored {
-            let pre = pre.map_err(|error| ModuleError::WrongStoredTypes(explain(&error)))?;
-            Pre::Stored(pre, script.into())
-        } else {
-            check_exports(&component)?;
-            let pre = pre.and_then(FsmPre::new);
-            Pre::Memory(pre.map_err(|error| ModuleError::WrongTypes(explain(&error)))?)
+        let pre = link(self.linker(kind), &component, wasi)?;
+        let wrong_types = |error| ModuleError::WrongStoredTypes(explain(&error));
+        let pre = match kind {
+            Kind::Stored => Pre::Stored(pre.map_err(wrong_types)?, script.into()),
+            Kind::Rule => Pre::Rule(pre.map_err(wrong_types)?, script.into()),
+            Kind::Memory => {
+                check_exports(&component)?;
+                let pre = pre.and_then(FsmPre::new);
+                Pre::Memory(pre.map_err(|error| ModuleError::WrongTypes(explain(&error)))?)
+            }
         };
         let around = Surroundings {
             module: id,
@@ -80,15 +86,18 @@ impl Engine {
             ..Surroundings::default()
         };
         let description = describe(&pre, &around)?;
-        check_description(&description)?;
-        if !script.is_empty() && !description.has_script() {
-            return Err(ModuleError::BadDescription(
-                "it has a script, so it must list the protocol rkv:script@1",
-            ));
+        if kind != Kind::Rule {
+            check_description(&description)?;
+            if !script.is_empty() && !description.has_script() {
+                return Err(ModuleError::BadDescription(
+                    "it has a script, so it must list the protocol rkv:script@1",
+                ));
+            }
         }
         let shared = Arc::new(Shared {
             size: wasm.len(),
             description,
+            reports_changes: refusal::reports_changes(wasm),
             pre,
         });
         Ok(Module { shared, around })
@@ -116,11 +125,38 @@ impl Module {
         &self.around.messages
     }
 
+    /// Adds a warning of the host to that log.
+    pub fn warn(&self, message: &str) {
+        Output::new(self.id(), self.messages().clone()).log(WARN, message);
+    }
+
     /// The same module, whose random bytes come from this secret of its machine.
     #[must_use]
     pub fn with_secret(mut self, secret: Secret) -> Self {
         self.around.secret = secret;
         self
+    }
+
+    /// The same module, whose instances get these settings as their environment.
+    #[must_use]
+    pub fn with_settings(mut self, settings: &Settings) -> Self {
+        self.around.settings = Arc::new(settings.clone());
+        self
+    }
+
+    /// The settings of the instances.
+    pub fn settings(&self) -> &Settings {
+        &self.around.settings
+    }
+
+    /// Whether the module is a store beside which rules can run.
+    pub fn takes_rules(&self) -> bool {
+        self.shared.reports_changes && self.description().speaks(rkv_kv_api::PROTOCOL)
+    }
+
+    /// Whether a node of 0.4.0 cannot load the module.
+    pub fn needs_log_version_13(&self) -> bool {
+        self.shared.reports_changes || self.description().is_rule()
     }
 
     /// Whether the module imports anything of WASI.
@@ -149,6 +185,9 @@ impl Module {
         match &self.shared.pre {
             Pre::Memory(pre) => Ok(Instance::new(pre, &self.around, limits)?),
             Pre::Stored(..) => Err(Fault::Node("it is a stored machine".to_owned())),
+            Pre::Rule(..) => Err(Fault::Node(
+                "it is a rule: add it with `rkv rule add`".to_owned(),
+            )),
         }
     }
 
@@ -159,6 +198,14 @@ impl Module {
         };
         let instance = StoredInstance::new(pre, script, &self.around, limits);
         Ok(instance.map_err(Fault::from)?)
+    }
+
+    /// Creates an instance of a rule, which has yet to be started. Needs the same stack as `instantiate`.
+    pub fn instantiate_rule(&self) -> Result<RuleInstance, Halt> {
+        let Pre::Rule(pre, script) = &self.shared.pre else {
+            return Err(Halt::Node("it is a state machine".to_owned()));
+        };
+        Ok(RuleInstance::new(pre, script, &self.around).map_err(Fault::from)?)
     }
 }
 
@@ -184,15 +231,15 @@ impl std::fmt::Debug for Module {
 
 /// Resolves the imports. The inner error is about an import of rkv's own interfaces.
 fn link(
-    engine: &Engine,
+    linker: &Linker<StoreData>,
     component: &Component,
     wasi: Need,
 ) -> Result<wasmtime::Result<InstancePre<StoreData>>, ModuleError> {
     if wasi == Need::Nothing {
-        return Ok(engine.linker().instantiate_pre(component));
+        return Ok(linker.instantiate_pre(component));
     }
     let wrong = |error| ModuleError::WrongWasi(explain(&error));
-    let mut linker = engine.linker().clone();
+    let mut linker = linker.clone();
     wasi::add_imports(&mut linker, component).map_err(wrong)?;
     match linker.instantiate_pre(component) {
         Err(error) if error.to_string().contains("`wasi:") => Err(wrong(error)),
@@ -211,6 +258,18 @@ fn describe(pre: &Pre, around: &Surroundings) -> Result<Description, ModuleError
             let instance = Instance::new(pre, around, &Limits::DEFAULT);
             let mut instance = instance.map_err(|error| failed(error, ModuleError::WrongTypes))?;
             Ok(instance.describe()?)
+        }
+        Pre::Rule(pre, script) => {
+            let instance = RuleInstance::new(pre, script, around);
+            instance.map_err(|error| failed(error, ModuleError::WrongStoredTypes))?;
+            Ok(Description {
+                name: "rule".to_owned(),
+                version: String::new(),
+                schema: 0,
+                reads_schemas: Vec::new(),
+                protocols: vec![Description::RULE.to_owned()],
+                stored: false,
+            })
         }
         Pre::Stored(pre, script) => {
             let instance = StoredInstance::new(pre, script, around, &Limits::DEFAULT);

@@ -17,7 +17,7 @@ const TRAP_BYTES: usize = 4 << 10;
 /// The names of the levels, from 1 on.
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 const ERROR: u32 = 1;
-const WARN: u32 = 2;
+pub(crate) const WARN: u32 = 2;
 const INFO: u32 = 3;
 
 /// Standard output or standard error.

@@ -135,19 +135,43 @@ pub(super) fn check_header(wasm: &[u8]) -> Result<(), ModuleError> {
     }
 }
 
-/// Whether a component is a stored machine.
-pub(super) fn is_stored(wasm: &[u8]) -> bool {
-    names(wasm, Side::Exports).any(|name| name.starts_with("rkv:stored/machine@"))
+/// The kinds of modules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Memory,
+    Stored,
+    Rule,
+}
+
+impl Kind {
+    pub(super) fn of(wasm: &[u8]) -> Self {
+        let exports =
+            |interface| names(wasm, Side::Exports).any(|name| name.starts_with(interface));
+        // An interpreter has the exports of both kinds.
+        if exports("rkv:stored/machine@") && !super::script::has_rule(wasm) {
+            Self::Stored
+        } else if exports("rkv:stored/checks@") {
+            Self::Rule
+        } else {
+            Self::Memory
+        }
+    }
+}
+
+/// Whether a component tells the host about its changes of keys.
+pub(super) fn reports_changes(wasm: &[u8]) -> bool {
+    names(wasm, Side::Imports).any(|name| name.starts_with("rkv:stored/changes@"))
 }
 
 /// Checks the imports before the component is compiled, which can take a minute. Returns how much of WASI they need.
 ///
 /// Other problems are reported later: the linker refuses `rkv:fsm` imports of a wrong version, and
 /// the compiler refuses sections that cannot be parsed.
-pub(super) fn check_imports(wasm: &[u8], is_stored: bool) -> Result<Need, ModuleError> {
+pub(super) fn check_imports(wasm: &[u8], kind: Kind) -> Result<Need, ModuleError> {
     let is_ours = |name: &str| match name.split_once('@') {
         Some(("rkv:fsm/types" | "rkv:fsm/log", _)) => true,
-        Some(("rkv:stored/state", _)) => is_stored,
+        Some(("rkv:stored/state", _)) => kind != Kind::Memory,
+        Some(("rkv:stored/changes", _)) => kind == Kind::Stored,
         _ => Need::of(name).is_some(),
     };
     let foreign = names(wasm, Side::Imports).filter(|name| !is_ours(name));
@@ -267,6 +291,8 @@ pub(super) fn check_description(description: &Description) -> Result<(), ModuleE
         "a protocol must have 1 to 64 bytes"
     } else if has_control(name) || has_control(version) || protocols.iter().any(has_control) {
         "names, versions and protocols may not contain control characters"
+    } else if description.is_rule() {
+        "a state machine cannot list the protocol of rules"
     } else {
         return Ok(());
     };

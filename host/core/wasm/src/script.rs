@@ -5,23 +5,30 @@ use wasmparser::BinaryReader;
 /// The interface that an interpreter exports.
 pub(crate) const INTERPRETER: &str = "rkv:script/interpreter@0.1.0";
 
-const SECTION: &str = "rkv:script";
+const SERVICE_SECTION: &str = "rkv:script";
+const RULE_SECTION: &str = "rkv:rule";
 const HEADER_BYTES: usize = 8;
 const CUSTOM_SECTION: u8 = 0;
 
 /// Splits a component into the part that is compiled, and its script. The script is empty if the component has none.
 pub(crate) fn split_script(wasm: &[u8]) -> (&[u8], &[u8]) {
-    find(wasm).unwrap_or((wasm, &[]))
+    let found = find(wasm, SERVICE_SECTION).or_else(|| find(wasm, RULE_SECTION));
+    found.unwrap_or((wasm, &[]))
 }
 
-fn find(wasm: &[u8]) -> Option<(&[u8], &[u8])> {
+/// Whether a component has a script that is a rule.
+pub(crate) fn has_rule(wasm: &[u8]) -> bool {
+    find(wasm, RULE_SECTION).is_some()
+}
+
+fn find<'a>(wasm: &'a [u8], name: &str) -> Option<(&'a [u8], &'a [u8])> {
     let mut sections = BinaryReader::new(wasm, 0);
     sections.read_bytes(HEADER_BYTES).ok()?;
     loop {
         let (start, id) = (sections.current_position(), sections.read_u8().ok()?);
         let mut content = sections.read_reader().ok()?;
         if sections.eof() {
-            let is_script = id == CUSTOM_SECTION && content.read_string().ok()? == SECTION;
+            let is_script = id == CUSTOM_SECTION && content.read_string().ok()? == name;
             let script = &wasm[wasm.len() - content.bytes_remaining()..];
             return is_script.then_some((&wasm[..start], script));
         }

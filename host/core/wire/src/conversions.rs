@@ -47,6 +47,7 @@ impl From<&Proposal> for schema::Proposal {
             Proposal::DropPrevious => Kind::DropPrevious(Nothing {}),
             Proposal::SetAside(keeping) => Kind::SetAside(keeping.clone()),
             Proposal::DropKept(id) => Kind::DropKept(*id),
+            Proposal::SetRule(rule) => Kind::SetRule(rule.clone()),
             Proposal::RaiseVersion(version) => Kind::RaiseVersion(*version),
             Proposal::Secret(secret) => Kind::Secret(Bytes::copy_from_slice(&secret.0)),
             Proposal::LeaveOut { index } => Kind::LeaveOut(*index),
@@ -91,6 +92,7 @@ impl TryFrom<schema::Proposal> for Proposal {
             Kind::DropPrevious(Nothing {}) => Self::DropPrevious,
             Kind::SetAside(keeping) => Self::SetAside(keeping),
             Kind::DropKept(id) => Self::DropKept(id),
+            Kind::SetRule(rule) => Self::SetRule(rule),
             Kind::RaiseVersion(version) => Self::RaiseVersion(version),
             Kind::Secret(bytes) => Self::Secret(Secret(array(&bytes, "a secret")?)),
             Kind::LeaveOut(index) => Self::LeaveOut { index },
@@ -144,6 +146,7 @@ impl From<&Activation> for schema::Activation {
             is_rollback: activation.is_rollback,
             spares_last_copy: activation.spares_last_copy,
             keeping: (activation.keeping != Keeping::default()).then(|| activation.keeping.clone()),
+            extras: activation.extras.if_any(),
         }
     }
 }
@@ -175,6 +178,7 @@ impl TryFrom<schema::Activation> for Activation {
             is_rollback: activation.is_rollback,
             spares_last_copy: activation.spares_last_copy,
             keeping: activation.keeping.unwrap_or_default(),
+            extras: activation.extras.unwrap_or_default(),
         })
     }
 }

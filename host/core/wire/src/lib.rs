@@ -5,6 +5,7 @@ mod conversions;
 mod entry;
 mod page;
 mod proposal;
+mod rule;
 pub mod schema;
 pub mod versions;
 
@@ -15,7 +16,8 @@ pub use page::{read_page, time_of, write_page};
 pub use proposal::{
     Activation, Checkpoint, Content, MODULE_CHUNK_BYTES, Proposal, Reply, StateSource, proposal_of,
 };
-pub use schema::{Command, Keeping};
+pub use rule::{Rule, RuleVersion};
+pub use schema::{Command, Extras, Keeping};
 
 openraft::declare_raft_types!(
     /// The type parameters of openraft.

@@ -33,11 +33,12 @@ impl Proposal {
     }
 }
 
-/// The leader's wall clock in an entry, in ms since 1970. Only commands and activations have one.
+/// The leader's wall clock in an entry, in ms since 1970. Only commands, activations and changes of rules have one.
 pub fn time_of(entry: &Entry) -> Option<u64> {
     match proposal_of(entry)?.addressed().1 {
         Proposal::Command(command) => Some(command.wall_ms),
         Proposal::Activate(activation) => Some(activation.time_ms),
+        Proposal::SetRule(rule) => Some(rule.time_ms),
         _ => None,
     }
 }

@@ -10,8 +10,8 @@ use rkv_types::clock::Time;
 use rkv_types::{Failure, Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind};
 
 use crate::codec::{WireError, put, take};
-use crate::schema::{self, Command, Keeping};
-use crate::{Bytes, Entry};
+use crate::schema::{self, Command, Extras, Keeping};
+use crate::{Bytes, Entry, Rule};
 
 /// The content of a log entry. It is encoded once, on the node that proposes it. The log and the
 /// followers get these same bytes, including fields that only a newer build knows.
@@ -129,6 +129,8 @@ pub enum Proposal {
     SetAside(Keeping),
     /// Deletes the kept state with this id.
     DropKept(LogIndex),
+    /// Adds, changes or removes a rule on the keys of `main`. The leader has tried the rule.
+    SetRule(Box<Rule>),
     /// Raises the log version. The leader has checked that all members support the new version.
     RaiseVersion(u32),
     /// Raises the log version to 12, and gives the cluster its secret unless it has one. One entry does both, so that no
@@ -254,6 +256,8 @@ pub struct Activation {
     pub spares_last_copy: bool,
     /// What becomes of the present state.
     pub keeping: Keeping,
+    /// The settings and the message.
+    pub extras: Box<Extras>,
 }
 
 /// The initial state of an activated module.
@@ -298,6 +302,7 @@ impl fmt::Debug for Proposal {
             Self::DropPrevious => f.write_str("DropPrevious"),
             Self::SetAside(_) => f.write_str("SetAside"),
             Self::DropKept(id) => write!(f, "DropKept({id})"),
+            Self::SetRule(rule) => write!(f, "SetRule({})", rule.name),
             Self::LeaveOut { index } => write!(f, "LeaveOut({index})"),
             Self::PauseClock { steady_ms } => write!(f, "HoldClock({steady_ms} ms)"),
             Self::RaiseVersion(version) => write!(f, "RaiseVersion({version})"),

@@ -123,7 +123,7 @@ pub struct Mark {
 pub struct Proposal {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21, 22"
     )]
     pub kind: Option<Kind>,
 }
@@ -167,6 +167,8 @@ pub enum Kind {
     SetAside(Keeping),
     #[prost(uint64, tag = "21")]
     DropKept(u64),
+    #[prost(message, boxed, tag = "22")]
+    SetRule(Box<crate::Rule>),
 }
 
 /// Raises or disarms etcd's alarm `NOSPACE` for a member.
@@ -273,6 +275,26 @@ pub struct Activation {
     pub spares_last_copy: bool,
     #[prost(message, optional, tag = "16")]
     pub keeping: Option<Keeping>,
+    #[prost(message, optional, boxed, tag = "18")]
+    pub extras: Option<Box<Extras>>,
+}
+
+/// What the author of an activation has added to the module. From log version 13.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Extras {
+    /// The settings of the module.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub settings: rkv_types::Settings,
+    /// A text for the history, such as a commit.
+    #[prost(string, optional, tag = "2")]
+    pub message: Option<String>,
+}
+
+impl Extras {
+    /// `None` if there is nothing to encode.
+    pub fn if_any(&self) -> Option<Box<Self>> {
+        (*self != Self::default()).then(|| Box::new(self.clone()))
+    }
 }
 
 /// What the leader has decided about the state that a switch replaces. From log version 13.

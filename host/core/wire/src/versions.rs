@@ -37,6 +37,9 @@ pub const PREVIOUS_RELEASE: &str = "0.4.0";
 /// From this log version on, every member understands a forwarded batch of commands.
 pub const BATCH_LOG: u32 = 13;
 
+/// From this log version on, there are rules on keys, settings, and messages of switches.
+pub const RULES_LOG: u32 = 13;
+
 /// The log version of a new cluster.
 pub const FOUNDING_LOG: u32 = 13;
 
@@ -70,6 +73,13 @@ pub fn log_version_of(proposal: &Proposal) -> u32 {
     match proposal {
         Proposal::Unknown => newest_log(),
         Proposal::Auth(change) if change.needs_log_version_13() => 13,
+        Proposal::SetRule(_) => RULES_LOG,
+        Proposal::Activate(activation) if activation.extras.if_any().is_some() => RULES_LOG,
+        Proposal::Machine { content, .. }
+            if matches!(content.proposal(), Proposal::Activate(_)) =>
+        {
+            log_version_of(content.proposal())
+        }
         _ => OLDEST_LOG,
     }
 }

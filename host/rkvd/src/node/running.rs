@@ -129,7 +129,12 @@ impl Node {
         }
         let (has_tls, markers) = (settings.certificate.is_some(), self.data_dir.markers());
         let status = Arc::clone(&self.status);
-        let switches = Switches::start(Arc::clone(consensus), status, rkv_bundled::KV);
+        let switches = Switches::start(
+            Arc::clone(consensus),
+            status,
+            rkv_bundled::KV,
+            &rkv_bundled::RULES,
+        );
         // Before the node joins, because the leader calls it before it answers.
         let serving = serve(
             config, &secrets, &switches, addresses, settings, markers, &fail,

@@ -125,6 +125,7 @@ fn describe_proposal(proposal: &Proposal) -> Result<String, &'static str> {
         | Proposal::Checkpoint(_)
         | Proposal::DropPrevious
         | Proposal::DropKept(_)
+        | Proposal::SetRule(_)
         | Proposal::LeaveOut { .. }
         | Proposal::PauseClock { .. }
         | Proposal::AddMachine { .. }

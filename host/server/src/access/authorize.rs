@@ -6,16 +6,18 @@
 
 use rkv_auth::{Auth, Need, Right};
 use rkv_schema::Allow;
+use rkv_switch::Grants;
 use rkv_types::MachineName;
 
 use super::{Caller, Refused};
 
 /// The names of the rights in the API.
-pub(crate) const RIGHTS: [(&str, Right); 4] = [
+pub(crate) const RIGHTS: [(&str, Right); 5] = [
     ("call", Right::Call),
     ("members", Right::Members),
     ("modules", Right::Modules),
     ("outbox", Right::Outbox),
+    ("rules", Right::Rules),
 ];
 
 /// The right that a route or a gRPC method requires.
@@ -33,6 +35,12 @@ pub(crate) enum Needs {
     MemberList,
     /// A role with this right.
     Right(Right),
+    /// The right `modules`, at least for the machine in the path.
+    Deploy,
+    /// The right `rules` for any prefix. The handler checks the prefix.
+    Rules,
+    /// `Deploy` for any machine, or `Rules`.
+    Upload,
     /// The role root.
     Root,
 }
@@ -40,14 +48,23 @@ pub(crate) enum Needs {
 impl Needs {
     /// Whether this requires an administrative right, which key permissions do not give.
     pub(crate) fn is_privileged(self) -> bool {
-        matches!(self, Self::Right(_) | Self::Root)
+        matches!(
+            self,
+            Self::Right(_) | Self::Deploy | Self::Rules | Self::Upload | Self::Root
+        )
     }
 
     /// The administrative right in words, for a refusal.
     pub(crate) fn privilege(self) -> Option<String> {
-        let right = RIGHTS.iter().find(|(_, right)| self == Self::Right(*right));
-        let right = right.map(|(name, _)| format!("the right `{name}`"));
-        right.or_else(|| (self == Self::Root).then(|| "the role root".to_owned()))
+        let needed = match self {
+            Self::Root => return Some("the role root".to_owned()),
+            Self::Right(right) => right,
+            Self::Deploy | Self::Upload => Right::Modules,
+            Self::Rules => Right::Rules,
+            _ => return None,
+        };
+        let right = RIGHTS.iter().find(|(_, right)| *right == needed);
+        right.map(|(name, _)| format!("the right `{name}`"))
     }
 }
 
@@ -78,8 +95,29 @@ impl Caller {
                 self.check(auth, |user| auth.users.contains_key(user))
             }
             Needs::Right(right) => self.check(auth, |user| auth.has_right(user, right)),
+            Needs::Deploy => self.check(auth, |user| auth.may_deploy(user, None)),
+            Needs::Rules => self.check(auth, |user| !auth.rule_prefixes(user).is_empty()),
+            Needs::Upload => self
+                .expect(auth, Needs::Deploy)
+                .or_else(|_| self.expect(auth, Needs::Rules)),
             Needs::Root => self.check(auth, |user| auth.is_root(user)),
         }
+    }
+
+    /// Fails unless the caller may switch the module of this machine.
+    pub(crate) fn expect_to_deploy(&self, auth: &Auth, machine: &str) -> Result<(), Refused> {
+        self.check(auth, |user| auth.may_deploy(user, Some(machine)))
+    }
+
+    /// The prefixes below which the caller may have rules.
+    pub(crate) fn rule_grants(&self, auth: &Auth) -> Result<Grants, Refused> {
+        self.expect(auth, Needs::Rules)?;
+        let prefixes = if auth.enabled {
+            auth.rule_prefixes(self.user(auth)?)
+        } else {
+            vec![""]
+        };
+        Ok(Grants(prefixes.into_iter().map(str::to_owned).collect()))
     }
 
     /// Fails unless the caller is the user `name`, or root.

@@ -9,7 +9,7 @@ const CLOSED: &str =
     "an end user can only call the functions with `allow`, in the machines of its issuer";
 
 impl Problem {
-    pub(super) fn denied(detail: impl Into<String>) -> Self {
+    pub(crate) fn denied(detail: impl Into<String>) -> Self {
         let (status, title) = (StatusCode::FORBIDDEN, "Permission denied");
         Self::new(status, "permission_denied", title, detail).not_applied()
     }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use rkv_script::Program;
+use rkv_script::{Export, Program};
 use rquickjs::Runtime;
 
 use compile::Compiled;
@@ -29,7 +29,8 @@ pub const DECLARATIONS: &str = include_str!("../../../../fsm-guest/script/sdk/rk
 /// The component that each module of a script begins with. Empty if clang was missing.
 pub const INTERPRETER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/interpreter.wasm"));
 
-const SECTION: &str = "rkv:script";
+const SERVICE_SECTION: &str = "rkv:script";
+const RULE_SECTION: &str = "rkv:rule";
 
 /// Each instance of the module loads all bytecode.
 const MAX_PROGRAM_BYTES: usize = 8 << 20;
@@ -68,12 +69,16 @@ pub fn pack_with_warnings(entry: &Path) -> Result<(Vec<u8>, Vec<String>), String
                     clang and build rkv again"
             .to_owned());
     }
-    let (script, warnings) = on_own_thread(|| {
+    let (section, script, warnings) = on_own_thread(|| {
         let mut compiled = Compiled::of(entry).add_packages()?;
         let program = compiled.take_program()?;
-        rkv_script::load_service(program, limits(Rc::new(Cell::new(Instant::now()))))
+        let export = rkv_script::load_module(program, limits(Rc::new(Cell::new(Instant::now()))))
             .map_err(|error| compiled.bundle.explain(name_limit(error)))?;
-        Ok((program.encode(), compiled.warnings()))
+        let section = match export {
+            Export::Service(_) => SERVICE_SECTION,
+            Export::Rule => RULE_SECTION,
+        };
+        Ok((section, program.encode(), compiled.warnings()))
     })?;
     if script.len() > MAX_PROGRAM_BYTES {
         let bytes = script.len();
@@ -81,7 +86,7 @@ pub fn pack_with_warnings(entry: &Path) -> Result<(Vec<u8>, Vec<String>), String
             "the compiled script has {bytes} bytes, more than {MAX_PROGRAM_BYTES}: import less, or move data into a table"
         ));
     }
-    let content = sized(&[&sized(SECTION.as_bytes())[..], &script].concat());
+    let content = sized(&[&sized(section.as_bytes())[..], &script].concat());
     Ok(([INTERPRETER, &[0], &content].concat(), warnings))
 }
 

@@ -18,7 +18,7 @@ macro_rules! sdk {
     };
 }
 
-const SDK: [(&str, &str); 13] = sdk!("access.ts" "bundle.ts" "decimal.ts" "freeze.ts" "globals.ts" "host.ts" "index.ts" "packages.ts" "runtime.ts" "test.ts" "types.ts" "url.ts" "web.ts");
+const SDK: [(&str, &str); 14] = sdk!("access.ts" "bundle.ts" "decimal.ts" "freeze.ts" "globals.ts" "host.ts" "index.ts" "packages.ts" "rule.ts" "runtime.ts" "test.ts" "types.ts" "url.ts" "web.ts");
 
 /// The names that an import in the module `base` can mean, the preferred one first.
 pub(crate) fn candidates(base: &str, specifier: &str) -> Result<Vec<String>, String> {

@@ -240,6 +240,7 @@ fn a_role_has_single_commands_until_they_or_their_machine_are_taken_away() {
         right: crate::Right::Call.into(),
         machine: Some(machine.to_owned()),
         only: only.iter().map(|&name| name.to_owned()).collect(),
+        prefix: None,
     };
     let commands = |auth: &Auth| {
         auth.commands_of("clerk", "seats")

@@ -120,8 +120,13 @@ impl Machine {
         let (started, module) = (Instant::now(), activation.module);
         self.context.expect_engine(module, activation.fingerprint)?;
         let secret = entry.secret.as_deref().copied();
-        let setup =
-            (self.context).lasting(self.context.setup(module, &activation.limits, secret)?);
+        let setup = self.context.setup(
+            module,
+            &activation.limits,
+            secret,
+            &activation.extras.settings,
+        )?;
+        let setup = self.context.lasting(setup);
         let active = ActiveModule::new(activation, setup.module.description().clone(), entry);
         let mut shelf = self.meta.shelf_after(activation, index, entry.rules());
         let attempt = Attempt {
@@ -139,6 +144,7 @@ impl Machine {
         let dropped = next.dropped;
         shelf.trim(&activation.keeping);
         self.switch_to(next, active, shelf, activation, entry.rules());
+        self.follow_rules()?;
         failpoint::crash_at("activate-after");
         tracing::info!(
             machine = self.context.label(),

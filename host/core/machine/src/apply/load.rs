@@ -30,6 +30,7 @@ impl Machine {
         self.context.catalog.retain_maps();
         if let Some(base) = base {
             let resumed = self.resume(base, reader.log_version(), part.state, part.map);
+            let resumed = resumed.and_then(|()| self.follow_rules());
             self.halt_on_error(resumed)?;
         }
         if let Some(applied) = self.meta.applied {

@@ -12,6 +12,7 @@ mod kept;
 mod load;
 mod queries;
 mod recent_queries;
+mod rules;
 mod saved_calls;
 
 use std::sync::Arc;
@@ -19,7 +20,9 @@ use std::sync::Arc;
 use rkv_map::Map;
 use rkv_state::{Calls, Setup, State, Stored, Usage};
 use rkv_storage::{ANY_MODULE, CrashRecord, StorageError, TrapLedger};
-use rkv_types::{Limits, LogIndex, MachineName, Mark, ModuleId, Secret, TrapKind, failpoint};
+use rkv_types::{
+    Limits, LogIndex, MachineName, Mark, ModuleId, Secret, Settings, TrapKind, failpoint,
+};
 use rkv_wire::{Checkpoint, LogId, Proposal, Reply};
 
 pub use activation::Rejection;
@@ -63,11 +66,14 @@ impl MachineContext {
         module: ModuleId,
         limits: &Limits,
         secret: Option<Secret>,
+        settings: &Settings,
     ) -> Result<Setup, MachineError> {
         let stores = &self.catalog.stores;
         let module = stores.registry.load(module)?;
         Ok(Setup {
-            module: module.with_secret(secret.unwrap_or_default()),
+            module: module
+                .with_secret(secret.unwrap_or_default())
+                .with_settings(settings),
             limits: limits.clone(),
             scratch: Some(stores.snapshots.path().into()),
             maps: None,
@@ -91,7 +97,12 @@ impl MachineContext {
 
     pub(crate) fn setup_of(&self, active: &ActiveModule) -> Result<Setup, MachineError> {
         self.expect_engine(active.module, active.fingerprint)?;
-        self.setup(active.module, &active.limits, active.secret)
+        self.setup(
+            active.module,
+            &active.limits,
+            active.secret,
+            &active.extras.settings,
+        )
     }
 }
 
@@ -332,6 +343,9 @@ impl Machine {
             }
             _ => self.keep_books(entry),
         };
+        if matches!(entry.proposal, Some(Proposal::SetRule(_))) {
+            self.follow_rules()?;
+        }
         self.meta.fold(entry.index(), &reply, &[]);
         if let Some(Proposal::Checkpoint(checkpoint)) = &entry.proposal {
             if let Some(hash) = self.map().map(|map| map.stats().live.hash) {
@@ -350,6 +364,7 @@ impl Machine {
             (None, None) => self.meta.set_back_at = entry.index(),
             (Some(Proposal::DropPrevious), _) => self.drop_previous(),
             (Some(Proposal::DropKept(id)), _) => self.drop_kept(*id),
+            (Some(Proposal::SetRule(rule)), _) => self.meta.set_rule(rule, entry.index()),
             (Some(Proposal::PauseClock { steady_ms }), _) => self.meta.paused_ms = Some(*steady_ms),
             (Some(Proposal::RemoveModule { module }), _)
                 if self.meta.needed_modules().contains(&Some(*module)) =>

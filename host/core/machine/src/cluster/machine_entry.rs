@@ -52,10 +52,11 @@ impl MachineEntry {
         self.proposal.as_ref()?.command()
     }
 
-    /// The module of an activation that the cluster has not rejected.
+    /// The module of an activation or a rule that the cluster has not rejected.
     pub(crate) fn activated_module(&self) -> Option<ModuleId> {
         match (&self.proposal, &self.cluster_reply) {
             (Some(Proposal::Activate(activation)), None) => Some(activation.module),
+            (Some(Proposal::SetRule(rule)), None) => rule.module(),
             _ => None,
         }
     }
@@ -67,10 +68,12 @@ impl MachineEntry {
 
     /// Whether a stored machine adds a flush point after this entry.
     pub(crate) fn is_flush_point(&self) -> bool {
-        use Proposal::{Activate, Checkpoint, DropKept, DropPrevious, SetAside};
+        use Proposal::{Activate, Checkpoint, DropKept, DropPrevious, SetAside, SetRule};
         matches!(
             self.proposal,
-            Some(Activate(_) | Checkpoint(_) | DropPrevious | DropKept(_) | SetAside(_))
+            Some(
+                Activate(_) | Checkpoint(_) | DropPrevious | DropKept(_) | SetAside(_) | SetRule(_)
+            )
         )
     }
 

@@ -121,6 +121,7 @@ impl Router {
             | Proposal::DropPrevious
             | Proposal::DropKept(_)
             | Proposal::SetAside(_)
+            | Proposal::SetRule(_)
             | Proposal::LeaveOut { .. }
             | Proposal::PauseClock { .. } => return self.for_machine(id, MAIN, proposal),
             Proposal::ModuleChunk {
@@ -198,6 +199,13 @@ impl Router {
             Proposal::Activate(activation) if !cluster.modules.contains_key(&activation.module) => {
                 let reason = format!("module {} was not uploaded", activation.module);
                 machine_entry.cluster_reply = Some(Reply::Rejected(reason));
+            }
+            Proposal::SetRule(rule) => {
+                let missing = rule
+                    .module()
+                    .filter(|module| !cluster.modules.contains_key(module));
+                machine_entry.cluster_reply = missing
+                    .map(|module| Reply::Rejected(format!("module {module} was not uploaded")));
             }
             Proposal::Activate(activation) if cluster.rules().seeds_activations => {
                 let secret = cluster.secret.as_ref();

@@ -9,7 +9,7 @@ use crate::catalog::Data;
 use rkv_map::View;
 use rkv_schema::Kind;
 use rkv_state::{Call, Frozen, Recording, Saved, Setup};
-use rkv_types::{Limits, LogIndex, ModuleId, Secret, TrapKind};
+use rkv_types::{Limits, LogIndex, ModuleId, Secret, Settings, TrapKind};
 use rkv_wasm::Context;
 use rkv_wire::StateSource;
 
@@ -117,8 +117,9 @@ impl MachineHandle {
         module: ModuleId,
         limits: &Limits,
         secret: Option<Secret>,
+        settings: &Settings,
     ) -> Result<Setup, MachineError> {
-        self.0.context.setup(module, limits, secret)
+        self.0.context.setup(module, limits, secret, settings)
     }
 
     /// Copies the machine between two batches, and freezes its state. `None` without a module.

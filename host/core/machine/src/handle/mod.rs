@@ -11,6 +11,7 @@ mod thread;
 mod view;
 mod work;
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use rkv_map::{Map, Span};
 use rkv_metrics::MachineMetrics;
+use rkv_state::Progress;
 use rkv_storage::{SnapshotFile, StorageError};
 use rkv_types::{LogIndex, MachineName};
 use rkv_wire::Proposal;
@@ -272,6 +274,23 @@ impl MachineHandle {
             Some(quarantine) => Err(MachineError::Quarantined(quarantine.reason)),
             None => self.call(|machine| Ok(machine.map().map(Map::view))).await,
         }
+    }
+
+    /// The progress of each rule on keys, by its name.
+    ///
+    /// # Errors
+    /// If the machine has stopped.
+    pub async fn rule_progress(&self) -> Result<BTreeMap<String, Progress>, MachineError> {
+        let owned = |(name, progress): (&str, &Progress)| (name.to_owned(), progress.clone());
+        self.call(|machine| {
+            Ok(machine
+                .stored()
+                .iter()
+                .flat_map(|stored| stored.rule_progress())
+                .map(owned)
+                .collect())
+        })
+        .await
     }
 
     /// Starts a scrub of the map if `error`, from a reader other than the module, reports damage. The machine halts if

@@ -1,5 +1,6 @@
 //! The published state of a state machine, which the rest of the node can read without locking the machine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -7,6 +8,7 @@ use rkv_map::{MapError, MapFile};
 use rkv_schema::{CATALOG_KEY, OUTBOXES_KEY, Status, TIMERS_KEY};
 use rkv_state::{Calls, Usage};
 use rkv_types::{LogIndex, Mark, ModuleId, StateDigest};
+use rkv_wire::Rule;
 
 use crate::apply::{Machine, Quarantine, Rejection};
 use crate::meta::{ActiveModule, Cause, KeptState, WayBack, add_mark, digest_at};
@@ -48,6 +50,8 @@ pub struct View {
     /// The description of the rollback state, if one is kept.
     pub previous: Option<Arc<KeptState>>,
     older: Arc<Vec<KeptState>>,
+    /// The rules on keys, by name, with the last removed ones.
+    pub rules: Arc<BTreeMap<String, Rule>>,
     /// The kept states whose data this node lacks.
     pub missing: Vec<LogIndex>,
     /// The kind of the last switch that has changed more than limits.
@@ -127,6 +131,7 @@ impl View {
             history: Arc::clone(&meta.history),
             previous: meta.previous.clone(),
             older: Arc::clone(&meta.older),
+            rules: Arc::clone(&meta.rules),
             missing: machine.missing(),
             cause: meta.cause,
             restored: meta.restored,
@@ -231,6 +236,11 @@ impl View {
         needed.iter().flatten().any(|used| used.module == module)
     }
 
+    /// The rules on keys that have not been removed.
+    pub fn key_rules(&self) -> impl Iterator<Item = &Rule> {
+        self.rules.values().filter(|rule| rule.current.is_some())
+    }
+
     /// The rules for rollbacks, at this state.
     pub fn way_back(&self) -> WayBack<'_> {
         WayBack {
@@ -285,7 +295,17 @@ impl View {
         let file = self.file.as_ref();
         let damage = file.and_then(|file| Some(format!("disk: {}", file.warning()?)));
         let missing = (!self.missing.is_empty()).then(|| format!("kept states: the data of {:?} is missing or damaged on this node, so its backups and the nodes that copy from it lack that data: replace this node, or delete the states with `rkv kept rm`", self.missing));
-        let warnings = [missing, timers, self.snapshot_fault.clone(), full, damage];
+        let rules = (self.usage.failed_rules > 0).then(|| {
+            "rules: a rule has trapped on an existing key, so it has no private pairs: `rkv rule ls` shows the cause".to_owned()
+        });
+        let warnings = [
+            missing,
+            timers,
+            rules,
+            self.snapshot_fault.clone(),
+            full,
+            damage,
+        ];
         let warnings = warnings.into_iter().flatten();
         warnings.chain(self.of_tables.warnings.clone()).collect()
     }

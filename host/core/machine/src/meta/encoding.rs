@@ -13,7 +13,7 @@ use crate::cluster::{ClusterState, MAIN, read_secret, secret_bytes};
 use rkv_auth::Auth;
 use rkv_types::clock::Time;
 use rkv_types::{Description, LogIndex, MachineName, Mark, ModuleId, StateDigest, UnknownFields};
-use rkv_wire::{Wire, WireError, array, put, schema, take, unknown_fields, versions};
+use rkv_wire::{Extras, Rule, Wire, WireError, array, put, schema, take, unknown_fields, versions};
 
 /// The header of a snapshot file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -92,10 +92,12 @@ struct MetaMessage {
     abandoned: Option<Bytes>,
     #[prost(fixed64, optional, tag = "28")]
     family: Option<u64>,
+    #[prost(message, repeated, tag = "29")]
+    rules: Vec<Rule>,
 }
 
 impl MetaMessage {
-    const LAST_FIELD: u32 = 28;
+    const LAST_FIELD: u32 = 29;
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -134,6 +136,8 @@ struct ActiveMessage {
     user: Option<String>,
     #[prost(bytes = "bytes", optional, tag = "8")]
     secret: Option<Bytes>,
+    #[prost(message, optional, boxed, tag = "9")]
+    extras: Option<Box<Extras>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -273,6 +277,7 @@ impl From<&MachineMeta> for MetaMessage {
             older: meta.older.iter().map(Into::into).collect(),
             cause: meta.cause as u32,
             restored: meta.restored,
+            rules: meta.rules.values().cloned().collect(),
             abandoned: meta
                 .abandoned
                 .map(|module| Bytes::copy_from_slice(&module.0)),
@@ -312,6 +317,13 @@ impl TryFrom<MetaMessage> for MachineMeta {
             older: Arc::new(older.collect::<Result<_, _>>()?),
             cause: read_cause(message.cause)?,
             restored: message.restored,
+            rules: Arc::new(
+                message
+                    .rules
+                    .into_iter()
+                    .map(|rule| (rule.name.clone(), rule))
+                    .collect(),
+            ),
             abandoned: abandoned.transpose()?,
             ticks: message.ticks,
             kept_replies: kept_replies.transpose()?,
@@ -360,6 +372,7 @@ impl From<&ActiveModule> for ActiveMessage {
             time_ms: active.time_ms,
             user: active.user.clone(),
             secret: active.secret.as_ref().map(secret_bytes),
+            extras: active.extras.if_any(),
         }
     }
 }
@@ -386,6 +399,7 @@ impl TryFrom<ActiveMessage> for ActiveModule {
             time_ms: message.time_ms,
             user: message.user,
             secret: read_secret(message.secret)?,
+            extras: message.extras.unwrap_or_default(),
         })
     }
 }

@@ -1,15 +1,16 @@
 //! Machine metadata: the host's replicated data about one state machine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::kept::{Cause, KeptState, Shelf};
 use rkv_state::Rules;
 use rkv_types::clock::Time;
 use rkv_types::{
-    Description, Limits, LogIndex, Mark, ModuleId, Secret, StateDigest, UnknownFields,
+    Description, Limits, LogIndex, Mark, ModuleId, Secret, Settings, StateDigest, UnknownFields,
 };
 use rkv_wasm::Context;
-use rkv_wire::{Activation, LogId, StateSource};
+use rkv_wire::{Activation, Extras, LogId, Rule, StateSource};
 
 use super::bare_keys::KEPT_MS;
 use super::replies::KnownReplies;
@@ -38,6 +39,8 @@ pub struct ActiveModule {
     pub user: Option<String>,
     /// The secret of the machine, for the random bytes of WASI. `None` before log version 12.
     pub secret: Option<Secret>,
+    /// The settings, and the message of the activation.
+    pub extras: Box<Extras>,
 }
 
 impl ActiveModule {
@@ -57,7 +60,13 @@ impl ActiveModule {
             limits: activation.limits.clone(),
             fingerprint: activation.fingerprint,
             since: entry.index(),
+            extras: activation.extras.clone(),
         }
+    }
+
+    /// Whether this is `module` with `settings`. Other settings make another version, to which a rollback can return.
+    pub fn runs(&self, module: ModuleId, settings: &Settings) -> bool {
+        self.module == module && self.extras.settings == *settings
     }
 }
 
@@ -108,6 +117,8 @@ pub struct MachineMeta {
     pub ticks: u64,
     /// The value of `commands` when the state was last known to be that of a reset. From log version 12.
     pub empty_at: Option<u64>,
+    /// The rules on keys, by name, with the last removed ones. From log version 13.
+    pub rules: Arc<BTreeMap<String, Rule>>,
     /// Replies to the last commands with an idempotency key.
     pub(crate) replies: KnownReplies,
     pub(crate) kept_replies: Option<KeptReplies>,
@@ -212,7 +223,7 @@ impl MachineMeta {
             Cause::of(activation),
             self.active.as_ref().map(|active| active.module),
         );
-        let is_same = active == Some(activation.module);
+        let is_same = self.way_back().is_active(activation);
         // A halted node that resumes here may not know the active module.
         if !is_same || !activation.keep_previous && cause == Cause::Reset {
             self.abandoned = active.filter(|_| matches!(cause, Cause::Rollback | Cause::Return));

@@ -31,12 +31,18 @@ pub struct WayBack<'a> {
 }
 
 impl<'a> WayBack<'a> {
-    /// The module of a plain rollback: the newest one that is not active, with the limits that it had last.
+    /// The module of a plain rollback: the newest one that is not active or had other settings, with the limits that it had last.
     pub fn earlier_module(self) -> Option<&'a ActiveModule> {
-        let active = self.active?.module;
+        let active = self.active?;
         self.history
             .iter()
-            .rfind(|earlier| earlier.module != active)
+            .rfind(|earlier| !earlier.runs(active.module, &active.extras.settings))
+    }
+
+    /// Whether `activation` has the module and the settings that are active.
+    pub(crate) fn is_active(self, activation: &Activation) -> bool {
+        self.active
+            .is_some_and(|active| active.runs(activation.module, &activation.extras.settings))
     }
 
     /// Whether a reset or a return to an earlier state has set the rollback state aside, with writes that the present
@@ -65,7 +71,7 @@ impl<'a> WayBack<'a> {
 
     /// What `activation` does to the rollback state, if the activation succeeds.
     pub fn fate(self, activation: &Activation, rules: Rules) -> Fate {
-        let is_active = self.active.map(|active| active.module) == Some(activation.module);
+        let is_active = self.is_active(activation);
         match activation.state {
             _ if !activation.keep_previous => Fate::Dropped,
             _ if !rules.spares_rollback_state || self.active.is_none() => Fate::Replaced,
@@ -111,6 +117,7 @@ mod tests {
             is_rollback: false,
             spares_last_copy: false,
             keeping: rkv_wire::Keeping::default(),
+            extras: Box::default(),
         }
     }
 
@@ -158,6 +165,7 @@ mod tests {
                 time_ms: None,
                 user: None,
                 secret: None,
+                extras: Box::default(),
             };
             let shelf = meta.shelf_after(&step, next.since, rules);
             meta.activate(next, &step, shelf, rules);

@@ -368,6 +368,12 @@ fn verify_machine(
     }
     let part = contents.part(since)?;
     let mut needed = Vec::from_iter(part.meta.active.as_ref().map(|active| active.module));
+    needed.extend(
+        part.meta
+            .rules
+            .values()
+            .flat_map(rkv_wire::Rule::loaded_modules),
+    );
     let mut unknown = None;
     for_each_entry(contents, since, |entry| {
         if entry.proposal == Some(Proposal::Unknown) && !versions::is_next() {

@@ -87,6 +87,7 @@ impl FirstSnapshot<'_> {
             time_ms: Some(self.time_ms),
             user: None,
             secret: Some(machine_secret(&self.secret, MAIN)),
+            extras: Box::default(),
         };
         (meta.active, meta.state_since, meta.cause) =
             (Some(active.into()), self.index, Cause::Reset);

@@ -9,6 +9,7 @@
 //! disks                         with faulty disks: the snapshot policy, full disks, flipped bits, copies, no memory
 //! replica  checks               drives one node, and compares it with the model
 //! model  keys  rows             the expected behaviour of machines, idempotency keys and the guest
+//! rules                         the store with rules on keys, on a node with faults and on one without
 //! node                          the only file that knows the code under test
 //! store  modules  history       the disk and log of a node, the guest's versions, the history of a run
 //! ```
@@ -28,6 +29,7 @@ mod node;
 mod operator;
 mod replica;
 mod rows;
+mod rules;
 mod scenes;
 mod store;
 mod uploads;

@@ -317,5 +317,6 @@ pub(crate) fn plain_activation(
         is_rollback: false,
         spares_last_copy: false,
         keeping: Keeping::default(),
+        extras: Box::default(),
     }
 }

@@ -72,10 +72,11 @@ pub(super) struct Refresh {
 /// The ticks of a module that has overdue work.
 #[derive(Debug, Default)]
 struct Burst {
-    /// The ticks since the module last had nothing left to do, or since its map last shrank.
+    /// The ticks since the module last had nothing left to do, since its map last shrank, or since a rule took a step.
     ticks: u32,
     /// The pairs of the map after the last tick.
     pairs: u64,
+    rule_steps: u64,
 }
 
 impl Burst {
@@ -83,11 +84,13 @@ impl Burst {
     fn pause(&mut self, view: &View, elapsed: Duration) -> Duration {
         let pairs = view.usage.map.map_or(0, |map| map.pairs);
         let has_shrunk = pairs < std::mem::replace(&mut self.pairs, pairs);
+        let has_stepped =
+            view.usage.rule_steps != std::mem::replace(&mut self.rule_steps, view.usage.rule_steps);
         if wake_ms(view).is_none_or(|ms| ms > view.steady_ms) {
             self.ticks = 0;
             return INTERVAL;
         }
-        if has_shrunk {
+        if has_shrunk || has_stepped {
             self.ticks = 0;
             return elapsed.saturating_sub(QUICK_TICK).min(MAX_REST);
         }

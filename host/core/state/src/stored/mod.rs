@@ -10,6 +10,7 @@ mod calls;
 mod frozen;
 mod recording;
 mod rehearsal;
+mod ruled;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,9 @@ use std::time::{Duration, Instant};
 use rkv_map::{EncodeMeta, MAX_ROLLBACK_BYTES, Map, Stats, Undo};
 use rkv_schema::Kind;
 use rkv_types::TrapKind;
-use rkv_wasm::{Access, Called, Context, Event, Halt, Lent, Range, Reads, StoredInstance, Written};
+use rkv_wasm::{
+    Access, Called, Cause, Context, Event, Halt, Lent, Range, Reads, StoredInstance, Written,
+};
 
 pub use accounts::Accounts;
 pub use calls::{CallTotals, Calls, function_of};
@@ -32,6 +35,7 @@ pub use takeover::Switch;
 pub(crate) use transfer::for_memory;
 pub use transfer::read_portable;
 
+use crate::key_rules::RuleSet;
 use crate::{
     Command, DiskPressure, Failed, Frozen, MapUsage, Outcome, Response, Rules, Saved, Setup, State,
     StateError, Usage,
@@ -71,6 +75,7 @@ pub struct Stored {
     calls: Arc<Calls>,
     recording: Recording,
     timer_trap: Option<TrapKind>,
+    rules: RuleSet,
 }
 
 /// The result of a transaction, or the reason why it was undone.
@@ -90,6 +95,7 @@ impl Stored {
             calls: Arc::default(),
             recording: Recording::default(),
             timer_trap: None,
+            rules: RuleSet::default(),
         }
     }
 
@@ -120,6 +126,7 @@ impl Stored {
         meta: Option<EncodeMeta>,
     ) -> Result<Option<Undo>, StateError> {
         (self.for_commands, self.for_queries) = (None, None);
+        self.rules.drop_instances();
         (self.commands, self.fuel) = (0, 0);
         Ok(self.access().map.add_flush_point(meta)?)
     }
@@ -167,20 +174,34 @@ impl Stored {
         done
     }
 
-    /// As [`Self::attempt`], in a transaction. Also undoes a command that replaces more values of protected rollback
-    /// states than the memory or the disks can take at once: these states cannot be given up instead.
-    fn command<T>(
+    /// Applies a command in a transaction, and lets the rules judge its changes. Also undoes a command that replaces more values of
+    /// protected rollback states than the memory or the disks can take at once: these states cannot be given up instead.
+    fn command(
         &mut self,
         quota_bytes: u64,
-        call: impl FnOnce(&mut StoredInstance, Lent<'_>) -> Called<T>,
-    ) -> Done<T> {
+        now: Context,
+        caller: Option<&str>,
+        bytes: &[u8],
+    ) -> Done<(Vec<u8>, Vec<Event>)> {
         let kept = |this: &Self| this.map().stats().rollback_bytes(true);
         let room = self.access().disk_room.unwrap_or(u64::MAX);
         let allowed = kept(self) + room.clamp(MIN_KEPT_ROOM, MAX_ROLLBACK_BYTES);
-        self.transaction(|this| match this.attempt(quota_bytes, call)? {
-            Ok(_) if kept(this) > allowed => Ok(Err(Failed::Trapped(TrapKind::OverQuota))),
-            result => Ok(result),
-        })
+        let done = self.transaction(|this| {
+            match this.attempt(quota_bytes, |instance, map| {
+                instance.apply(map, now, caller, bytes)
+            })? {
+                Ok(_) if kept(this) > allowed => Ok(Err(Failed::Trapped(TrapKind::OverQuota))),
+                Ok(result) => Ok(this.judge(now, Cause::Command, caller)?.map(|()| result)),
+                failed => Ok(failed),
+            }
+        })?;
+        self.settle_rules(done.is_ok())?;
+        Ok(done)
+    }
+
+    fn count_fuel(&mut self, fuel: u64) {
+        self.fuel = self.fuel.saturating_add(fuel);
+        self.fuel_burnt = self.fuel_burnt.saturating_add(fuel);
     }
 
     /// Calls the instance for commands. The call also fails if it grows the map beyond `quota_bytes`.
@@ -191,11 +212,12 @@ impl Stored {
     ) -> Done<T> {
         let used = |this: &Self| this.map().stats().live.used_bytes();
         let before = used(self);
+        // The changes of an earlier call that has failed.
+        self.access().reports.take();
         let (called, fuel) = in_instance(&self.setup, &mut self.for_commands, |instance| {
             call(instance, &mut self.access)
         });
-        self.fuel = self.fuel.saturating_add(fuel);
-        self.fuel_burnt = self.fuel_burnt.saturating_add(fuel);
+        self.count_fuel(fuel);
         match called {
             Ok(Ok(_)) if used(self) > quota_bytes.max(before) => {
                 Ok(Err(Failed::Trapped(TrapKind::OverQuota)))
@@ -227,7 +249,12 @@ impl Stored {
         for traps in 0..WAKE_ATTEMPTS {
             let wake = |this: &mut Self| this.transaction(|this| this.attempt_wake(now, traps));
             match self.recorded(None, now, None, &[], wake)? {
-                Ok(events) => return Ok(events),
+                Ok(events) => {
+                    // After the transaction, so that no rule can undo an expiry.
+                    let _cannot_refuse = self.judge(now, Cause::Expiry, None)?;
+                    self.settle_rules(true)?;
+                    return Ok(events);
+                }
                 Err(failed) => {
                     let (machine, index) = (self.setup.machine.as_deref(), now.index);
                     tracing::warn!(machine, index, traps, ?failed, "a timer failed");
@@ -276,6 +303,7 @@ impl Stored {
             .map
             .age_rollback_states(now.time.steady_ms, ROLLBACK_MS);
         self.commands += 1;
+        self.step_rules(now, command.bytes.is_empty())?;
         let is_due = wake_ms.is_some_and(|ms| ms <= now.time.steady_ms);
         let mut events = if is_due && paused_ms.is_none() {
             let seed = command.timer_seed.unwrap_or(now.seed);
@@ -293,9 +321,7 @@ impl Stored {
                 quota_bytes = quota_bytes.min(used.saturating_add(room));
             }
             self.recorded(Some(Kind::Command), now, caller, bytes, |this| {
-                this.command(quota_bytes, |instance, map| {
-                    instance.apply(map, now, caller, bytes)
-                })
+                this.command(quota_bytes, now, caller, bytes)
             })?
         };
         let response = done.map(|(response, mut own)| {
@@ -401,8 +427,11 @@ impl State for Stored {
         let stats = map.stats();
         let instances = instances.into_iter().flatten();
         Usage {
-            memory_bytes: instances.map(StoredInstance::memory_bytes).sum(),
-            wake_ms: stats.wake_ms,
+            memory_bytes: instances.map(StoredInstance::memory_bytes).sum::<u64>()
+                + self.rules.memory_bytes(),
+            wake_ms: self.rules.has_work().then_some(0).or(stats.wake_ms),
+            rule_steps: self.rules.steps,
+            failed_rules: self.rules.failed,
             fuel_burnt: self.fuel_burnt,
             rebuilds: 0,
             recovery: self.recovery,

@@ -24,6 +24,7 @@ pub struct Correction {
     bad: String,
     module: Vec<u8>,
     id: ModuleId,
+    is_rule: bool,
     /// An activation of the bad module before the oldest base, which stays as it was.
     missed: Option<LogIndex>,
     /// The replaced activations that have succeeded, by machine.
@@ -46,14 +47,25 @@ fn is_named(module: ModuleId, starts: &str) -> bool {
     starts.split(',').any(|start| id.starts_with(start))
 }
 
+/// The modules of the rules in a backup, each with the entry since which it runs.
+fn rules_of(base: &Backup) -> impl Iterator<Item = (ModuleId, LogIndex)> {
+    base.main()
+        .rules
+        .values()
+        .filter_map(|rule| Some((rule.module()?, rule.pairs_since)))
+}
+
 impl Correction {
     /// The first entry before the end of `base` that is known to have activated the module.
     pub fn first_activation(base: &Backup, bad: &str) -> Option<LogIndex> {
         let all = base
             .machines()
             .flat_map(|(_, meta)| meta.history.iter().chain(meta.active.as_deref()));
-        all.filter(|active| is_named(active.module, bad))
-            .map(|active| active.since)
+        let all = all
+            .map(|active| (active.module, active.since))
+            .chain(rules_of(base));
+        all.filter(|(module, _)| is_named(*module, bad))
+            .map(|(_, since)| since)
             .min()
     }
 
@@ -64,18 +76,20 @@ impl Correction {
         bad: &str,
         module: Vec<u8>,
     ) -> Result<Self, PastError> {
-        let mut active = base
+        let active = base
             .machines()
             .filter_map(|(_, meta)| meta.active.as_deref());
-        if let Some(active) = active.find(|active| is_named(active.module, bad)) {
+        let mut running = active
+            .map(|active| (active.module, active.since))
+            .chain(rules_of(base));
+        if let Some((_, since)) = running.find(|(module, _)| is_named(*module, bad)) {
             return Err(PastError(format!(
-                "entry {} has activated the module {bad}, and the archive has no unbroken log from before that entry to this \
-                 moment. Leave out --instead, and correct the exported rows",
-                active.since
+                "entry {since} has activated the module {bad}, and the archive has no unbroken log from before that entry to this \
+                 moment. Leave out --instead, and correct the exported rows"
             )));
         }
         let checked = scratch.machines.main().registry().check(&module);
-        checked.map_err(|error| {
+        let checked = checked.map_err(|error| {
             PastError(format!(
                 "the source of --instead is no state machine: {error}"
             ))
@@ -84,6 +98,7 @@ impl Correction {
             scratch,
             bad: bad.to_owned(),
             id: module_id(&module),
+            is_rule: checked.description().is_rule(),
             module,
             missed: Self::first_activation(base, bad),
             activations: BTreeMap::new(),
@@ -101,7 +116,12 @@ impl Correction {
         if let Some(corrected) =
             proposal_of(&entries[0]).and_then(|proposal| self.corrected(proposal))
         {
-            is_replaced = matches!(corrected.addressed().1, Proposal::Activate(activation) if activation.module == self.id);
+            let is_rule = matches!(corrected, Proposal::SetRule(_));
+            is_replaced = is_rule
+                || matches!(corrected.addressed().1, Proposal::Activate(activation) if activation.module == self.id);
+            if is_replaced && is_rule != self.is_rule {
+                return Err(PastError("only a rule can stand in for a rule, and only a state machine for a state machine: correct the source of --instead".to_owned()));
+            }
             self.scratch
                 .machines
                 .add_module(&self.module)
@@ -112,9 +132,9 @@ impl Correction {
         let replies = self.scratch.apply(entries.clone(), true).await?;
         for ((entry, real), reply) in entries.iter().zip(real).zip(&replies) {
             match proposal_of(entry).map(Proposal::addressed) {
-                Some((machine, Proposal::Activate(_))) => {
+                Some((machine, Proposal::Activate(_) | Proposal::SetRule(_))) => {
                     expect_same_activation((machine, entry.log_id.index), real, reply)?;
-                    if is_replaced && matches!(reply, Reply::Activated { .. }) {
+                    if is_replaced && matches!(reply, Reply::Activated { .. } | Reply::Done) {
                         *self.activations.entry(machine.to_owned()).or_default() += 1;
                     }
                 }
@@ -157,6 +177,17 @@ impl Correction {
                 (activation.module, activation.expect) = (swap(real.module), real.expect.map(swap));
                 (activation != *real).then_some(Proposal::Activate(activation))
             }
+            Proposal::SetRule(real)
+                if real.module().is_some_and(|module| swap(module) != module) =>
+            {
+                let mut rule = real.clone();
+                let version = rule.current.as_mut()?;
+                // The promises of the other module are unknown.
+                (version.module, version.ready, version.ignores_values) =
+                    (self.id.0.to_vec().into(), None, false);
+                (rule.pairs_since, rule.outgoing) = (0, None);
+                Some(Proposal::SetRule(rule))
+            }
             // The cluster had no use for this module any more, but it may be active here.
             Proposal::RemoveModule { module } if *module == self.id => {
                 Some(Proposal::RemoveModule {
@@ -197,7 +228,9 @@ fn expect_no_new_fault(
     reply: &Reply,
 ) -> Result<(), PastError> {
     let is_fault = |reply: &Reply| match reply {
-        Reply::Refused(failure) => failure.code == rkv_schema::EXCEPTION,
+        Reply::Refused(failure) => {
+            [rkv_schema::EXCEPTION, rkv_kv_api::RULE_FAILED].contains(&failure.code)
+        }
         other => matches!(other, Reply::Trapped(_)),
     };
     match listing::failure(reply).filter(|_| is_fault(reply) && listing::failure(real).is_none()) {

@@ -38,6 +38,13 @@ pub fn line(machines: &Machines, entry: &Entry, time_ms: u64, reply: &Reply) -> 
             user = activation.user.as_deref();
             of_activation(activation)
         }
+        Proposal::SetRule(rule) => {
+            user = rule.user.as_deref();
+            match rule.module() {
+                Some(module) => format!("set the rule {} to module {module}", rule.name),
+                None => format!("remove the rule {}", rule.name),
+            }
+        }
         Proposal::DropPrevious => "discard the rollback state".to_owned(),
         Proposal::SetAside(_) => "remove the machine, and keep its state".to_owned(),
         Proposal::DropKept(id) => format!("delete the kept state {id}"),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rkv_machine::{MachineError, MachineHandle, Registry};
 use rkv_state::{Rules, Setup};
-use rkv_types::{Limits, ModuleId, Secret, TrapKind};
+use rkv_types::{Limits, ModuleId, Secret, Settings, TrapKind};
 use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
@@ -40,6 +40,8 @@ pub struct Candidate {
     pub log_version: u32,
     /// The secret of the active module, so that both modules draw the same random bytes.
     pub secret: Option<Secret>,
+    /// The settings that the module would have.
+    pub settings: Settings,
 }
 
 /// What to try, and until when.
@@ -145,7 +147,14 @@ async fn try_now(
     }
     // Compiling can take long, so no memory is reserved meanwhile.
     let handle = machine.clone();
-    let load = move || handle.setup(candidate.module, &candidate.limits, candidate.secret);
+    let load = move || {
+        handle.setup(
+            candidate.module,
+            &candidate.limits,
+            candidate.secret,
+            &candidate.settings,
+        )
+    };
     let mut new = on_own_thread(load).await?;
     let reservation = Reservation::wait(machine, &limits, &options).await?;
     let reserved_bytes = reservation.0;
@@ -207,13 +216,18 @@ fn run(mut trial: Trial, options: &Options, registry: &Registry) -> Result<DryRu
 
 /// A check depends only on its inputs, and clients often try a module before they activate it.
 fn remembered_check(subject: &Subject, check: &Check) -> Checked {
-    type Inputs = (ModuleId, Limits, [u8; 32]);
+    type Inputs = (ModuleId, Settings, Limits, [u8; 32]);
     static REMEMBERED: Mutex<VecDeque<(Inputs, Checked)>> = Mutex::new(VecDeque::new());
     // The traps and messages of made-up calls would look like incidents in the node's log.
     static NO_LOG: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
 
     let setup = &subject.setup;
-    let inputs = (setup.module.id(), setup.limits.clone(), check.digest());
+    let inputs = (
+        setup.module.id(),
+        setup.module.settings().clone(),
+        setup.limits.clone(),
+        check.digest(),
+    );
     if let Some((_, known)) = REMEMBERED.lock().iter().find(|(of, _)| *of == inputs) {
         return known.clone();
     }

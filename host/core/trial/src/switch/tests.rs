@@ -77,6 +77,7 @@ impl Node {
             limits,
             log_version: versions::newest_log(),
             secret: None,
+            settings: Default::default(),
         }
     }
 
@@ -92,6 +93,7 @@ impl Node {
             keep_previous: false,
             skip: Vec::new(),
             only_first: false,
+            extras: Box::default(),
             user: None,
             is_rollback: false,
             spares_last_copy: false,

@@ -9,9 +9,9 @@ use crate::bindings::StoreData;
 
 #[derive(ComponentType, Lift)]
 #[component(record)]
-struct Keys {
-    start: Vec<u8>,
-    end: Option<Vec<u8>>,
+pub(crate) struct Keys {
+    pub(crate) start: Vec<u8>,
+    pub(crate) end: Option<Vec<u8>>,
 }
 
 impl Keys {
@@ -26,9 +26,9 @@ impl Keys {
 
 #[derive(ComponentType, Lower)]
 #[component(record)]
-struct Page {
-    pairs: Vec<(Vec<u8>, Vec<u8>)>,
-    more: bool,
+pub(crate) struct Page {
+    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) more: bool,
 }
 
 #[derive(ComponentType, Lower)]
@@ -42,10 +42,10 @@ struct Usage {
     writable_bytes: u64,
 }
 
-type Caller<'a> = StoreContextMut<'a, StoreData>;
+pub(crate) type Caller<'a> = StoreContextMut<'a, StoreData>;
 
 /// Runs an import. `work` gets the fuel that is left, and returns its result with the fuel that it has cost.
-fn serve<T>(
+pub(crate) fn serve<T>(
     mut store: Caller<'_>,
     work: impl FnOnce(&mut Access, StoreContext<'_, StoreData>, u64) -> Charged<T>,
 ) -> wasmtime::Result<T> {

@@ -11,7 +11,7 @@ use wasmtime::component::{
     self, ComponentNamedList, ComponentType, InstancePre, Lift, Lower, ResourceAny, TypedFunc,
 };
 
-pub(crate) use imports::add_imports;
+pub(crate) use imports::{Caller, Keys, Page, add_imports, serve};
 
 use crate::access::{Access, Call, Stop};
 use crate::bindings::{
@@ -72,7 +72,7 @@ struct Done {
     events: Vec<RawEvent>,
 }
 
-type Refusable<T> = (Result<T, RawFailure>,);
+pub(crate) type Refusable<T> = (Result<T, RawFailure>,);
 type Request<T> = TypedFunc<(RawContext<'static>, &'static [u8]), Refusable<T>>;
 
 struct Machine {
@@ -93,14 +93,14 @@ struct Transfer {
 }
 
 /// Finds the functions of an exported interface.
-struct Exports<'a> {
+pub(crate) struct Exports<'a> {
     store: &'a mut Store<StoreData>,
     instance: component::Instance,
     interface: component::ComponentExportIndex,
 }
 
 impl<'a> Exports<'a> {
-    fn of(
+    pub(crate) fn of(
         store: &'a mut Store<StoreData>,
         instance: component::Instance,
         name: &str,
@@ -113,7 +113,7 @@ impl<'a> Exports<'a> {
         })
     }
 
-    fn get<P, R>(&mut self, name: &str) -> wasmtime::Result<TypedFunc<P, R>>
+    pub(crate) fn get<P, R>(&mut self, name: &str) -> wasmtime::Result<TypedFunc<P, R>>
     where
         P: ComponentNamedList + Lower,
         R: ComponentNamedList + Lift,
@@ -171,7 +171,7 @@ impl StoredInstance {
     ) -> Result<Self, StartError> {
         let (mut store, instance) = start(pre, StoreData::new(around, limits))?;
         if !script.is_empty() {
-            start_script(&mut store, instance, script)?;
+            start_script(&mut store, instance, script, CHUNK_FUEL)?;
         }
         let machine =
             Exports::of(&mut store, instance, &interface("machine")).map(Exports::machine);
@@ -374,17 +374,18 @@ impl fmt::Debug for StoredInstance {
 }
 
 /// Passes its script to an interpreter. As for a start function, the fuel is limited but not counted.
-fn start_script(
+pub(crate) fn start_script(
     store: &mut Store<StoreData>,
     instance: component::Instance,
     script: &[u8],
+    fuel: u64,
 ) -> Result<(), StartError> {
     let missing = || wasmtime::format_err!("it has a script, and does not export {INTERPRETER}");
     let exports = Exports::of(store, instance, INTERPRETER).ok_or_else(missing);
     let start = exports.and_then(|mut exports| exports.get::<(&[u8],), ()>("start"));
     let start = start.map_err(StartError::WrongTypes)?;
     let started = store
-        .set_fuel(CHUNK_FUEL)
+        .set_fuel(fuel)
         .and_then(|()| start.call(&mut *store, (script,)));
     let started = store.data_mut().end_call(started);
     started.map_err(StartError::Fault)

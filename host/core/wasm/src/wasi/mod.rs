@@ -25,7 +25,7 @@ use crate::output::Stream;
 use crate::trap::Denied;
 use need::interface_of;
 use plain::Plain;
-use rkv_types::TrapKind;
+use rkv_types::{Settings, TrapKind, settings};
 use seeding::{Request, Source, Stack};
 
 const CALL_FUEL: u64 = 2_000;
@@ -106,6 +106,7 @@ fn define(linker: &mut LinkerInstance<'_, StoreData>, interface: &str, name: &st
         ("io/streams", "output-stream.write" | "output-stream.blocking-write-and-flush") => {
             return linker.func_wrap(name, write);
         }
+        ("cli/environment", "get-environment") => return linker.func_wrap(name, environment),
         ("io/streams", "output-stream.check-write") => Plain::Permits(WRITE_BYTES),
         ("io/streams", "output-stream.flush" | "output-stream.blocking-flush") => Plain::Done,
         ("io/streams", "input-stream.subscribe" | "output-stream.subscribe")
@@ -172,6 +173,12 @@ fn constant_or_input<T: Lower + 'static>(
         charge(&mut store, 0)?;
         Ok((result(&mut store.data_mut().inputs),))
     })
+}
+
+fn environment(mut store: Caller<'_>, (): ()) -> Result<(Vec<(String, String)>,)> {
+    let settings = Settings::clone(&store.data().settings);
+    charge(&mut store, settings::bytes_of(&settings) as u64)?;
+    Ok((settings.into_iter().collect(),))
 }
 
 fn bytes(linker: &mut LinkerInstance<'_, StoreData>, name: &str, source: Source) -> Result<()> {

@@ -172,6 +172,8 @@ pub(crate) async fn roles(api: Api) -> Json<Vec<Role>> {
             .collect(),
         machines: role.machines.clone(),
         outboxes: role.outboxes.clone(),
+        rule_prefixes: role.rule_prefixes.clone(),
+        deploys: role.deploys.clone(),
         commands: role.commands.clone(),
         acts: role.acts.clone(),
     };
@@ -253,13 +255,30 @@ fn acting(role: String, parameters: &Parameters) -> Result<Acting, Problem> {
 }
 
 fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight, Problem> {
-    if parameters.bytes("prefix").is_some() {
-        return Err(Problem::bad_request("only the right `act` has a prefix"));
+    let prefix = parameters.text("prefix")?;
+    if prefix.is_some() && name != "rules" {
+        return Err(Problem::bad_request(
+            "only the rights `rules` and `act` have a prefix",
+        ));
+    }
+    // An empty variable in a script must not grant the right for all keys.
+    if prefix.as_deref() == Some("") {
+        return Err(Problem::bad_request(
+            "the prefix is empty: leave it out to mean all keys",
+        ));
+    }
+    if prefix.as_ref().is_some_and(|prefix| prefix.ends_with('*')) {
+        return Err(Problem::bad_request("a prefix needs no `*`: leave it out"));
     }
     let machine = match parameters.text("machine")? {
-        Some(_) if !["call", "outbox"].contains(&name) => {
+        Some(machine) if name == "modules" && machine == rkv_types::MAIN_MACHINE => {
             return Err(Problem::bad_request(
-                "only the rights `call`, `outbox` and `act` are for one state machine",
+                "the module of `main` decides about all keys and rules: grant `modules` without a machine",
+            ));
+        }
+        Some(_) if !["call", "outbox", "modules"].contains(&name) => {
+            return Err(Problem::bad_request(
+                "only the rights `call`, `outbox`, `modules` and `act` are for one state machine",
             ));
         }
         Some(machine) => Some(machine_name(&machine)?.to_string()),
@@ -290,6 +309,7 @@ fn right(role: String, name: &str, parameters: &Parameters) -> Result<RoleRight,
         right: right.into(),
         machine,
         only,
+        prefix,
     })
 }
 

@@ -25,6 +25,8 @@ pub(crate) async fn whoami(api: Api) -> Result<Json<Me>, Problem> {
     for role in user.into_iter().flat_map(|user| auth.roles_of(user)) {
         me.machines.extend_from_slice(&role.machines);
         me.outboxes.extend_from_slice(&role.outboxes);
+        me.rule_prefixes.extend_from_slice(&role.rule_prefixes);
+        me.deploys.extend_from_slice(&role.deploys);
         me.commands.extend_from_slice(&role.commands);
         me.acts.extend(role.acts.clone());
         for keys in &role.permissions {

@@ -195,7 +195,7 @@ impl Route {
 
     /// Whether the handler reads all values of a repeated parameter.
     pub(crate) fn takes_list(&self, name: &str) -> bool {
-        matches!(name, "where" | "only" | "exclude")
+        matches!(name, "where" | "only" | "exclude" | "set" | "unset")
             || name == "table" && self.path.contains("/import")
     }
 

@@ -18,6 +18,10 @@ pub(crate) const FUNCTION: Needs = Needs::Function;
 pub(crate) const USER: Needs = Needs::User;
 pub(crate) const MEMBERS: Needs = Needs::Right(Right::Members);
 pub(crate) const MODULES: Needs = Needs::Right(Right::Modules);
+/// Only for paths that begin with `/machines/{machine}`.
+pub(crate) const DEPLOY: Needs = Needs::Deploy;
+pub(crate) const RULES: Needs = Needs::Rules;
+pub(crate) const UPLOAD: Needs = Needs::Upload;
 pub(crate) const ROOT: Needs = Needs::Root;
 
 /// A handler, with its extractors.

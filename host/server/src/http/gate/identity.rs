@@ -52,7 +52,7 @@ pub(crate) async fn identify(
     let peer = request.extensions().get::<SocketAddr>().copied();
     let (caller, allowed) = match caller_of(access, request, route, is_foreign).await {
         Ok(caller) => {
-            let allowed = admit(access, &caller, route, is_foreign).await;
+            let allowed = admit(access, &caller, route, request.uri().path(), is_foreign).await;
             request.extensions_mut().insert(caller.clone());
             (caller, allowed)
         }
@@ -107,11 +107,16 @@ async fn admit(
     access: &Access,
     caller: &Caller,
     route: Option<&Route>,
+    path: &str,
     is_foreign: bool,
 ) -> Result<(), Problem> {
     // etcd's methods are not in the route table. `etcd` checks their rights and formats the errors itself.
     if let Some(route) = route {
-        let admitted = access.admit(caller, route.needs).await;
+        let mut admitted = access.admit(caller, route.needs).await;
+        if route.needs == Needs::Deploy {
+            admitted =
+                admitted.and_then(|()| caller.expect_to_deploy(&access.auth(), machine_in(path)));
+        }
         admitted.map_err(|refused| Problem::refused(refused, route.needs.privilege()))?;
     }
     if is_foreign {

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use axum::Json;
 use rkv_api::switch::Outcome;
+use rkv_auth::Right;
 use rkv_raft::RaftMachine;
 use rkv_switch::{Checks, REPLAYED_COMMANDS, Relation, Request, Switch, SwitchError, WantedLimits};
+use rkv_types::settings::Edits;
 use rkv_types::{Limits, ModuleId};
 
 use super::modules::{find_module, find_uploaded};
+use crate::access::Needs;
 use crate::admin;
 use crate::http::common::Api;
 use crate::http::common::parameters::Parameters;
@@ -97,6 +100,16 @@ pub(crate) fn request_of(
     parameters: &Parameters,
 ) -> Result<Request, Problem> {
     let request = parse(switch, parameters, |text| find_module(api, text))?;
+    // Higher limits take memory, disk and time from other machines. Only root can undo a reset.
+    if request.limits != WantedLimits::default()
+        || request.force
+        || matches!(request.switch, Switch::Reset(_))
+    {
+        let needs = Needs::Right(Right::Modules);
+        let privilege = "the right `modules` for all machines, because the request has force, sets a limit or resets the state";
+        let allowed = api.caller().expect(&api.access.auth(), needs);
+        allowed.map_err(|refused| Problem::refused(refused, Some(privilege.to_owned())))?;
+    }
     let user = api.caller().name().map(str::to_owned);
     Ok(Request { user, ..request })
 }
@@ -120,12 +133,39 @@ pub(crate) fn parse(
             fuel_per_entry: number(parameters, "fuel")?,
             quota_bytes: number(parameters, "quota_mb")?.map(|mb| mb.saturating_mul(1 << 20)),
         },
+        settings: settings(parameters)?,
+        message: parameters.text("message")?,
         expect: expect.transpose()?,
         checks: checks(parameters)?,
         confirm: parameters.flag("confirm")?,
         force: parameters.force()?,
         user: None,
     })
+}
+
+fn settings(parameters: &Parameters) -> Result<Edits, Problem> {
+    let mut edits = Edits(
+        parameters
+            .texts("unset")?
+            .into_iter()
+            .map(|name| (name, None))
+            .collect(),
+    );
+    for text in parameters.texts("set")? {
+        let (name, value) = text.split_once('=').ok_or_else(|| {
+            Problem::bad_request(format!("a setting is set=NAME=VALUE, not set={text:.100}"))
+        })?;
+        if edits
+            .0
+            .insert(name.to_owned(), Some(value.to_owned()))
+            .is_some()
+        {
+            return Err(Problem::bad_request(format!(
+                "the setting `{name:.100}` is given twice"
+            )));
+        }
+    }
+    Ok(edits)
 }
 
 fn checks(parameters: &Parameters) -> Result<Option<Checks>, Problem> {
@@ -171,6 +211,10 @@ pub(crate) fn activation(
     parameters: &Parameters,
     module_id: impl Fn(&str) -> Result<ModuleId, Problem>,
 ) -> Result<Switch, Problem> {
+    let has = |name: &str| parameters.bytes(name).is_some();
+    if ["set", "unset"].into_iter().any(has) && !["module", "state", "from"].into_iter().any(has) {
+        return Ok(Switch::Configure);
+    }
     let module = module_text(parameters)?;
     let (state, from) = (parameters.text("state")?, parameters.text("from")?);
     let switch = match (state.as_deref(), from.as_deref()) {

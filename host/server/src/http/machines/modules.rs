@@ -81,7 +81,7 @@ fn uploaded(info: ModuleInfo) -> UploadedModule {
 }
 
 /// 201 if the request has added `body`, and otherwise 200.
-pub(super) fn created<T: serde::Serialize>(is_new: bool, body: T) -> Response {
+pub(crate) fn created<T: serde::Serialize>(is_new: bool, body: T) -> Response {
     let status = if is_new {
         StatusCode::CREATED
     } else {

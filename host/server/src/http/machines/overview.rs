@@ -106,6 +106,8 @@ fn activation_of(active: &ActiveModule, shows_user: bool) -> Activation {
         time_ms: active.time_ms,
         user: active.user.clone().filter(|_| shows_user),
         user_hidden: active.user.is_some() && !shows_user,
+        message: active.extras.message.clone(),
+        settings: active.extras.settings.clone(),
         limits: ModuleLimits {
             memory_bytes: limits.memory_bytes,
             table_elements: limits.table_elements,

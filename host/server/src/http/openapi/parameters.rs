@@ -92,7 +92,7 @@ fn is_required(route: &Route, name: &str) -> bool {
             | ("POST", "/history/compact", "revision")
             | ("GET", "/history/changes", "key")
             | ("POST", "/leader", "id")
-            | ("POST", "/fsm/activate", "module")
+            | ("PUT", "/rules/{name}", "module" | "prefix")
             | ("PUT", "/machines/{machine}", "module")
             | ("DELETE", "/fsm/tables/{name}", "key")
             | ("POST", "/fsm/tables/{name}/rebuild", "index")
@@ -121,7 +121,7 @@ fn schema(route: &Route, name: &str) -> Value {
             json!({ "type": "integer", "minimum": 0, "maximum": MAX_REPLAYED_COMMANDS })
         }
         "values" | "watch" | "force" | "count" | "details" | "deletes" | "confirm" | "check"
-        | "unchecked" | "strict" | "replace" | "tags" => {
+        | "unchecked" | "strict" | "replace" | "tags" | "warn" => {
             json!({ "type": "boolean" })
         }
         "consistency" => json!({ "type": "string", "enum": ["linearizable", "stale"] }),

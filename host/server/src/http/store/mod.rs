@@ -6,5 +6,6 @@ pub(super) mod keys;
 pub(super) mod leases;
 pub(super) mod lists;
 pub(super) mod routes;
+mod rules;
 pub(super) mod txn;
 mod watch;

@@ -1,15 +1,16 @@
-//! The routes of keys, transactions, leases and the history.
+//! The routes of keys, transactions, leases, the history and rules.
 
 use std::collections::BTreeMap;
 
+use rkv_api::rules::{Rule, RuleOutcome, SettingEdits, Violations};
 use rkv_api::store::{
     KeyCount, KeyHistory, KeyName, KeyPage, Lease, LeaseDetails, LeasePage, StoreHistory, Txn,
     TxnResult,
 };
 
-use super::{history, keys, leases, lists, txn};
+use super::{history, keys, leases, lists, rules, txn};
 use crate::http::common::route::Names;
-use crate::http::common::routing::{KEYS, ROOT, Routes, USER, routes};
+use crate::http::common::routing::{KEYS, ROOT, RULES, Routes, USER, routes};
 
 const LIST: Names = &[
     "prefix",
@@ -51,5 +52,12 @@ pub(in crate::http) fn add(routes: &mut Routes) {
         list_key_changes: GET "/history/changes" KEYS, CHANGES => history::changes, returns::<KeyHistory>: "Lists the versions and deletions of a key, newest first";
         limit_history: PUT "/history" ROOT, &["max_changes", "max_bytes"] => history::limit, returns_nothing: "Sets how much history is kept";
         compact_history: POST "/history/compact" ROOT, &["revision"] => history::compact, returns_nothing: "Forgets the history before a revision";
+        list_rules: GET "/rules" RULES, &[] => rules::list, returns::<Vec<Rule>>: "Lists the rules on keys";
+        get_rule: GET "/rules/{name}" RULES, &[] => rules::show, returns::<Rule>: "Shows a rule";
+        put_rule: PUT "/rules/{name}" RULES, &["module", "prefix", "warn", "message", "check"] => rules::put, by_leader, takes::<SettingEdits>, creates::<RuleOutcome>, returns::<RuleOutcome>: "Adds a rule, or replaces its module and all its settings";
+        change_rule: PATCH "/rules/{name}" RULES, &["module", "warn", "message", "check"] => rules::patch, by_leader, takes::<SettingEdits>, returns::<RuleOutcome>: "Changes some settings of a rule, its module, or whether it only warns";
+        remove_rule: DELETE "/rules/{name}" RULES, &[] => rules::remove, by_leader, returns::<RuleOutcome>: "Removes a rule";
+        roll_back_rule: POST "/rules/{name}/rollback" RULES, &[] => rules::roll_back, by_leader, returns::<RuleOutcome>: "Returns to the previous version of a rule";
+        list_violations: GET "/rules/{name}/violations" RULES, &["limit"] => rules::violations, returns::<Violations>: "Lists the existing keys that a rule would refuse";
     }
 }

@@ -75,6 +75,16 @@ export const setActing = (gives, role, machine, prefix = "") =>
     role,
     "act",
   );
+/** @param {boolean} gives @param {string} role @param {string} prefix Empty for all keys. */
+export const setRulesRight = (gives, role, prefix) =>
+  call(
+    gives ? "PUT" : "DELETE",
+    ["roles", role, "rights", "rules"],
+    { prefix: fromText(prefix) || undefined },
+    ["role", gives ? "grant" : "revoke", ...flagIf(`--prefix=${prefix}`, prefix)],
+    role,
+    "rules",
+  );
 export const tokens = () => call("GET", ["tokens"], {}, ["token", "ls"]);
 /** @param {string} user @param {string} name @param {string} ttl @returns {Call} */
 export const addToken = (user, name, ttl) => ({

@@ -10,3 +10,9 @@ export const call = (method, path, query = {}, words, ...args) => ({
 
 /** @param {string} flag @param {unknown} isSet */
 export const flagIf = (flag, isSet) => (isSet ? [flag] : []);
+
+/**
+ * Compiling and switching take as long as the module and its state need.
+ * @param {Call} slow
+ */
+export const patient = (slow) => ({ ...slow, seconds: 600 });

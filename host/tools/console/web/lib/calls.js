@@ -1,9 +1,10 @@
 // Every request of the console, each with the `rkv` command that does the same.
 
 import { field, fromText, randomId, toPlain } from "./bytes.js";
-import { call, flagIf } from "./call.js";
+import { call, flagIf, patient } from "./call.js";
 
 export * from "./access-calls.js";
+export * from "./rule-calls.js";
 
 /** @param {boolean} isStale */
 const consistency = (isStale) => (isStale ? "stale" : undefined);
@@ -173,12 +174,6 @@ export const renewLease = (id) => call("PUT", ["leases", id], {}, ["lease", "ren
 export const endLease = (id) => ({ ...call("DELETE", ["leases", id], {}, ["lease", "end"], id), once: randomId() });
 
 // State machines
-
-/**
- * Compiling and switching take as long as the module and its state need.
- * @param {Call} slow
- */
-const patient = (slow) => ({ ...slow, seconds: 600 });
 
 /** @param {string} machine */
 export const overview = (machine) => call("GET", ["machines", machine]);

@@ -72,6 +72,15 @@ export function parseKeys(text) {
 }
 
 /**
+ * The prefix of a rule. With the `*` of a role's keys, it would match no key that the user means.
+ * @param {string} text
+ */
+export function parsePrefix(text) {
+  if (text.endsWith("*")) throw new Error("Write the prefix without a * after it.");
+  return parseName(text, "The prefix");
+}
+
+/**
  * The subject of an end user. With a colon, the text is the whole caller, as a service shows it.
  * @param {string} text @param {string} prefix The one for which the user may act.
  */

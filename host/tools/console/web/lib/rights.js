@@ -1,6 +1,6 @@
 // Which right the user lacks for something. The node decides: this only disables what it would refuse.
 
-import { either, keyOf, prefixEnd, shown } from "./bytes.js";
+import { either, keyOf, prefixEnd, shown, shownName } from "./bytes.js";
 import { session } from "./session.js";
 
 /** @typedef {"read" | "write"} Access */
@@ -43,8 +43,22 @@ export const forPrefix = (prefix, ...needed) =>
 export const forAnyWrite = () =>
   session.me?.keys.some((it) => it.access.includes("write")) ? null : "the right to write keys";
 
-/** @param {"call" | "members" | "modules"} right */
+/** @param {"call" | "members" | "modules" | "rules"} right */
 export const forRight = (right) => (session.me?.rights.includes(right) ? null : `the right ${right}`);
+
+/** @param {string} machine */
+export const forDeploying = (machine) => (session.me?.deploys?.includes(machine) ? null : forRight("modules"));
+
+/** The right `modules` includes the right `rules` for all keys. */
+const rulePrefixes = () => (forRight("rules") && forRight("modules") ? (session.me?.rule_prefixes ?? []) : [""]);
+
+export const forAnyRules = () => (rulePrefixes().length ? null : "the right rules");
+
+/** @param {string} prefix */
+export const forRulesOf = (prefix) =>
+  rulePrefixes().some((granted) => prefix.startsWith(granted))
+    ? null
+    : `the right rules for ${prefix ? shownName(prefix) : "all keys"}`;
 
 export const forRoot = () => (session.me?.root ? null : "the role root");
 

@@ -1,6 +1,7 @@
 // What is around every screen: the sidebar, the top bar and the keys that work everywhere.
 
 import { BASE } from "../lib/api.js";
+import { shownName } from "../lib/bytes.js";
 import { fill, h, patch, svg, view } from "../lib/dom.js";
 import { keepFocus } from "../lib/focus.js";
 import { verdict } from "../lib/health.js";
@@ -19,12 +20,14 @@ import { jump } from "./jump.js";
 import { keysScreen } from "./keys/screen.js";
 import { leasesScreen } from "./leases.js";
 import { machinesScreen } from "./machines/screen.js";
+import { rulesScreen } from "./rules/screen.js";
 
 /** @type {[id: string, title: string, build: () => HTMLElement][]} */
 const SCREENS = [
   ["cluster", "Cluster", clusterScreen],
   ["keys", "Keys", keysScreen],
   ["leases", "Leases", leasesScreen],
+  ["rules", "Rules", rulesScreen],
   ["machines", "State machines", machinesScreen],
   ["access", "Access", accessScreen],
   ["backup", "Backup", backupScreen],
@@ -38,6 +41,7 @@ const ICONS = {
   cluster: "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1",
   keys: "M7.5 10.5a3 3 0 1 1-6 0a3 3 0 1 1 6 0M6.7 8.3L13 2M11.5 3.5l2 2M9.5 5.5L11 7",
   leases: "M14 8A6 6 0 1 1 2 8a6 6 0 1 1 12 0M8 4.5V8l2.5 1.5",
+  rules: "M8 1.5l5.5 2v4c0 3.5-2.5 5.8-5.5 7c-3-1.2-5.5-3.5-5.5-7v-4zM5.5 8l2 2l3-3.5",
   machines: "M8 1.5l6 3v7l-6 3l-6-3v-7zM2 4.5l6 3l6-3M8 7.5v7",
   access: "M10.5 5a2.5 2.5 0 1 1-5 0a2.5 2.5 0 1 1 5 0M2.5 14c0-5.3 11-5.3 11 0",
   backup: "M8 2v8M5 7l3 3l3-3M2.5 10.5v3h11v-3",
@@ -53,6 +57,8 @@ function showRights(me) {
   const keys = me.keys.map((it) => h("div", "", `${it.access} `, h("code", "", rangeText(it))));
   const others = [...me.rights, ...[...me.machines, ...(me.commands ?? [])].map((name) => `call ${name}`)];
   for (const machine of me.outboxes ?? []) others.push(`outbox ${machine}`);
+  for (const machine of me.deploys ?? []) others.push(`modules ${machine}`);
+  for (const prefix of me.rule_prefixes ?? []) others.push(`rules ${shownName(prefix)}`);
   for (const [machine, prefix] of Object.entries(me.acts ?? {})) others.push(`act ${machine} as ${prefix}`);
   tell(
     `Signed in as ${me.user}`,

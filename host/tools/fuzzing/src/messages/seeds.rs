@@ -135,6 +135,7 @@ fn entries() -> Vec<Seed> {
         keep_previous: true,
         skip: vec![8, 300],
         only_first: true,
+        extras: Box::default(),
         is_rollback: false,
         spares_last_copy: false,
         keeping: rkv_wire::Keeping {
@@ -154,11 +155,22 @@ fn entries() -> Vec<Seed> {
         auth_revision: 2,
         ..rkv_wire::Command::default()
     });
+    let rule = rkv_wire::Rule {
+        name: "acme".to_owned(),
+        prefix: "acme/".to_owned(),
+        current: Some(rkv_wire::RuleVersion {
+            module: vec![1; 32].into(),
+            settings: [("keys".to_owned(), "10".to_owned())].into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
     let entry = |proposal: Proposal| {
         Entry::new_normal(LogId::new_term_index(3, 300), proposal.into()).to_wire()
     };
     vec![
         ("entry-command", entry(command)),
         ("entry-activate", entry(activation)),
+        ("entry-rule", entry(Proposal::SetRule(Box::new(rule)))),
     ]
 }

@@ -4,7 +4,7 @@ import { send } from "../../lib/api.js";
 import { fromText, prefixEnd, shownName, toArray } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { h } from "../../lib/dom.js";
-import { parseKeys, parseName } from "../../lib/exact.js";
+import { parseKeys, parseName, parsePrefix } from "../../lib/exact.js";
 import { wordsOf } from "../../lib/formats.js";
 import { asCommand, button, chip, commands, empty, table } from "../../ui/parts.js";
 import { askVersioned, followingVersioned } from "../../ui/versioned.js";
@@ -23,8 +23,9 @@ const RIGHTS = [
   ["call", "call: send commands and queries to a state machine"],
   ["outbox", "outbox: read, deliver and discard the messages of a service"],
   ["act", "act: call a service on behalf of its end users"],
+  ["rules", "rules: add rules, which can read keys and refuse any write"],
   ["members", "members: add and remove nodes, which is as much as root"],
-  ["modules", "modules: replace modules, which is as much as root"],
+  ["modules", "modules: replace modules, for all state machines as much as root"],
 ];
 
 /** @param {Role[]} roles @param {string} name */
@@ -81,12 +82,14 @@ const grantKeys = (seen, role) =>
 /** @param {string} role @param {Values} values */
 function granting(role, { right, machine, only, prefix }) {
   const isForMachine = ["call", "outbox", "act"].includes(right);
-  if (isForMachine !== Boolean(parseName(machine, "The state machine")))
+  const hasMachine = Boolean(parseName(machine, "The state machine"));
+  if (right !== "modules" && isForMachine !== hasMachine)
     throw new Error(`The right ${right} ${isForMachine ? "needs a" : "is not for one"} state machine.`);
   if (only && (right !== "call" || machine === "*"))
     throw new Error("Only the right call for one state machine can name commands and queries.");
   if (only && !wordsOf(only).length) throw new Error("Name a command or query, or leave that field empty.");
-  if (prefix && right !== "act") throw new Error("Only the right act has a prefix.");
+  if (right === "rules") return calls.setRulesRight(true, role, parsePrefix(prefix));
+  if (prefix && right !== "act") throw new Error("Only the rights rules and act have a prefix.");
   if (right === "act") return calls.setActing(true, role, machine, parseName(prefix, "The prefix"));
   return calls.setRight(true, role, right, machine === "*" ? "" : machine, wordsOf(only).join(","));
 }
@@ -100,10 +103,14 @@ const grantRight = (seen, role) =>
       {
         name: "machine",
         label: "State machine",
-        hint: "For call, outbox and act. With call and outbox, * is all of them, also future ones.",
+        hint: "For call, outbox, act and modules. Except with act, * is all of them, also future ones. So is an empty field with modules.",
       },
       { name: "only", label: "Only these commands and queries", hint: "For call, separated by commas." },
-      { name: "prefix", label: "Prefix of the end users", hint: "For act. Leave it empty for user." },
+      {
+        name: "prefix",
+        label: "Prefix",
+        hint: "For rules, that of the keys, such as shop/, or empty for all keys. For act, that of the end users, or empty for user.",
+      },
     ],
     basis: (roles) => roleNamed(roles, role),
     calls: (values) => [granting(role, values)],
@@ -124,7 +131,9 @@ const remove = (seen, role) =>
   });
 
 /** @param {Seen} seen @param {Role} role */
-function rightsOf(seen, { name, keys, rights, machines, outboxes = [], commands: single = [], acts = {} }) {
+function rightsOf(seen, role) {
+  const { name, keys, rights, machines, outboxes = [], commands: single = [], acts = {} } = role;
+  const { deploys = [], rule_prefixes: prefixes = [] } = role;
   /** @param {string} text @param {Call} revocation */
   const granted = (text, revocation) => {
     const title = `Take ${text} from ${shownName(name)}`;
@@ -151,6 +160,8 @@ function rightsOf(seen, { name, keys, rights, machines, outboxes = [], commands:
     ...machines.map((machine) => granted(`call ${machine}`, calls.setRight(false, name, "call", machine))),
     ...single.map((path) => granted(`call ${path}`, calls.setRight(false, name, "call", ...path.split("/")))),
     ...outboxes.map((machine) => granted(`outbox ${machine}`, calls.setRight(false, name, "outbox", machine))),
+    ...deploys.map((machine) => granted(`modules ${machine}`, calls.setRight(false, name, "modules", machine))),
+    ...prefixes.map((prefix) => granted(`rules ${shownName(prefix)}`, calls.setRulesRight(false, name, prefix))),
     ...Object.entries(acts).map(([machine, prefix]) =>
       granted(`act ${machine} as ${prefix}`, calls.setActing(false, name, machine)),
     ),

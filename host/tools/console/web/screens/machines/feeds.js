@@ -6,7 +6,7 @@ import * as calls from "../../lib/calls.js";
 import { fill, h, patch, view } from "../../lib/dom.js";
 import { clock } from "../../lib/formats.js";
 import { monitor, onLook } from "../../lib/monitor.js";
-import { forCalls, forRight } from "../../lib/rights.js";
+import { forCalls, forDeploying } from "../../lib/rights.js";
 import { follow, link } from "../../lib/route.js";
 import { session } from "../../lib/session.js";
 import { listen, PAUSE_MS } from "../../lib/streams.js";
@@ -162,7 +162,7 @@ const logOf = (machine, node) =>
 /** @param {string} machine */
 export const logTab = (machine) =>
   view("stack", (signal) => {
-    const lacks = forRight("modules");
+    const lacks = forDeploying(machine);
     if (lacks) return forbidden(lacks, "read the log");
     const [choice, content] = [h("div", "pills"), h("div")];
     let [wanted, chosen] = [0, 0];

@@ -1,6 +1,7 @@
 // What a switch of the module will do to the tables of a service.
 
 import { send } from "../../lib/api.js";
+import { fromText } from "../../lib/bytes.js";
 import * as calls from "../../lib/calls.js";
 import { h } from "../../lib/dom.js";
 import { hasTables } from "../../lib/schema.js";
@@ -50,13 +51,19 @@ export const clientWarnings = ({ warnings }) =>
 /**
  * The plan as of now, for the dialog of a switch. An earlier dry run may have counted other rows and timers.
  * @param {string} machine @param {Activation | null} active @param {string} module
+ * @param {Settings} [settings] In place of the active ones.
  * @returns {Promise<Child>}
  */
-export async function planOf(machine, active, module) {
+export async function planOf(machine, active, module, settings) {
   if (!hasTables(active)) return null;
+  const edits = settings && {
+    set: Object.entries(settings).map(([name, value]) => fromText(`${name}=${value}`)),
+    unset: Object.keys(active?.settings ?? {}).filter((name) => !Object.hasOwn(settings, name)),
+  };
+  const query = { commands: 0, unchecked: true, ...edits };
   try {
     /** @type {DryRun} */
-    const { accepted, reason, tables } = await send(calls.dryRun(machine, module, { commands: 0, unchecked: true }));
+    const { accepted, reason, tables } = await send(calls.dryRun(machine, module, query));
     return accepted
       ? tables && [planView(tables), clientWarnings(tables)]
       : notice("warn", h("strong", "", "It does not take over the present state: "), reason);

@@ -20,7 +20,7 @@ import { originsTab } from "./origins.js";
 import { ACCEPT } from "./plan.js";
 import { shipTab } from "./ship.js";
 import { stateTab } from "./state.js";
-import { isStore, moduleName, whereKept } from "./switch.js";
+import { isRule, isStore, moduleName, whereKept } from "./switch.js";
 import { isTrouble, tablesTab } from "./tables.js";
 import { versionsTab } from "./versions.js";
 
@@ -77,7 +77,7 @@ async function add() {
         name: "module",
         label: "Module",
         required: true,
-        options: [["", "Choose one"], ...modules.map(optionOf)],
+        options: [["", "Choose one"], ...modules.filter((module) => !isRule(module)).map(optionOf)],
       },
       {
         name: "memory",

@@ -26,6 +26,9 @@ export function activationName(activations, module) {
 /** @param {{ protocols: string[] } | null} description */
 export const isStore = (description) => description?.protocols.includes("rkv:kv@2") ?? false;
 
+/** @param {Module} module */
+export const isRule = ({ description }) => description?.protocols.includes("rkv:rule@1") ?? false;
+
 /** @param {string} id */
 export const shortId = (id) => h("code", { title: id }, id.slice(0, 12));
 

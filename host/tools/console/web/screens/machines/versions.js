@@ -5,25 +5,32 @@ import * as calls from "../../lib/calls.js";
 import { readAgain } from "../../lib/current.js";
 import { h } from "../../lib/dom.js";
 import { counted, dateTime, digits, size } from "../../lib/formats.js";
-import { forRight } from "../../lib/rights.js";
+import { forDeploying, forRight } from "../../lib/rights.js";
 import { link } from "../../lib/route.js";
 import { ask } from "../../ui/ask.js";
 import { tell } from "../../ui/dialog.js";
 import { following } from "../../ui/live.js";
 import { badge, button, notice, problem, table } from "../../ui/parts.js";
+import { settingsSection, shortSettings } from "../../ui/settings.js";
 import { keptTable } from "./kept.js";
 import { ACCEPT, planOf } from "./plan.js";
 import { planOfPrevious } from "./previous.js";
-import { activationName, afterSwitch, moduleName, shortId } from "./switch.js";
+import { activationName, afterSwitch, isRule, moduleName, shortId } from "./switch.js";
 
 /**
- * The module that takes over the present state in a rollback. `isNewer` if it first came after the active one.
+ * Equal for activations with the same module and the same settings.
+ * @param {Activation} activation
+ */
+const versionOf = ({ module, settings = {} }) => JSON.stringify([module, settings]);
+
+/**
+ * The version that takes over the present state in a rollback. `isNewer` if it first came after the active one.
  * @param {Activation} active @param {Activation[]} history A change of limits is in it too.
  */
 function earlierOf(active, history) {
-  const modules = [...history, active].map(({ module }) => module);
-  const earlier = [...history].reverse().find(({ module }) => module !== active.module);
-  return { earlier, isNewer: earlier && modules.indexOf(earlier.module) > modules.indexOf(active.module) };
+  const [versions, present] = [[...history, active].map(versionOf), versionOf(active)];
+  const earlier = [...history].reverse().find((one) => versionOf(one) !== present);
+  return { earlier, isNewer: earlier && versions.indexOf(versionOf(earlier)) > versions.indexOf(present) };
 }
 
 /**
@@ -39,11 +46,13 @@ async function rollBack(machine, active) {
   }
   const { earlier, isNewer } = earlierOf(active, history);
   const nameOf = (/** @type {string} */ module) => activationName([...history, active], module);
-  const plan = earlier && (await planOf(machine, active, earlier.module));
+  const plan = earlier && (await planOf(machine, active, earlier.module, earlier.settings ?? {}));
   const setback = previous && (await planOfPrevious(machine));
   /** @type {[string, string][]} */
   const options = [];
-  if (earlier) options.push(["present", `${nameOf(earlier.module)}, with the present state`]);
+  const isSameModule = earlier?.module === active.module;
+  const kept = isSameModule ? "its earlier settings and the present state" : "the present state";
+  if (earlier) options.push(["present", `${nameOf(earlier.module)}, with ${kept}`]);
   if (previous) options.push(["previous", `${nameOf(previous.module)}, with the state from before the last switch`]);
   if (!options.length) throw new Error("No module was active before this one.");
   // After a rollback, neither is the obvious way.
@@ -52,7 +61,9 @@ async function rollBack(machine, active) {
     ? `The earlier state drops ${counted(previous.commands_since, "command")} since the switch, and all further ones until you confirm. The present state is kept.`
     : "The state from before the last switch is no longer kept.";
   const value = previous?.last_copy && !isNewer ? "previous" : undefined;
-  const returned = `${machine} has gone back from ${nameOf(earlier?.module ?? "")} already. To go forward again, use Try beside that module.`;
+  const returned = isSameModule
+    ? `${machine} has gone back to these settings already. To go forward again, use rkv machine set.`
+    : `${machine} has gone back from ${nameOf(earlier?.module ?? "")} already. To go forward again, use Try beside that module.`;
   ask({
     title: `Roll back ${machine}`,
     content: [
@@ -79,7 +90,7 @@ function removeModule(module) {
     content: h(
       "p",
       "",
-      "Every node deletes its file. The cluster refuses this while a state machine uses the module, or needs it for a rollback or a kept state.",
+      "Every node deletes its file. The cluster refuses this while a state machine or a rule uses the module, or needs it for a rollback or a kept state.",
     ),
     calls: () => [calls.removeModule(module.module)],
     submit: "Delete module",
@@ -92,20 +103,27 @@ function removeModule(module) {
 function moduleRow(machine, module) {
   const [name, href] = [moduleName(module), link("machines", { name: machine, tab: "ship", module: module.module })];
   const actions = [
-    h("a", { class: "quiet", href, "aria-label": `Try ${name}` }, "Try"),
+    !isRule(module) && h("a", { class: "quiet", href, "aria-label": `Try ${name}` }, "Try"),
     button("Delete", () => removeModule(module), { kind: "quiet destructive", name: `Delete ${name}` }),
   ];
   return [name, shortId(module.module), size(module.size), actions];
 }
 
 /** @param {Activation} activation @param {boolean} isActive */
-const versionRow = ({ name, version, module, schema, since, time_ms: time, user, user_hidden: isHidden }, isActive) => [
-  [`${name} ${version} `, isActive && badge("good", "Active")],
-  shortId(module),
-  schema,
-  digits(since),
-  [time ? dateTime(time) : "–", (user || isHidden) && h("span", "hint", ` by ${user ?? "a user whom only root sees"}`)],
-];
+function versionRow(activation, isActive) {
+  const { name, version, module, schema, since, time_ms: time, user, user_hidden: isHidden, message } = activation;
+  return [
+    [`${name} ${version} `, isActive && badge("good", "Active")],
+    [shortId(module), shortSettings(activation.settings)],
+    schema,
+    digits(since),
+    [
+      time ? dateTime(time) : "–",
+      (user || isHidden) && h("span", "hint", ` by ${user ?? "a user whom only root sees"}`),
+      message && h("p", "written", message),
+    ],
+  ];
+}
 
 /** @param {string} machine */
 export function versionsTab(machine) {
@@ -128,8 +146,9 @@ export function versionsTab(machine) {
         "div",
         "bar spread",
         h("a", { href: link("machines", { name: machine, tab: "ship" }) }, "Ship a new version"),
-        active && history.length > 0 && button("Roll back", back, { lacks }),
+        active && history.length > 0 && button("Roll back", back, { lacks: forDeploying(machine) }),
       ),
+      settingsSection(active?.settings),
       kept.length > 0 && [h("h3", "", "Kept states"), keptTable(kept)],
       modules && [
         h("h3", "", "Modules in the cluster"),
