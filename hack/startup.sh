@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds rkvd and starts a cluster of three nodes on this machine, in the background. Data, logs and
 # pid files are in rkv-data/, and ./hack/stop.sh keeps them. Nodes that already run are not
-# restarted. With --docker the nodes are containers, and their data is in volumes. --down removes
-# both.
+# restarted. The build is not optimised, unless you pass --release. With --docker the nodes are
+# containers, and their data is in volumes. --down removes both.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=lib/nodes.sh
@@ -23,14 +23,16 @@ readonly QUICKLY_BUILT=(
     rkv-map rkv-wasm rkv-state rkv-auth rkv-wire rkv-net rkv-etcd-file rkv-storage rkv-machine rkv-trial rkv-raft rkv-backup
     rkv-status rkv-switch rkv-server rkvd
 )
+release=false
 started=()
 declare -A pids
 
 usage() {
     cat >&2 <<EOF
-usage: hack/startup.sh [--docker | --down]
+usage: hack/startup.sh [--release | --docker | --down]
 
-  (nothing)  build rkvd and start three nodes on this machine; ./hack/stop.sh stops them
+  (nothing)  build rkvd without optimisation and start three nodes on this machine; ./hack/stop.sh stops them
+  --release  the same with an optimised rkvd, which takes longer to build
   --docker   build rkv and an image, and start three containers; data is in volumes
   --down     remove the containers, their network, image and volumes, with all data
 EOF
@@ -87,6 +89,25 @@ build() {
     rkvd=$target/debug/rkvd
 }
 
+build_release() {
+    hack/setup.sh
+    cargo build --release --locked -p rkvd
+    rkvd=$target/release/rkvd
+}
+
+# Names the nodes that run another program than the one that was asked for.
+warn_of_other_builds() {
+    local id pid exe wanted=$target/debug/rkvd
+    ! $release || wanted=$target/release/rkvd
+    for id in "${NODES[@]}"; do
+        pid=$(running_pid "$id") || continue
+        exe=$(readlink "/proc/$pid/exe") || continue
+        exe=${exe% (deleted)}
+        [[ $exe == "$(realpath -m "$wanted")" ]] ||
+            echo "startup: node $id keeps running $exe. To change its build, run ./hack/stop.sh first" >&2
+    done
+}
+
 give_up() {
     local id=$1 reason=$2
     echo "startup: node $id $reason. The end of $(log_file "$id"):" >&2
@@ -123,6 +144,7 @@ wait_for() {
 
 case "$*" in
 '') ;;
+--release) release=true ;;
 --docker)
     find_docker
     check_ports
@@ -130,6 +152,7 @@ case "$*" in
     start_containers "$rkvd"
     echo "The cluster of three containers is running. Try:"
     print_help_containers
+    echo "This build is not optimised, so do not measure its speed. hack/release.sh builds an optimised image."
     exit
     ;;
 --down)
@@ -148,10 +171,11 @@ done
 if ((${#missing[@]} == 0)); then
     echo "The cluster of three nodes is already running. Try:"
     print_help_processes
+    warn_of_other_builds
     exit
 fi
 
-build
+if $release; then build_release; else build; fi
 mkdir -p "$DATA"
 
 # Start existing nodes at the same time, because they need each other for a quorum. New nodes join
@@ -174,3 +198,5 @@ done
 
 echo "The cluster of three nodes is running. Try:"
 print_help_processes
+$release || echo "This build is not optimised. To measure speed, run ./hack/stop.sh and then ./hack/startup.sh --release."
+warn_of_other_builds
